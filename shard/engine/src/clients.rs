@@ -5,6 +5,8 @@
 mod admission;
 mod alias;
 mod backpressure;
+mod identity;
+mod park;
 
 mod cluster_sessions;
 mod connection;
@@ -84,7 +86,7 @@ pub(crate) use self::timer::TimerId;
 pub(crate) struct Clients {
     pub(crate) settings: Arc<Settings>,
     pub(crate) listeners: Listeners,
-    pub(crate) admission: Admission,
+    admission: Admission,
     pub(crate) authorizer: Authorizer,
     pub(crate) store: Persistence,
     pub(crate) streams: Box<Streams>,
@@ -93,7 +95,7 @@ pub(crate) struct Clients {
     /// See [`Settings::allows_fast_path`].
     pub(crate) fast: bool,
     pub(crate) rules: Tap,
-    pub(crate) seed: Seed,
+    seed: Seed,
     pub(crate) here: ShardId,
     /// The time of the current call.
     pub(crate) now: Instant,
@@ -101,7 +103,7 @@ pub(crate) struct Clients {
     pub(crate) latencies: Latencies,
     pub(crate) connections: Slab<Connection, OfConnection>,
     pub(crate) sessions: Slab<Session, OfSession>,
-    pub(crate) wheel: Wheel,
+    wheel: Wheel,
     pub(crate) backpressure: Backpressure,
     pub(crate) memory: MemoryGuard,
     /// Buffered fast-path acknowledgements for the current connection; see [`Self::flush_acks`].
@@ -112,13 +114,13 @@ pub(crate) struct Clients {
     /// The message currently being delivered to stored sessions.
     pub(crate) writing: Writing,
     /// Connections with a session.
-    pub(crate) live: u64,
+    live: u64,
     /// Messages in all queues.
     pub(crate) queued: u64,
     /// Session indices by client ID. An index is half the size of a key, and listed sessions always
     /// exist.
     by_id: Table<u32>,
-    pub(crate) of_tenants: TenantSessions,
+    of_tenants: TenantSessions,
 }
 
 impl Clients {
@@ -232,31 +234,6 @@ impl Clients {
     /// The connection of a session whose client is connected.
     pub(crate) fn connection_of(&self, key: SessionKey) -> Option<ConnectionKey> {
         self.sessions.get(key)?.connection
-    }
-
-    /// Arms a timer. Timers are never cancelled.
-    pub(crate) fn schedule(&mut self, at: Instant, timer: TimerId) {
-        self.wheel.schedule(at, timer.to_bits());
-    }
-
-    /// Arms the connection's timer for `at`, unless it is due earlier.
-    pub(crate) fn arm_connection(&mut self, key: ConnectionKey, at: Instant) {
-        if let Some(connection) = self.connections.get_mut(key)
-            && at < connection.armed
-        {
-            connection.armed = at;
-            self.wheel.schedule(at, TimerId::Connection(key).to_bits());
-        }
-    }
-
-    /// Arms the session's timer for `at`, unless it is due earlier.
-    pub(crate) fn arm_session(&mut self, key: SessionKey, at: Instant) {
-        if let Some(session) = self.sessions.get_mut(key)
-            && at < session.armed
-        {
-            session.armed = at;
-            self.wheel.schedule(at, TimerId::Session(key).to_bits());
-        }
     }
 
     /// Sends a packet. Not for PUBLISH.

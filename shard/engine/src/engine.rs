@@ -6,7 +6,7 @@ mod cluster;
 mod connect;
 mod events;
 mod fast_path;
-mod park;
+mod handlers;
 mod publish;
 mod receive;
 mod replies;
@@ -28,7 +28,7 @@ use self::admin::Tracer;
 use self::authorize::Recheck;
 use self::cluster::Cluster;
 use self::fast_path::Expanded;
-use self::publish::{Delayed, GroupBacklog, InternalPublishes};
+use self::publish::{Delayed, GroupBacklog, InternalPublishes, Shedding};
 use self::shutdown::Stopping;
 use self::subscribe::{RetainedStore, Subscribing};
 use crate::admission::Refused;
@@ -99,7 +99,7 @@ impl Engine {
             retained: RetainedStore::new(&settings.retained),
             subscribing: Subscribing::new(),
             internal: InternalPublishes::new(),
-            delayed: Delayed::new(),
+            delayed: Delayed::default(),
             group_backlog: GroupBacklog::default(),
             recheck: Recheck::default(),
             rng: Rng::new(info.chance),
@@ -244,7 +244,8 @@ impl Engine {
     /// Resumes the publishers that were blocked on the ring to a shard, if it has free slots.
     fn resume_ring_waiters(&mut self, to: ShardId, out: &mut Outputs) {
         for connection in self.rings.take_waiting(to) {
-            self.resume(connection, crate::clients::Wait::Room, out);
+            self.clients
+                .resume(connection, crate::clients::Wait::Room, out);
         }
         self.unblock_internal();
     }
@@ -273,10 +274,12 @@ impl Engine {
             self.settle_events(now, out);
             self.disconnect_refused(now, out);
         }
-        self.settle_backpressure(now, out);
+        while let Some(key) = self.backpressure_handler().poll(now, out) {
+            self.shed(key, Shedding::SlowConsumer, now, out);
+        }
         // The outer call traces all of `out`.
         if self.tracer.is_some() && !self.is_driven_by_proxy() {
-            self.trace_sent(now, out);
+            self.trace_handler().sent(now, out);
         }
     }
 

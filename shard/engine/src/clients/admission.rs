@@ -1,4 +1,6 @@
-//! Applying connect rates and flapping detection to a client.
+//! Connect rates, flapping detection, overload protection and the count of connected clients.
+
+use core::time::Duration;
 
 use wire_message::Instant;
 
@@ -88,5 +90,31 @@ impl Clients {
                 connection.pending_mut().succeeds = true;
             }
         }
+    }
+
+    /// Records the busy and idle time of a turn. Returns whether the overload state changed.
+    #[inline]
+    pub(crate) fn record_turn(&mut self, busy: Duration, idle: Duration) -> bool {
+        self.admission.turned(busy, idle, self.now)
+    }
+
+    pub(crate) const fn is_overloaded(&self) -> bool {
+        self.admission.is_overloaded()
+    }
+
+    /// The number of connections that have a session.
+    pub(crate) const fn live(&self) -> u64 {
+        self.live
+    }
+
+    pub(crate) fn count_connected(&mut self, now: Instant) {
+        self.admission.note_client(now);
+        self.live += 1;
+        self.counters.client_connected += 1;
+    }
+
+    pub(crate) const fn count_disconnected(&mut self) {
+        self.live -= 1;
+        self.counters.client_disconnected += 1;
     }
 }

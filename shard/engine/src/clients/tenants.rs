@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use wire_message::{ClientId, Seed};
 
+use super::{Clients, Session};
 use crate::access::Granted;
 use crate::key::SessionKey;
 use crate::settings::Settings;
@@ -73,5 +74,14 @@ impl TenantSessions {
         let hash = seed.hash(own.as_bytes());
         let all = self.0.range((hash, 0)..=(hash, u32::MAX));
         all.map(|(_, index)| *index)
+    }
+}
+
+impl Clients {
+    /// The sessions with this tenant-local client ID, across all tenants.
+    pub(crate) fn find_in_tenants(&self, client: &str) -> impl Iterator<Item = &Session> {
+        let candidates = self.of_tenants.candidates(client, self.seed);
+        let sessions = candidates.filter_map(|index| Some(self.sessions.at(index)?.1));
+        sessions.filter(move |session| session.own_id() == client)
     }
 }

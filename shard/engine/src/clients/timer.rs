@@ -1,8 +1,10 @@
-//! The ids of timers in the timer wheel.
+//! Timers, and their IDs in the timer wheel.
 
 use shard_table::Key;
+use wire_message::Instant;
 
-use crate::key::{ConnectionKey, InternalKey, OfConnection, OfSession, SubscribeKey};
+use super::Clients;
+use crate::key::{ConnectionKey, InternalKey, OfConnection, OfSession, SessionKey, SubscribeKey};
 
 /// Bits that a key leaves free at the top.
 const TAG_SHIFT: u32 = 60;
@@ -88,5 +90,44 @@ impl TimerId {
             (7, key) => Self::Subscribe(SubscribeKey::from_bits(key)),
             _ => unreachable!("the wheel gives back what `to_bits` made"),
         }
+    }
+}
+
+impl Clients {
+    /// Arms a timer. Timers are never cancelled.
+    pub(crate) fn schedule(&mut self, at: Instant, timer: TimerId) {
+        self.wheel.schedule(at, timer.to_bits());
+    }
+
+    /// Arms the connection's timer for `at`, unless it is due earlier.
+    pub(crate) fn arm_connection(&mut self, key: ConnectionKey, at: Instant) {
+        if let Some(connection) = self.connections.get_mut(key)
+            && at < connection.armed
+        {
+            connection.armed = at;
+            self.wheel.schedule(at, TimerId::Connection(key).to_bits());
+        }
+    }
+
+    /// Arms the session's timer for `at`, unless it is due earlier.
+    pub(crate) fn arm_session(&mut self, key: SessionKey, at: Instant) {
+        if let Some(session) = self.sessions.get_mut(key)
+            && at < session.armed
+        {
+            session.armed = at;
+            self.wheel.schedule(at, TimerId::Session(key).to_bits());
+        }
+    }
+
+    /// Takes the next timer that is due, within a budget.
+    #[inline]
+    pub(crate) fn poll_timer(&mut self, now: Instant, budget: &mut usize) -> Option<TimerId> {
+        self.wheel.poll(now, budget).map(TimerId::from_bits)
+    }
+
+    /// When the next timer is due.
+    #[inline]
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        self.wheel.next_due()
     }
 }

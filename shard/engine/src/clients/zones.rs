@@ -1,4 +1,4 @@
-//! The zone settings that apply to a connection or session.
+//! The state, zone settings and listener settings of a connection or session.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::Clients;
 use crate::access::Granted;
 use crate::admission::Refused;
 use crate::key::{ConnectionKey, SessionKey};
-use crate::settings::{MqttSettings, Zone};
+use crate::settings::{Durability, MqttSettings, Zone};
 
 impl Clients {
     /// The MQTT settings of a connection's zone.
@@ -52,5 +52,21 @@ impl Clients {
     pub(crate) fn mqtt_of(&self, key: SessionKey) -> &MqttSettings {
         let zone = self.sessions.get(key).map(|session| session.zone);
         self.settings.zone(zone.unwrap_or_default())
+    }
+
+    /// Whether sessions of a connection's listener are stored.
+    pub(crate) fn is_durable_listener(&self, key: ConnectionKey) -> bool {
+        let connection = self.connections.get(key);
+        self.store.journal().is_on()
+            && connection.is_some_and(|connection| {
+                let listener = self.listeners.of(connection.listener);
+                listener.durability != Durability::Memory
+            })
+    }
+
+    /// Whether the connection's CONNECT was accepted.
+    pub(crate) fn is_connected(&self, key: ConnectionKey) -> bool {
+        let connection = self.connections.get(key);
+        connection.is_some_and(|connection| connection.session.is_some())
     }
 }

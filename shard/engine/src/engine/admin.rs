@@ -1,6 +1,5 @@
 //! Handling inputs from the control plane.
 
-mod diagnostics;
 mod query;
 mod trace;
 mod trace_points;
@@ -8,7 +7,7 @@ mod trace_points;
 use std::sync::Arc;
 
 use wire_message::{Instant, Message, MessageRef};
-use wire_mqtt::ReasonCode;
+use wire_mqtt::{PacketId, ReasonCode};
 
 use super::Engine;
 use crate::access::{Grant, Granted, Permission};
@@ -17,12 +16,14 @@ use crate::interface::{AclTrigger, ControlInput, ControlOutput, ControlRequestId
 use crate::key::ConnectionKey;
 use crate::metrics::Gauges;
 
+pub(crate) use self::query::QueryHandler;
 pub(crate) use self::trace::Tracer;
+pub(crate) use self::trace_points::TraceHandler;
 
 impl Engine {
     pub(super) fn handle_control(&mut self, input: ControlInput, now: Instant, out: &mut Outputs) {
         match input {
-            ControlInput::Access(access) => self.change_access(access, now, out),
+            ControlInput::Access(access) => self.recheck_handler().replace_policy(access, now, out),
             ControlInput::Authenticated {
                 connection,
                 verdict,
@@ -36,7 +37,7 @@ impl Engine {
                     let exchange = connection.pending_mut().exchange.get_or_insert_default();
                     (exchange.answer, exchange.memory) = (Some(data), Some(memory));
                 }
-                self.resume(connection, Wait::Authenticated, out);
+                self.clients.resume(connection, Wait::Authenticated, out);
             }
             ControlInput::Authorized {
                 connection,
@@ -75,7 +76,7 @@ impl Engine {
                     received_at: now,
                     ..Message::as_ref(&message)
                 };
-                self.publish_own(Arc::new(message.to_message()));
+                self.event_handler().publish(Arc::new(message.to_message()));
             }
             ControlInput::Release(releases) => self.release_entries(releases),
             ControlInput::RuleEffects(id, effects) => {
@@ -83,7 +84,7 @@ impl Engine {
             }
             ControlInput::Rules(set) => self.change_rules(set, out),
             ControlInput::Streams(definitions) => self.declare_streams(&definitions, now, out),
-            ControlInput::Trace(wanted) => self.set_trace_targets(wanted),
+            ControlInput::Trace(wanted) => self.trace_handler().set_targets(wanted),
             ControlInput::Report(id) => self.report(id, out),
         }
     }
@@ -115,7 +116,7 @@ impl Engine {
             });
             pending.authenticated = Some(verdict);
         }
-        self.resume(key, Wait::Authenticated, out);
+        self.clients.resume(key, Wait::Authenticated, out);
     }
 
     /// Stores the external authorizer's reply for a packet or a session resume, and resumes the
@@ -141,7 +142,7 @@ impl Engine {
         } else {
             Wait::Inherited
         };
-        self.resume(key, wait, out);
+        self.clients.resume(key, wait, out);
     }
 
     fn congested(&self) -> u64 {
@@ -155,7 +156,7 @@ impl Engine {
     pub fn gauges(&self) -> Gauges {
         Gauges {
             connections: self.accepted_connections(),
-            live_connections: self.clients.live,
+            live_connections: self.clients.live(),
             congested_connections: self.congested(),
             sessions: self.clients.sessions.len() as u64,
             subscriptions: self.router.counts().all,
@@ -169,6 +170,14 @@ impl Engine {
             memory_pressure: self.clients.memory.pressure() as u64,
             nodes_filters: self.router.interest().remote_filter_count() as u64,
             nodes_unknown: self.router.interest().unknown_peer_count() as u64,
+        }
+    }
+
+    /// Measures the latency of an acknowledged delivery, if slow subscriber tracking is enabled.
+    #[inline]
+    pub(crate) fn note_ack_latency(&mut self, key: ConnectionKey, id: PacketId) {
+        if self.clients.diagnostics.slow().is_some() {
+            self.clients.measure_ack(key, id, self.router.routes());
         }
     }
 }

@@ -8,7 +8,7 @@ mod recheck;
 use wire_message::{ClientId, TopicRef};
 use wire_mqtt::{Connect, Publish, ReasonCode, Subscribe};
 
-use super::Engine;
+use super::admin::trace::Tracer;
 use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission};
 use crate::clients::{Authorization, Clients, Wait, rewritten, split_prefix};
 use crate::interface::{
@@ -17,7 +17,8 @@ use crate::interface::{
 use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::RewriteAction;
 
-pub(crate) use self::recheck::Recheck;
+pub(crate) use self::purge::PurgeHandler;
+pub(crate) use self::recheck::{Recheck, RecheckHandler};
 
 impl Clients {
     /// Evaluates the policy for a connected client. Also returns whether a rule matched.
@@ -45,10 +46,17 @@ impl Clients {
     }
 }
 
-impl Engine {
+/// Authorizes the actions of one packet.
+pub(crate) struct AclHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) tracer: &'a mut Option<Box<Tracer>>,
+}
+
+impl AclHandler<'_> {
     /// Authorizes a PUBLISH. Also returns the decision counts for the metrics.
+    #[inline]
     pub(super) fn authorize_publish(
-        &mut self,
+        self,
         key: ConnectionKey,
         session: SessionKey,
         publish: &Publish<'_>,
@@ -58,6 +66,17 @@ impl Engine {
         if !self.clients.authorizer.is_restricted() {
             return (Authorization::ALL, DecisionCounts::default());
         }
+        self.check_publish(key, session, publish, named, out)
+    }
+
+    fn check_publish(
+        mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        publish: &Publish<'_>,
+        named: TopicRef<'_>,
+        out: &mut Outputs,
+    ) -> (Authorization, DecisionCounts) {
         let action = AclAction::Publish {
             topic: self.clients.visible(session, named.as_str()),
             qos: publish.qos,
@@ -66,7 +85,7 @@ impl Engine {
         let (permission, is_matched) = self.clients.judge(session, &action);
         let checked = [(action, permission)];
         if self.tracer.is_some() {
-            self.note_acl_traces(key, |it| it.asker(session), &checked);
+            self.trace_decisions(key, |it| it.asker(session), &checked);
         }
         let authorization = if permission == Permission::Allow {
             Authorization::ALL
@@ -109,7 +128,7 @@ impl Engine {
         };
         let checked: Vec<_> = actions.map(judge).collect();
         if self.tracer.is_some() {
-            self.note_acl_traces(key, |it| it.asker(session), &checked);
+            self.trace_decisions(key, |it| it.asker(session), &checked);
         }
         let authorization = self.authorize_actions(key, session, &checked, out);
         let counts = self.decision_counts(key, session, &checked, &authorization, unmatched);
@@ -134,7 +153,7 @@ impl Engine {
         let (_, topic) = split_prefix(will.topic.as_str());
         let mut topic = rewritten(&settings.rewrite, topic, RewriteAction::Publish, names);
         if settings.acl_sees_mountpoint {
-            let identity = self.identity(key, connect, (client, granted));
+            let identity = self.clients.identity(key, connect, (client, granted));
             topic.to_mut().insert_str(0, &identity.mount);
         }
         let action = AclAction::Publish {
@@ -148,7 +167,7 @@ impl Engine {
         let permission = self.clients.authorizer.policy().permit(&who, &action);
         let principal = |clients: &Clients| clients.new_principal(key, connect, (client, granted));
         if self.tracer.is_some() {
-            self.note_acl_traces(key, principal, &[(action, permission)]);
+            self.trace_decisions(key, principal, &[(action, permission)]);
         }
         if permission == Permission::Allow {
             return Authorization::ALL;
@@ -197,7 +216,7 @@ impl Engine {
         for ((action, _), permission) in checked.iter().zip(&permissions) {
             if *permission != Permission::Allow {
                 let act = act(action.to_request());
-                let clients = &mut self.clients;
+                let clients = &mut *self.clients;
                 let why = (DenyReason::Access, ReasonCode::NotAuthorized);
                 clients.report_denial(&principal, act, why, out);
             }
@@ -212,7 +231,7 @@ impl Engine {
         principal: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
         checked: &[(AclAction<'_>, Permission)],
     ) {
-        let clients = &mut self.clients;
+        let clients = &mut *self.clients;
         let Some(connection) = clients.connections.get(key) else {
             return;
         };
@@ -242,7 +261,7 @@ impl Engine {
         let Some(pending) = pending.filter(|it| it.authorized.is_some()) else {
             return false;
         };
-        principal(&self.clients).is_some_and(|principal| {
+        principal(&*self.clients).is_some_and(|principal| {
             let actions = checked.iter().map(|(action, _)| *action);
             let authorizer = &self.clients.authorizer;
             authorizer.is_current(pending.deferred_by, &principal.who(), actions)
@@ -299,10 +318,10 @@ impl Engine {
         wishes: Vec<AclRequest>,
         out: &mut Outputs,
     ) -> Authorization {
-        let Some(asker) = asker(&self.clients) else {
+        let Some(asker) = asker(&*self.clients) else {
             return Authorization::Disconnect;
         };
-        self.park(key, Wait::Authorized);
+        self.clients.park(key, Wait::Authorized);
         let deferred_by = self.clients.authorizer.version();
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.pending_mut().deferred_by = deferred_by;
@@ -352,6 +371,21 @@ impl Engine {
             remembered: undecided - asked,
             of_superuser: if is_superuser { allowed } else { 0 },
             unmatched,
+        }
+    }
+
+    /// After the actions of a packet were authorized.
+    #[cold]
+    pub(crate) fn trace_decisions(
+        &mut self,
+        key: ConnectionKey,
+        principal: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
+        decisions: &[(AclAction<'_>, Permission)],
+    ) {
+        if let Some(tracer) = self.tracer.as_mut().filter(|it| it.has_rules())
+            && let Some(principal) = principal(&*self.clients)
+        {
+            tracer.record_decisions(&*self.clients, key, &principal, decisions);
         }
     }
 }

@@ -96,6 +96,12 @@ impl Cluster {
     pub(super) const fn barriers_passed(&self) -> u64 {
         self.barriers.passed()
     }
+
+    /// Nodes that are up and reachable from this shard.
+    pub(super) fn reached_nodes(&self) -> PeerSet {
+        let away = self.away;
+        self.members.up().without(away)
+    }
 }
 
 impl Engine {
@@ -115,12 +121,6 @@ impl Engine {
     /// Whether a shard ID addresses another node.
     pub(super) const fn is_node(&self, shard: ShardId) -> bool {
         shard.index() >= self.info.shards
-    }
-
-    /// Nodes that are up and reachable from this shard.
-    pub(super) fn reached_nodes(&self) -> PeerSet {
-        let away = self.cluster.away;
-        self.cluster.members.up().without(away)
     }
 
     /// Removes nodes with a full ring from the targets of a QoS 0 message, so that they do not

@@ -2,7 +2,6 @@
 
 mod accept;
 mod authenticate;
-mod client_id;
 mod disconnect;
 mod enhanced_auth;
 mod hold;
@@ -17,6 +16,7 @@ use core::num::NonZeroU32;
 use std::sync::Arc;
 
 use shard_session::{Negotiated, negotiate};
+use shard_topics::SubscriptionId;
 use wire_message::{ClientId, Instant};
 use wire_mqtt::{
     Connack, ConnackProperties, Connect, DecodeError, Packet, ReasonCode, UserProperties, Version,
@@ -32,11 +32,13 @@ use crate::access::{Granted, TransportInfo};
 use crate::admission::RETRY_AFTER;
 use crate::clients::{Clients, is_within_limits, limit, reference};
 use crate::interface::{Cause, DenyReason, Outputs};
-use crate::key::ConnectionKey;
+use crate::key::{ConnectionKey, SessionKey};
 
+pub(crate) use self::authenticate::AuthHandler;
 pub(crate) use self::disconnect::Detach;
+pub(crate) use self::resume::ResumeHandler;
 pub use self::streams::StreamInfo;
-pub(crate) use self::will::{PendingWills, RECORD_DUE};
+pub(crate) use self::will::{PendingWills, RECORD_DUE, WillHandler};
 
 impl Engine {
     pub(super) fn handle_connect(
@@ -73,14 +75,20 @@ impl Engine {
             self.clients.deny_will(principal, will, reason, out);
             return self.refuse_client(key, (connect, &client), reason, now, out);
         }
-        let granted = match self.admit_client(key, connect, &mut client, transport_info, out) {
-            None => return Step::Parked,
-            Some(Err(reason)) => {
-                return self.refuse_client(key, (connect, &client), reason, now, out);
-            }
-            Some(Ok(granted)) if self.is_held(key) => return self.hold(key, granted, out),
-            Some(Ok(granted)) => granted,
-        };
+        let granted =
+            match self
+                .auth_handler()
+                .admit_client(key, connect, &mut client, transport_info, out)
+            {
+                None => return Step::Parked,
+                Some(Err(reason)) => {
+                    return self.refuse_client(key, (connect, &client), reason, now, out);
+                }
+                Some(Ok(granted)) if self.auth_handler().is_held(key) => {
+                    return self.auth_handler().hold(key, granted, out);
+                }
+                Some(Ok(granted)) => granted,
+            };
         let renamed = granted.clone();
         let connect = &renamed.apply(connect);
         if let Some(reason) = self.deny_reason(key, connect, &terms, (&client, &granted)) {
@@ -238,9 +246,21 @@ impl Engine {
             ReasonCode::QuotaExceeded,
         ];
         if limits.contains(&reason) {
-            self.deny_connect(key, connect, connecting, (DenyReason::Limit, reason), out);
+            self.auth_handler().deny_connect(
+                key,
+                connect,
+                connecting,
+                (DenyReason::Limit, reason),
+                out,
+            );
         } else if reason == ReasonCode::ServerBusy {
-            self.deny_connect(key, connect, connecting, (DenyReason::Load, reason), out);
+            self.auth_handler().deny_connect(
+                key,
+                connect,
+                connecting,
+                (DenyReason::Load, reason),
+                out,
+            );
             let is_store = self.clients.store.journal().is_overfull();
             let limit = if is_store {
                 limit::STORE_BACKLOG
@@ -337,5 +357,43 @@ impl Engine {
         }
         let why = error.to_string();
         self.refuse_connect(key, error.reason_code(), Some(&why), now, out)
+    }
+
+    /// Loads a session for resumption and returns it with its denied subscriptions.
+    ///
+    /// # Errors
+    ///
+    /// The outcome of the CONNECT if it was parked or refused.
+    fn reopen(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        connecting: (&ClientId, &Granted),
+        session: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(SessionKey, Vec<SubscriptionId>), Step> {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.pending_mut().returns_to = Some(session);
+        }
+        let denied = match self
+            .resume_handler()
+            .denied_subscriptions(key, connect, connecting, session, out)
+        {
+            Some(Ok(denied)) => denied,
+            Some(Err(reason)) => return Err(self.refuse_connect(key, reason, None, now, out)),
+            None => return Err(Step::Parked),
+        };
+        if self.clients.must_load(session) {
+            self.park_for_load(key, now);
+            self.load(session, key, now, out);
+            return Err(Step::Parked);
+        }
+        if self.needs_promotion(key, connect, session)
+            && self.promote_session(key, session, now, out)
+        {
+            return Err(Step::Parked);
+        }
+        Ok((session, denied))
     }
 }

@@ -12,14 +12,25 @@ use wire_message::{
 };
 use wire_mqtt::{Connect, DisconnectProperties, SubscribeProperties, UserProperties};
 
-use super::Engine;
-use crate::clients::{Connection, EventClient};
+use super::publish::InternalPublishes;
+use crate::clients::{Clients, Connection, EventClient};
+use crate::interface::SampledDrop;
 use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::Router;
+use crate::settings::ShardInfo;
 
 /// A message about a client below `$SYS`: the last level of its topic, and the fields that are particular to it.
 type Notice = (&'static str, String);
 
-impl Engine {
+/// Raises client and session events, and queues `$SYS` messages.
+pub(crate) struct EventHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) internal: &'a mut InternalPublishes,
+    pub(crate) router: &'a Router,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl EventHandler<'_> {
     /// Whether rules want an event, and whether it goes below `$SYS`; `None` if neither is so.
     #[inline]
     fn event_targets(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
@@ -41,7 +52,7 @@ impl Engine {
         else {
             return;
         };
-        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
         let connection = clients.connections.get(connection);
         let Some((connection, session)) = connection.zip(clients.sessions.get(key)) else {
             return;
@@ -78,7 +89,7 @@ impl Engine {
         else {
             return;
         };
-        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
         let Some(session) = clients.sessions.get(key) else {
             return;
         };
@@ -108,7 +119,7 @@ impl Engine {
         if !self.clients.settings.events.moved || !self.has_system_subscribers() {
             return;
         }
-        let clients = &self.clients;
+        let clients = &*self.clients;
         let connection = clients.connections.get(connection);
         let Some((connection, session)) = connection.zip(clients.sessions.get(key)) else {
             return;
@@ -169,7 +180,7 @@ impl Engine {
         event: Event<'_>,
         (to_rules, to_system): (bool, bool),
     ) {
-        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
         if to_rules && let Some(session) = clients.sessions.get(key) {
             let view = EventClient::of_session(session, &clients.connections);
             let (own, mut event) = (view.client(), event);
@@ -212,11 +223,24 @@ impl Engine {
             return;
         };
         let message = broker_message(topic, payload.as_bytes(), self.clients.now);
-        self.publish_own(Arc::new(message));
+        self.publish(Arc::new(message));
     }
 
     const fn unix_s(&self) -> u64 {
         self.info.clock.at(self.clients.now).0 / 1000
+    }
+
+    /// Queues an internal publish, or drops and counts it if the queue is full.
+    pub(crate) fn publish(&mut self, message: Arc<Message>) {
+        if self.internal.has_room() {
+            self.internal.push(message, Vec::new());
+        } else {
+            self.clients.counters.messages_dropped += 1;
+            self.clients.counters.messages_dropped_backlog_full += 1;
+            let topic = message.topic().as_str().as_bytes();
+            self.clients
+                .sample_drop(SampledDrop::BacklogFull, message.publisher(), topic);
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod redispatch;
 mod retain_or_delay;
 mod route;
 mod rules;
+mod sources;
 
 use core::num::NonZeroU16;
 
@@ -32,9 +33,9 @@ use crate::persistence::Watermarks;
 
 use crate::settings::RewriteAction;
 
-pub(crate) use self::backpressure::Shedding;
-pub(crate) use self::delayed::{DelayError, Delayed};
-pub(crate) use self::group_backlog::GroupBacklog;
+pub(crate) use self::backpressure::{BackpressureHandler, Shedding};
+pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler};
+pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog};
 pub(crate) use self::internal::InternalPublishes;
 pub(crate) use self::route::{LocalScope, Routed, Scope};
 
@@ -198,7 +199,8 @@ impl Engine {
         };
         let check = ("publish", named.as_ref().as_str(), 0);
         let (authorization, decision_counts) =
-            self.authorize_publish(key, session, publish, named.as_ref(), out);
+            self.acl_handler()
+                .authorize_publish(key, session, publish, named.as_ref(), out);
         if !authorization.allows_all() {
             self.clients
                 .raise_authorization(session, check, (&authorization, decision_counts));

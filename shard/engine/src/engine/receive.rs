@@ -38,19 +38,20 @@ impl Engine {
         out: &mut Outputs,
     ) -> Received {
         self.clients.now = now;
-        if self.stopping != Stopping::No && self.is_connected(key) {
+        if self.stopping != Stopping::No && self.clients.is_connected(key) {
             // The shutdown could cut off the acknowledgement, and the client would send a
             // duplicate.
             let next = Next::Paused;
             return Received { consumed: 0, next };
         }
         if self.tracer.is_some() {
-            self.trace_receiving(key);
+            self.trace_handler().receiving(key);
         }
         let received = self.receive(key, bytes, now, out);
         self.end_fast(key, out);
         if self.tracer.is_some() {
-            self.trace_received(key, bytes, received, now, out);
+            self.trace_handler()
+                .received(key, bytes, received, now, out);
         }
         self.settle(now, out);
         received
@@ -169,7 +170,8 @@ impl Engine {
             self.prefetch_routes(key, following, out);
         }
         if self.tracer.is_some() {
-            self.send_acl_traces(&rest[..size], step, now, out);
+            self.trace_handler()
+                .send_acl_traces(&rest[..size], step, now, out);
         }
         match step {
             Step::Done => Ok(size),
@@ -199,7 +201,10 @@ impl Engine {
             return Step::Gone;
         };
         let (version, connected) = (connection.version, connection.session.is_some());
-        if connected && (!self.has_reply_room(key) || !self.charge_rate_limits(key, bytes, now)) {
+        if connected
+            && (!self.clients.has_reply_room(key)
+                || !self.clients.charge_rate_limits(key, bytes, now))
+        {
             return Step::Parked;
         }
         if connected && let Some(step) = self.waits_for_store(key, now, out) {
@@ -255,7 +260,11 @@ impl Engine {
             return self.close(key, now, out);
         };
         let method = connect.properties.authentication_method;
-        if method.is_some() && self.challenge_connect(key, method, bytes, out) {
+        if method.is_some()
+            && self
+                .auth_handler()
+                .challenge_connect(key, method, bytes, out)
+        {
             return Step::Done;
         }
         self.handle_connect(key, connect, now, out)

@@ -53,7 +53,9 @@ impl Engine {
                 self.backlog_page_done(*page, now, out);
             }
             (Request::Retained(session), RingReply::Retained(_, chunk)) => {
-                self.retained_answered(session, from, chunk.map(|chunk| *chunk), now, out);
+                self.replay_handler()
+                    .handle_reply(session, from, chunk.map(|chunk| *chunk), now);
+                self.pump(session, now, out);
             }
             (Request::Route(key), RingReply::Route(_, query)) => {
                 for (_, route) in query.into_routes() {

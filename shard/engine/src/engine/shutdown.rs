@@ -11,7 +11,7 @@ use wire_mqtt::ReasonCode;
 use super::Engine;
 use crate::clients::TimerId;
 use crate::interface::{ControlOutput, Outputs};
-use crate::key::{ConnectionKey, SessionKey};
+use crate::key::SessionKey;
 
 /// The phase of a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,12 +59,6 @@ impl Engine {
         self.clients.stored(key).is_some() && will.is_some_and(|will| will.delay_s() > 0)
     }
 
-    /// Whether the connection's CONNECT was accepted.
-    pub(super) fn is_connected(&self, key: ConnectionKey) -> bool {
-        let connection = self.clients.connections.get(key);
-        connection.is_some_and(|connection| connection.session.is_some())
-    }
-
     pub(super) fn stop_timer(&mut self, now: Instant, out: &mut Outputs) {
         if let Stopping::Confirming(latest) = self.stopping {
             return self.finish_stop(latest, now, out);
@@ -84,7 +78,7 @@ impl Engine {
         let connections: Vec<_> = connections.map(|(key, _)| key).collect();
         for connection in connections {
             // [v5 4.13.2-1].
-            if self.is_connected(connection) {
+            if self.clients.is_connected(connection) {
                 self.disconnect(connection, ReasonCode::ServerShuttingDown, now, out);
             } else if self.is_proxied(connection) {
                 self.end_proxied(connection, ReasonCode::ServerShuttingDown, now, out);

@@ -3,7 +3,6 @@
 mod backpressure;
 mod commit;
 mod completion;
-mod group_backlog;
 mod load;
 mod paging;
 mod promote;
@@ -11,6 +10,5 @@ mod qos2_internal;
 mod qos2_receipts;
 mod recovery;
 
-pub(crate) use self::group_backlog::BacklogRead;
 pub(crate) use self::qos2_internal::InternalDedup;
 pub use self::recovery::Restored;

@@ -2,7 +2,6 @@
 //!
 //! SUBACK is sent once all owners, and optionally all nodes, have confirmed.
 
-mod cluster_wait;
 mod interest;
 mod options;
 mod persistent;
@@ -13,14 +12,14 @@ mod unsubscribe;
 
 use core::num::NonZeroU32;
 use core::time::Duration;
-use store_model::StreamStart;
 
 use shard_table::Slab;
 use shard_topics::{Presence, SessionIndex, Subscription, SubscriptionId};
+use store_model::StreamStart;
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
-use self::options::{start_property, wanted};
+use self::options::{start_property, wait_property, wanted};
 use super::Engine;
 use super::receive::Step;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
@@ -31,7 +30,9 @@ use crate::routing::Request;
 use crate::settings::RewriteAction;
 use crate::streams::is_stream_group;
 
+pub(crate) use self::interest::InterestHandler;
 pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
+pub(crate) use self::retained_replay::ReplayHandler;
 
 /// SUBSCRIBEs that await answers. One for each connection at the most.
 pub(crate) type Subscribing = Slab<Progress, OfSubscribe>;
@@ -96,8 +97,9 @@ impl Engine {
         if subscribe.requests.iter().any(violates) {
             return self.disconnect(key, ReasonCode::ProtocolError, now, out);
         }
-        let (authorization, decision_counts) =
-            self.authorize_subscribe(key, session, subscribe, out);
+        let (authorization, decision_counts) = self
+            .acl_handler()
+            .authorize_subscribe(key, session, subscribe, out);
         self.clients.counters.count_decisions(decision_counts);
         self.clients
             .raise_subscribe(session, subscribe, (&authorization, decision_counts));
@@ -144,7 +146,8 @@ impl Engine {
             items.push(item);
         }
         self.count_subscribe(&items);
-        let waits = self.waits_for_nodes(session, subscribe);
+        let waits = wait_property(subscribe)
+            .unwrap_or_else(|| self.clients.mqtt_of(session).subscribe_everywhere);
         let packet = Some((subscribe.packet_id, waits));
         self.start_subscribing(key, session, packet, items, now, out);
         Step::Done
@@ -306,7 +309,7 @@ impl Engine {
         let key = self.subscribing.insert(progress);
         self.subscribe_slice(key, now, out);
         if self.subscribing.contains(key) && packet_id.is_some() {
-            self.park(connection, Wait::Subscribed);
+            self.clients.park(connection, Wait::Subscribed);
         }
     }
 
@@ -350,9 +353,12 @@ impl Engine {
             return;
         };
         let filter = filter.to_owned();
-        let (owner, index) = (self.exclusive_owner(&filter), SessionIndex(session.index()));
+        let (owner, index) = (
+            self.interest_handler().exclusive_owner(&filter),
+            SessionIndex(session.index()),
+        );
         if owner == self.info.shard {
-            let claimed = self.claim(&filter, owner, index);
+            let claimed = self.interest_handler().claim(&filter, owner, index);
             self.claim_answered(key, place, claimed, out);
         } else {
             self.await_answer(key);

@@ -24,8 +24,8 @@ impl Engine {
             self.scan_interest(out);
         }
         let mut budget = TIMERS_PER_TURN_MAX;
-        while let Some(bits) = self.clients.wheel.poll(now, &mut budget) {
-            match TimerId::from_bits(bits) {
+        while let Some(timer) = self.clients.poll_timer(now, &mut budget) {
+            match timer {
                 TimerId::Cluster => self.tick_cluster(now, out),
                 TimerId::Connection(key) => self.connection_timer(key, now, out),
                 TimerId::Denials => self.clients.report_omitted(out),
@@ -41,7 +41,7 @@ impl Engine {
                 TimerId::Stop => self.stop_timer(now, out),
                 TimerId::Streams => self.tick_streams(now, out),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
-                TimerId::ExternalRecheck => self.external_recheck_timer(now, out),
+                TimerId::ExternalRecheck => self.recheck_handler().external_timer(now, out),
             }
         }
         self.settle(now, out);
@@ -54,7 +54,7 @@ impl Engine {
         if self.ready_internal() > 0 || has_changes || self.has_turn_to_end() {
             return Some(Instant::ZERO);
         }
-        let wheel = self.clients.wheel.next_due();
+        let wheel = self.clients.next_timer();
         wheel.into_iter().chain(self.interest_scan_due()).min()
     }
 
@@ -92,10 +92,10 @@ impl Engine {
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
         {
-            self.resume(key, wait, out);
+            self.clients.resume(key, wait, out);
         }
         if is_refused {
-            self.resume(key, Wait::Store, out);
+            self.clients.resume(key, Wait::Store, out);
         }
         if let Some(session) = paced {
             self.pump(session, now, out);

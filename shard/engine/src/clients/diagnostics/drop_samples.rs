@@ -1,7 +1,7 @@
 //! Examples of drops that are too frequent to record one by one.
 
 use store_model::WallClock;
-use wire_message::{ClientId, Instant, PublisherId};
+use wire_message::{ClientId, Instant, MessageRef, PublisherId};
 
 use super::truncated;
 use crate::clients::Clients;
@@ -87,6 +87,18 @@ impl Clients {
         };
         let all = &self.diagnostics.recent.samples;
         all.samples.iter().map(view).collect()
+    }
+
+    /// Counts a publish. `any` is whether it had a subscriber.
+    pub(crate) fn count_published(&mut self, message: &MessageRef<'_>, any: bool) {
+        let counters = &mut self.counters;
+        counters.messages_publish += 1;
+        if !any {
+            counters.messages_dropped += 1;
+            counters.messages_dropped_no_subscribers += 1;
+            let topic = message.topic.as_str().as_bytes();
+            self.sample_drop(SampledDrop::NoSubscribers, message.publisher, topic);
+        }
     }
 }
 

@@ -43,4 +43,23 @@ impl Clients {
             out.actions.push(Output::Ask(id, read));
         }
     }
+
+    /// Whether a session must be read before its client can be connected.
+    pub(crate) fn must_load(&self, key: SessionKey) -> bool {
+        let Some(session) = self.sessions.get(key) else {
+            return false;
+        };
+        let on_disk = |disk: &crate::persistence::StoredState| disk.more && !disk.is_loaded;
+        session.is_stored() && (session.unread || session.disk.as_deref().is_some_and(on_disk))
+    }
+
+    pub(crate) fn is_moving(&self, key: SessionKey, number: u64) -> bool {
+        let session = self.sessions.get(key);
+        let moving = &self.writing.moving;
+        session.is_some_and(|session| {
+            let disk = session.disk.as_ref();
+            moving.contains_key(&(session.number, number))
+                || disk.is_some_and(|disk| disk.is_gone(number))
+        })
+    }
 }

@@ -9,18 +9,26 @@ mod delayed;
 mod messages;
 mod retained;
 mod slow;
-mod subscribe;
 mod subscriptions;
 mod topics;
 
-use wire_message::Instant;
-use wire_mqtt::ReasonCode;
+use store_model::limits::PENDING_READS_MAX;
+use store_model::{Answer, DelayedKey, Operation, Read};
+use wire_message::{FilterTarget, Instant};
+use wire_mqtt::{ReasonCode, UserProperties};
 
 use crate::access::NEVER_AUTHORIZED;
+use crate::clients::Clients;
 use crate::engine::Engine;
-use crate::engine::subscribe::Requested;
-use crate::interface::{AdminQuery, AdminReply, ControlRequestId, ListPage, Outputs, PageRequest};
+use crate::engine::publish::Delayed;
+use crate::engine::subscribe::{Requested, RetainedStore};
+use crate::interface::{
+    AdminQuery, AdminReply, ControlRequestId, DelayedId, ListPage, Outputs, PageRequest,
+};
 use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
+use crate::persistence::Reader;
+use crate::routing::Router;
+use crate::settings::{RewriteAction, ShardInfo};
 
 /// A page of a list that is being collected.
 struct Search<T> {
@@ -66,6 +74,15 @@ impl<T> Search<T> {
     }
 }
 
+/// Answers the read-only admin queries.
+pub(crate) struct QueryHandler<'a> {
+    pub(crate) clients: &'a Clients,
+    pub(crate) router: &'a Router,
+    pub(crate) retained: &'a RetainedStore,
+    pub(crate) delayed: &'a Delayed,
+    pub(crate) info: &'a ShardInfo,
+}
+
 impl Engine {
     /// Executes an admin query. Returns `None` if the reply follows later.
     pub(super) fn admin_query(
@@ -76,10 +93,16 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<AdminReply> {
         Some(match inquiry {
-            AdminQuery::Access(request) => AdminReply::Access(self.list_access(&request)),
+            AdminQuery::Access(request) => {
+                AdminReply::Access(self.query_handler().list_access(&request))
+            }
             AdminQuery::Cancel(id) => return self.cancel_delayed(question, id, out),
-            AdminQuery::Clients(wanted) => AdminReply::Clients(self.list_clients(&wanted)),
-            AdminQuery::Delayed(behind) => AdminReply::Delayed(self.list_delayed(behind)),
+            AdminQuery::Clients(wanted) => {
+                AdminReply::Clients(self.query_handler().list_clients(&wanted))
+            }
+            AdminQuery::Delayed(behind) => {
+                AdminReply::Delayed(self.query_handler().list_delayed(behind))
+            }
             AdminQuery::Drops => self.clients.recent_drops(self.info.clock),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::DeleteRetained(topic) => {
@@ -87,7 +110,7 @@ impl Engine {
             }
             AdminQuery::ClearAclCache(None) => {
                 self.clients.authorizer.invalidate(None);
-                self.recheck_all(NEVER_AUTHORIZED, now);
+                self.recheck_handler().recheck_all(NEVER_AUTHORIZED, now);
                 AdminReply::Done(true)
             }
             AdminQuery::ClearAclCache(Some(client)) => {
@@ -99,21 +122,29 @@ impl Engine {
                 self.clients.diagnostics.track_slow(settings);
                 AdminReply::Done(true)
             }
-            AdminQuery::SlowRecords => AdminReply::SlowRecords(self.list_kept_slow(now)),
+            AdminQuery::SlowRecords => {
+                AdminReply::SlowRecords(self.query_handler().list_slow_records(now))
+            }
             AdminQuery::Import(partition, chunk) => {
                 return self.import(question, partition, &chunk, now, out);
             }
-            AdminQuery::Messages(wanted) => AdminReply::Messages(self.list_messages(&wanted)),
+            AdminQuery::Messages(wanted) => {
+                AdminReply::Messages(self.query_handler().list_messages(&wanted))
+            }
             AdminQuery::Publish(postings) => {
                 return self.publish_requests(question, &postings, now);
             }
             AdminQuery::ReadStore(read) => return self.start_admin_read(question, read),
-            AdminQuery::Retained(query) => AdminReply::Retained(self.list_retained(query, now)),
-            AdminQuery::Slow(wanted) => AdminReply::Slow(self.list_slow(&wanted, now)),
+            AdminQuery::Retained(query) => {
+                AdminReply::Retained(self.query_handler().list_retained(query, now))
+            }
+            AdminQuery::Slow(wanted) => {
+                AdminReply::Slow(self.query_handler().list_slow(&wanted, now))
+            }
             AdminQuery::Stream(name, query) => {
                 return self.query_stream(question, name, query, out);
             }
-            AdminQuery::TopicCounts => AdminReply::TopicCounts(self.topic_counts()),
+            AdminQuery::TopicCounts => AdminReply::TopicCounts(self.trace_handler().topic_counts()),
             AdminQuery::Subscribe(wish) => {
                 let asked = Requested {
                     text: &wish.filter,
@@ -122,14 +153,20 @@ impl Engine {
                 AdminReply::Subscribed(self.subscribe_client(&wish.client, &asked, now, out))
             }
             AdminQuery::Subscriptions(wanted) => {
-                AdminReply::Subscriptions(self.list_subscriptions(&wanted))
+                AdminReply::Subscriptions(self.query_handler().list_subscriptions(&wanted))
             }
-            AdminQuery::Topics(wanted) => AdminReply::Topics(self.list_topics(&wanted)),
+            AdminQuery::Topics(wanted) => {
+                AdminReply::Topics(self.query_handler().list_topics(&wanted))
+            }
             AdminQuery::Unsubscribe(client, filter) => {
                 AdminReply::Subscribed(self.unsubscribe_client(&client, &filter, out))
             }
-            AdminQuery::RemoteInterest(text) => AdminReply::RemoteInterest(self.wanted_far(&text)),
-            AdminQuery::HasInterest(texts) => AdminReply::HasInterest(self.want_topics(&texts)),
+            AdminQuery::RemoteInterest(text) => {
+                AdminReply::RemoteInterest(self.query_handler().remote_interest(&text))
+            }
+            AdminQuery::HasInterest(texts) => {
+                AdminReply::HasInterest(self.query_handler().has_interest(&texts))
+            }
             AdminQuery::Diagnostics(client) => {
                 let clock = self.info.clock;
                 AdminReply::Diagnostics(self.clients.diagnostics.recent_mut().of(&client, clock))
@@ -160,5 +197,67 @@ impl Engine {
             self.end_session(key, now, out);
         }
         true
+    }
+
+    /// Cancels a delayed message. For a replicated one, the reply follows the commit.
+    fn cancel_delayed(
+        &mut self,
+        question: ControlRequestId,
+        id: DelayedId,
+        out: &mut Outputs,
+    ) -> Option<AdminReply> {
+        let place = (id.due, id.number);
+        let is_pending = self.delayed.get(place).is_some();
+        if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
+            self.clients
+                .store
+                .push(Operation::DropDelayed { due, number });
+            if number.partition().is_some() {
+                self.answer_when_durable(question, self.clients.waits_written(), out);
+                return None;
+            }
+        }
+        Some(AdminReply::Done(is_pending))
+    }
+
+    /// Starts a store read for the control plane. Returns a reply only if it is refused: half of the read slots are reserved for clients.
+    fn start_admin_read(&mut self, question: ControlRequestId, read: Read) -> Option<AdminReply> {
+        let store = &self.clients.store;
+        if !store.journal().is_on() || store.reads().len() >= PENDING_READS_MAX / 2 {
+            return Some(AdminReply::Stored(
+                Box::new(Answer::Unreadable),
+                self.info.clock,
+            ));
+        }
+        self.clients.ask_for(Reader::Admin(question), read);
+        None
+    }
+
+    /// Subscribes a client. Returns the SUBACK reason code, or `None` if it is not connected.
+    fn subscribe_client(
+        &mut self,
+        client: &str,
+        asked: &Requested<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<ReasonCode> {
+        let key = self.clients.find(client)?;
+        let connection = self.clients.sessions.get(key)?.connection?;
+        Some(self.subscribe_for_operator(connection, key, asked, now, out))
+    }
+
+    /// Unsubscribes a client. Returns the UNSUBACK reason code, or `None` if it has no session.
+    fn unsubscribe_client(
+        &mut self,
+        client: &str,
+        filter: &str,
+        out: &mut Outputs,
+    ) -> Option<ReasonCode> {
+        let key = self.clients.find(client)?;
+        let named = self.clients.name(key, filter, RewriteAction::Subscribe);
+        Some(match FilterTarget::parse(&named) {
+            Err(_) => ReasonCode::TopicFilterInvalid,
+            Ok(target) => self.unsubscribe(key, target, UserProperties::default(), out),
+        })
     }
 }

@@ -5,17 +5,23 @@ use std::sync::Arc;
 use wire_message::{Instant, TopicFilter};
 
 use super::trace::{TraceContext, Tracer};
-use crate::access::{AclAction, Permission};
 use crate::clients::Clients;
-use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::interface::{Outputs, OwnedPrincipal, Received, TopicCounts, TraceTarget};
+use crate::interface::{Outputs, Received, TopicCounts, TraceTarget};
 use crate::key::ConnectionKey;
+use crate::settings::ShardInfo;
 
-impl Engine {
+/// Passes packets to the tracer, if there is one.
+pub(crate) struct TraceHandler<'a> {
+    pub(crate) tracer: &'a mut Option<Box<Tracer>>,
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl TraceHandler<'_> {
     /// Replaces the trace targets.
-    pub(super) fn set_trace_targets(&mut self, targets: Arc<[TraceTarget]>) {
-        self.tracer = Tracer::new(targets, self.tracer.as_deref());
+    pub(super) fn set_targets(&mut self, targets: Arc<[TraceTarget]>) {
+        *self.tracer = Tracer::new(targets, self.tracer.as_deref());
         self.clients
             .authorizer
             .set_traced(self.tracer.as_deref().is_some_and(Tracer::has_rules));
@@ -29,24 +35,9 @@ impl Engine {
 
     /// Before the bytes of a connection are handled.
     #[cold]
-    pub(crate) fn trace_receiving(&mut self, key: ConnectionKey) {
-        if let Some(tracer) = &mut self.tracer {
-            tracer.receiving(&self.clients, key);
-        }
-    }
-
-    /// After the actions of a packet were authorized.
-    #[cold]
-    pub(crate) fn note_acl_traces(
-        &mut self,
-        key: ConnectionKey,
-        principal: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
-        decisions: &[(AclAction<'_>, Permission)],
-    ) {
-        if let Some(tracer) = self.tracer.as_mut().filter(|it| it.has_rules())
-            && let Some(principal) = principal(&self.clients)
-        {
-            tracer.record_decisions(&self.clients, key, &principal, decisions);
+    pub(crate) fn receiving(&mut self, key: ConnectionKey) {
+        if let Some(tracer) = &mut *self.tracer {
+            tracer.receiving(&*self.clients, key);
         }
     }
 
@@ -66,7 +57,7 @@ impl Engine {
 
     /// After the bytes of a connection were handled.
     #[cold]
-    pub(crate) fn trace_received(
+    pub(crate) fn received(
         &mut self,
         key: ConnectionKey,
         bytes: &[u8],
@@ -81,14 +72,14 @@ impl Engine {
 
     /// At the end of each call.
     #[cold]
-    pub(crate) fn trace_sent(&mut self, now: Instant, out: &mut Outputs) {
+    pub(crate) fn sent(&mut self, now: Instant, out: &mut Outputs) {
         if let Some((tracer, context)) = self.tracing(now) {
             tracer.sent(context, out);
         }
     }
 
     fn tracing(&mut self, now: Instant) -> Option<(&mut Tracer, TraceContext<'_>)> {
-        let (clients, clock) = (&self.clients, self.info.clock);
+        let (clients, clock) = (&*self.clients, self.info.clock);
         Some((
             self.tracer.as_deref_mut()?,
             TraceContext {

@@ -9,15 +9,23 @@ use wire_mqtt::PacketId;
 
 use crate::access::{AclAction, Permission};
 use crate::clients::{Clients, Session};
-use crate::engine::Engine;
 use crate::key::SessionKey;
+use crate::routing::Router;
+use crate::settings::ShardInfo;
 
-impl Engine {
+/// Drops the pending messages that a client may no longer receive.
+pub(crate) struct PurgeHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) router: &'a mut Router,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl PurgeHandler<'_> {
     /// Drops the messages queued in memory that match none of the session's subscriptions. MQTT 5.0
     /// section 3.10.4 allows this for messages that have not been sent.
     pub(crate) fn purge(&mut self, key: SessionKey) {
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
-        let clients = &mut self.clients;
+        let clients = &mut *self.clients;
         let Some(session) = clients.sessions.get_mut(key) else {
             return;
         };
@@ -44,7 +52,7 @@ impl Engine {
             return;
         };
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
-        let (clients, subscriptions) = (&self.clients, &session.subscriptions);
+        let (clients, subscriptions) = (&*self.clients, &session.subscriptions);
         let unauthorized = session.outbound.in_flight().filter(|(_, delivery)| {
             let Some(delivery) = delivery else {
                 return false;

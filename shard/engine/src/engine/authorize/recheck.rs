@@ -3,24 +3,23 @@
 //! New packets are checked against the new policy at once. Sessions are rechecked a few per turn.
 
 mod external;
+mod revoke;
 
 use core::iter;
 use std::sync::Arc;
 
 use shard_topics::SubscriptionId;
-use wire_message::{FilterTarget, Instant, Qos};
-use wire_mqtt::{ReasonCode, UserProperties};
-
-use crate::access::{Access, AclRequest, NEVER_AUTHORIZED, Permission};
-use crate::clients::{Connection, Placeholders, TimerId, named};
-use crate::engine::Engine;
-use crate::engine::events::text_as_indexed;
-use crate::interface::{Cause, ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
-use crate::key::SessionKey;
-use crate::limits::RECHECKS_PER_TURN_MAX;
-use crate::settings::RewriteAction;
+use wire_message::{Instant, Qos};
+use wire_mqtt::ReasonCode;
 
 use self::external::ExternalRecheck;
+use crate::access::{Access, AclRequest, Permission};
+use crate::clients::{Clients, Connection, Placeholders, TimerId};
+use crate::engine::events::text_as_indexed;
+use crate::interface::{ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::Router;
+use crate::settings::ShardInfo;
 
 /// The re-authorization of sessions after the access policy has changed.
 #[derive(Debug, Default)]
@@ -59,9 +58,26 @@ struct RecheckVerdict {
     undecided: Vec<(Entitlement, AclRequest)>,
 }
 
-impl Engine {
+/// What the engine must do with a session after revoking its denied entitlements.
+#[derive(Clone, Copy, Debug)]
+enum RecheckAction {
+    Keep,
+    Disconnect(ConnectionKey, ReasonCode),
+    /// Queue it for the external authorizer.
+    Defer,
+}
+
+/// Checks sessions against the current policy, and returns what must be revoked.
+pub(crate) struct RecheckHandler<'a> {
+    pub(crate) recheck: &'a mut Recheck,
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) router: &'a Router,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl RecheckHandler<'_> {
     /// Installs a new access policy and starts a recheck.
-    pub(crate) fn change_access(
+    pub(crate) fn replace_policy(
         &mut self,
         access: Arc<dyn Access>,
         now: Instant,
@@ -96,87 +112,68 @@ impl Engine {
         };
     }
 
-    /// Rechecks the next batch of sessions.
-    pub(crate) fn continue_recheck(&mut self, now: Instant, out: &mut Outputs) {
-        let mut visited = 0;
-        while visited < RECHECKS_PER_TURN_MAX {
-            let Some(round) = self.recheck.round else {
-                return;
-            };
+    /// Advances the pass. Returns a session, and the policy version that it was last checked against.
+    fn next_session(&mut self) -> Option<(SessionKey, u64)> {
+        loop {
+            let round = self.recheck.round.as_mut()?;
             let key = self.clients.sessions.key_from(round.next);
-            let key = key.filter(|key| !round.has_wrapped || key.index() < round.start);
-            let Some(key) = key else {
-                let wrapped = Round {
-                    next: 0,
-                    has_wrapped: true,
-                    since: round.from_first,
-                    from_first: self.clients.authorizer.policy().acl_version(),
-                    ..round
-                };
-                self.recheck.round = (!round.has_wrapped && round.start > 0).then_some(wrapped);
-                continue;
+            if let Some(key) = key.filter(|key| !round.has_wrapped || key.index() < round.start) {
+                round.next = key.index() + 1;
+                return Some((key, round.since));
+            }
+            let wrapped = Round {
+                next: 0,
+                has_wrapped: true,
+                since: round.from_first,
+                from_first: self.clients.authorizer.policy().acl_version(),
+                ..*round
             };
-            self.recheck.round = Some(Round {
-                next: key.index() + 1,
-                ..round
-            });
-            let session = self.clients.sessions.get(key);
-            visited += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
-            self.recheck_session(key, round.since, now, out);
+            self.recheck.round = (!round.has_wrapped && round.start > 0).then_some(wrapped);
         }
-        self.clients.schedule(now, TimerId::Recheck);
     }
 
-    /// Rechecks a connected client, ignoring earlier decisions, as when its identity has changed.
-    pub(crate) fn recheck_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        self.recheck.external.discard_answer(key);
-        self.recheck_session(key, NEVER_AUTHORIZED, now, out);
-    }
-
-    /// Rechecks a session that was last checked against policy version `since`. For an offline
-    /// session, only the will is checked.
-    fn recheck_session(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
-        let Some(session) = self.clients.sessions.get(key) else {
-            return;
-        };
+    /// Checks a session that was last checked against policy version `since`, and returns its denied entitlements.
+    /// For an offline session, only the will is checked.
+    fn check_session(
+        &mut self,
+        key: SessionKey,
+        since: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<(Vec<(Entitlement, AclRequest)>, RecheckAction)> {
+        let session = self.clients.sessions.get(key)?;
         let Some(connection_key) = session.connection else {
             self.recheck_offline_will(key, out);
-            return;
+            return None;
         };
-        let Some(connection) = self.clients.connections.get(connection_key) else {
-            return;
-        };
+        let connection = self.clients.connections.get(connection_key)?;
         let principal = session.who(connection, &self.clients.listeners);
-        let time = self.info.clock.at(now);
-        let authorizer = &self.clients.authorizer;
+        let (authorizer, time) = (&self.clients.authorizer, self.info.clock.at(now));
         let by_session = || authorizer.session_disconnect_reason(&principal, &session.client, time);
-        if let Some(reason) = authorizer
-            .policy()
-            .disconnect_reason(&principal, time)
-            .or_else(by_session)
-        {
+        let reason = authorizer.policy().disconnect_reason(&principal, time);
+        if let Some(reason) = reason.or_else(by_session) {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
-            // Revoke a denied will first, or the disconnect would publish it.
+            // A denied will must be revoked, or the disconnect would publish it.
             let mut denied = self.recheck_entitlements(key, since, now).denied;
             denied.retain(|(entitlement, _)| *entitlement == Entitlement::Will);
-            self.revoke_entitlements(key, &denied, out);
             // MQTT 5.0 section 3.14.2.1: Banned is not a DISCONNECT reason code.
             let reason = if reason == ReasonCode::Banned {
                 ReasonCode::AdministrativeAction
             } else {
                 reason
             };
-            self.disconnect(connection_key, reason, now, out);
-            return;
+            return Some((denied, RecheckAction::Disconnect(connection_key, reason)));
         }
-        if !self.clients.authorizer.is_restricted() {
-            return;
+        if !authorizer.is_restricted() {
+            return None;
         }
         let RecheckVerdict { denied, undecided } = self.recheck_entitlements(key, since, now);
-        self.revoke_entitlements(key, &denied, out);
-        if !undecided.is_empty() {
-            self.queue_external_recheck(key, since, now, out);
-        }
+        let action = if undecided.is_empty() {
+            RecheckAction::Keep
+        } else {
+            RecheckAction::Defer
+        };
+        Some((denied, action))
     }
 
     /// Saves a disconnecting client's identity with its delayed will, for later rechecks.
@@ -224,7 +221,7 @@ impl Engine {
     /// after version `since` affects them.
     fn recheck_entitlements(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
         let mut checked = RecheckVerdict::default();
-        let clients = &self.clients;
+        let clients = &*self.clients;
         let Some(session) = clients.sessions.get(key) else {
             return checked;
         };
@@ -239,9 +236,9 @@ impl Engine {
             grant: session.grant(),
         };
         let principal = session.who(connection, &clients.listeners);
-        let automatic = self.automatic_filters(&holder, session.mount());
+        let automatic = self.clients.automatic_filters(&holder, session.mount());
         let is_automatic = |id| {
-            let subscription = self.subscription(key, id);
+            let subscription = self.filter_and_qos(key, id);
             subscription.is_some_and(|(text, _)| automatic.contains(&text))
         };
         let ids = session.subscriptions.as_slice().iter();
@@ -285,7 +282,7 @@ impl Engine {
     ) -> Option<AclRequest> {
         match entitlement {
             Entitlement::Subscription(id) => {
-                let (text, qos) = self.subscription(key, id)?;
+                let (text, qos) = self.filter_and_qos(key, id)?;
                 let filter = self.clients.visible(key, &text).into();
                 Some(AclRequest::Subscribe { filter, qos })
             }
@@ -301,70 +298,9 @@ impl Engine {
     }
 
     /// The effective filter and QoS of a session's subscription.
-    fn subscription(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
+    fn filter_and_qos(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
         let subscription = self.router.subscription(id, key)?;
         let text = text_as_indexed(self.router.index().target(id), &subscription);
         Some((text, subscription.qos))
-    }
-
-    /// Revokes denied subscriptions and wills. The client stays connected: they were allowed when
-    /// it made them, and a disconnect would repeat after every reconnect.
-    fn revoke_entitlements(
-        &mut self,
-        key: SessionKey,
-        denied: &[(Entitlement, AclRequest)],
-        out: &mut Outputs,
-    ) {
-        let mut ids = Vec::new();
-        for (entitlement, request) in denied {
-            match entitlement {
-                Entitlement::Subscription(id) => ids.push(*id),
-                Entitlement::Will => {
-                    let reason = ReasonCode::NotAuthorized;
-                    self.clients
-                        .deny(key, DeniedAction::Keep(request.clone()), reason, out);
-                    self.clients.discard_will(key);
-                }
-            }
-        }
-        if ids.iter().any(|id| id.group().is_some()) {
-            self.redispatch_queued(key);
-        }
-        self.revoke(key, &ids, out);
-    }
-
-    /// Removes denied subscriptions and purges their messages from the in-memory queue.
-    pub(crate) fn revoke(&mut self, key: SessionKey, denied: &[SubscriptionId], out: &mut Outputs) {
-        for id in denied {
-            let Some((text, qos)) = self.subscription(key, *id) else {
-                continue;
-            };
-            let filter = self.clients.visible(key, &text).into();
-            let denied = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
-            let reason = ReasonCode::NotAuthorized;
-            self.clients.deny(key, denied, reason, out);
-            let target = FilterTarget::parse(&text).expect("an indexed filter is valid");
-            self.unsubscribe(key, target, UserProperties::default(), out);
-            self.clients.counters.client_revoked += 1;
-            self.clients
-                .note(key, Cause::SubscriptionRevoked, Some(&text));
-        }
-        if !denied.is_empty() {
-            self.purge(key);
-        }
-    }
-
-    /// The effective filters of a client's auto-subscriptions, which are exempt from the ACL.
-    pub(crate) fn automatic_filters(&self, holder: &Placeholders<'_>, mount: &str) -> Vec<String> {
-        let settings = &self.clients.settings;
-        let names = (holder.client, holder.username);
-        let action = RewriteAction::Subscribe;
-        let filters = settings.auto_subscribe.iter().map(|automatic| {
-            let filter = holder.fill(&automatic.filter);
-            let canonical = self.clients.streams.catalog.canonical(&filter, mount);
-            let filter = canonical.as_deref().unwrap_or(&filter);
-            named(&settings.rewrite, mount, filter, action, names).into_owned()
-        });
-        filters.collect()
     }
 }

@@ -172,7 +172,8 @@ impl Engine {
         self.clients.store.waiters_mut().add_node(CONFIRMED);
         self.router.interest_mut().announce_marks();
         self.update_rule_runner();
-        self.update_fallback();
+        self.cluster
+            .update_fallback(&mut self.router, self.info.shard);
     }
 
     /// Takes the commands to propose to the consensus group. Lost ones are repeated.

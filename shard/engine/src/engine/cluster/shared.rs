@@ -105,7 +105,7 @@ impl Engine {
 
     /// The virtual shard IDs of the reachable nodes.
     fn live_nodes(&self) -> ShardSet {
-        let reached = self.reached_nodes().iter();
+        let reached = self.cluster.reached_nodes().iter();
         reached.map(|peer| self.node_shard(peer)).collect()
     }
 

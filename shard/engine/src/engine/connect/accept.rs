@@ -47,12 +47,12 @@ impl Engine {
             old,
             before,
         } = accepted;
-        self.clients.admission.note_client(now);
         self.clients.counters.packets_connect_received += 1;
         self.clients.counters.client_connack += 1;
-        self.count_authenticated(key, connect, (client, &granted));
+        self.auth_handler()
+            .count_authenticated(key, connect, (client, &granted));
         let session_present = old.is_some();
-        let identity = self.identity(key, connect, (client, &granted));
+        let identity = self.clients.identity(key, connect, (client, &granted));
         let (session, lost) = match old {
             Some(old) => old,
             None => (
@@ -67,12 +67,12 @@ impl Engine {
         self.attach(key, session, terms, identity, now);
         self.clients.arm_release(session);
         self.clients.write_session(session);
-        self.set_will(session, connect, now, out);
+        self.will_handler().set_will(session, connect, now, out);
         let ids = (client, granted.own_id(client));
         self.send_connack(key, connect, terms, (ids, before), session_present, out);
         // After CONNACK, which must not wait for this write.
-        self.record_will(session, now);
-        self.hold_behind_will(key, session, now);
+        self.will_handler().record_will(session, now);
+        self.will_handler().hold_behind_will(key, session, now);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.is_bridge = connect.is_bridge;
             connection.clean_start = terms.clean_start;
@@ -85,7 +85,8 @@ impl Engine {
         } else {
             self.clients.signal(session, Signal::Created);
         }
-        self.notify_connected((key, session), connect, terms);
+        self.event_handler()
+            .notify_connected((key, session), connect, terms);
         self.clients
             .raise_connack(key, (connect, client.as_str()), ReasonCode::Success);
         self.add_auto_subscriptions(key, session, now, out);
@@ -137,35 +138,6 @@ impl Engine {
         Some(session)
     }
 
-    pub(crate) fn identity(
-        &self,
-        key: ConnectionKey,
-        connect: &Connect<'_>,
-        (client, granted): (&ClientId, &Granted),
-    ) -> Identity {
-        let Some(connection) = self.clients.connections.get(key) else {
-            return Identity::default();
-        };
-        let mountpoint = &self.clients.listeners.of(connection.listener).mountpoint;
-        let username = connect.username;
-        let (peer, name) = (connection.peer.into(), username.unwrap_or(""));
-        let holder = Placeholders {
-            client: granted.own_id(client),
-            username: name,
-            peer,
-            grant: granted.more.as_deref(),
-        };
-        let settings = &self.clients.settings;
-        let mount = settings
-            .mount_in_tenant(holder.fill(mountpoint), granted)
-            .into();
-        Identity {
-            username: username.map(Into::into),
-            mount,
-            grant: granted.clone(),
-        }
-    }
-
     fn new_session(
         &mut self,
         connection: ConnectionKey,
@@ -176,7 +148,7 @@ impl Engine {
         self.clients.counters.session_created += 1;
         let publisher = PublisherId(self.clients.hash_of(client.as_str()) | 1);
         let persistent = terms.session_expiry.outlives_connection();
-        let is_stored = persistent && self.is_durable_listener(connection);
+        let is_stored = persistent && self.clients.is_durable_listener(connection);
         let number = if is_stored {
             self.clients.store.journal_mut().take_number()
         } else {
@@ -206,16 +178,6 @@ impl Engine {
             zone: Zone::default(),
             unread: false,
         })
-    }
-
-    /// Whether sessions of a connection's listener are stored.
-    pub(crate) fn is_durable_listener(&self, key: ConnectionKey) -> bool {
-        let connection = self.clients.connections.get(key);
-        self.clients.store.journal().is_on()
-            && connection.is_some_and(|connection| {
-                let listener = self.clients.listeners.of(connection.listener);
-                listener.durability != Durability::Memory
-            })
     }
 
     fn apply_negotiated(
@@ -251,8 +213,7 @@ impl Engine {
         identity: Identity,
         now: Instant,
     ) {
-        self.clients.live += 1;
-        self.clients.counters.client_connected += 1;
+        self.clients.count_connected(now);
         let addresses = self.clients.diagnostics.last_addresses_mut();
         addresses.remove(session);
         if let Some(connection) = self.clients.connections.get_mut(key) {
@@ -309,7 +270,7 @@ impl Engine {
         let limits = &settings.zone(self.clients.zone_at(key)).connect;
         // [v5 4.12.0-5], [v5 4.12.0-6].
         let method = connect.properties.authentication_method;
-        let answer = method.and_then(|_| self.finish_enhanced_auth(key));
+        let answer = method.and_then(|_| self.auth_handler().finish_enhanced_auth(key));
         let connack = Connack {
             session_present,
             reason: ReasonCode::Success,

@@ -1,18 +1,25 @@
 //! Authentication: by the shard's policy, or else by the control plane.
 
-use std::sync::Arc;
-
 use wire_message::ClientId;
 use wire_mqtt::{Connect, ReasonCode, UserProperties};
 
-use crate::access::{AuthDecision, Certificate, CredentialKind, Granted, Principal, TransportInfo};
-use crate::clients::{Authorization, Clients, Tenancy, Wait, limit};
-use crate::engine::Engine;
+use crate::access::{AuthDecision, CredentialKind, Granted, Principal, TransportInfo};
+use crate::clients::{Authorization, Clients, Pending, Tenancy, Wait, limit};
+use crate::engine::admin::trace::Tracer;
+use crate::engine::authorize::AclHandler;
 use crate::interface::{ControlOutput, Credentials, DeniedAction, DenyReason, Outputs};
 use crate::key::ConnectionKey;
 use crate::limits::USER_PROPERTY_BYTES_MAX;
+use crate::settings::ShardInfo;
 
-impl Engine {
+/// Admits and authenticates a client, and runs its enhanced authentication exchange.
+pub(crate) struct AuthHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) tracer: &'a mut Option<Box<Tracer>>,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl AuthHandler<'_> {
     /// Runs the admission checks, authenticates the client and authorizes its will.
     ///
     /// Returns `None` while waiting for the control plane. In an isolated tenant, `id` is replaced
@@ -73,7 +80,10 @@ impl Engine {
             let why = (DenyReason::Placeholder, ReasonCode::NotAuthorized);
             return Some(Err(self.deny_connect(key, connect, connecting, why, out)));
         }
-        match self.authorize_will(key, connect, client, &granted, out) {
+        match self
+            .acl_handler()
+            .authorize_will(key, connect, client, &granted, out)
+        {
             Authorization::Deferred => None,
             Authorization::Known(verdicts) if verdicts.iter().all(Result::is_ok) => {
                 if let Some(in_tenant) = in_tenant {
@@ -110,7 +120,7 @@ impl Engine {
             }
             Tenancy::Tenant(id) => id,
         };
-        let (clients, time) = (&self.clients, self.info.clock.at(self.clients.now));
+        let (clients, time) = (&*self.clients, self.info.clock.at(self.clients.now));
         let principal = clients.newcomer(key, connect, client, granted);
         match principal.and_then(|principal| {
             clients
@@ -135,7 +145,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> ReasonCode {
         let principal = |clients: &Clients| clients.new_principal(key, connect, connecting);
-        let clients = &mut self.clients;
+        let clients = &mut *self.clients;
         clients.report_denial(principal, DeniedAction::Connect, why, out);
         if let Some(limit) = limit::of_deny_reason(why) {
             clients.set_limit(key, limit);
@@ -289,6 +299,22 @@ impl Engine {
             credentials,
         });
     }
+
+    /// Whether to refuse a CONNECT because of overload. One that has a control plane reply already
+    /// is exempt, since most of its cost is paid.
+    fn refuses_for_overload(&mut self, key: ConnectionKey) -> bool {
+        let pending = self.clients.pending(key);
+        let is_put_off = self.clients.is_overloaded() && !pending.is_some_and(Pending::has_answers);
+        self.clients.counters.client_overload_refused += u64::from(is_put_off);
+        is_put_off
+    }
+
+    const fn acl_handler(&mut self) -> AclHandler<'_> {
+        AclHandler {
+            clients: self.clients,
+            tracer: self.tracer,
+        }
+    }
 }
 
 /// The leading user properties that fit [`USER_PROPERTY_BYTES_MAX`], as input for client
@@ -303,43 +329,4 @@ fn bounded_user_properties(properties: UserProperties<'_>) -> Box<[(Box<str>, Bo
     let properties = properties.iter().take_while(fits);
     let pair = |(name, text): (&str, &str)| (name.into(), text.into());
     properties.map(pair).collect()
-}
-
-impl Clients {
-    /// The result of a connecting client's successful authentication, once available.
-    pub(crate) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
-        let pending = self.connections.get(key)?.pending.as_ref()?;
-        pending.authenticated.as_ref()?.as_ref().ok()
-    }
-
-    /// The client certificate. After CONNACK it is available only if the session's grant keeps it,
-    /// as for re-authentication.
-    pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
-        let connection = self.connections.get(key)?;
-        let pending = connection.pending.as_ref();
-        let shown = pending.and_then(|it| it.certificate.clone());
-        let session = connection.session.and_then(|key| self.sessions.get(key));
-        shown.or_else(|| session?.grant()?.certificate.clone())
-    }
-
-    /// The ACL principal of a connecting client, or `None` if the connection is closed.
-    pub(crate) fn newcomer<'a>(
-        &'a self,
-        key: ConnectionKey,
-        connect: &Connect<'a>,
-        client: &'a ClientId,
-        granted: &'a Granted,
-    ) -> Option<Principal<'a>> {
-        let connection = self.connections.get(key)?;
-        let listener = self.listeners.of(connection.listener);
-        Some(Principal {
-            client: granted.own_id(client),
-            username: connect.username,
-            is_user: granted.is_user,
-            address: connection.peer.ip(),
-            listener: &listener.name,
-            zone: self.listeners.zone_name(connection.zone),
-            grant: granted.more.as_deref(),
-        })
-    }
 }

@@ -7,6 +7,7 @@ use wire_mqtt::{Disconnect, DisconnectProperties, ReasonCode};
 
 use crate::clients::{Identity, limit};
 use crate::engine::Engine;
+use crate::engine::publish::Shedding;
 use crate::engine::receive::Step;
 use crate::engine::shutdown::Stopping;
 use crate::interface::{Cause, Output, Outputs};
@@ -167,12 +168,12 @@ impl Engine {
             }
             return;
         };
-        self.clients.live -= 1;
+        self.clients.count_disconnected();
         if self.clients.streams.is_ticking {
             self.stop_readers(session_key);
         }
-        self.clients.counters.client_disconnected += 1;
-        self.notify_disconnected(session_key, &connection, reason, properties);
+        self.event_handler()
+            .notify_disconnected(session_key, &connection, reason, properties);
         self.clients.note_end(session_key, &connection, reason);
         if reason != TAKEN_OVER {
             self.clients.record_disconnect(session_key, now);
@@ -199,7 +200,8 @@ impl Engine {
             // Not stored during shutdown, so that the expiry interval runs from the next start.
             self.clients.write_session(session_key);
         }
-        self.save_will_principal(session_key, &connection, now);
+        self.recheck_handler()
+            .save_will_principal(session_key, &connection, now);
         if let Some(session) = self.clients.sessions.get_mut(session_key) {
             session.set_identity(Identity::default());
             let addresses = self.clients.diagnostics.last_addresses_mut();
@@ -255,6 +257,47 @@ impl Engine {
         let queued = session.queue.len() as u64 + on_disk;
         self.clients.queued = self.clients.queued.saturating_sub(queued);
         queued + flying as u64 + session.outbound.unacked().count() as u64
+    }
+
+    /// Advances the scan for sessions that use much memory, and sheds them.
+    pub(crate) fn shed_large_sessions(&mut self, now: Instant, out: &mut Outputs) {
+        for key in self.clients.sweep_memory(now) {
+            self.shed(key, Shedding::Memory, now, out);
+        }
+    }
+
+    /// Disconnects a client with 0x97. Messages are lost only with the session, so it can detect
+    /// the loss.
+    pub(crate) fn shed(&mut self, key: SessionKey, why: Shedding, now: Instant, out: &mut Outputs) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let (connection, is_stored) = (session.connection, session.is_stored());
+        let acknowledged = session.queue.acknowledged().0 + session.outbound.len() as u64;
+        let counters = &mut self.clients.counters;
+        let ended_before = counters.delivery_dropped_session_ended;
+        let (cause, counter) = match why {
+            Shedding::Memory => (Cause::MemoryLimit, &mut counters.memory_refused),
+            Shedding::QueueLimit | Shedding::SlowConsumer => {
+                (Cause::SlowConsumer, &mut counters.client_slow_consumer)
+            }
+        };
+        *counter += 1;
+        if let Some(connection) = connection {
+            let reason = ReasonCode::QuotaExceeded;
+            self.clients
+                .send_disconnect(connection, reason, Some(cause.about()), out);
+            out.close(connection);
+            self.forget_connection(connection, Detach::Lost, cause.name(), now, out);
+        } else {
+            self.clients.note(key, cause, None);
+        }
+        if why != Shedding::SlowConsumer && !is_stored && self.clients.sessions.contains(key) {
+            self.end_session(key, now, out);
+        }
+        let counters = &mut self.clients.counters;
+        let lost = counters.delivery_dropped_session_ended - ended_before;
+        counters.delivery_dropped_acknowledged += lost.min(acknowledged);
     }
 }
 

@@ -6,6 +6,7 @@
 use wire_message::{ClientId, Instant};
 use wire_mqtt::{Auth, AuthProperties, Packet, PacketType, ReasonCode, Side, Version};
 
+use super::authenticate::AuthHandler;
 use crate::access::{CredentialKind, Grant, Granted};
 use crate::clients::{Clients, EnhancedAuth, Wait};
 use crate::engine::Engine;
@@ -15,23 +16,7 @@ use crate::interface::{
 };
 use crate::key::ConnectionKey;
 
-impl Engine {
-    /// Whether a client that is not connected may send such a packet now.
-    ///
-    /// # Specification
-    ///
-    /// \[v5 3.1.0-1\], \[v311 3.1.0-1\]; \[v5 3.1.2-30\]: AUTH and DISCONNECT only, once there is a method.
-    pub(crate) fn is_expected(&self, key: ConnectionKey, first: u8) -> bool {
-        let exchange = self.clients.pending(key);
-        let exchange = exchange.and_then(|it| it.exchange.as_ref());
-        let kind = first >> 4;
-        if exchange.is_some_and(|exchange| exchange.connect.is_some()) {
-            kind == PacketType::Auth as u8 || kind == PacketType::Disconnect as u8
-        } else {
-            kind == PacketType::Connect as u8
-        }
-    }
-
+impl AuthHandler<'_> {
     fn enhanced_auth_mut(&mut self, key: ConnectionKey) -> Option<&mut EnhancedAuth> {
         let connection = self.clients.connections.get_mut(key)?;
         connection.pending.as_mut()?.exchange.as_deref_mut()
@@ -91,51 +76,6 @@ impl Engine {
         self.clients.send(key, &Packet::Auth(auth), out);
     }
 
-    /// Handles AUTH before CONNACK.
-    ///
-    /// # Specification
-    ///
-    /// \[v5 4.12.0-4\], \[v5 4.12.0-5\].
-    pub(crate) fn handle_early_auth(
-        &mut self,
-        key: ConnectionKey,
-        auth: &Auth<'_>,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Step {
-        let bytes = self.enhanced_auth_mut(key).and_then(|it| it.connect.take());
-        let Some(bytes) = bytes else {
-            return self.close(key, now, out);
-        };
-        let Ok(Packet::Connect(connect)) = Packet::decode(&bytes, Version::V5, Side::Server) else {
-            unreachable!("the saved CONNECT is valid");
-        };
-        let method = connect.properties.authentication_method;
-        if auth.properties.authentication_method != method
-            || auth.reason != ReasonCode::ContinueAuthentication
-        {
-            self.clients.counters.packets_auth_received += 1;
-            return self.refuse_connect(key, ReasonCode::ProtocolError, None, now, out);
-        }
-        let step = if self.challenge(key, method, out) {
-            Step::Done
-        } else {
-            if let Some(exchange) = self.enhanced_auth_mut(key) {
-                let client_data = auth.properties.authentication_data;
-                exchange.said = Some(client_data.unwrap_or_default().into());
-            }
-            self.handle_connect(key, &connect, now, out)
-        };
-        if matches!(step, Step::Done | Step::Last) {
-            self.clients.counters.packets_auth_received += 1;
-        }
-        // If the exchange is still open, keep CONNECT for the next step.
-        if let Some(exchange) = self.enhanced_auth_mut(key) {
-            exchange.connect = Some(bytes);
-        }
-        step
-    }
-
     /// Builds the next authentication step from the latest AUTH data, or initially that of CONNECT.
     pub(super) fn next_auth_step(
         &mut self,
@@ -157,45 +97,6 @@ impl Engine {
     pub(super) fn finish_enhanced_auth(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
         let connection = self.clients.connections.get_mut(key)?;
         connection.pending.as_mut()?.exchange.take()?.answer
-    }
-
-    /// Handles AUTH from a connected client: re-authentication.
-    ///
-    /// # Specification
-    ///
-    /// MQTT 5.0 section 4.12.1; \[v5 4.12.0-7\], \[v5 4.12.1-1\], \[v5 4.12.1-2\].
-    pub(crate) fn handle_auth(
-        &mut self,
-        key: ConnectionKey,
-        auth: &Auth<'_>,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Step {
-        let method = auth.properties.authentication_method;
-        let Some(credentials) = self.credentials_of(key).filter(|known| {
-            let step = known.step.as_ref();
-            step.is_some_and(|step| Some(&*step.method) == method)
-        }) else {
-            self.clients.counters.packets_auth_received += 1;
-            self.disconnect(key, ReasonCode::ProtocolError, now, out);
-            return Step::Last;
-        };
-        let connection = self.clients.connections.get_mut(key);
-        let verdict = connection.and_then(|c| c.pending.as_mut()?.authenticated.take());
-        let is_over = verdict.is_some();
-        let step = match verdict {
-            Some(Ok(granted)) => {
-                self.finish_reauthentication(key, method, &credentials, granted, now, out)
-            }
-            Some(Err(reason)) => self.fail_reauthentication(key, reason, now, out),
-            None if self.challenge(key, method, out) => Step::Done,
-            None => self.request_reauthentication(key, auth, credentials, now, out),
-        };
-        if !is_over && step != Step::Done {
-            return step;
-        }
-        self.clients.counters.packets_auth_received += 1;
-        if step == Step::Gone { Step::Last } else { step }
     }
 
     /// A connected client's identity and method. `None` if it did not use enhanced authentication.
@@ -223,6 +124,111 @@ impl Engine {
             known: Some(session.grant()?.attributes.clone()),
             user_properties: Box::default(),
         })
+    }
+}
+
+impl Engine {
+    /// Whether a client that is not connected may send such a packet now.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.1.0-1\], \[v311 3.1.0-1\]; \[v5 3.1.2-30\]: AUTH and DISCONNECT only, once there is a method.
+    pub(crate) fn is_expected(&self, key: ConnectionKey, first: u8) -> bool {
+        let exchange = self.clients.pending(key);
+        let exchange = exchange.and_then(|it| it.exchange.as_ref());
+        let kind = first >> 4;
+        if exchange.is_some_and(|exchange| exchange.connect.is_some()) {
+            kind == PacketType::Auth as u8 || kind == PacketType::Disconnect as u8
+        } else {
+            kind == PacketType::Connect as u8
+        }
+    }
+
+    /// Handles AUTH before CONNACK.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 4.12.0-4\], \[v5 4.12.0-5\].
+    pub(crate) fn handle_early_auth(
+        &mut self,
+        key: ConnectionKey,
+        auth: &Auth<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let bytes = self
+            .auth_handler()
+            .enhanced_auth_mut(key)
+            .and_then(|it| it.connect.take());
+        let Some(bytes) = bytes else {
+            return self.close(key, now, out);
+        };
+        let Ok(Packet::Connect(connect)) = Packet::decode(&bytes, Version::V5, Side::Server) else {
+            unreachable!("the saved CONNECT is valid");
+        };
+        let method = connect.properties.authentication_method;
+        if auth.properties.authentication_method != method
+            || auth.reason != ReasonCode::ContinueAuthentication
+        {
+            self.clients.counters.packets_auth_received += 1;
+            return self.refuse_connect(key, ReasonCode::ProtocolError, None, now, out);
+        }
+        let step = if self.auth_handler().challenge(key, method, out) {
+            Step::Done
+        } else {
+            if let Some(exchange) = self.auth_handler().enhanced_auth_mut(key) {
+                let client_data = auth.properties.authentication_data;
+                exchange.said = Some(client_data.unwrap_or_default().into());
+            }
+            self.handle_connect(key, &connect, now, out)
+        };
+        if matches!(step, Step::Done | Step::Last) {
+            self.clients.counters.packets_auth_received += 1;
+        }
+        // If the exchange is still open, keep CONNECT for the next step.
+        if let Some(exchange) = self.auth_handler().enhanced_auth_mut(key) {
+            exchange.connect = Some(bytes);
+        }
+        step
+    }
+
+    /// Handles AUTH from a connected client: re-authentication.
+    ///
+    /// # Specification
+    ///
+    /// MQTT 5.0 section 4.12.1; \[v5 4.12.0-7\], \[v5 4.12.1-1\], \[v5 4.12.1-2\].
+    pub(crate) fn handle_auth(
+        &mut self,
+        key: ConnectionKey,
+        auth: &Auth<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let method = auth.properties.authentication_method;
+        let Some(credentials) = self.auth_handler().credentials_of(key).filter(|known| {
+            let step = known.step.as_ref();
+            step.is_some_and(|step| Some(&*step.method) == method)
+        }) else {
+            self.clients.counters.packets_auth_received += 1;
+            self.disconnect(key, ReasonCode::ProtocolError, now, out);
+            return Step::Last;
+        };
+        let connection = self.clients.connections.get_mut(key);
+        let verdict = connection.and_then(|c| c.pending.as_mut()?.authenticated.take());
+        let is_over = verdict.is_some();
+        let step = match verdict {
+            Some(Ok(granted)) => {
+                self.finish_reauthentication(key, method, &credentials, granted, now, out)
+            }
+            Some(Err(reason)) => self.fail_reauthentication(key, reason, now, out),
+            None if self.auth_handler().challenge(key, method, out) => Step::Done,
+            None => self.request_reauthentication(key, auth, credentials, now, out),
+        };
+        if !is_over && step != Step::Done {
+            return step;
+        }
+        self.clients.counters.packets_auth_received += 1;
+        if step == Step::Gone { Step::Last } else { step }
     }
 
     fn request_reauthentication(
@@ -305,8 +311,12 @@ impl Engine {
             let at = self.info.clock.instant(at);
             self.clients.arm_connection(key, at);
         }
-        let data = self.finish_enhanced_auth(key).unwrap_or_default();
-        self.send_auth(key, ReasonCode::Success, method, &data, out);
+        let data = self
+            .auth_handler()
+            .finish_enhanced_auth(key)
+            .unwrap_or_default();
+        self.auth_handler()
+            .send_auth(key, ReasonCode::Success, method, &data, out);
         self.recheck_anew(key_of_session, now, out);
         Step::Done
     }

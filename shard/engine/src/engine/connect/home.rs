@@ -1,12 +1,14 @@
-//! Bringing a connection and its session together.
+//! Placement: a client's ID, the home shard that the ID selects, and the handover to that shard.
 
 use shard_session::Negotiated;
-use wire_message::{ClientId, ShardId};
+use wire_message::{ClientId, Placement, ShardId};
 use wire_mqtt::Connect;
 
+use crate::access::TransportInfo;
 use crate::clients::Wait;
 use crate::engine::Engine;
 use crate::engine::receive::Step;
+use crate::engine::subscribe::Item;
 use crate::interface::{Handover, Output, Outputs};
 use crate::key::ConnectionKey;
 
@@ -19,7 +21,7 @@ impl Engine {
         (connect, terms): (&Connect<'_>, &Negotiated<'_>),
         out: &mut Outputs,
     ) -> Option<Step> {
-        if self.is_held(key) {
+        if self.auth_handler().is_held(key) {
             return None;
         }
         if self.cluster.is_replicated() {
@@ -42,7 +44,7 @@ impl Engine {
     ) -> Step {
         if !self.rings.has_room_for_handover(home) {
             self.rings.wait(home, key);
-            self.park(key, Wait::Room);
+            self.clients.park(key, Wait::Room);
             return Step::Parked;
         }
         let Some(connection) = self.clients.connections.remove(key) else {
@@ -71,5 +73,83 @@ impl Engine {
             handover,
         });
         Step::Gone
+    }
+
+    /// The connection of a client, if it is connected to this shard.
+    #[must_use]
+    pub fn connection_of_client(&self, client: &str) -> Option<ConnectionKey> {
+        let Some(session) = self.clients.find(client) else {
+            // Only the leader knows the tenant of a proxied client.
+            return self
+                .proxied_devices(client)
+                .pop()
+                .filter(|_| self.placement() == Placement::ById);
+        };
+        self.clients.sessions.get(session)?.connection
+    }
+
+    /// This shard's connections with the tenant-local client ID `client`, across all tenants.
+    pub fn connections_in_tenants(&self, client: &str) -> impl Iterator<Item = ConnectionKey> {
+        let sessions = self.clients.find_in_tenants(client);
+        sessions
+            .filter_map(|session| session.connection)
+            .chain(self.proxied_devices(client))
+    }
+
+    /// The shard that has the session of a client ID.
+    #[must_use]
+    pub fn home_of_client(&self, client: &str) -> ShardId {
+        if let Some(state) = &self.cluster.replicated {
+            return state.partition_of(client).shard(self.info.shards);
+        }
+        self.placement()
+            .home(client, self.info.shards, self.info.seed)
+    }
+
+    /// The strategy that assigns sessions to shards.
+    #[must_use]
+    pub fn placement(&self) -> Placement {
+        self.clients.settings.placement()
+    }
+
+    /// Chooses the client ID from, in order: the authenticator, the transport, CONNECT, or a
+    /// generated one.
+    pub(super) fn client_id(
+        &mut self,
+        key: ConnectionKey,
+        transport_info: Option<&TransportInfo>,
+        terms: &Negotiated<'_>,
+    ) -> ClientId {
+        let introduced =
+            transport_info.and_then(|transport_info| transport_info.client_id.as_deref());
+        let granted = self.clients.granted_at(key);
+        let given = granted.and_then(|granted| granted.client_id());
+        match given.or(introduced).or(terms.client_id) {
+            Some(id) => ClientId::new(id),
+            None => self.assigned_client_id(key),
+        }
+    }
+
+    /// An id for a client that brought none, [v5 3.1.3-6]: one that hashes to this shard.
+    fn assigned_client_id(&mut self, key: ConnectionKey) -> ClientId {
+        let placement = self.placement();
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return ClientId::new("");
+        };
+        let (place, random) = (&self.info, &mut self.rng);
+        let (replicated, expected) = (&self.cluster.replicated, connection.pending_mut().partition);
+        let is_here = |id: &str| match (replicated, expected) {
+            (None, _) => placement.home(id, place.shards, place.seed) == place.shard,
+            (Some(state), None) => state.partition_of(id).shard(place.shards) == place.shard,
+            (Some(state), Some(expected)) => state.partition_of(id) == expected,
+        };
+        let assign = || loop {
+            let id = format!("auto-{:016x}{:016x}", random.next(), random.next());
+            if is_here(&id) {
+                return ClientId::new(&id);
+            }
+        };
+        let assigned = &mut connection.pending_mut().client;
+        assigned.get_or_insert_with(assign).clone()
     }
 }

@@ -1,4 +1,4 @@
-//! Starting and stopping listeners, and overload protection for new connections.
+//! What the driver reports about its listeners, its load and the transports of connections.
 
 use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;
@@ -8,8 +8,8 @@ use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use crate::access::TransportInfo;
-use crate::admission::{RETRY_S_MIN, RETRY_S_SPREAD};
-use crate::clients::{Dismissal, Pending, TimerId};
+use crate::admission::{RETRY_S_MIN, RETRY_S_SPREAD, Refused};
+use crate::clients::{Dismissal, TimerId};
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
@@ -21,7 +21,7 @@ impl Engine {
     /// [`Self::is_overloaded`] has changed.
     #[inline]
     pub fn record_turn(&mut self, busy: Duration, idle: Duration) -> bool {
-        self.clients.admission.turned(busy, idle, self.clients.now)
+        self.clients.record_turn(busy, idle)
     }
 
     /// Whether the shard is overloaded.
@@ -31,16 +31,7 @@ impl Engine {
     #[must_use]
     #[inline]
     pub const fn is_overloaded(&self) -> bool {
-        self.clients.admission.is_overloaded()
-    }
-
-    /// Whether to refuse a CONNECT because of overload. One that has a control plane reply already
-    /// is exempt, since most of its cost is paid.
-    pub(super) fn refuses_for_overload(&mut self, key: ConnectionKey) -> bool {
-        let pending = self.clients.pending(key);
-        let is_put_off = self.is_overloaded() && !pending.is_some_and(Pending::has_answers);
-        self.clients.counters.client_overload_refused += u64::from(is_put_off);
-        is_put_off
+        self.clients.is_overloaded()
     }
 
     /// The randomized value of [`crate::admission::RETRY_AFTER`] for a temporary refusal.
@@ -103,7 +94,7 @@ impl Engine {
             if connection.is_none() || self.is_tunneled(key) {
                 continue;
             }
-            if self.is_connected(key) {
+            if self.clients.is_connected(key) {
                 self.disconnect(key, ReasonCode::AdministrativeAction, now, out);
             } else {
                 self.end_proxied(key, ReasonCode::AdministrativeAction, now, out);
@@ -157,11 +148,55 @@ impl Engine {
         }
         self.clients.counters.client_moved += 1;
         if let Some(session) = session {
-            self.notify_moved(session, key, before.into());
+            self.event_handler()
+                .notify_moved(session, key, before.into());
             // NAT rebinding changes ports often, and no rule matches on ports.
             if before.ip() != peer.ip().to_canonical() {
                 self.recheck_anew(session, now, out);
             }
+        }
+    }
+
+    /// Reports a connection that [`Self::accepted`] refused and the driver closed. Reports are rate
+    /// limited; the excess is only counted.
+    pub fn report_refused(
+        &mut self,
+        listener: ListenerId,
+        peer: SocketAddr,
+        refused: Refused,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let reason = match refused {
+            Refused::Connections => ReasonCode::QuotaExceeded,
+            Refused::Rate => ReasonCode::ConnectionRateExceeded,
+            // The shutdown is logged already.
+            Refused::Stopping => return,
+        };
+        self.clients.report_closed(listener, peer, reason, now, out);
+    }
+
+    /// Counts and reports a connection that the driver closed because of the client's address.
+    pub fn deny_address(
+        &mut self,
+        listener: ListenerId,
+        peer: SocketAddr,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.count_denied();
+        let reason = ReasonCode::NotAuthorized;
+        self.clients.report_closed(listener, peer, reason, now, out);
+    }
+
+    /// Sets whether the CONNECT of a connection stops after authentication. Void keys are ignored.
+    ///
+    /// A held CONNECT is refused as usual, or else answered with AUTH and left unconsumed. It stays
+    /// on this shard and touches no session. After clearing the flag, the driver feeds a CONNECT
+    /// **with the same credentials**, which are not checked again. The connect timeout applies.
+    pub fn set_held(&mut self, connection: ConnectionKey, is_held: bool) {
+        if let Some(connection) = self.clients.connections.get_mut(connection) {
+            connection.pending_mut().is_held = is_held;
         }
     }
 }

@@ -4,16 +4,15 @@
 //! If there is no decision, the client is told to retry: it would never learn that a subscription of a present session is gone.
 
 use shard_topics::{SessionIndex, SubscriptionId};
-use wire_message::{ClientId, Instant};
+use wire_message::ClientId;
 use wire_mqtt::{Connect, ReasonCode};
 
 use crate::access::{AclAction, AclRequest, Granted, Permission};
-use crate::clients::{Placeholders, ResumeCheck, Wait};
-use crate::engine::Engine;
+use crate::clients::{Clients, Placeholders, ResumeCheck, Wait};
 use crate::engine::events::text_as_indexed;
-use crate::engine::receive::Step;
 use crate::interface::{AclTrigger, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::Router;
 
 /// The subscriptions of a resumed session that are denied, and those deferred to the control plane.
 #[derive(Debug, Default)]
@@ -22,45 +21,16 @@ struct ResumeVerdict {
     undecided: Vec<(SubscriptionId, AclRequest)>,
 }
 
-impl Engine {
-    /// Loads a session for resumption and returns it with its denied subscriptions.
-    ///
-    /// # Errors
-    ///
-    /// The outcome of the CONNECT if it was parked or refused.
-    pub(super) fn reopen(
-        &mut self,
-        key: ConnectionKey,
-        connect: &Connect<'_>,
-        connecting: (&ClientId, &Granted),
-        session: SessionKey,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Result<(SessionKey, Vec<SubscriptionId>), Step> {
-        if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.pending_mut().returns_to = Some(session);
-        }
-        let denied = match self.denied_subscriptions(key, connect, connecting, session, out) {
-            Some(Ok(denied)) => denied,
-            Some(Err(reason)) => return Err(self.refuse_connect(key, reason, None, now, out)),
-            None => return Err(Step::Parked),
-        };
-        if self.must_load(session) {
-            self.park_for_load(key, now);
-            self.load(session, key, now, out);
-            return Err(Step::Parked);
-        }
-        if self.needs_promotion(key, connect, session)
-            && self.promote_session(key, session, now, out)
-        {
-            return Err(Step::Parked);
-        }
-        Ok((session, denied))
-    }
+/// Authorizes the subscriptions of a session for the client that resumes it.
+pub(crate) struct ResumeHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) router: &'a Router,
+}
 
+impl ResumeHandler<'_> {
     /// The subscriptions denied to a resuming client, or a refusal if the authorizer cannot decide.
     /// Returns `None` while a request is pending.
-    fn denied_subscriptions(
+    pub(super) fn denied_subscriptions(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -114,7 +84,7 @@ impl Engine {
         session: SessionKey,
     ) -> Option<ResumeVerdict> {
         let mut checked = ResumeVerdict::default();
-        let mount = self.identity(key, connect, (client, granted)).mount;
+        let mount = self.clients.identity(key, connect, (client, granted)).mount;
         if mount.is_empty() && !self.clients.authorizer.is_restricted() {
             return Some(checked);
         }
@@ -125,7 +95,7 @@ impl Engine {
             peer: self.clients.connections.get(key)?.peer.into(),
             grant: granted.more.as_deref(),
         };
-        let automatic = self.automatic_filters(&holder, &mount);
+        let automatic = self.clients.automatic_filters(&holder, &mount);
         for bits in self.clients.sessions.get(session)?.subscriptions.as_slice() {
             let id = SubscriptionId::from_bits(*bits);
             let index = SessionIndex(session.index());
@@ -173,7 +143,7 @@ impl Engine {
             .map(|(_, request)| request.clone())
             .collect();
         let deferred_by = self.clients.authorizer.version();
-        self.park(key, Wait::Inherited);
+        self.clients.park(key, Wait::Inherited);
         let pending = self.clients.connections.get_mut(key)?.pending_mut();
         pending.inherited = Some(Box::new(ResumeCheck {
             asked: undecided,
@@ -188,22 +158,5 @@ impl Engine {
             trigger: AclTrigger::Resume,
         });
         Some(())
-    }
-
-    /// Revokes a resumed session's denied subscriptions and drops their pending messages.
-    pub(super) fn revoke_on_resume(
-        &mut self,
-        key: SessionKey,
-        denied: &[SubscriptionId],
-        out: &mut Outputs,
-    ) {
-        if denied.iter().any(|id| id.group().is_some()) {
-            self.redispatch_all(key);
-        }
-        self.revoke(key, denied, out);
-        if self.clients.has_topic_restrictions(key) {
-            self.purge(key);
-            self.withdraw_unauthorized(key);
-        }
     }
 }

@@ -9,16 +9,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shard_session::Will;
-use store_model::{DelayedKey, Number, Operation, StoredDelayed, UnixMillis};
-use wire_message::{Expiry, Instant, MessageRef, PublisherId};
+use store_model::{DelayedKey, Number, Operation, UnixMillis};
+use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
 use wire_mqtt::Connect;
 
-use crate::clients::{Clients, EventClient, Session, Wait};
-use crate::engine::Engine;
-use crate::interface::{Outputs, Retaining};
-use crate::key::{ConnectionKey, InternalKey, SessionKey};
-use crate::rules::Publisher;
-use crate::settings::RewriteAction;
+use crate::clients::{Clients, Session, Wait};
+use crate::engine::publish::InternalPublishes;
+use crate::interface::Outputs;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::settings::{RewriteAction, ShardInfo};
 
 /// The due time that marks a delayed record as the will of a live connection.
 pub(crate) const RECORD_DUE: UnixMillis = UnixMillis(0);
@@ -61,17 +60,24 @@ impl PendingWills {
     }
 }
 
-impl Engine {
+/// Stores wills, and orders a client's new connection after its earlier wills.
+pub(crate) struct WillHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) internal: &'a mut InternalPublishes,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl WillHandler<'_> {
     /// Keeps the will, \[v5 3.1.2-7\], \[v311 3.1.2-8\]; one from an earlier connection is gone,
     /// \[v5 3.1.3-9\].
-    pub(super) fn set_will(
+    pub(crate) fn set_will(
         &mut self,
         key: SessionKey,
         connect: &Connect<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let clients = &mut self.clients;
+        let clients = &mut *self.clients;
         let named = connect.will.as_ref().and_then(|will| {
             let named = clients.name_topic(key, will.topic, RewriteAction::Publish);
             let tell = |reason: &_| clients.deny_will(|it| it.asker(key), will, *reason, out);
@@ -118,7 +124,7 @@ impl Engine {
             && !session.expiry.outlives_connection()
             && session
                 .connection
-                .is_some_and(|it| self.is_durable_listener(it));
+                .is_some_and(|it| self.clients.is_durable_listener(it));
         if !is_needed || !journal.can_write() || journal.is_overfull() {
             return;
         }
@@ -135,75 +141,6 @@ impl Engine {
         }
     }
 
-    /// Publishes the will of a connection that was open when the previous run ended.
-    pub(crate) fn recover_will(&mut self, stored: &StoredDelayed, now: Instant) {
-        let recorded = (*stored.message).as_ref();
-        // The expiry interval counts from publication, not from CONNECT.
-        let end = recorded.expiry.instant();
-        let life = end.map(|end| end.since(recorded.received_at));
-        let message = MessageRef {
-            expiry: life.map_or(Expiry::NEVER, |life| Expiry::at(now + life)),
-            received_at: now,
-            ..recorded
-        };
-        let item = self.publish_stored(Arc::new(message.to_message()), stored.key);
-        self.internal.mark_will(item, Retaining::RecoveredWill);
-    }
-
-    /// Publishes a session's will and forgets it, \[v5 3.1.2-8\], \[v5 3.1.2-10\].
-    pub(crate) fn publish_will(&mut self, key: SessionKey, now: Instant) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        if let Some(will) = session.take_will() {
-            let retaining = if session.unread {
-                Retaining::RecoveredWill
-            } else {
-                Retaining::Internal
-            };
-            let is_tapped = self.clients.rules.is_active();
-            let author = is_tapped.then(|| {
-                Publisher::new(session.publisher, &EventClient::new(session, None).client())
-            });
-            let item = self.publish_will_of(self.clients.stored(key), &will, retaining, now);
-            if let Some(author) = author {
-                self.internal.set_author(item, Arc::new(author));
-            }
-        }
-    }
-
-    /// Publishes the will of a session, which is stored if it has a number.
-    ///
-    /// A stored session's will becomes a delayed record that is due now: the next connection may
-    /// overwrite the session's will record before all subscribers have this one.
-    pub(crate) fn publish_will_of(
-        &mut self,
-        session: Option<Number>,
-        will: &Will,
-        retaining: Retaining,
-        now: Instant,
-    ) -> InternalKey {
-        // Wills bypass the queue limit: their number is bounded by the sessions.
-        let message = Arc::new(will.message_at(now).to_message());
-        if let Some(item) = session.and_then(|it| self.will_to_outbox(it, &message)) {
-            return item;
-        }
-        let mut record = record_of(will);
-        if let Some(session) = session {
-            self.clients.store.journal_mut().begin();
-            record = self.clients.write_delayed(now, &message);
-            if record.is_some() {
-                self.clients.store.push(Operation::DropWill { session });
-            }
-        }
-        let item = match record {
-            Some(record) => self.publish_stored(message, record),
-            None => self.internal.push(message, Vec::new()),
-        };
-        self.internal.mark_will(item, retaining);
-        item
-    }
-
     /// Stops reading a new connection until its client's earlier wills are routed, for at most
     /// `store.wait_max`.
     pub(super) fn hold_behind_will(
@@ -215,7 +152,7 @@ impl Engine {
         let session = self.clients.sessions.get(session);
         if session.is_some_and(|session| self.internal.wills.park(session.publisher, key)) {
             let until = now + self.clients.settings.store_wait_max;
-            self.park(key, Wait::Will(until));
+            self.clients.park(key, Wait::Will(until));
             self.clients.arm_connection(key, until);
         }
     }
@@ -224,12 +161,29 @@ impl Engine {
     pub(crate) fn resume_behind_will(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let waiting = self.clients.pending(key).and_then(|it| it.waiting);
         if let Some(wait @ Wait::Will(_)) = waiting {
-            self.resume(key, wait, out);
+            self.clients.resume(key, wait, out);
             if let Some(connection) = self.clients.connections.get_mut(key) {
                 // No packet is parked, so free the pending state to keep an idle connection small.
                 connection.pending.take_if(|it| it.exchange.is_none());
             }
         }
+    }
+
+    /// Returns the record of a will that is due. For a stored session, it replaces the session's will record.
+    pub(crate) fn write_due(
+        &mut self,
+        session: Option<Number>,
+        will: &Will,
+        message: &Arc<Message>,
+        now: Instant,
+    ) -> Option<DelayedKey> {
+        let Some(session) = session else {
+            return record_of(will);
+        };
+        self.clients.store.journal_mut().begin();
+        let record = self.clients.write_delayed(now, message)?;
+        self.clients.store.push(Operation::DropWill { session });
+        Some(record)
     }
 }
 

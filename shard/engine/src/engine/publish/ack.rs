@@ -131,7 +131,7 @@ impl Engine {
             Block::Pause => {
                 self.clients.counters.messages_paused += 1;
                 self.clients.backpressure.pause(key);
-                self.park(key, Wait::Subscriber);
+                self.clients.park(key, Wait::Subscriber);
                 Some(Step::Parked)
             }
         }

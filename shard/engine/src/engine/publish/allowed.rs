@@ -100,7 +100,7 @@ impl Engine {
             return Ok(hooked);
         };
         self.clients.keep_hooked(key, hooked);
-        self.park(key, Wait::Hook);
+        self.clients.park(key, Wait::Hook);
         out.control(ControlOutput::Hook {
             connection: key,
             verdict,
@@ -157,7 +157,7 @@ impl Engine {
     /// The answer to [`ControlOutput::Hook`].
     pub(crate) fn handle_hook(&mut self, key: ConnectionKey, verdict: Verdict, out: &mut Outputs) {
         self.clients.complete_hooked(key, verdict);
-        self.resume(key, Wait::Hook, out);
+        self.clients.resume(key, Wait::Hook, out);
     }
 }
 

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use shard_session::Overflow;
 use shard_topics::SubscriptionId;
 use wire_message::{Instant, Qos, ShardId, TopicFilter};
-use wire_mqtt::ReasonCode;
 
 use crate::clients::{Clients, Episode, Wait};
-use crate::engine::Engine;
-use crate::engine::connect::Detach;
-use crate::interface::{Block, BlockNotice, Cause, Outputs, RingMessage};
+use crate::interface::{Block, BlockNotice, Outputs, RingMessage};
 use crate::key::SessionKey;
 use crate::limits::BLOCKING_FILTERS_MAX;
+use crate::routing::{Rings, Router};
+use crate::settings::ShardInfo;
 
 /// Why a client with a large backlog is disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,9 +63,18 @@ impl Clients {
     }
 }
 
-impl Engine {
+/// Announces to all shards which sessions block publishers.
+pub(crate) struct BackpressureHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) rings: &'a mut Rings,
+    pub(crate) router: &'a Router,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl BackpressureHandler<'_> {
     /// Begins and ends the episodes of the sessions that have changed in this call.
-    pub(crate) fn settle_backpressure(&mut self, now: Instant, out: &mut Outputs) {
+    /// Stops at a slow consumer, which the caller must disconnect before it calls again.
+    pub(crate) fn poll(&mut self, now: Instant, out: &mut Outputs) -> Option<SessionKey> {
         while let Some(key) = self.clients.backpressure.changed.pop() {
             let episode = self.clients.backpressure.episodes.get(&key);
             let episode = episode.map(|episode| (episode.notice.block, episode.deadline));
@@ -74,13 +82,12 @@ impl Engine {
                 (Some((was, deadline)), Some(is)) if was == is && now < deadline => {
                     self.clients.arm_session(key, deadline);
                 }
-                (Some((Block::Pause, _)), Some(Block::Pause)) => {
-                    self.shed(key, Shedding::SlowConsumer, now, out);
-                }
+                (Some((Block::Pause, _)), Some(Block::Pause)) => return Some(key),
                 // A continuing refusal is announced again, since the filters may have changed.
                 (_, block) => self.replace_episode(key, block, now, out),
             }
         }
+        None
     }
 
     fn replace_episode(
@@ -104,7 +111,7 @@ impl Engine {
             self.clients.backpressure.episodes.insert(key, episode);
             // Its acknowledgements may be stuck behind its own paused publish.
             if let Some(connection) = self.clients.connection_of(key) {
-                self.resume(connection, Wait::Subscriber, out);
+                self.clients.resume(connection, Wait::Subscriber, out);
             }
         }
         if let Some(Episode { mut notice, .. }) = former {
@@ -144,48 +151,7 @@ impl Engine {
     /// A session of this or another shard blocks publishers, or no longer does.
     pub(crate) fn apply_block(&mut self, notice: &BlockNotice, out: &mut Outputs) {
         for connection in self.clients.backpressure.apply(notice) {
-            self.resume(connection, Wait::Subscriber, out);
+            self.clients.resume(connection, Wait::Subscriber, out);
         }
-    }
-
-    /// Advances the scan for sessions that use much memory, and sheds them.
-    pub(crate) fn shed_large_sessions(&mut self, now: Instant, out: &mut Outputs) {
-        for key in self.clients.sweep_memory(now) {
-            self.shed(key, Shedding::Memory, now, out);
-        }
-    }
-
-    /// Disconnects a client with 0x97. Messages are lost only with the session, so it can detect
-    /// the loss.
-    pub(crate) fn shed(&mut self, key: SessionKey, why: Shedding, now: Instant, out: &mut Outputs) {
-        let Some(session) = self.clients.sessions.get(key) else {
-            return;
-        };
-        let (connection, is_stored) = (session.connection, session.is_stored());
-        let acknowledged = session.queue.acknowledged().0 + session.outbound.len() as u64;
-        let counters = &mut self.clients.counters;
-        let ended_before = counters.delivery_dropped_session_ended;
-        let (cause, counter) = match why {
-            Shedding::Memory => (Cause::MemoryLimit, &mut counters.memory_refused),
-            Shedding::QueueLimit | Shedding::SlowConsumer => {
-                (Cause::SlowConsumer, &mut counters.client_slow_consumer)
-            }
-        };
-        *counter += 1;
-        if let Some(connection) = connection {
-            let reason = ReasonCode::QuotaExceeded;
-            self.clients
-                .send_disconnect(connection, reason, Some(cause.about()), out);
-            out.close(connection);
-            self.forget_connection(connection, Detach::Lost, cause.name(), now, out);
-        } else {
-            self.clients.note(key, cause, None);
-        }
-        if why != Shedding::SlowConsumer && !is_stored && self.clients.sessions.contains(key) {
-            self.end_session(key, now, out);
-        }
-        let counters = &mut self.clients.counters;
-        let lost = counters.delivery_dropped_session_ended - ended_before;
-        counters.delivery_dropped_acknowledged += lost.min(acknowledged);
     }
 }

@@ -7,14 +7,11 @@ use std::sync::Arc;
 use store_model::DelayedKey;
 use wire_message::{Expiry, Instant, Message, MessageRef, TopicRef};
 
-use super::job::Job;
-use crate::clients::TimerId;
-use crate::engine::Engine;
-use crate::interface::Outputs;
-use crate::key::SessionKey;
-use crate::limits::{DELAY_S_MAX, DELAYED_UNDER_WAY_BYTES_MAX, TIMERS_PER_TURN_MAX};
+use crate::clients::{Clients, TimerId};
+use crate::limits::{DELAY_S_MAX, TIMERS_PER_TURN_MAX};
 use crate::persistence::Watermarks;
 use crate::rules::Origin;
+use crate::settings::ShardInfo;
 
 /// Why a delayed message is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,18 +35,19 @@ const HELD_RETRY: Duration = Duration::from_millis(100);
 /// Retry interval while earlier messages wait in an outbox, which can last for a whole failover.
 const OUTBOX_RETRY: Duration = Duration::from_millis(10);
 
+/// A message that waits for its due time.
 #[derive(Debug)]
-struct Waiting {
-    message: Arc<Message>,
-    record: Option<DelayedKey>,
+pub(super) struct DelayedMessage {
+    pub(super) message: Arc<Message>,
+    pub(super) record: Option<DelayedKey>,
     /// Present if a rule published it in this run of this node.
-    origin: Option<Box<Origin>>,
+    pub(super) origin: Option<Box<Origin>>,
 }
 
 /// Delayed messages, ordered by due time and then by arrival.
 #[derive(Debug, Default)]
 pub(crate) struct Delayed {
-    messages: BTreeMap<Place, Waiting>,
+    messages: BTreeMap<Place, DelayedMessage>,
     next: u64,
     /// The place of the message that was added last.
     last: Option<Place>,
@@ -62,15 +60,11 @@ pub(crate) struct Delayed {
 }
 
 impl Delayed {
-    pub(crate) fn new() -> Self {
-        Self::default()
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.messages.len()
     }
 
-    fn insert(&mut self, due: Instant, waiting: Waiting) {
+    fn insert(&mut self, due: Instant, waiting: DelayedMessage) {
         let place = *self.last.insert((due.max(self.unseen.0), self.next));
         self.messages.insert(place, waiting);
         self.next += 1;
@@ -112,34 +106,105 @@ impl Delayed {
         }
         is_earlier
     }
-}
 
-/// What became of a message that is due.
-enum Attempt {
-    /// It is published, or was cancelled.
-    Gone,
-    /// This buffer is full.
-    Refused(Arc<str>),
-    /// Too many publishes are under way.
-    Busy,
-}
-
-impl Engine {
-    /// Whether delayed publishing is enabled and the topic has its prefix.
-    pub(super) fn is_delayed_topic(&self, topic: TopicRef<'_>) -> bool {
-        self.clients.settings.delayed.enabled && topic.as_str().starts_with("$delayed/")
+    /// The position of the message that was added last.
+    pub(super) const fn last(&self) -> Option<Place> {
+        self.last
     }
 
-    /// Schedules a message with a `$delayed` topic. Returns what must be durable.
-    ///
-    /// Its expiry counts from the due time. It has a `session` if a client published it, and an `origin` if a rule did.
-    pub(super) fn delay(
-        &mut self,
+    /// Records which rule published the message added after `before`. There is none if it went to another shard.
+    pub(super) fn set_origin(&mut self, before: Option<Place>, origin: &Origin) {
+        if let Some(place) = self.last.filter(|it| Some(*it) != before)
+            && let Some(waiting) = self.messages.get_mut(&place)
+        {
+            let detached = origin.clone().map(|(rule, it)| (rule, it.detached()));
+            waiting.origin = Some(Box::new(detached));
+        }
+    }
+
+    /// Starts a pass when the timer fires.
+    pub(super) fn begin_pass(&mut self, now: Instant) -> Pass {
+        self.armed.take_if(|armed| *armed <= now);
+        Pass {
+            buffers: self.held.keys().cloned().collect(),
+            budget: TIMERS_PER_TURN_MAX,
+            now,
+        }
+    }
+
+    /// The next position of a pass, regardless of its budget.
+    fn peek(&mut self, pass: &mut Pass) -> Option<Place> {
+        while let Some(buffer) = pass.buffers.front() {
+            if let Some(place) = self.held.get(buffer).and_then(VecDeque::front) {
+                return Some(*place);
+            }
+            self.held.remove(buffer);
+            pass.buffers.pop_front();
+        }
+        self.first_unseen().filter(|(due, _)| *due <= pass.now)
+    }
+
+    /// Removes the next due message, within the budget. It comes up again if it is put back without [`Self::advance`].
+    pub(super) fn take_due(&mut self, pass: &mut Pass) -> Option<(Place, DelayedMessage)> {
+        while pass.budget > 0 {
+            let place = self.peek(pass)?;
+            if let Some(waiting) = self.messages.remove(&place) {
+                return Some((place, waiting));
+            }
+            // It was cancelled while it was blocked.
+            self.advance(pass, place, None);
+        }
+        None
+    }
+
+    /// Returns a message that could not be published.
+    pub(super) fn put_back(&mut self, place: Place, waiting: DelayedMessage) {
+        self.messages.insert(place, waiting);
+    }
+
+    /// Moves a pass beyond its current message, which is published unless a full buffer blocks it.
+    pub(super) fn advance(&mut self, pass: &mut Pass, place: Place, blocked_by: Option<Arc<str>>) {
+        if let Some(current) = pass.buffers.front() {
+            if blocked_by.as_ref() == Some(current) {
+                pass.buffers.pop_front();
+                return;
+            }
+            if let Some(places) = self.held.get_mut(current) {
+                places.pop_front();
+            }
+        } else if blocked_by.is_some() {
+            self.unseen = (place.0, place.1 + 1);
+        }
+        if let Some(buffer) = blocked_by {
+            self.held.entry(buffer).or_default().push_back(place);
+        }
+        pass.budget -= 1;
+    }
+}
+
+/// One pass over the due messages. Blocked messages go first, which preserves the order.
+#[derive(Debug)]
+pub(super) struct Pass {
+    /// The buffers whose blocked messages are still to be retried.
+    buffers: VecDeque<Arc<str>>,
+    budget: usize,
+    now: Instant,
+}
+
+/// Validates, stores and schedules delayed messages.
+pub(crate) struct DelayedHandler<'a> {
+    pub(crate) delayed: &'a mut Delayed,
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl DelayedHandler<'_> {
+    /// The due time of a `$delayed` message, and the message to publish then. Its expiry counts from the due time.
+    pub(super) fn parse(
+        &self,
         message: &MessageRef<'_>,
-        (session, origin): (Option<SessionKey>, Option<&Origin>),
         now: Instant,
-        out: &mut Outputs,
-    ) -> Result<Watermarks, DelayError> {
+    ) -> Result<(Instant, Arc<Message>), DelayError> {
         let rest = message.topic.as_str().strip_prefix("$delayed/");
         let (delay, topic) = rest
             .and_then(|it| it.split_once('/'))
@@ -158,43 +223,52 @@ impl Engine {
             topic,
             expiry,
             ..*message
-        }
-        .to_message();
-        let message = Arc::new(message);
-        let before = self.delayed.last;
-        let waits = if self.cluster.is_replicated() {
-            self.delay_replicated(session, self.info.clock.at(due), message, now, out)?
-        } else if self.is_delayed_full() {
-            return Err(DelayError::Full);
-        } else {
-            let record = self.clients.write_delayed(due, &message);
-            self.keep_delayed(due, message, record);
-            record.map_or(Watermarks::NONE, |_| self.clients.waits_written())
         };
-        // The origin is lost if the message went to another shard.
-        if let Some(origin) = origin
-            && let Some(place) = self.delayed.last.filter(|it| Some(*it) != before)
-            && let Some(waiting) = self.delayed.messages.get_mut(&place)
-        {
-            let detached = origin.clone().map(|(rule, it)| (rule, it.detached()));
-            waiting.origin = Some(Box::new(detached));
-        }
-        self.clients.counters.messages_delayed += 1;
-        Ok(waits)
+        Ok((due, Arc::new(message.to_message())))
     }
 
-    pub(crate) fn is_delayed_full(&self) -> bool {
+    /// Stores and schedules a message without replication. Returns what must be durable.
+    pub(super) fn store(
+        &mut self,
+        due: Instant,
+        message: Arc<Message>,
+    ) -> Result<Watermarks, DelayError> {
+        if self.is_full() {
+            return Err(DelayError::Full);
+        }
+        let record = self.clients.write_delayed(due, &message);
+        self.schedule(due, message, record);
+        Ok(record.map_or(Watermarks::NONE, |_| self.clients.waits_written()))
+    }
+
+    /// Arms the timer for the messages that a pass has left.
+    pub(super) fn end_pass(&mut self, mut pass: Pass, is_replicated: bool) {
+        let now = pass.now;
+        if self.delayed.peek(&mut pass).is_some() {
+            if pass.budget > 0 && is_replicated {
+                return self.arm_delayed(now + OUTBOX_RETRY);
+            }
+            self.arm_delayed(now);
+        } else if !self.delayed.held.is_empty() {
+            self.arm_delayed(now + HELD_RETRY);
+        }
+        if let Some((due, _)) = self.delayed.first_unseen() {
+            self.arm_delayed(due.max(now));
+        }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
         self.delayed.len() >= self.clients.settings.delayed.messages_max as usize
     }
 
     /// Schedules a message for `due`.
-    pub(crate) fn keep_delayed(
+    pub(crate) fn schedule(
         &mut self,
         due: Instant,
         message: Arc<Message>,
         record: Option<DelayedKey>,
     ) {
-        let waiting = Waiting {
+        let waiting = DelayedMessage {
             message,
             record,
             origin: None,
@@ -221,105 +295,5 @@ impl Engine {
         } else {
             Ok(delay_s.saturating_sub(now_s))
         }
-    }
-
-    /// Publishes the delayed messages that are due. One whose outputs would meet a full buffer is held until that has room.
-    pub(crate) fn publish_delayed(&mut self, now: Instant) {
-        self.delayed.armed.take_if(|armed| *armed <= now);
-        let mut budget = TIMERS_PER_TURN_MAX;
-        // Held messages go first, which keeps the order.
-        let is_done = self.publish_held(&mut budget, now) && self.publish_unseen(&mut budget, now);
-        if !is_done && budget > 0 && self.cluster.is_replicated() {
-            return self.arm_delayed(now + OUTBOX_RETRY);
-        }
-        if !is_done {
-            self.arm_delayed(now);
-        } else if !self.delayed.held.is_empty() {
-            self.arm_delayed(now + HELD_RETRY);
-        }
-        if let Some((due, _)) = self.delayed.first_unseen() {
-            self.arm_delayed(due.max(now));
-        }
-    }
-
-    /// Retries the blocked messages. Returns false if it must continue in the next turn.
-    fn publish_held(&mut self, budget: &mut usize, now: Instant) -> bool {
-        let buffers: Vec<_> = self.delayed.held.keys().cloned().collect();
-        for buffer in buffers {
-            let mut places = self.delayed.held.remove(&buffer).unwrap_or_default();
-            let mut is_busy = false;
-            while let Some(&place) = places.front() {
-                match self.attempt_delayed(place, *budget, now) {
-                    Attempt::Gone => {}
-                    Attempt::Refused(other) if other != buffer => {
-                        self.delayed.held.entry(other).or_default().push_back(place);
-                    }
-                    attempt @ (Attempt::Refused(_) | Attempt::Busy) => {
-                        is_busy = matches!(attempt, Attempt::Busy);
-                        self.delayed.held.insert(buffer, places);
-                        break;
-                    }
-                }
-                places.pop_front();
-                *budget -= 1;
-            }
-            if is_busy {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Publishes the newly due messages. Returns false if it must continue in the next turn.
-    fn publish_unseen(&mut self, budget: &mut usize, now: Instant) -> bool {
-        while let Some(place) = self.delayed.first_unseen().filter(|it| it.0 <= now) {
-            match self.attempt_delayed(place, *budget, now) {
-                Attempt::Gone => {}
-                Attempt::Refused(buffer) => {
-                    self.delayed
-                        .held
-                        .entry(buffer)
-                        .or_default()
-                        .push_back(place);
-                    self.delayed.unseen = (place.0, place.1 + 1);
-                }
-                Attempt::Busy => return false,
-            }
-            *budget -= 1;
-        }
-        true
-    }
-
-    fn attempt_delayed(&mut self, place: Place, budget: usize, now: Instant) -> Attempt {
-        if budget == 0 || !self.internal.has_room() {
-            return Attempt::Busy;
-        }
-        let Some(waiting) = self.delayed.messages.remove(&place) else {
-            return Attempt::Gone;
-        };
-        let under_way = self.internal.len() * waiting.message.cost_bytes();
-        let message = (*waiting.message).as_ref();
-        let rules = &mut self.clients.rules;
-        let obstacle = if under_way > DELAYED_UNDER_WAY_BYTES_MAX && rules.select(message.topic) {
-            Some(Attempt::Busy)
-        } else {
-            let buffer = self.refusing_buffer(&message, waiting.origin.as_deref(), now);
-            buffer.map(Attempt::Refused)
-        };
-        if let Some(obstacle) = obstacle {
-            self.delayed.messages.insert(place, waiting);
-            return obstacle;
-        }
-        let key = match waiting.record {
-            Some(record) if record.number.partition().is_some() => {
-                self.delayed_to_outbox(record, &waiting.message)
-            }
-            Some(record) => self.publish_stored(waiting.message, record),
-            None => self.internal.push(waiting.message, Vec::new()),
-        };
-        if let Some(origin) = waiting.origin {
-            self.internal.set_job(key, Job::delayed(*origin));
-        }
-        Attempt::Gone
     }
 }

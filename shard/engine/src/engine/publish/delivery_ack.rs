@@ -224,6 +224,6 @@ impl Engine {
         if let Some(session) = connection.session {
             self.pump(session, now, out);
         }
-        self.resume(key, Wait::Sent, out);
+        self.clients.resume(key, Wait::Sent, out);
     }
 }

@@ -83,7 +83,7 @@ impl Engine {
         let held = self.take_pinned_route(key);
         match self.route(envelope, held.as_deref(), Scope::All, now, out) {
             Routed::Sent(any, mut waits) => {
-                self.count_published(&message, any);
+                self.clients.count_published(&message, any);
                 waits.join(retained);
                 if let Some(dedup_tag) = &envelope.dedup {
                     self.note_exchange(session, dedup_tag, &waits);
@@ -104,11 +104,11 @@ impl Engine {
                     connection.pending_mut().route = held;
                 }
                 self.rings.wait(shard, key);
-                self.park(key, Wait::Room);
+                self.clients.park(key, Wait::Room);
                 Step::Parked
             }
             Routed::Unknown => {
-                self.park(key, Wait::Route);
+                self.clients.park(key, Wait::Route);
                 let topic = envelope.message().topic.to_owned();
                 self.query_route(&topic, RouteWaiter::Connection(key), false, out);
                 Step::Parked

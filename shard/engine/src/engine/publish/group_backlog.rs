@@ -6,34 +6,33 @@
 //!
 //! Other nodes walk their own shards, and return the cursor after each page.
 
+mod stored;
+
 use core::ops::Bound;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use cluster_link::link::{Backlog, Rpc};
+use cluster_link::link::Backlog;
 use shard_topics::{GroupId, SessionIndex};
 use store_model::{EntryKey, Number};
 use wire_message::{Instant, ShardId};
 
-use crate::clients::TimerId;
-use crate::engine::Engine;
-use crate::engine::shutdown::Stopping;
-use crate::engine::storage::BacklogRead;
-use crate::interface::{
-    Address, BacklogPage, BacklogQuery, Outputs, RequestId, RingMessage, RingReply,
-};
+use self::stored::BacklogRead;
+use crate::clients::{Clients, TimerId};
+use crate::engine::cluster::Cluster;
+use crate::interface::{Address, BacklogPage, BacklogQuery, Outputs, RingMessage};
 use crate::key::SessionKey;
-use crate::limits::GROUP_BACKLOG_PAGE_MAX;
-use crate::routing::Request;
+use crate::routing::{Request, Rings, Router};
+use crate::settings::ShardInfo;
 
 /// Time for messages that were routed while no member was connected to reach their queues.
 const START_DELAY: Duration = Duration::from_millis(100);
 
 /// Pause after a page, and while no member has room.
-const PAUSE: Duration = Duration::from_millis(8);
+pub(super) const PAUSE: Duration = Duration::from_millis(8);
 
 /// Groups looked at in one call.
-const STEPS_MAX: usize = 64;
+pub(super) const STEPS_MAX: usize = 64;
 
 /// The walk over all shards for one group.
 #[derive(Clone, Copy, Debug)]
@@ -61,19 +60,19 @@ impl Pull {
         (self.query.group, self.role)
     }
 
-    fn rpc(&self, is_request: bool) -> Rpc {
+    fn cursor(&self, is_request: bool) -> Backlog {
         let BacklogQuery {
             group,
             member,
             after,
         } = self.query;
-        Rpc::Backlog(Backlog {
+        Backlog {
             is_request,
             group,
             shard: self.shard.0,
             member,
             after: after.map(|it| (it.session.0, it.priority, it.number.0)),
-        })
+        }
     }
 }
 
@@ -87,7 +86,7 @@ pub(crate) struct GroupBacklog {
     asking: Option<Pull>,
     is_armed: bool,
     /// Stored queues that are being read, by the shard that asked.
-    pub(crate) reads: BTreeMap<ShardId, BacklogRead>,
+    reads: BTreeMap<ShardId, BacklogRead>,
 }
 
 impl GroupBacklog {
@@ -100,14 +99,68 @@ impl GroupBacklog {
         self.last = *group;
         Some(*pull)
     }
+
+    /// Whether a page has been requested and is not yet redispatched.
+    pub(super) const fn has_request(&self) -> bool {
+        self.asking.is_some()
+    }
+
+    pub(super) const fn timer_fired(&mut self) {
+        self.is_armed = false;
+    }
+
+    /// Advances the current pull, unless a member has restarted it meanwhile.
+    /// Returns the cursor to send if the member's node decides when to continue.
+    pub(super) fn advance(
+        &mut self,
+        page: BacklogPage,
+        shards: usize,
+    ) -> Option<(Address, Backlog)> {
+        let mut pull = self.asking.take()?;
+        if let Some(query) = page.next {
+            pull.query = query;
+        } else if pull.shard.index() + 1 < shards {
+            pull.shard = ShardId(pull.shard.0 + 1);
+            pull.query = BacklogQuery::first(pull.query.group);
+        } else {
+            return None;
+        }
+        if page.pause
+            && let Role::For(member) = pull.role
+        {
+            return Some((member, pull.cursor(false)));
+        }
+        self.pulls.entry(pull.key()).or_insert(pull);
+        None
+    }
 }
 
-impl Engine {
+/// What the engine must do for the pull whose turn it is.
+pub(super) enum PullStep {
+    /// Continue with the next pull.
+    Skip,
+    /// Send this cursor to another node.
+    Remote(Address, Backlog),
+    /// Redispatch a page of this shard's queues.
+    Local(BacklogQuery),
+}
+
+/// Schedules pulls, and finds the messages in absent members' queues.
+pub(crate) struct BacklogHandler<'a> {
+    pub(crate) group_backlog: &'a mut GroupBacklog,
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) rings: &'a mut Rings,
+    pub(crate) router: &'a Router,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl BacklogHandler<'_> {
     /// A member of the group has connected or subscribed.
-    pub(crate) fn pull_group_backlog(&mut self, group: GroupId) {
+    pub(crate) fn pull(&mut self, group: GroupId) {
         let query = BacklogQuery::first(self.router.index().group(group).hash());
         let (not_before, shard) = (self.clients.now + START_DELAY, ShardId(0));
-        let nodes = self.reached_nodes().iter().map(Some);
+        let nodes = self.cluster.reached_nodes().iter().map(Some);
         let remote = nodes.map(|node| Role::From(Address { node, shard }));
         for role in remote.chain([Role::Local]) {
             let pull = Pull {
@@ -120,23 +173,23 @@ impl Engine {
             let known = self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
             (known.shard, known.query) = (shard, query);
         }
-        self.arm_group_backlog(not_before);
+        self.arm_timer(not_before);
     }
 
     /// Pulls for all groups, because a change of leaders has disconnected members.
-    pub(crate) fn pull_all_backlogs(&mut self) {
+    pub(crate) fn pull_all(&mut self) {
         let index = self.router.index();
         let online = index.group_ids().filter(|id| index.group(*id).online() > 0);
         for group in online.collect::<Vec<_>>() {
-            self.pull_group_backlog(group);
+            self.pull(group);
         }
     }
 
     /// Continues a pull for, or from, another node.
-    pub(crate) fn handle_backlog(&mut self, from: Address, cursor: Backlog, now: Instant) {
+    pub(crate) fn handle_cursor(&mut self, from: Address, cursor: Backlog, now: Instant) {
         let (role, shard) = if cursor.is_request {
             // The cursor may come from an incarnation with more shards.
-            let shard = Some(ShardId(cursor.shard)).filter(|it| !self.is_node(*it));
+            let shard = Some(ShardId(cursor.shard)).filter(|it| it.index() < self.info.shards);
             (Role::For(from), shard.unwrap_or_default())
         } else {
             (Role::From(from), ShardId(cursor.shard))
@@ -161,92 +214,14 @@ impl Engine {
         if (shard, query) == (ShardId(0), BacklogQuery::first(query.group)) {
             (known.shard, known.query) = (shard, query);
         }
-        self.arm_group_backlog(now + PAUSE);
+        self.arm_timer(now + PAUSE);
     }
 
-    /// Advances the pull that was asking, unless a member has restarted it meanwhile.
-    fn advance_pull(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
-        let Some(mut pull) = self.group_backlog.asking.take() else {
-            return;
-        };
-        if let Some(query) = page.next {
-            pull.query = query;
-        } else if pull.shard.index() + 1 < self.info.shards {
-            pull.shard = ShardId(pull.shard.0 + 1);
-            pull.query = BacklogQuery::first(pull.query.group);
-        } else {
-            return;
-        }
-        if page.pause
-            && let Role::For(member) = pull.role
-        {
-            self.send_rpc(member, pull.rpc(false), now, out);
-        } else {
-            self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
-        }
-    }
-
-    pub(crate) fn group_backlog_timer(&mut self, now: Instant, out: &mut Outputs) {
-        self.group_backlog.is_armed = false;
-        self.pull_pages(now, out);
-    }
-
-    /// The page that was asked for is redispatched.
-    pub(crate) fn backlog_page_done(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
-        self.advance_pull(page, now, out);
-        if page.pause {
-            self.arm_group_backlog(now + PAUSE);
-        } else {
-            self.pull_pages(now, out);
-        }
-    }
-
-    fn arm_group_backlog(&mut self, at: Instant) {
-        let backlog = &mut self.group_backlog;
+    pub(super) fn arm_timer(&mut self, at: Instant) {
+        let backlog = &mut *self.group_backlog;
         if !backlog.pulls.is_empty() && !core::mem::replace(&mut backlog.is_armed, true) {
             self.clients.schedule(at, TimerId::GroupBacklog);
         }
-    }
-
-    fn pull_pages(&mut self, now: Instant, out: &mut Outputs) {
-        if self.group_backlog.asking.is_some() || self.stopping != Stopping::No {
-            return;
-        }
-        for _ in 0..STEPS_MAX {
-            let Some(pull) = self.group_backlog.next() else {
-                return;
-            };
-            let has_room = match pull.role {
-                Role::For(_) => Some(true),
-                Role::Local | Role::From(_) => self.member_has_room(pull.query.group),
-            };
-            if has_room == Some(false) || now < pull.not_before {
-                continue;
-            }
-            self.group_backlog.pulls.remove(&pull.key());
-            if has_room.is_none() {
-                continue;
-            }
-            if let Role::From(node) = pull.role {
-                self.send_rpc(node, pull.rpc(true), now, out);
-                continue;
-            }
-            self.group_backlog.asking = Some(pull);
-            if pull.shard != self.info.shard {
-                let id = self.rings.register(Request::GroupBacklog);
-                let entry = RingMessage::GroupBacklog(id, Box::new(pull.query));
-                self.rings.push(pull.shard, entry, out);
-                return;
-            }
-            let Some(page) = self.redispatch_page(pull.shard, None, pull.query) else {
-                return;
-            };
-            self.advance_pull(page, now, out);
-            if page.pause {
-                break;
-            }
-        }
-        self.arm_group_backlog(now + PAUSE);
     }
 
     /// Whether one of the first connected members on this shard has an empty queue; `None` if none
@@ -260,62 +235,7 @@ impl Engine {
         connected.map(|(_, session)| session.is_drained()).max()
     }
 
-    /// Another shard asks for a page.
-    pub(crate) fn answer_backlog(
-        &mut self,
-        from: ShardId,
-        id: RequestId,
-        query: BacklogQuery,
-        out: &mut Outputs,
-    ) {
-        if let Some(page) = self.redispatch_page(from, Some(id), query) {
-            Self::answer(from, RingReply::GroupBacklog(id, Box::new(page)), out);
-        }
-    }
-
-    /// Redispatches a page of the next absent member's queue; `None` if the store is read first.
-    fn redispatch_page(
-        &mut self,
-        from: ShardId,
-        id: Option<RequestId>,
-        mut query: BacklogQuery,
-    ) -> Option<BacklogPage> {
-        let Some((group, key)) = self.next_absent_member(query) else {
-            return Some(BacklogPage {
-                next: None,
-                pause: false,
-            });
-        };
-        if query.member != key.index() {
-            (query.member, query.after) = (key.index(), None);
-        }
-        let again = |query| {
-            Some(BacklogPage {
-                next: Some(query),
-                pause: true,
-            })
-        };
-        if self.internal.len() >= GROUP_BACKLOG_PAGE_MAX {
-            return again(query);
-        }
-        if self.clients.stored(key).is_some() {
-            let is_reading = self.read_group_backlog(from, id, key, query);
-            return if is_reading { None } else { again(query) };
-        }
-        let mut left = GROUP_BACKLOG_PAGE_MAX;
-        self.redispatch_queued_if(key, |delivery| {
-            let is_taken = left > 0 && delivery.group() == Some(group.to_bits());
-            left -= usize::from(is_taken);
-            is_taken
-        });
-        again(if left == 0 {
-            query
-        } else {
-            query.next_member()
-        })
-    }
-
-    fn next_absent_member(&self, query: BacklogQuery) -> Option<(GroupId, SessionKey)> {
+    pub(super) fn next_absent_member(&self, query: BacklogQuery) -> Option<(GroupId, SessionKey)> {
         let id = self.router.index().group_by_hash(query.group)?;
         let group = self.router.index().group(id);
         let may_have_messages = |index: &SessionIndex| {
@@ -333,5 +253,32 @@ impl Engine {
         let next = later.filter(may_have_messages);
         let next = next.min_by_key(|index| index.0)?;
         Some((id, self.clients.session_key(next)))
+    }
+
+    /// Gives the next pull its turn. Returns `None` if there is none, or if it now waits for another shard.
+    pub(super) fn step(&mut self, now: Instant, out: &mut Outputs) -> Option<PullStep> {
+        let pull = self.group_backlog.next()?;
+        let has_room = match pull.role {
+            Role::For(_) => Some(true),
+            Role::Local | Role::From(_) => self.member_has_room(pull.query.group),
+        };
+        if has_room == Some(false) || now < pull.not_before {
+            return Some(PullStep::Skip);
+        }
+        self.group_backlog.pulls.remove(&pull.key());
+        if has_room.is_none() {
+            return Some(PullStep::Skip);
+        }
+        if let Role::From(node) = pull.role {
+            return Some(PullStep::Remote(node, pull.cursor(true)));
+        }
+        self.group_backlog.asking = Some(pull);
+        if pull.shard == self.info.shard {
+            return Some(PullStep::Local(pull.query));
+        }
+        let id = self.rings.register(Request::GroupBacklog);
+        let request = RingMessage::GroupBacklog(id, Box::new(pull.query));
+        self.rings.push(pull.shard, request, out);
+        None
     }
 }

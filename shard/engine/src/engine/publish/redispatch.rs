@@ -1,16 +1,22 @@
-//! Redispatching shared deliveries whose client disconnected before acknowledging them.
+//! Redispatching the shared deliveries of disconnected clients, and the pages that `group_backlog.rs` pulls.
 //!
-//! They are offered to the other members of their groups. If there are none they stay in flight, and the client gets them
+//! Deliveries are offered to the other members of their groups. If there are none they stay in flight, and the client gets them
 //! again, under their packet ids, when it is back: MQTT 5.0 section 4.8.2 allows both.
 
 use std::sync::Arc;
 
+use cluster_link::link::Rpc;
 use shard_topics::{GroupRoute, Pending};
+use store_model::Answer;
+use wire_message::{Instant, ShardId};
 
+use super::group_backlog::{PAUSE, PullStep, STEPS_MAX};
 use crate::clients::Redispatch;
 use crate::engine::Engine;
-use crate::interface::Outputs;
+use crate::engine::shutdown::Stopping;
+use crate::interface::{BacklogPage, BacklogQuery, Outputs, RequestId, RingReply};
 use crate::key::SessionKey;
+use crate::limits::GROUP_BACKLOG_PAGE_MAX;
 
 impl Engine {
     /// Marks a session as offline in its groups and redispatches its pending shared deliveries.
@@ -68,5 +74,132 @@ impl Engine {
         }
         let found = self.router.index().group_by_hash(group);
         found.is_some_and(|id| self.router.index().group(id).members().len() > 1)
+    }
+
+    pub(crate) fn group_backlog_timer(&mut self, now: Instant, out: &mut Outputs) {
+        self.group_backlog.timer_fired();
+        self.pull_pages(now, out);
+    }
+
+    /// The page that was asked for is redispatched.
+    pub(crate) fn backlog_page_done(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
+        self.advance_pull(page, now, out);
+        if page.pause {
+            self.backlog_handler().arm_timer(now + PAUSE);
+        } else {
+            self.pull_pages(now, out);
+        }
+    }
+
+    /// Another shard asks for a page.
+    pub(crate) fn answer_backlog(
+        &mut self,
+        from: ShardId,
+        id: RequestId,
+        query: BacklogQuery,
+        out: &mut Outputs,
+    ) {
+        if let Some(page) = self.redispatch_page(from, Some(id), query) {
+            Self::answer(from, RingReply::GroupBacklog(id, Box::new(page)), out);
+        }
+    }
+
+    /// Redispatches a page of the next absent member's queue; `None` if the store is read first.
+    fn redispatch_page(
+        &mut self,
+        from: ShardId,
+        id: Option<RequestId>,
+        mut query: BacklogQuery,
+    ) -> Option<BacklogPage> {
+        let Some((group, key)) = self.backlog_handler().next_absent_member(query) else {
+            return Some(BacklogPage {
+                next: None,
+                pause: false,
+            });
+        };
+        if query.member != key.index() {
+            (query.member, query.after) = (key.index(), None);
+        }
+        let again = |query| {
+            Some(BacklogPage {
+                next: Some(query),
+                pause: true,
+            })
+        };
+        if self.internal.len() >= GROUP_BACKLOG_PAGE_MAX {
+            return again(query);
+        }
+        if self.clients.stored(key).is_some() {
+            let is_reading = self.backlog_handler().start_read(from, id, key, query);
+            return if is_reading { None } else { again(query) };
+        }
+        let mut left = GROUP_BACKLOG_PAGE_MAX;
+        self.redispatch_queued_if(key, |delivery| {
+            let is_taken = left > 0 && delivery.group() == Some(group.to_bits());
+            left -= usize::from(is_taken);
+            is_taken
+        });
+        again(if left == 0 {
+            query
+        } else {
+            query.next_member()
+        })
+    }
+
+    fn pull_pages(&mut self, now: Instant, out: &mut Outputs) {
+        if self.group_backlog.has_request() || self.stopping != Stopping::No {
+            return;
+        }
+        for _ in 0..STEPS_MAX {
+            match self.backlog_handler().step(now, out) {
+                None => return,
+                Some(PullStep::Skip) => {}
+                Some(PullStep::Remote(node, cursor)) => {
+                    self.send_rpc(node, Rpc::Backlog(cursor), now, out);
+                }
+                Some(PullStep::Local(query)) => {
+                    let Some(page) = self.redispatch_page(self.info.shard, None, query) else {
+                        return;
+                    };
+                    self.advance_pull(page, now, out);
+                    if page.pause {
+                        break;
+                    }
+                }
+            }
+        }
+        self.backlog_handler().arm_timer(now + PAUSE);
+    }
+
+    fn advance_pull(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
+        if let Some((member, cursor)) = self.group_backlog.advance(page, self.info.shards) {
+            self.send_rpc(member, Rpc::Backlog(cursor), now, out);
+        }
+    }
+
+    /// Redispatches the page that the store has read for shard `from`.
+    pub(crate) fn group_backlog_read(
+        &mut self,
+        from: ShardId,
+        answer: Answer,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(page) = self.backlog_handler().handle_read(from, answer) else {
+            return;
+        };
+        if let Some((key, number)) = page.session {
+            for (record, message) in &page.entries {
+                let removal = self
+                    .clients
+                    .begin_entry_move(key, number, Some(*record), None);
+                self.redispatch(Arc::clone(message), page.group, removal);
+            }
+            self.backlog_handler().finish_read(key, &page.entries);
+        }
+        match page.request {
+            Some(id) => Self::answer(from, RingReply::GroupBacklog(id, Box::new(page.reply)), out),
+            None => self.backlog_page_done(page.reply, now, out),
+        }
     }
 }

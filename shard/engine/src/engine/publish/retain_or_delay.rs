@@ -125,7 +125,7 @@ impl Engine {
         let pending = self.clients.pending(key);
         let waits = pending.is_some_and(|it| !it.retained.is_complete());
         if waits {
-            self.park(key, Wait::Stored);
+            self.clients.park(key, Wait::Stored);
         }
         waits
     }
@@ -151,7 +151,7 @@ impl Engine {
             (0..superseded).for_each(|_| Excess::Full.count(counters));
         }
         if runs.is_complete() {
-            self.resume(key, Wait::Stored, out);
+            self.clients.resume(key, Wait::Stored, out);
         }
     }
 

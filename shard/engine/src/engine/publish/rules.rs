@@ -155,7 +155,7 @@ impl Engine {
             rules.run_selected((&view.client(), &message), how, (journal, now), effects);
         }
         if !self.advance_job(job, now, out) {
-            self.park(key, Wait::Rules);
+            self.clients.park(key, Wait::Rules);
         }
     }
 
@@ -299,7 +299,7 @@ impl Engine {
                 self.internal.push_job(Arc::clone(&message), Box::new(job));
                 return false;
             };
-            self.count_published(envelope.message(), any);
+            self.clients.count_published(envelope.message(), any);
             job.waits.join(&waits);
             self.tap_republished(envelope.message(), origin, any, &mut job.effects);
         }
@@ -331,7 +331,7 @@ impl Engine {
             Requester::Api(id) => self.finish_api_message(id, &job.waits, out),
             Requester::Client(key, ack) => {
                 self.send_acknowledgement(key, ack, job.waits, out);
-                self.resume(key, Wait::Rules, out);
+                self.clients.resume(key, Wait::Rules, out);
             }
             Requester::Control(question) => self.answer_when_durable(question, job.waits, out),
             Requester::Events => {

@@ -15,7 +15,7 @@ impl Engine {
     /// Parks a packet until the store catches up, for at most `store.wait_max`.
     pub(crate) fn park_for_store(&mut self, key: ConnectionKey, now: Instant) -> Step {
         self.clients.counters.store_waits += 1;
-        self.park(key, Wait::Store);
+        self.clients.park(key, Wait::Store);
         self.clients.store.park(key);
         let wait_max = self.clients.settings.store_wait_max;
         if let Some(connection) = self.clients.connections.get_mut(key) {
@@ -27,7 +27,7 @@ impl Engine {
 
     /// Holds a CONNECT until its session is read. Reads queue behind writes, so a full store bounds this wait too.
     pub(crate) fn park_for_load(&mut self, key: ConnectionKey, now: Instant) {
-        self.park(key, Wait::Loaded);
+        self.clients.park(key, Wait::Loaded);
         let until = now + self.clients.settings.store_wait_max;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.pending_mut().until = Some(until);

@@ -111,7 +111,7 @@ impl Engine {
             return;
         }
         for key in self.clients.store.take_parked() {
-            self.resume(key, Wait::Store, out);
+            self.clients.resume(key, Wait::Store, out);
         }
         self.unblock_internal();
     }

@@ -202,7 +202,7 @@ impl Engine {
         let connection = self.clients.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());
         if !acks.is_some_and(|acks| acks.is_full()) {
-            self.resume(key, Wait::Sent, out);
+            self.clients.resume(key, Wait::Sent, out);
         }
     }
 

@@ -18,15 +18,6 @@ use crate::persistence::{Inflight, InflightKind, Loading, ReadKind, split};
 const IDS_AHEAD_MIN: u16 = 16_384;
 
 impl Engine {
-    /// Whether a session must be read before its client can be connected.
-    pub(crate) fn must_load(&self, key: SessionKey) -> bool {
-        let Some(session) = self.clients.sessions.get(key) else {
-            return false;
-        };
-        let on_disk = |disk: &crate::persistence::StoredState| disk.more && !disk.is_loaded;
-        session.is_stored() && (session.unread || session.disk.as_deref().is_some_and(on_disk))
-    }
-
     /// Starts loading a session for a parked CONNECT. If a load is in progress, this connection
     /// takes it over and the earlier one is closed.
     pub(crate) fn load(
@@ -172,7 +163,7 @@ impl Engine {
     /// Cancels the load of a session that has ended. The waiting CONNECT gets a new session.
     pub(crate) fn stop_loading(&mut self, key: SessionKey, out: &mut Outputs) {
         if let Some(connection) = self.take_loading(key) {
-            self.resume(connection, Wait::Loaded, out);
+            self.clients.resume(connection, Wait::Loaded, out);
         }
     }
 
@@ -264,7 +255,7 @@ impl Engine {
         entries.extend(apart);
         // Skip entries that are being redispatched.
         let mut flights = flights.unwrap_or_default();
-        let is_moving = |number: Number| self.is_moving(key, number.0);
+        let is_moving = |number: Number| self.clients.is_moving(key, number.0);
         entries.retain(|entry| !is_moving(entry.number));
         flights.retain(|one| match one.flight.stage {
             FlightStage::Released => true,
@@ -296,7 +287,7 @@ impl Engine {
             .uncount_loaded_inflight(key, shown.len() as u64);
         self.take_page(key, &waiting, &mut shown, after, last_shown);
         self.restore_dedup_records(key, &receipts.unwrap_or_default());
-        self.resume(connection, Wait::Loaded, out);
+        self.clients.resume(connection, Wait::Loaded, out);
     }
 }
 

@@ -151,7 +151,7 @@ impl Engine {
         for entry in entries {
             shown.insert(entry.number.0);
             let is_sent = apart.remove(&entry.number.0);
-            if !is_sent && !self.is_moving(key, entry.number.0) {
+            if !is_sent && !self.clients.is_moving(key, entry.number.0) {
                 deliveries.push(self.stored_delivery(key, entry, false));
             }
         }
@@ -195,19 +195,9 @@ impl Engine {
         if session.connection.is_some() {
             self.clients.free_empty_stored_state(key);
             if self.clients.has_topic_restrictions(key) {
-                self.purge(key);
+                self.purge_handler().purge(key);
             }
         }
-    }
-
-    pub(super) fn is_moving(&self, key: SessionKey, number: u64) -> bool {
-        let session = self.clients.sessions.get(key);
-        let moving = &self.clients.writing.moving;
-        session.is_some_and(|session| {
-            let disk = session.disk.as_ref();
-            moving.contains_key(&(session.number, number))
-                || disk.is_some_and(|disk| disk.is_gone(number))
-        })
     }
 
     /// The delivery of an entry that was read.

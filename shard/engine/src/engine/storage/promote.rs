@@ -23,7 +23,7 @@ impl Engine {
     ) -> bool {
         let expiry_s = connect.properties.session_expiry_interval_s;
         let lasts = connect.version != Version::V5 || expiry_s.is_some_and(|expiry| expiry > 0);
-        lasts && self.clients.stored(session).is_none() && self.is_durable_listener(key)
+        lasts && self.clients.stored(session).is_none() && self.clients.is_durable_listener(key)
     }
 
     /// Writes an in-memory session to the store. Returns true if CONNECT is parked until the

@@ -88,8 +88,8 @@ impl Engine {
     pub(super) fn handle_dedup_records(&mut self, key: InternalKey, answer: Answer, now: Instant) {
         let Answer::Receipts(receipts) = answer else {
             // Retry the read. A recovered message is late already.
-            let again = TimerId::Internal(key).to_bits();
-            self.clients.wheel.schedule(now + READ_RETRY_DELAY, again);
+            self.clients
+                .schedule(now + READ_RETRY_DELAY, TimerId::Internal(key));
             return;
         };
         let own = receipts.into_iter();

@@ -149,7 +149,12 @@ impl Engine {
         }
         if stored.subscription.owes_retained {
             // Replay progress is not stored, so start over.
-            self.start_replay(key, subscribed.id, target.filter().to_owned(), subscription);
+            self.replay_handler().start(
+                key,
+                subscribed.id,
+                target.filter().to_owned(),
+                subscription,
+            );
         }
         if let Some(group) = subscribed.id.group() {
             let group = self.router.index_mut().group_mut(group);
@@ -164,18 +169,18 @@ impl Engine {
             return;
         }
         let interested = Interested::new(target, mark, Presence::Offline);
-        for owner in self.owners_of(&interested) {
+        for owner in self.interest_handler().owners_of(&interested) {
             if owner == self.info.shard {
-                self.add_interest(&interested, owner);
+                self.interest_handler().add_interest(&interested, owner);
             } else {
                 others.push((owner, Restored::Interest(interested.clone())));
             }
         }
         if subscription.exclusive {
             let filter = target.filter().to_owned();
-            let owner = self.exclusive_owner(&filter);
+            let owner = self.interest_handler().exclusive_owner(&filter);
             if owner == self.info.shard {
-                self.claim(&filter, owner, index);
+                self.interest_handler().claim(&filter, owner, index);
             } else {
                 others.push((owner, Restored::Claim(filter, index)));
             }
@@ -202,9 +207,11 @@ impl Engine {
     pub fn restore_for(&mut self, from: ShardId, restored: &Restored) {
         match restored {
             Restored::Claim(filter, session) => {
-                self.claim(filter, from, *session);
+                self.interest_handler().claim(filter, from, *session);
             }
-            Restored::Interest(interested) => self.add_interest(interested, from),
+            Restored::Interest(interested) => {
+                self.interest_handler().add_interest(interested, from)
+            }
         }
     }
 
@@ -234,7 +241,8 @@ impl Engine {
             return;
         }
         let due = self.clients.store.clock().instant(stored.key.due);
-        self.keep_delayed(due.max(now), stored.message, Some(stored.key));
+        self.delayed_handler()
+            .schedule(due.max(now), stored.message, Some(stored.key));
     }
 }
 

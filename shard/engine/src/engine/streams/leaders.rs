@@ -33,9 +33,9 @@ impl Engine {
             .and_then(|it| TopicFilter::try_from(&*it.filter).ok());
         let mut others = Vec::new();
         if let Some(interested) = filter.and_then(|it| self.subscribe_stream(index, it)) {
-            for owner in self.owners_of(&interested) {
+            for owner in self.interest_handler().owners_of(&interested) {
                 if owner == self.info.shard {
-                    self.add_interest(&interested, owner);
+                    self.interest_handler().add_interest(&interested, owner);
                 } else {
                     others.push((owner, Restored::Interest(interested.clone())));
                 }
@@ -162,14 +162,14 @@ impl Engine {
         }
         self.clients.store.push(put_filter(session, filter?));
         let interested = self.subscribe_stream(index, filter?.clone())?;
-        let request = |engine: &mut Self| {
-            engine.clients.streams.unconfirmed += 1;
-            engine.rings.register(Request::Stream)
-        };
-        self.announce(&interested, request, out);
+        let awaited = self
+            .interest_handler()
+            .announce(&interested, Request::Stream, out);
+        self.clients.streams.unconfirmed += awaited;
         if self.cluster.is_replicated() {
-            for owner in self.owners_of(&interested) {
-                let id = request(self);
+            for owner in self.interest_handler().owners_of(&interested) {
+                self.clients.streams.unconfirmed += 1;
+                let id = self.rings.register(Request::Stream);
                 if owner == self.info.shard {
                     self.begin_stored_barrier(owner, id);
                 } else {
@@ -209,7 +209,7 @@ impl Engine {
         let target = FilterTarget::Plain(filter.as_ref());
         if let Some(id) = self.router.index().find(target) {
             self.router.index_mut().unsubscribe(id, index);
-            self.withdraw(
+            self.interest_handler().withdraw(
                 &Interested::new(target, Mark::Persistent, Presence::Offline),
                 out,
             );

@@ -143,9 +143,10 @@ impl Engine {
             });
             for (key, interested) in changed.collect::<Vec<_>>() {
                 if self.remove_reader(key, id) {
-                    self.announce(&interested, |it| it.rings.register(Request::Nobody), out);
+                    self.interest_handler()
+                        .announce(&interested, Request::Nobody, out);
                 } else if is_adding {
-                    self.withdraw(&interested, out);
+                    self.interest_handler().withdraw(&interested, out);
                     self.add_reader(key, id, StreamPosition::default());
                     self.start_reader(key, id, None);
                 }

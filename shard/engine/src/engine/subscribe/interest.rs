@@ -1,10 +1,14 @@
 //! Announcing this shard's subscriptions to the filters' owners, and the owner's side of that.
 
+use std::collections::BTreeSet;
+
 use shard_topics::{FilterKey, Holder, Mark, Presence, SessionIndex, filter_key};
 use wire_message::{FilterTarget, ShardId, ShareGroup, TopicFilter};
 
-use crate::engine::Engine;
-use crate::interface::{InterestOptions, Interested, Outputs, RequestId, RingMessage};
+use crate::engine::cluster::Cluster;
+use crate::interface::{InterestOptions, Interested, Outputs, RingMessage};
+use crate::routing::{Request, Rings, Router};
+use crate::settings::ShardInfo;
 
 /// The owners of a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,9 +37,17 @@ impl Interested {
     }
 }
 
-impl Engine {
+/// Maintains interest and exclusive claims, on this shard and at their owners.
+pub(crate) struct InterestHandler<'a> {
+    pub(crate) router: &'a mut Router,
+    pub(crate) rings: &'a mut Rings,
+    pub(crate) cluster: &'a mut Cluster,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl InterestHandler<'_> {
     /// The shards that own a filter.
-    pub(super) fn owners(&self, filter: &TopicFilter) -> Owners {
+    pub(crate) fn owners(&self, filter: &TopicFilter) -> Owners {
         match filter_key(filter.as_ref(), self.info.seed).owner(self.info.shards) {
             None if self.info.shards == 1 => Owners::Here,
             None => Owners::Everywhere,
@@ -45,11 +57,12 @@ impl Engine {
     }
 
     /// Announces a subscription to its owners and returns the number of replies to expect.
-    /// `request` registers each request.
+    /// Each
+    /// reply completes `request`.
     pub(crate) fn announce(
         &mut self,
         interested: &Interested,
-        mut request: impl FnMut(&mut Self) -> RequestId,
+        request: Request,
         out: &mut Outputs,
     ) -> usize {
         let mut awaited = 0;
@@ -58,7 +71,7 @@ impl Engine {
                 self.add_interest(interested, owner);
                 continue;
             }
-            let id = request(self);
+            let id = self.rings.register(request);
             let request = RingMessage::InterestAdd(id, Box::new(interested.clone()));
             self.rings.push(owner, request, out);
             awaited += 1;
@@ -98,7 +111,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn all_shards<T: FromIterator<ShardId>>(&self) -> T {
+    fn all_shards<T: FromIterator<ShardId>>(&self) -> T {
         (0..=u8::MAX).take(self.info.shards).map(ShardId).collect()
     }
 
@@ -118,7 +131,7 @@ impl Engine {
 
     /// The opposite of [`Self::add_interest`].
     pub(crate) fn remove_interest(&mut self, interested: &Interested, shard: ShardId) {
-        self.update_fallback();
+        self.cluster.update_fallback(self.router, self.info.shard);
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.wish {
             InterestOptions::Member(group, presence) => {
@@ -180,6 +193,24 @@ impl Engine {
                 bucket.owner(self.info.shards)
             }
         }
+    }
+
+    pub(super) fn owners_of_all(&self, filters: &[TopicFilter]) -> BTreeSet<ShardId> {
+        let mut owners = BTreeSet::new();
+        for filter in filters {
+            match self.owners(filter) {
+                Owners::Here => {
+                    owners.insert(self.info.shard);
+                }
+                Owners::One(owner) => {
+                    owners.insert(owner);
+                }
+                Owners::Everywhere => {
+                    owners.extend((0..=u8::MAX).map(ShardId).take(self.info.shards));
+                }
+            }
+        }
+        owners
     }
 }
 

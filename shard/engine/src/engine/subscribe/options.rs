@@ -27,3 +27,13 @@ pub(super) fn start_property<'a>(subscribe: &Subscribe<'a>) -> Option<&'a str> {
     let mut properties = subscribe.properties.user_properties.iter();
     properties.find_map(|(name, value)| (name == "stream-offset").then_some(value))
 }
+
+/// Whether the client asks that SUBACK wait for all nodes. The user property overrides the zone's setting.
+pub(super) fn wait_property(subscribe: &Subscribe<'_>) -> Option<bool> {
+    let mut properties = subscribe.properties.user_properties.iter();
+    properties.find_map(|property| match property {
+        ("subscribe-wait", "cluster") => Some(true),
+        ("subscribe-wait", "node") => Some(false),
+        _ => None,
+    })
+}

@@ -50,9 +50,10 @@ impl Engine {
             let target = self.router.index().target(id);
             let [old, new] = [before, Mark::Persistent]
                 .map(|mark| Interested::new(target, mark, Presence::Offline));
-            let note = |engine: &mut Self| engine.rings.register(Request::Interest(key));
-            let awaited = self.announce(&new, note, out);
-            self.withdraw(&old, out);
+            let awaited = self
+                .interest_handler()
+                .announce(&new, Request::Interest(key), out);
+            self.interest_handler().withdraw(&old, out);
             if let Some(progress) = self.subscribing.get_mut(key) {
                 progress.awaited += awaited;
             }
@@ -61,7 +62,7 @@ impl Engine {
         self.subscribe_answered(key, now, out);
         let waits = self.subscribing.contains(key);
         if waits {
-            self.park(connection, Wait::Subscribed);
+            self.clients.park(connection, Wait::Subscribed);
         }
         waits
     }

@@ -10,8 +10,11 @@ use crate::access::AclRequest;
 use crate::admission::TenantPermit;
 use crate::clients::{Clients, Wait, is_owed, limit};
 use crate::engine::Engine;
+use crate::engine::cluster::AfterBarrier;
 use crate::engine::events::{is_system, text_as_indexed};
-use crate::interface::{DeniedAction, DenyReason, Interested, MemoryPressure, Outputs};
+use crate::interface::{
+    DeniedAction, DenyReason, Interested, MemoryPressure, Outputs, RingMessage,
+};
 use crate::key::{SessionKey, SubscribeKey};
 use crate::routing::Request;
 
@@ -67,7 +70,8 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             // The session ended while its claim was under way.
             if subscription.exclusive {
-                self.release_exclusive(target.filter().to_owned(), index, out);
+                self.interest_handler()
+                    .release_exclusive(target.filter().to_owned(), index, out);
             }
             return;
         };
@@ -81,7 +85,8 @@ impl Engine {
             self.report_full(session_key, &text, subscription.qos, out);
             self.set_code(key, place, ReasonCode::QuotaExceeded);
             if subscription.exclusive {
-                self.release_exclusive(target.filter().to_owned(), index, out);
+                self.interest_handler()
+                    .release_exclusive(target.filter().to_owned(), index, out);
             }
             return;
         }
@@ -132,11 +137,9 @@ impl Engine {
         let progress = self.subscribing.get(key)?;
         let (session, start) = (progress.session, progress.items[place].start);
         if !self.add_reader(session, id, StreamPosition { id: 0, start }) {
-            let awaited = self.announce(
-                interested,
-                |it| it.rings.register(Request::Interest(key)),
-                out,
-            );
+            let awaited = self
+                .interest_handler()
+                .announce(interested, Request::Interest(key), out);
             self.subscribing.get_mut(key)?.awaited += awaited;
         }
         Some(())
@@ -166,7 +169,11 @@ impl Engine {
         let text = text_as_indexed(FilterTarget::Plain(filter), former);
         self.clients.write_unsubscription(key, text.into());
         if former.exclusive {
-            self.release_exclusive(filter.to_owned(), SessionIndex(key.index()), out);
+            self.interest_handler().release_exclusive(
+                filter.to_owned(),
+                SessionIndex(key.index()),
+                out,
+            );
         }
     }
 
@@ -175,7 +182,7 @@ impl Engine {
         if let Some(group) = id.group()
             && self.clients.streams.catalog.source(target).is_none()
         {
-            self.pull_group_backlog(group);
+            self.backlog_handler().pull(group);
         }
         self.clients.counters.client_subscribe += 1;
         self.count_restored(target);
@@ -187,7 +194,7 @@ impl Engine {
         let is_system = is_system(target.filter());
         self.router.count_subscribed(is_shared, is_system);
         if is_system {
-            self.notify_system();
+            self.event_handler().notify_system();
         }
     }
 
@@ -231,7 +238,8 @@ impl Engine {
         for item in &progress.items {
             self.after_subscribing(progress.session, item, &properties);
         }
-        self.resume(progress.connection, Wait::Subscribed, out);
+        self.clients
+            .resume(progress.connection, Wait::Subscribed, out);
         self.pump(progress.session, now, out);
     }
 
@@ -259,13 +267,51 @@ impl Engine {
         if item.code.is_error() {
             return;
         }
-        self.notify_subscribed(session, &item.text, item.subscription, properties);
+        self.event_handler()
+            .notify_subscribed(session, &item.text, item.subscription, properties);
         let Some(id) = item.replay else { return };
         let listed = |s: &crate::clients::Session| s.subscriptions.contains(id.to_bits());
         if self.clients.sessions.get(session).is_some_and(listed) {
             let filter: TopicFilter = target(&item.text).filter().to_owned();
-            self.start_replay(session, id, filter, item.subscription);
+            self.replay_handler()
+                .start(session, id, filter, item.subscription);
         }
+    }
+
+    /// Delays SUBACK until the local owners have propagated the filters to all nodes, which takes
+    /// at most two barriers. Returns false if no wait is needed.
+    ///
+    /// Messages retained earlier on other nodes have arrived by then too.
+    fn await_nodes(&mut self, key: SubscribeKey, now: Instant, out: &mut Outputs) -> bool {
+        let is_node = self.cluster.is_joined();
+        let progress = self.subscribing.get_mut(key);
+        let Some(progress) = progress.filter(|one| is_node && one.packet_id.is_some()) else {
+            return false;
+        };
+        let is_stored = core::mem::take(&mut progress.needs_stored_barrier);
+        if !is_stored && core::mem::replace(&mut progress.skips_barrier, true) {
+            return false;
+        }
+        let entered = progress.items.iter().filter(|item| !item.code.is_error());
+        let filters: Vec<TopicFilter> = entered
+            .map(|item| target(&item.text).filter().to_owned())
+            .collect();
+        let owners = self.interest_handler().owners_of_all(&filters);
+        if let Some(progress) = self.subscribing.get_mut(key) {
+            progress.awaited = 1 + owners.len();
+        }
+        for owner in owners {
+            let id = self.rings.register(Request::Interest(key));
+            match (owner == self.info.shard, is_stored) {
+                (true, false) => self.barrier(AfterBarrier::Known(owner, id), now, out),
+                (true, true) => self.begin_stored_barrier(owner, id),
+                (false, false) => self.rings.push(owner, RingMessage::Barrier(id), out),
+                (false, true) => self.rings.push(owner, RingMessage::StoredBarrier(id), out),
+            }
+        }
+        // Release the initial count, which prevented completion before all requests were sent.
+        self.subscribe_answered(key, now, out);
+        true
     }
 }
 

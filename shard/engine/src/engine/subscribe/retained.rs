@@ -1,4 +1,4 @@
-//! Retained messages: the owner's side.
+//! Retained messages: storing them at their owner, and serving them to replays.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -9,12 +9,16 @@ use wire_message::{
     Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicFilter, TopicName,
 };
 
-use crate::clients::TimerId;
+use super::retained_replay::ReplayStep;
+use crate::clients::{Session, TimerId};
 use crate::engine::Engine;
 use crate::interface::{
     NotRetained, Outputs, RequestId, RetainedChunk, RetainedQuery, Retaining, RingReply,
 };
-use crate::limits::{RETAINED_CHUNK_MAX, RETAINED_SKIPS_PER_TURN_MAX, TIMERS_PER_TURN_MAX};
+use crate::key::SessionKey;
+use crate::limits::{
+    PUMP_MESSAGES_MAX, RETAINED_CHUNK_MAX, RETAINED_SKIPS_PER_TURN_MAX, TIMERS_PER_TURN_MAX,
+};
 use crate::metrics::Counters;
 use crate::settings::RetainedSettings;
 
@@ -46,6 +50,27 @@ impl RetainedStore {
             system: SystemRetained::default(),
             search_budget: SearchBudget::default(),
         }
+    }
+
+    /// The next chunk of matching retained messages, with its cursor.
+    pub(crate) fn chunk(&self, query: RetainedQuery, now: Instant) -> RetainedChunk {
+        self.scan_retained(query, Vec::new(), now).0
+    }
+
+    /// Appends the next matches to `messages`; also returns how many topics were skipped.
+    fn scan_retained(
+        &self,
+        query: RetainedQuery,
+        mut messages: Vec<Arc<Message>>,
+        now: Instant,
+    ) -> (RetainedChunk, usize) {
+        let mut cursor = query.after.unwrap_or_default();
+        let (filter, limit) = (query.filter.as_ref(), RETAINED_CHUNK_MAX);
+        let (last, skipped) =
+            self.messages
+                .scan_counting(filter, &mut cursor, limit, now, &mut messages);
+        let after = (!last).then_some(cursor);
+        (RetainedChunk { messages, after }, skipped)
     }
 }
 
@@ -264,33 +289,11 @@ impl Engine {
             }
             messages.extend(self.retained.system.matching(&query.filter));
         }
-        let (chunk, skipped) = self.scan_retained(query, messages, now);
+        let (chunk, skipped) = self.retained.scan_retained(query, messages, now);
         if is_search {
             self.retained.search_budget.skipped += skipped;
         }
         Some(chunk)
-    }
-
-    /// The next chunk of matching retained messages, with its cursor.
-    pub(crate) fn retained_chunk(&self, query: RetainedQuery, now: Instant) -> RetainedChunk {
-        self.scan_retained(query, Vec::new(), now).0
-    }
-
-    /// Appends the next matches to `messages`; also returns how many topics were skipped.
-    fn scan_retained(
-        &self,
-        query: RetainedQuery,
-        mut messages: Vec<Arc<Message>>,
-        now: Instant,
-    ) -> (RetainedChunk, usize) {
-        let mut cursor = query.after.unwrap_or_default();
-        let (filter, limit) = (query.filter.as_ref(), RETAINED_CHUNK_MAX);
-        let (last, skipped) =
-            self.retained
-                .messages
-                .scan_counting(filter, &mut cursor, limit, now, &mut messages);
-        let after = (!last).then_some(cursor);
-        (RetainedChunk { messages, after }, skipped)
     }
 
     /// Schedules the next sweep for expired retained messages.
@@ -323,5 +326,31 @@ impl Engine {
             let next = now + Duration::from_nanos(1);
             self.clients.schedule(next, TimerId::Retained);
         }
+    }
+
+    /// Sends retained messages until the client's window or the turn's budget is exhausted.
+    #[inline]
+    pub(crate) fn replay(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let session = self.clients.sessions.get(key);
+        if session.is_some_and(Session::has_replays) {
+            self.run_replays(key, now, out);
+        }
+    }
+
+    #[inline(never)]
+    fn run_replays(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        for _ in 0..PUMP_MESSAGES_MAX {
+            match self.replay_handler().step(key, now, out) {
+                None => return,
+                Some(ReplayStep::Continue) => {}
+                Some(ReplayStep::Fetch(query)) => {
+                    let (here, chunk) = (self.info.shard, self.chunk_for_replay(query, now, out));
+                    self.replay_handler().add_chunk(key, here, chunk, now);
+                }
+                Some(ReplayStep::Finished) => return self.resume_readers(key),
+            }
+        }
+        // The budget is spent: continue in the next turn.
+        self.clients.arm_session(key, now);
     }
 }

@@ -11,17 +11,34 @@ use shard_session::Delivery;
 use shard_topics::{Subscription, SubscriptionId, TopicKey};
 use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicRef};
 
-use crate::clients::{PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
-use crate::engine::Engine;
+use crate::clients::{Clients, PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
 use crate::engine::events::text_as_indexed;
 use crate::interface::{Outputs, RetainedChunk, RetainedQuery, RingMessage};
 use crate::key::SessionKey;
-use crate::limits::PUMP_MESSAGES_MAX;
-use crate::routing::Request;
+use crate::routing::{Request, Rings, Router};
+use crate::settings::ShardInfo;
 
-impl Engine {
+/// What the engine must do after one step of a replay.
+pub(super) enum ReplayStep {
+    /// Take another step.
+    Continue,
+    /// Fetch a chunk from this shard's retained messages.
+    Fetch(RetainedQuery),
+    /// All replays are complete, so the session's stream readers may proceed.
+    Finished,
+}
+
+/// Advances the retained replays of a session.
+pub(crate) struct ReplayHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) rings: &'a mut Rings,
+    pub(crate) router: &'a Router,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl ReplayHandler<'_> {
     /// Begins to send a session the retained messages for one of its subscriptions.
-    pub(crate) fn start_replay(
+    pub(crate) fn start(
         &mut self,
         key: SessionKey,
         id: SubscriptionId,
@@ -29,7 +46,7 @@ impl Engine {
         subscription: Subscription,
     ) {
         let owners = if filter.as_ref().is_wildcard() {
-            self.all_shards()
+            (0..=u8::MAX).take(self.info.shards).map(ShardId).collect()
         } else {
             let topic =
                 TopicRef::new(filter.as_str()).expect("a filter without wildcards is a topic");
@@ -76,78 +93,59 @@ impl Engine {
         }
     }
 
-    /// Sends retained messages until the client's window or the turn's budget is exhausted.
-    pub(crate) fn replay(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        for _ in 0..PUMP_MESSAGES_MAX {
-            let Some(session) = self.clients.sessions.get_mut(key) else {
-                return;
+    /// Sends one message, requests a chunk or ends a replay. Returns `None` if nothing can be done now.
+    pub(super) fn step(
+        &mut self,
+        key: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<ReplayStep> {
+        let replays = self.clients.sessions.get_mut(key)?.replays_mut()?;
+        let Some(replay) = replays.queue.front_mut() else {
+            return Some(ReplayStep::Finished);
+        };
+        if replay.is_over() {
+            self.end_replay(key);
+        } else if replay.asked {
+            return None;
+        } else if let Some((until, _)) = replay.pause.filter(|(until, _)| now < *until) {
+            self.clients.arm_session(key, until);
+            return None;
+        } else if replay.chunk.is_empty() {
+            let owner = replay.owners.iter().next()?;
+            let query = RetainedQuery {
+                filter: replay.filter.clone(),
+                after: replay.cursor.clone(),
             };
-            let Some(replays) = session.replays_mut() else {
-                return;
-            };
-            let Some(replay) = replays.queue.front_mut() else {
-                return self.resume_readers(key);
-            };
-            if replay.is_over() {
-                self.end_replay(key);
-            } else if replay.asked {
-                return;
-            } else if let Some((until, _)) = replay.pause.filter(|(until, _)| now < *until) {
-                self.clients.arm_session(key, until);
-                return;
-            } else if replay.chunk.is_empty() {
-                self.request_replay_chunk(key, now, out);
-            } else if !self.replay_one(key, now, out) {
-                return;
+            if owner == self.info.shard {
+                return Some(ReplayStep::Fetch(query));
             }
+            replay.asked = true;
+            let id = self.rings.register(Request::Retained(key));
+            let request = RingMessage::RetainedQuery(id, Box::new(query));
+            self.rings.push(owner, request, out);
+        } else if !self.replay_one(key, now, out) {
+            return None;
         }
-        // More is possible, but this client has had its share of the turn.
-        self.clients.arm_session(key, now);
-    }
-
-    /// Asks the next owner for the next chunk.
-    fn request_replay_chunk(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        let here = self.info.shard;
-        let Some(replay) = self.front_replay(key) else {
-            return;
-        };
-        let Some(owner) = replay.owners.iter().next() else {
-            return;
-        };
-        let query = RetainedQuery {
-            filter: replay.filter.clone(),
-            after: replay.cursor.clone(),
-        };
-        if owner == here {
-            let chunk = self.chunk_for_replay(query, now, out);
-            self.handle_replay_chunk(key, owner, chunk, now);
-            return;
-        }
-        replay.asked = true;
-        let id = self.rings.register(Request::Retained(key));
-        self.rings
-            .push(owner, RingMessage::RetainedQuery(id, Box::new(query)), out);
+        Some(ReplayStep::Continue)
     }
 
     /// Handles another shard's reply to a chunk request.
-    pub(crate) fn retained_answered(
+    pub(crate) fn handle_reply(
         &mut self,
         key: SessionKey,
         from: ShardId,
         chunk: Option<RetainedChunk>,
         now: Instant,
-        out: &mut Outputs,
     ) {
-        self.handle_replay_chunk(key, from, chunk, now);
+        self.add_chunk(key, from, chunk, now);
         // Finish an empty replay even if the client has disconnected.
-        let front = self.front_replay(key);
-        if front.is_some_and(|replay| replay.is_over()) {
+        if self.front_replay(key).is_some_and(|it| it.is_over()) {
             self.end_replay(key);
         }
-        self.pump(key, now, out);
     }
 
-    fn handle_replay_chunk(
+    pub(super) fn add_chunk(
         &mut self,
         key: SessionKey,
         from: ShardId,

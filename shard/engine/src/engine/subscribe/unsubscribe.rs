@@ -84,7 +84,8 @@ impl Engine {
             return none;
         }
         let mark = session.mark;
-        self.notify_unsubscribed(key, id, (target, properties));
+        self.event_handler()
+            .notify_unsubscribed(key, id, (target, properties));
         self.clients
             .write_unsubscription(key, text_of(target).into());
         self.end_subscription(key, id, mark, out);
@@ -144,12 +145,13 @@ impl Engine {
             session.subscriptions.count_wildcard(-1);
         }
         if gone.subscription.exclusive {
-            self.release_exclusive(interested.filter.clone(), index, out);
+            self.interest_handler()
+                .release_exclusive(interested.filter.clone(), index, out);
         }
         let (is_shared, is_system) = (id.group().is_some(), is_system(interested.filter.as_ref()));
         self.router.count_unsubscribed(is_shared, is_system);
         if is_system {
-            self.notify_system();
+            self.event_handler().notify_system();
         }
         let is_reader = is_shared && self.remove_reader(key, id);
         (!is_reader).then_some(interested)
@@ -172,10 +174,10 @@ impl Engine {
             }
             if has_changed {
                 let interested = Interested::new(self.router.index().target(id), mark, presence);
-                self.send_presence(&interested, out);
+                self.interest_handler().send_presence(&interested, out);
             }
             if online {
-                self.pull_group_backlog(group);
+                self.backlog_handler().pull(group);
             }
         }
     }

@@ -2,15 +2,14 @@
 
 use shard_topics::SubscriptionId;
 
-use super::{FAR, Search};
+use super::{FAR, QueryHandler, Search};
 use crate::access::AclRequest;
 use crate::clients::Placeholders;
-use crate::engine::Engine;
 use crate::engine::events::text_as_indexed;
 use crate::interface::{AccessView, ListCursor, ListPage, OwnedPrincipal, PageRequest};
 use crate::key::SessionKey;
 
-impl Engine {
+impl QueryHandler<'_> {
     /// Lists connected clients. A request for one client gets only its first page.
     pub(super) fn list_access(
         &self,
@@ -64,7 +63,9 @@ impl Engine {
             peer: connection.peer.into(),
             grant: session.grant(),
         };
-        let automatic = self.automatic_filters(&placeholders, session.mount());
+        let automatic = self
+            .clients
+            .automatic_filters(&placeholders, session.mount());
         let ids = session.subscriptions.as_slice();
         let (mut subscriptions, mut rest) = (Vec::new(), None);
         for bits in &ids[ids.partition_point(|id| *id < first)..] {

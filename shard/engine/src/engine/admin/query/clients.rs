@@ -1,56 +1,13 @@
 //! Looking up and listing clients.
 
-use wire_message::{Placement, ShardId};
-
-use super::{FAR, NEAR, Search};
+use super::{FAR, NEAR, QueryHandler, Search};
 use crate::clients::{Connection, Session};
-use crate::engine::Engine;
 use crate::interface::{
     ClientFilter, ClientView, ConnectionView, ListCursor, ListPage, PageRequest,
 };
-use crate::key::{ConnectionKey, SessionKey};
+use crate::key::SessionKey;
 
-impl Engine {
-    /// The connection of a client, if it is connected to this shard.
-    #[must_use]
-    pub fn connection_of_client(&self, client: &str) -> Option<ConnectionKey> {
-        let Some(session) = self.clients.find(client) else {
-            // Only the leader knows the tenant of a proxied client.
-            return self
-                .proxied_devices(client)
-                .pop()
-                .filter(|_| self.placement() == Placement::ById);
-        };
-        self.clients.sessions.get(session)?.connection
-    }
-
-    /// This shard's connections with the tenant-local client ID `client`, across all tenants.
-    pub fn connections_in_tenants(&self, client: &str) -> impl Iterator<Item = ConnectionKey> {
-        let clients = &self.clients;
-        let candidates = clients.of_tenants.candidates(client, clients.seed);
-        let sessions = candidates.filter_map(|index| Some(clients.sessions.at(index)?.1));
-        let sessions = sessions.filter(move |session| session.own_id() == client);
-        sessions
-            .filter_map(|session| session.connection)
-            .chain(self.proxied_devices(client))
-    }
-
-    /// The shard that has the session of a client ID.
-    #[must_use]
-    pub fn home_of_client(&self, client: &str) -> ShardId {
-        if let Some(state) = &self.cluster.replicated {
-            return state.partition_of(client).shard(self.info.shards);
-        }
-        self.placement()
-            .home(client, self.info.shards, self.info.seed)
-    }
-
-    /// The strategy that assigns sessions to shards.
-    #[must_use]
-    pub fn placement(&self) -> Placement {
-        self.clients.settings.placement()
-    }
-
+impl QueryHandler<'_> {
     pub(super) fn list_clients(&self, wanted: &PageRequest<ClientFilter>) -> ListPage<ClientView> {
         let mut search = Search::new(wanted);
         let sessions = &self.clients.sessions;
@@ -58,7 +15,7 @@ impl Engine {
             let key = self.clients.find(client);
             if let Some(key) = key.filter(|key| key.index() >= wanted.from.session)
                 && let Some(session) = sessions.get(key)
-                && self.fits(session, &wanted.filter)
+                && self.matches(session, &wanted.filter)
             {
                 search.found(|| self.view(key, session));
             }
@@ -73,7 +30,7 @@ impl Engine {
         while let Some(key) = next.filter(|_| !search.is_over()) {
             search.work += work;
             if let Some(session) = sessions.get(key)
-                && self.fits(session, &wanted.filter)
+                && self.matches(session, &wanted.filter)
             {
                 search.found(|| self.view(key, session));
             }
@@ -86,11 +43,11 @@ impl Engine {
         search.part
     }
 
-    fn connection_of(&self, session: &Session) -> Option<&Connection> {
+    pub(crate) fn connection_of(&self, session: &Session) -> Option<&Connection> {
         self.clients.connections.get(session.connection?)
     }
 
-    fn fits(&self, session: &Session, filter: &ClientFilter) -> bool {
+    pub(crate) fn matches(&self, session: &Session, filter: &ClientFilter) -> bool {
         let id = session.client.as_str();
         let has = |part: &Option<Box<str>>, text: &str| {
             part.as_ref().is_none_or(|part| text.contains(&**part))
@@ -133,7 +90,7 @@ impl Engine {
         })
     }
 
-    fn view(&self, key: SessionKey, session: &Session) -> ClientView {
+    pub(crate) fn view(&self, key: SessionKey, session: &Session) -> ClientView {
         let mqtt = self.clients.settings.zone(session.zone);
         let clock = self.info.clock;
         let connection = self.connection_of(session).map(|connection| {

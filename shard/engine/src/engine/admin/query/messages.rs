@@ -1,16 +1,13 @@
 //! Listing a client's queued and in-flight messages.
 
 use shard_session::Unacked;
-use store_model::limits::PENDING_READS_MAX;
-use store_model::{Answer, Read};
 
+use super::QueryHandler;
 use crate::clients::topic_of;
-use crate::engine::Engine;
-use crate::interface::{AdminReply, ControlRequestId, MessageView, MessagesOf, MessagesPage};
+use crate::interface::{MessageView, MessagesOf, MessagesPage};
 use crate::limits::ADMIN_ROWS_MAX;
-use crate::persistence::Reader;
 
-impl Engine {
+impl QueryHandler<'_> {
     /// The next messages of a client, in their order.
     pub(super) fn list_messages(&self, wanted: &MessagesOf) -> Option<MessagesPage> {
         let key = self.clients.find(&wanted.client)?;
@@ -33,7 +30,7 @@ impl Engine {
         rows.truncate(rows_max);
         let disk = session.disk.as_ref();
         // A loaded session has all its in-flight messages in memory.
-        let is_unloaded = session.connection.is_none() && self.must_load(key);
+        let is_unloaded = session.connection.is_none() && self.clients.must_load(key);
         Some(MessagesPage {
             rows,
             has_more,
@@ -41,23 +38,6 @@ impl Engine {
             is_paged: is_unloaded || (!wanted.are_sent && disk.is_some_and(|disk| disk.more)),
             after: disk.and_then(|disk| disk.after()),
         })
-    }
-
-    /// Starts a store read for the control plane. Returns a reply only if it is refused: half of the read slots are reserved for clients.
-    pub(super) fn start_admin_read(
-        &mut self,
-        question: ControlRequestId,
-        read: Read,
-    ) -> Option<AdminReply> {
-        let store = &self.clients.store;
-        if !store.journal().is_on() || store.reads().len() >= PENDING_READS_MAX / 2 {
-            return Some(AdminReply::Stored(
-                Box::new(Answer::Unreadable),
-                self.info.clock,
-            ));
-        }
-        self.clients.ask_for(Reader::Admin(question), read);
-        None
     }
 
     fn message_view(&self, message: Unacked<'_>) -> MessageView {

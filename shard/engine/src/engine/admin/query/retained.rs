@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use wire_message::{Instant, Message};
 
-use crate::engine::Engine;
+use super::QueryHandler;
 use crate::interface::{RetainedPage, RetainedQuery, RetainedView};
 
-impl Engine {
+impl QueryHandler<'_> {
     pub(super) fn list_retained(&self, query: RetainedQuery, now: Instant) -> RetainedPage {
         let clock = self.info.clock;
-        let chunk = self.retained_chunk(query, now);
+        let chunk = self.retained.chunk(query, now);
         let view = |message: Arc<Message>| RetainedView {
             since: clock.at(message.received_at()),
             until: clock.expires_at(message.expiry()),

@@ -5,15 +5,14 @@ use core::time::Duration;
 use shard_session::Unacked;
 use wire_message::Instant;
 
-use super::{FAR, Search};
+use super::{FAR, QueryHandler, Search};
 use crate::clients::{Session, topic_of, waited};
-use crate::engine::Engine;
 use crate::interface::{ListCursor, ListPage, PageRequest, SlowState, SlowView};
 use crate::settings::SlowKind;
 
-impl Engine {
+impl QueryHandler<'_> {
     /// Lists the recorded slow subscribers.
-    pub(super) fn list_kept_slow(&self, now: Instant) -> Vec<SlowView> {
+    pub(super) fn list_slow_records(&self, now: Instant) -> Vec<SlowView> {
         let slow = self.clients.diagnostics.slow();
         slow.map_or_else(Vec::new, |slow| slow.rows(now, self.info.clock))
     }
@@ -30,7 +29,7 @@ impl Engine {
         while let Some(key) = next.filter(|_| !search.is_over()) {
             search.work += FAR;
             let session = sessions.get(key);
-            let slow = session.and_then(|session| self.slowness(session, now));
+            let slow = session.and_then(|session| self.highest_latency(session, now));
             if let Some((oldest, waits, is_sent)) = slow.filter(|slow| slow.1 >= wanted.filter)
                 && let Some(session) = session
             {
@@ -56,7 +55,7 @@ impl Engine {
     }
 
     /// A connected client's longest-waiting message, its latency, and whether it is in flight.
-    fn slowness<'a>(
+    fn highest_latency<'a>(
         &self,
         session: &'a Session,
         now: Instant,

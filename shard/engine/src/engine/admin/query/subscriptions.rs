@@ -3,13 +3,12 @@
 use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::FilterTarget;
 
-use super::{FAR, NEAR, Search};
+use super::{FAR, NEAR, QueryHandler, Search};
 use crate::clients::Session;
-use crate::engine::Engine;
 use crate::engine::events::text_as_indexed;
 use crate::interface::{ListCursor, ListPage, PageRequest, SubscriptionFilter, SubscriptionView};
 
-impl Engine {
+impl QueryHandler<'_> {
     pub(super) fn list_subscriptions(
         &self,
         wanted: &PageRequest<SubscriptionFilter>,
@@ -28,7 +27,7 @@ impl Engine {
                         subscription: 0,
                     };
                 }
-                search.part.next = self.list_of(session, place, &wanted.filter, &mut search);
+                search.part.next = self.list_session(session, place, &wanted.filter, &mut search);
             }
             return search.part;
         }
@@ -46,7 +45,7 @@ impl Engine {
             search.work += NEAR;
             let rest = sessions
                 .get(key)
-                .and_then(|session| self.list_of(session, place, &wanted.filter, &mut search));
+                .and_then(|session| self.list_session(session, place, &wanted.filter, &mut search));
             if let Some(rest) = rest {
                 search.part.next = Some(rest);
                 return search.part;
@@ -60,7 +59,7 @@ impl Engine {
     }
 
     /// Lists a session's subscriptions from a cursor. Returns the next cursor if some remain.
-    fn list_of(
+    fn list_session(
         &self,
         session: &Session,
         place: ListCursor,

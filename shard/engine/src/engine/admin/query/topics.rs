@@ -4,12 +4,11 @@ use cluster_link::PeerSet;
 use shard_topics::SubscriptionId;
 use wire_message::FilterTarget;
 
-use super::{FAR, Search};
-use crate::engine::Engine;
+use super::{FAR, QueryHandler, Search};
 use crate::engine::events::text_of;
 use crate::interface::{ListCursor, ListPage, PageRequest};
 
-impl Engine {
+impl QueryHandler<'_> {
     /// Lists this shard's subscribed filters, including mount points and `$share/<group>/`
     /// prefixes.
     pub(super) fn list_topics(&self, wanted: &PageRequest<()>) -> ListPage<Box<str>> {
@@ -34,14 +33,14 @@ impl Engine {
     }
 
     /// Whether each filter has a subscriber on this shard.
-    pub(super) fn want_topics(&self, texts: &[Box<str>]) -> Vec<bool> {
+    pub(super) fn has_interest(&self, texts: &[Box<str>]) -> Vec<bool> {
         let targets = texts.iter().map(|text| FilterTarget::parse(text));
         let is_wanted = |target| self.router.index().find(target).is_some();
         targets.map(|target| target.is_ok_and(is_wanted)).collect()
     }
 
     /// The other nodes known to subscribe to a filter.
-    pub(super) fn wanted_far(&self, text: &str) -> PeerSet {
+    pub(super) fn remote_interest(&self, text: &str) -> PeerSet {
         let target = FilterTarget::parse(text);
         target.map_or(PeerSet::EMPTY, |target| {
             self.router.interest().interested_peers(target)

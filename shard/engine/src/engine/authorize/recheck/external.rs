@@ -9,10 +9,9 @@ use std::collections::BTreeMap;
 
 use wire_message::Instant;
 
-use super::Entitlement;
+use super::{Entitlement, RecheckHandler};
 use crate::access::{AclRequest, DeferringPolicy, Permission};
 use crate::clients::{TimerId, UNARMED};
-use crate::engine::Engine;
 use crate::interface::{AclTrigger, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{RECHECK_RETRY_INTERVAL, RECHECKS_PER_TURN_MAX};
@@ -33,7 +32,7 @@ pub(super) struct ExternalRecheck {
 
 /// The outstanding request to the control plane.
 #[derive(Debug)]
-struct RecheckRequest {
+pub(super) struct RecheckRequest {
     session: SessionKey,
     connection: ConnectionKey,
     since: u64,
@@ -42,6 +41,14 @@ struct RecheckRequest {
     entitlements: Vec<(Entitlement, AclRequest)>,
     /// The client's identity has changed, so the reply is ignored and the recheck repeated.
     is_discarded: bool,
+}
+
+/// The result of an external recheck.
+pub(super) struct ExternalResult {
+    pub(super) session: SessionKey,
+    pub(super) denied: Vec<(Entitlement, AclRequest)>,
+    /// The policy version to recheck from, if the reply was inconclusive.
+    pub(super) retry_since: Option<u64>,
 }
 
 impl Default for ExternalRecheck {
@@ -78,23 +85,22 @@ impl ExternalRecheck {
         self.last = Some(key);
         self.waiting.remove_entry(&key)
     }
+
+    /// Takes the outstanding request if it is for this connection.
+    pub(super) fn take_request(&mut self, connection: ConnectionKey) -> Option<RecheckRequest> {
+        self.asked.take_if(|it| it.connection == connection)
+    }
 }
 
-impl Engine {
+impl RecheckHandler<'_> {
     /// Queues a session for a recheck by the external authorizer.
-    pub(super) fn queue_external_recheck(
-        &mut self,
-        key: SessionKey,
-        since: u64,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    pub(super) fn defer(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
         self.recheck.external.add(key, since);
         self.send_next_recheck(now, out);
     }
 
     /// Handles the timer: retries inconclusive rechecks and continues with the queue.
-    pub(crate) fn external_recheck_timer(&mut self, now: Instant, out: &mut Outputs) {
+    pub(crate) fn external_timer(&mut self, now: Instant, out: &mut Outputs) {
         if now < self.recheck.external.armed {
             // Stale timer entry.
             return;
@@ -107,7 +113,7 @@ impl Engine {
     }
 
     /// Sends the request for the next session, unless one is outstanding.
-    fn send_next_recheck(&mut self, now: Instant, out: &mut Outputs) {
+    pub(super) fn send_next_recheck(&mut self, now: Instant, out: &mut Outputs) {
         let mut visited = 0;
         while self.recheck.external.asked.is_none() && now < self.recheck.external.armed {
             if visited >= RECHECKS_PER_TURN_MAX {
@@ -131,7 +137,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<RecheckRequest> {
         let mut entitlements = self.recheck_entitlements(key, since, now).undecided;
-        let clients = &mut self.clients;
+        let clients = &mut *self.clients;
         let connection = clients.sessions.get(key)?.connection?;
         let cache_key = (connection, clients.connections.get(connection)?.peer);
         // Skip what is cached as allowed, from a recent packet or a partly answered recheck.
@@ -162,34 +168,18 @@ impl Engine {
         })
     }
 
-    /// Applies the reply to a recheck and sends the next request.
-    pub(crate) fn handle_recheck(
-        &mut self,
-        connection: ConnectionKey,
-        verdicts: &[Permission],
-        until: Instant,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let asked = &mut self.recheck.external.asked;
-        if let Some(asked) = asked.take_if(|asked| asked.connection == connection) {
-            if !asked.is_discarded {
-                self.apply_recheck_reply(asked, verdicts, until, now, out);
-            }
-            self.send_next_recheck(now, out);
-        }
-    }
-
-    /// Revokes what the reply denies. A client that has disconnected is checked when it resumes.
-    fn apply_recheck_reply(
+    /// Caches a reply and returns its denials. A client that has disconnected is checked when it resumes.
+    pub(super) fn evaluate_reply(
         &mut self,
         asked: RecheckRequest,
         verdicts: &[Permission],
         until: Instant,
         now: Instant,
-        out: &mut Outputs,
-    ) -> Option<()> {
-        let (key, clients) = (asked.session, &mut self.clients);
+    ) -> Option<ExternalResult> {
+        if asked.is_discarded {
+            return None;
+        }
+        let (key, clients) = (asked.session, &mut *self.clients);
         let peer = clients.connections.get(asked.connection)?.peer;
         let cache_key = (asked.connection, peer);
         let client = clients.asker(key)?;
@@ -214,19 +204,23 @@ impl Engine {
         denied.retain(|(entitlement, request)| {
             self.request_for(key, *entitlement, now).as_ref() == Some(request)
         });
-        self.revoke_entitlements(key, &denied, out);
-        if is_open {
-            self.recheck.external.inconclusive.push((key, asked.since));
-            self.arm_external_recheck(now + RECHECK_RETRY_INTERVAL);
-        }
-        Some(())
+        Some(ExternalResult {
+            session: key,
+            denied,
+            retry_since: is_open.then_some(asked.since),
+        })
+    }
+
+    /// Schedules another attempt after an inconclusive reply.
+    pub(super) fn retry_later(&mut self, key: SessionKey, since: u64, now: Instant) {
+        self.recheck.external.inconclusive.push((key, since));
+        self.arm_external_recheck(now + RECHECK_RETRY_INTERVAL);
     }
 
     fn arm_external_recheck(&mut self, at: Instant) {
         if at < self.recheck.external.armed {
             self.recheck.external.armed = at;
-            let token = TimerId::ExternalRecheck.to_bits();
-            self.clients.wheel.schedule(at, token);
+            self.clients.schedule(at, TimerId::ExternalRecheck);
         }
     }
 }

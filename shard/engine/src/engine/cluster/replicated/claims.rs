@@ -38,7 +38,7 @@ impl Engine {
         if let Some(earlier) = state.claimant.insert(request) {
             self.close_claimant(earlier.connection, out);
         }
-        self.park(key, Wait::Claimed);
+        self.clients.park(key, Wait::Claimed);
         self.send_to_leader(client, (claim, ClaimMessage::Request(client.clone())), out);
         false
     }
@@ -74,7 +74,7 @@ impl Engine {
 
     pub(super) fn resume_deferred_claims(&mut self, now: Instant, out: &mut Outputs) {
         while let Some(key) = self.cluster.replication().claimant.pop_due(now) {
-            self.resume(key, Wait::Claimed, out);
+            self.clients.resume(key, Wait::Claimed, out);
         }
     }
 
@@ -90,7 +90,7 @@ impl Engine {
                 self.cluster.replication().claimant.remove(claim.client);
                 self.release_client_id(&client, claim.number, out);
             } else if now >= request.deadline {
-                self.resume(connection, Wait::Claimed, out);
+                self.clients.resume(connection, Wait::Claimed, out);
             } else if !request.is_granted {
                 self.send_to_leader(&client, (claim, ClaimMessage::Request(client.clone())), out);
             }
@@ -246,7 +246,7 @@ impl Engine {
                 connection.pending_mut().partition = Some(partition);
             }
         }
-        self.resume(key, Wait::Claimed, out);
+        self.clients.resume(key, Wait::Claimed, out);
     }
 
     fn close_claimant(&mut self, key: ConnectionKey, out: &mut Outputs) {

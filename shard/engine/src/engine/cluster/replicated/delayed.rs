@@ -47,7 +47,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<Watermarks, DelayError> {
-        let is_full_here = self.is_delayed_full();
+        let is_full_here = self.delayed_handler().is_full();
         let (state, session) = (
             self.cluster.replication(),
             session.and_then(|key| self.clients.sessions.get(key)),
@@ -90,7 +90,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let was_full = self.is_delayed_full();
+        let was_full = self.delayed_handler().is_full();
         self.store_delayed(partition, due, message, now);
         if !was_full {
             self.announce_delayed_limit(now, out);
@@ -160,7 +160,7 @@ impl Engine {
 
     /// Tells all other shards if this one is at its limit.
     pub(super) fn announce_delayed_limit(&mut self, now: Instant, out: &mut Outputs) {
-        if !self.is_delayed_full() {
+        if !self.delayed_handler().is_full() {
             return;
         }
         let state = self.cluster.replication();

@@ -11,9 +11,11 @@ use wire_message::{Instant, ShardId};
 use super::readiness::Stage;
 use super::view::View;
 use crate::engine::Engine;
+use crate::engine::cluster::Cluster;
 use crate::engine::cluster::rpc::Outbox;
 use crate::interface::{Address, Interested, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
+use crate::routing::Router;
 
 /// Ended subscriptions whose removal is not committed, so that they may live on under another leader. Bounded by the journal.
 #[derive(Debug, Default)]
@@ -25,6 +27,20 @@ pub(super) struct Withdrawals {
 impl Withdrawals {
     pub(super) fn is_idle(&self) -> bool {
         self.of_turn.is_empty() && self.by_batch.is_empty()
+    }
+}
+
+impl Cluster {
+    /// Routes everything to the leaders whose filters cannot be relied on. Call it before any filter is removed.
+    pub(crate) fn update_fallback(&mut self, router: &mut Router, shard: ShardId) {
+        if let Some(state) = &mut self.replicated {
+            state
+                .readiness
+                .check_own_stamp(shard, state.settings.generation.stamp());
+            router
+                .interest_mut()
+                .set_fallback(state.readiness.fallback());
+        }
     }
 }
 
@@ -44,7 +60,7 @@ impl Engine {
                 .of_turn
                 .push((PartitionId(partition), interested));
         } else {
-            self.withdraw(&interested, out);
+            self.interest_handler().withdraw(&interested, out);
         }
     }
 
@@ -62,7 +78,7 @@ impl Engine {
             }
         }
         for (_, interested) in ended {
-            self.withdraw(&interested, out);
+            self.interest_handler().withdraw(&interested, out);
         }
     }
 
@@ -72,19 +88,7 @@ impl Engine {
         by_batch.extend(of_turn.drain(..).map(|it| (journal.written().0, it)));
         let count = by_batch.partition_point(|(batch, _)| *batch <= journal.durable_through());
         for (_, (_, interested)) in by_batch.drain(..count).collect::<Vec<_>>() {
-            self.withdraw(&interested, out);
-        }
-    }
-
-    /// Routes everything to the leaders whose filters cannot be relied on. Call it before any filter is removed.
-    pub(crate) fn update_fallback(&mut self) {
-        if let Some(state) = &mut self.cluster.replicated {
-            state
-                .readiness
-                .check_own_stamp(self.info.shard, state.settings.generation.stamp());
-            self.router
-                .interest_mut()
-                .set_fallback(state.readiness.fallback());
+            self.interest_handler().withdraw(&interested, out);
         }
     }
 
@@ -99,7 +103,8 @@ impl Engine {
         );
         if let Some(state) = &mut self.cluster.replicated {
             state.readiness.check_stamp(from, node, stamp);
-            self.update_fallback();
+            self.cluster
+                .update_fallback(&mut self.router, self.info.shard);
         }
     }
 
@@ -184,7 +189,8 @@ impl Engine {
         readiness.advance(&view);
         let begins_routing = before != Stage::Routing && readiness.stage() == Stage::Routing;
         let (passed, recipients) = (readiness.take_passed(&view), readiness.recipients(&view));
-        self.update_fallback();
+        self.cluster
+            .update_fallback(&mut self.router, self.info.shard);
         for to in recipients {
             self.send_status(to, true, out);
         }
@@ -196,7 +202,7 @@ impl Engine {
             state.claimant.restart_report();
             self.reconcile_streams(out);
             self.resume_unplaced(out);
-            self.pull_all_backlogs();
+            self.backlog_handler().pull_all();
         }
         for (shard, id) in passed {
             if shard == self.info.shard {

@@ -47,7 +47,8 @@ impl Engine {
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
         state.store.set_map(map, now, &mut state.channels);
         if has_new_stamp {
-            self.update_fallback();
+            self.cluster
+                .update_fallback(&mut self.router, self.info.shard);
         }
         // Before the next poll, which reports the abandoned entries as durable.
         if !lost.is_empty() {

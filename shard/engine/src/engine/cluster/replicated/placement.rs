@@ -84,13 +84,13 @@ impl Engine {
             return Some(self.refuse_connect(key, ReasonCode::ServerUnavailable, why, now, out));
         }
         state.unplaced.push(key);
-        self.park(key, Wait::Claimed);
+        self.clients.park(key, Wait::Claimed);
         Some(Step::Parked)
     }
 
     pub(super) fn resume_unplaced(&mut self, out: &mut Outputs) {
         for key in core::mem::take(&mut self.cluster.replication().unplaced) {
-            self.resume(key, Wait::Claimed, out);
+            self.clients.resume(key, Wait::Claimed, out);
         }
     }
 

@@ -74,8 +74,8 @@ impl Engine {
             // There is no publisher to reject, so current subscribers still get the message.
             Err(NotRetained::Full | NotRetained::TooLarge) => Watermarks::NONE,
             Err(NotRetained::Fetching) => {
-                let retry = TimerId::InternalRetry(key).to_bits();
-                self.clients.wheel.schedule(now + FETCH_RETRY, retry);
+                self.clients
+                    .schedule(now + FETCH_RETRY, TimerId::InternalRetry(key));
                 return false;
             }
             Err(NotRetained::Superseded) => {

@@ -13,25 +13,12 @@ use crate::engine::cluster::OutboxRecord;
 use crate::engine::publish::job::Job;
 use crate::engine::publish::route::{Routed, Scope};
 use crate::engine::publish::rules::client_of;
-use crate::interface::{Outputs, SampledDrop};
+use crate::interface::Outputs;
 use crate::key::InternalKey;
 use crate::limits::PUMP_MESSAGES_MAX;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
 impl Engine {
-    /// Queues an internal publish, or drops and counts it if the queue is full.
-    pub(crate) fn publish_own(&mut self, message: Arc<Message>) {
-        if self.internal.has_room() {
-            self.internal.push(message, Vec::new());
-        } else {
-            self.clients.counters.messages_dropped += 1;
-            self.clients.counters.messages_dropped_backlog_full += 1;
-            let topic = message.topic().as_str().as_bytes();
-            self.clients
-                .sample_drop(SampledDrop::BacklogFull, message.publisher(), topic);
-        }
-    }
-
     /// Runs the ready internal work, within a budget.
     pub(crate) fn run_internal(&mut self, now: Instant, out: &mut Outputs) {
         if self.budget.internal_waits() {
@@ -42,7 +29,7 @@ impl Engine {
                 return;
             };
             match turn {
-                Ready::Connection(key) => self.resume_behind_will(key, out),
+                Ready::Connection(key) => self.will_handler().resume_behind_will(key, out),
                 Ready::InboundLink(key) => self.run_inbound_link(key, now, out),
                 Ready::Streams => self.run_streams(now, out),
                 Ready::Item(key) => {
@@ -182,7 +169,7 @@ impl Engine {
         let topic = message.topic;
         let is_system = topic.as_str().starts_with("$SYS/");
         // A `$SYS` message without subscribers does not count as dropped.
-        self.count_published(message, any || is_system);
+        self.clients.count_published(message, any || is_system);
         if is_system {
             // Most `$SYS` topics contain a client ID and are used once. Caching their routes would
             // take more memory than the clients do.
@@ -221,19 +208,6 @@ impl Engine {
         if let Some(item) = self.internal.items.get_mut(key) {
             item.route = Some(route);
             self.internal.make_ready(key);
-        }
-    }
-
-    /// Counts a publish. `any` is whether it had a subscriber.
-    pub(crate) fn count_published(&mut self, message: &MessageRef<'_>, any: bool) {
-        let counters = &mut self.clients.counters;
-        counters.messages_publish += 1;
-        if !any {
-            counters.messages_dropped += 1;
-            counters.messages_dropped_no_subscribers += 1;
-            let topic = message.topic.as_str().as_bytes();
-            self.clients
-                .sample_drop(SampledDrop::NoSubscribers, message.publisher, topic);
         }
     }
 }

@@ -110,7 +110,7 @@ impl Engine {
     pub(crate) fn resume_if_routed(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let pending = self.clients.pending(key).filter(|it| it.route.is_some());
         if pending.is_some_and(|it| it.prefetch.as_ref().is_none_or(|it| it.awaited == 0)) {
-            self.resume(key, Wait::Route, out);
+            self.clients.resume(key, Wait::Route, out);
         }
     }
 

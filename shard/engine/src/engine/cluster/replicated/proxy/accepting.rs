@@ -41,7 +41,7 @@ impl Engine {
                 proxy.devices.insert(key, client);
             }
         }
-        self.park(key, Wait::Proxy);
+        self.clients.park(key, Wait::Proxy);
         Step::Parked
     }
 
@@ -105,7 +105,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<usize, Next> {
         if self.stopping != Stopping::No || !self.proxied(key).is_some_and(Proxied::is_ready) {
-            self.park(key, Wait::Proxy);
+            self.clients.park(key, Wait::Proxy);
             return Err(Next::Paused);
         }
         if let Some(connection) = self.clients.connections.get_mut(key) {
@@ -223,7 +223,7 @@ impl Engine {
             }
             Response::Accepted => {
                 proxied.stage = Stage::Accepted;
-                self.resume(key, Wait::Proxy, out);
+                self.clients.resume(key, Wait::Proxy, out);
             }
             Response::Redirect(partition) => self.follow_redirect(key, partition, now, out),
             Response::ListenerMismatch => {
@@ -243,7 +243,7 @@ impl Engine {
             }
             Response::Credit(bytes) => {
                 proxied.credit(bytes);
-                self.resume(key, Wait::Proxy, out);
+                self.clients.resume(key, Wait::Proxy, out);
             }
             Response::Close { .. } if proxied.client == ClientState::AwaitsConnack => {
                 self.end_proxied(key, ReasonCode::ServerBusy, now, out);
@@ -277,7 +277,7 @@ impl Engine {
             let why = "the authenticator assigns a different client ID each time";
             self.refuse_unavailable(key, why, now, out);
         } else {
-            self.resume(key, Wait::Proxy, out);
+            self.clients.resume(key, Wait::Proxy, out);
         }
     }
 

@@ -140,7 +140,7 @@ impl Engine {
             return;
         };
         let mut unread = mem::take(&mut tunnel.unread);
-        let was_connected = self.is_connected(key);
+        let was_connected = self.clients.is_connected(key);
         let Received { consumed, next } = self.drive(|it| it.received(key, &unread, now, out));
         if !was_connected {
             self.offer_multi_stream(key);

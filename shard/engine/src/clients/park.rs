@@ -2,21 +2,20 @@
 
 use wire_message::Instant;
 
-use super::Engine;
+use super::{Clients, Wait};
 use crate::admission::Cost;
-use crate::clients::Wait;
 use crate::interface::{Output, Outputs};
 use crate::key::ConnectionKey;
 
-impl Engine {
+impl Clients {
     /// Charges a packet to the rate limits. Returns false if it must wait.
-    pub(super) fn charge_rate_limits(
+    pub(crate) fn charge_rate_limits(
         &mut self,
         key: ConnectionKey,
         bytes: &[u8],
         now: Instant,
     ) -> bool {
-        let Some(connection) = self.clients.connections.get_mut(key) else {
+        let Some(connection) = self.connections.get_mut(key) else {
             return true;
         };
         let Some(throttle) = connection.throttle.as_mut() else {
@@ -25,7 +24,7 @@ impl Engine {
         if connection.pending.as_ref().is_some_and(|it| it.charged) {
             return true;
         }
-        let settings = self.clients.listeners.of(connection.listener);
+        let settings = self.listeners.of(connection.listener);
         let cost = Cost::of(bytes, connection.version);
         // A client throttled by its own limit consumes nothing from the shared limits.
         let own = throttle.charge(settings, cost, now);
@@ -36,9 +35,9 @@ impl Engine {
         pending.charged = own.is_none();
         let Some(until) = wait else { return true };
         pending.waiting = Some(Wait::Rate(until));
-        self.clients.counters.client_throttled += 1;
-        self.clients.note_wait(key, Wait::Rate(until));
-        self.clients.arm_connection(key, until);
+        self.counters.client_throttled += 1;
+        self.note_wait(key, Wait::Rate(until));
+        self.arm_connection(key, until);
         false
     }
 
@@ -47,14 +46,14 @@ impl Engine {
     /// Deliveries to a slow client queue in its session, but replies have no queue, so reading
     /// stops instead. The bound exceeds what deliveries alone can fill, so that a client that
     /// writes before it reads cannot deadlock.
-    pub(super) fn has_reply_room(&mut self, key: ConnectionKey) -> bool {
-        let Some(connection) = self.clients.connections.get(key) else {
+    pub(crate) fn has_reply_room(&mut self, key: ConnectionKey) -> bool {
+        let Some(connection) = self.connections.get(key) else {
             return true;
         };
         if connection.acks.as_ref().is_some_and(|acks| acks.is_full()) {
             // The store causes this wait, not the client.
-            self.clients.note_wait(key, Wait::Store);
-            if let Some(connection) = self.clients.connections.get_mut(key) {
+            self.note_wait(key, Wait::Store);
+            if let Some(connection) = self.connections.get_mut(key) {
                 connection.pending_mut().waiting = Some(Wait::Sent);
             }
             return false;
@@ -62,9 +61,9 @@ impl Engine {
         if !connection.congested {
             return true;
         }
-        let listener = self.clients.listeners.of(connection.listener);
+        let listener = self.listeners.of(connection.listener);
         let deliveries = listener.unsent_bytes_max;
-        let packet = self.clients.mqtt_at(key).connect.packet_bytes_max;
+        let packet = self.mqtt_at(key).connect.packet_bytes_max;
         let limit = deliveries.saturating_mul(2).saturating_add(packet);
         if connection.unsent <= limit {
             return true;
@@ -74,16 +73,16 @@ impl Engine {
     }
 
     /// Leaves the front packet of a connection where it is until [`Self::resume`].
-    pub(super) fn park(&mut self, key: ConnectionKey, wait: Wait) {
-        if let Some(connection) = self.clients.connections.get_mut(key) {
+    pub(crate) fn park(&mut self, key: ConnectionKey, wait: Wait) {
+        if let Some(connection) = self.connections.get_mut(key) {
             connection.pending_mut().waiting = Some(wait);
         }
-        self.clients.note_wait(key, wait);
+        self.note_wait(key, wait);
     }
 
     /// Has the driver feed the front packet again, if it waits for `wait`.
-    pub(super) fn resume(&mut self, key: ConnectionKey, wait: Wait, out: &mut Outputs) {
-        let Some(connection) = self.clients.connections.get_mut(key) else {
+    pub(crate) fn resume(&mut self, key: ConnectionKey, wait: Wait, out: &mut Outputs) {
+        let Some(connection) = self.connections.get_mut(key) else {
             return;
         };
         if let Some(pending) = connection.pending.as_mut()
@@ -91,7 +90,7 @@ impl Engine {
         {
             pending.waiting = None;
             // Restart keep-alive: the connection was not read while parked.
-            connection.keep_alive.packet_received(self.clients.now);
+            connection.keep_alive.packet_received(self.now);
             out.actions.push(Output::Resume { connection: key });
         }
     }

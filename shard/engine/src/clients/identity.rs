@@ -1,0 +1,93 @@
+//! A client's identity, and the mount point and auto-subscriptions that derive from it.
+
+use std::sync::Arc;
+
+use wire_message::ClientId;
+use wire_mqtt::Connect;
+
+use super::{Clients, Identity, Placeholders, named};
+use crate::access::{Certificate, Granted, Principal};
+use crate::key::ConnectionKey;
+use crate::settings::RewriteAction;
+
+impl Clients {
+    pub(crate) fn identity(
+        &self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        (client, granted): (&ClientId, &Granted),
+    ) -> Identity {
+        let Some(connection) = self.connections.get(key) else {
+            return Identity::default();
+        };
+        let mountpoint = &self.listeners.of(connection.listener).mountpoint;
+        let username = connect.username;
+        let (peer, name) = (connection.peer.into(), username.unwrap_or(""));
+        let holder = Placeholders {
+            client: granted.own_id(client),
+            username: name,
+            peer,
+            grant: granted.more.as_deref(),
+        };
+        let settings = &self.settings;
+        let mount = settings
+            .mount_in_tenant(holder.fill(mountpoint), granted)
+            .into();
+        Identity {
+            username: username.map(Into::into),
+            mount,
+            grant: granted.clone(),
+        }
+    }
+
+    /// The effective filters of a client's auto-subscriptions, which are exempt from the ACL.
+    pub(crate) fn automatic_filters(&self, holder: &Placeholders<'_>, mount: &str) -> Vec<String> {
+        let settings = &self.settings;
+        let names = (holder.client, holder.username);
+        let action = RewriteAction::Subscribe;
+        let filters = settings.auto_subscribe.iter().map(|automatic| {
+            let filter = holder.fill(&automatic.filter);
+            let canonical = self.streams.catalog.canonical(&filter, mount);
+            let filter = canonical.as_deref().unwrap_or(&filter);
+            named(&settings.rewrite, mount, filter, action, names).into_owned()
+        });
+        filters.collect()
+    }
+
+    /// The result of a connecting client's successful authentication, once available.
+    pub(crate) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
+        let pending = self.connections.get(key)?.pending.as_ref()?;
+        pending.authenticated.as_ref()?.as_ref().ok()
+    }
+
+    /// The client certificate. After CONNACK it is available only if the session's grant keeps it,
+    /// as for re-authentication.
+    pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
+        let connection = self.connections.get(key)?;
+        let pending = connection.pending.as_ref();
+        let shown = pending.and_then(|it| it.certificate.clone());
+        let session = connection.session.and_then(|key| self.sessions.get(key));
+        shown.or_else(|| session?.grant()?.certificate.clone())
+    }
+
+    /// The ACL principal of a connecting client, or `None` if the connection is closed.
+    pub(crate) fn newcomer<'a>(
+        &'a self,
+        key: ConnectionKey,
+        connect: &Connect<'a>,
+        client: &'a ClientId,
+        granted: &'a Granted,
+    ) -> Option<Principal<'a>> {
+        let connection = self.connections.get(key)?;
+        let listener = self.listeners.of(connection.listener);
+        Some(Principal {
+            client: granted.own_id(client),
+            username: connect.username,
+            is_user: granted.is_user,
+            address: connection.peer.ip(),
+            listener: &listener.name,
+            zone: self.listeners.zone_name(connection.zone),
+            grant: granted.more.as_deref(),
+        })
+    }
+}

@@ -1,0 +1,145 @@
+//! Constructors of the handlers: short-lived structs that borrow only the parts of the engine that they need.
+
+use super::Engine;
+use super::admin::{QueryHandler, TraceHandler};
+use super::authorize::{AclHandler, PurgeHandler, RecheckHandler};
+use super::connect::{AuthHandler, ResumeHandler, WillHandler};
+use super::events::EventHandler;
+use super::publish::{BacklogHandler, BackpressureHandler, DelayedHandler};
+use super::subscribe::{InterestHandler, ReplayHandler};
+
+impl Engine {
+    #[inline]
+    pub(super) const fn query_handler(&self) -> QueryHandler<'_> {
+        QueryHandler {
+            clients: &self.clients,
+            router: &self.router,
+            retained: &self.retained,
+            delayed: &self.delayed,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn acl_handler(&mut self) -> AclHandler<'_> {
+        AclHandler {
+            clients: &mut self.clients,
+            tracer: &mut self.tracer,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn trace_handler(&mut self) -> TraceHandler<'_> {
+        TraceHandler {
+            tracer: &mut self.tracer,
+            clients: &mut self.clients,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn purge_handler(&mut self) -> PurgeHandler<'_> {
+        PurgeHandler {
+            clients: &mut self.clients,
+            router: &mut self.router,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn recheck_handler(&mut self) -> RecheckHandler<'_> {
+        RecheckHandler {
+            recheck: &mut self.recheck,
+            clients: &mut self.clients,
+            router: &self.router,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn auth_handler(&mut self) -> AuthHandler<'_> {
+        AuthHandler {
+            clients: &mut self.clients,
+            tracer: &mut self.tracer,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn resume_handler(&mut self) -> ResumeHandler<'_> {
+        ResumeHandler {
+            clients: &mut self.clients,
+            router: &self.router,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn will_handler(&mut self) -> WillHandler<'_> {
+        WillHandler {
+            clients: &mut self.clients,
+            internal: &mut self.internal,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn delayed_handler(&mut self) -> DelayedHandler<'_> {
+        DelayedHandler {
+            delayed: &mut self.delayed,
+            clients: &mut self.clients,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn event_handler(&mut self) -> EventHandler<'_> {
+        EventHandler {
+            clients: &mut self.clients,
+            internal: &mut self.internal,
+            router: &self.router,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn backpressure_handler(&mut self) -> BackpressureHandler<'_> {
+        BackpressureHandler {
+            clients: &mut self.clients,
+            rings: &mut self.rings,
+            router: &self.router,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn interest_handler(&mut self) -> InterestHandler<'_> {
+        InterestHandler {
+            router: &mut self.router,
+            rings: &mut self.rings,
+            cluster: &mut self.cluster,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn replay_handler(&mut self) -> ReplayHandler<'_> {
+        ReplayHandler {
+            clients: &mut self.clients,
+            rings: &mut self.rings,
+            router: &self.router,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn backlog_handler(&mut self) -> BacklogHandler<'_> {
+        BacklogHandler {
+            group_backlog: &mut self.group_backlog,
+            clients: &mut self.clients,
+            rings: &mut self.rings,
+            router: &self.router,
+            cluster: &self.cluster,
+            info: &self.info,
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Starting the broker's own publishes: wills, delayed messages and REST API requests.
+
+use std::sync::Arc;
+
+use shard_session::Will;
+use store_model::{Number, StoredDelayed};
+use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+
+use super::delayed::{DelayError, DelayedMessage};
+use super::job::Job;
+use crate::clients::EventClient;
+use crate::engine::Engine;
+use crate::interface::{AdminReply, ControlRequestId, Outputs, PublishRequest, Retaining};
+use crate::key::{InternalKey, SessionKey};
+use crate::limits::DELAYED_UNDER_WAY_BYTES_MAX;
+use crate::persistence::Watermarks;
+use crate::rules::{Origin, Publisher};
+
+impl Engine {
+    /// Publishes the will of a connection that was open when the previous run ended.
+    pub(crate) fn recover_will(&mut self, stored: &StoredDelayed, now: Instant) {
+        let recorded = (*stored.message).as_ref();
+        // The expiry interval counts from publication, not from CONNECT.
+        let end = recorded.expiry.instant();
+        let life = end.map(|end| end.since(recorded.received_at));
+        let message = MessageRef {
+            expiry: life.map_or(Expiry::NEVER, |life| Expiry::at(now + life)),
+            received_at: now,
+            ..recorded
+        };
+        let item = self.publish_stored(Arc::new(message.to_message()), stored.key);
+        self.internal.mark_will(item, Retaining::RecoveredWill);
+    }
+
+    /// Publishes a session's will and forgets it, \[v5 3.1.2-8\], \[v5 3.1.2-10\].
+    pub(crate) fn publish_will(&mut self, key: SessionKey, now: Instant) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        if let Some(will) = session.take_will() {
+            let retaining = if session.unread {
+                Retaining::RecoveredWill
+            } else {
+                Retaining::Internal
+            };
+            let is_tapped = self.clients.rules.is_active();
+            let author = is_tapped.then(|| {
+                Publisher::new(session.publisher, &EventClient::new(session, None).client())
+            });
+            let item = self.publish_will_of(self.clients.stored(key), &will, retaining, now);
+            if let Some(author) = author {
+                self.internal.set_author(item, Arc::new(author));
+            }
+        }
+    }
+
+    /// Publishes the will of a session, which is stored if it has a number.
+    ///
+    /// A stored session's will becomes a delayed record that is due now: the next connection may
+    /// overwrite the session's will record before all subscribers have this one.
+    pub(crate) fn publish_will_of(
+        &mut self,
+        session: Option<Number>,
+        will: &Will,
+        retaining: Retaining,
+        now: Instant,
+    ) -> InternalKey {
+        // Wills bypass the queue limit: their number is bounded by the sessions.
+        let message = Arc::new(will.message_at(now).to_message());
+        if let Some(item) = session.and_then(|it| self.will_to_outbox(it, &message)) {
+            return item;
+        }
+        let record = self.will_handler().write_due(session, will, &message, now);
+        let item = match record {
+            Some(record) => self.publish_stored(message, record),
+            None => self.internal.push(message, Vec::new()),
+        };
+        self.internal.mark_will(item, retaining);
+        item
+    }
+
+    /// Whether delayed publishing is enabled and the topic has its prefix.
+    pub(super) fn is_delayed_topic(&self, topic: TopicRef<'_>) -> bool {
+        self.clients.settings.delayed.enabled && topic.as_str().starts_with("$delayed/")
+    }
+
+    /// Schedules a message with a `$delayed` topic. Returns what must be durable.
+    ///
+    /// It has a `session` if a client published it, and an `origin` if a rule did.
+    pub(super) fn delay(
+        &mut self,
+        message: &MessageRef<'_>,
+        (session, origin): (Option<SessionKey>, Option<&Origin>),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<Watermarks, DelayError> {
+        let (due, message) = self.delayed_handler().parse(message, now)?;
+        let before = self.delayed.last();
+        let waits = if self.cluster.is_replicated() {
+            self.delay_replicated(session, self.info.clock.at(due), message, now, out)?
+        } else {
+            self.delayed_handler().store(due, message)?
+        };
+        if let Some(origin) = origin {
+            self.delayed.set_origin(before, origin);
+        }
+        self.clients.counters.messages_delayed += 1;
+        Ok(waits)
+    }
+
+    /// Publishes the due delayed messages. One whose rule outputs need a full buffer is blocked until that has room.
+    pub(crate) fn publish_delayed(&mut self, now: Instant) {
+        let mut pass = self.delayed.begin_pass(now);
+        while self.internal.has_room()
+            && let Some((place, waiting)) = self.delayed.take_due(&mut pass)
+        {
+            let queued_bytes = self.internal.len() * waiting.message.cost_bytes();
+            let message = (*waiting.message).as_ref();
+            if queued_bytes > DELAYED_UNDER_WAY_BYTES_MAX
+                && self.clients.rules.select(message.topic)
+            {
+                self.delayed.put_back(place, waiting);
+                break;
+            }
+            let blocked_by = self.refusing_buffer(&message, waiting.origin.as_deref(), now);
+            if blocked_by.is_some() {
+                self.delayed.put_back(place, waiting);
+            } else {
+                self.publish_due(waiting);
+            }
+            self.delayed.advance(&mut pass, place, blocked_by);
+        }
+        let is_replicated = self.cluster.is_replicated();
+        self.delayed_handler().end_pass(pass, is_replicated);
+    }
+
+    fn publish_due(&mut self, waiting: DelayedMessage) {
+        let key = match waiting.record {
+            Some(record) if record.number.partition().is_some() => {
+                self.delayed_to_outbox(record, &waiting.message)
+            }
+            Some(record) => self.publish_stored(waiting.message, record),
+            None => self.internal.push(waiting.message, Vec::new()),
+        };
+        if let Some(origin) = waiting.origin {
+            self.internal.set_job(key, Job::delayed(*origin));
+        }
+    }
+
+    /// Queues messages up to the first that is refused. Returns `None` if the reply follows later.
+    pub(crate) fn publish_requests(
+        &mut self,
+        id: ControlRequestId,
+        requests: &[PublishRequest],
+        now: Instant,
+    ) -> Option<AdminReply> {
+        let cap = self.clients.settings.mqtt.message_expiry_max_s;
+        let (mut reply, mut unrouted) = (AdminReply::Published(requests.len()), 0);
+        for (taken, request) in requests.iter().enumerate() {
+            if !self.internal.has_room() {
+                reply = AdminReply::Published(taken);
+                break;
+            }
+            let message = MessageRef {
+                topic: request.topic.as_ref(),
+                payload: &request.payload,
+                properties: &request.properties,
+                qos: request.qos,
+                retain: request.retain,
+                expiry: Expiry::after(request.expiry_s.into_iter().chain(cap).min(), now),
+                received_at: self.clients.rules.stamp(now),
+                publisher: PublisherId::BROKER,
+            };
+            if let Some(buffer) = self.refusing_buffer(&message, None, now) {
+                self.clients.counters.messages_dropped += 1;
+                reply = AdminReply::BufferFull(taken, (*buffer).into());
+                break;
+            }
+            let key = self.internal.push(message.to_message().into(), Vec::new());
+            if request.qos != Qos::AtMostOnce {
+                self.internal.set_job(key, Job::api(id));
+                unrouted += 1;
+            }
+        }
+        if unrouted == 0 {
+            return Some(reply);
+        }
+        self.internal.api.insert(id, unrouted, reply);
+        None
+    }
+
+    /// One message of a request has been routed, with all that rules have made of it.
+    pub(super) fn finish_api_message(
+        &mut self,
+        id: ControlRequestId,
+        waits: &Watermarks,
+        out: &mut Outputs,
+    ) {
+        if let Some((reply, waits)) = self.internal.api.routed(id, waits) {
+            self.reply_when_durable(id, reply, waits, out);
+        }
+    }
+}
