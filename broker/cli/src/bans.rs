@@ -1,11 +1,11 @@
-//! `skein bans`: who may not connect to a running broker.
+//! `skein bans`: manages the bans of a running broker.
 
 use std::io::{self, Write};
 
 use broker_access::{BannedBy, Cells, Column, RuleError, Table};
 use serde_json::{Deserializer, Map, Value, json};
 
-use crate::broker::{Broker, Undone, encoded, outcome};
+use crate::broker::{Broker, CliError, encoded, outcome};
 use crate::import_file::ImportFile;
 use crate::{BansCommand, Outcome};
 
@@ -13,7 +13,7 @@ const PATH: &str = "/api/v5/banned";
 
 const BULK: &str = "/api/v5/banned/bulk";
 
-/// What a table can say of a ban.
+/// The columns of a CSV import.
 const COLUMNS: [Column; 6] = [
     Column::new("as", Cells::Keyword),
     Column::new("who", Cells::Text),
@@ -23,11 +23,11 @@ const COLUMNS: [Column; 6] = [
     Column::new("at", Cells::Trimmed),
 ];
 
-/// Does what was asked for.
+/// Runs `skein bans`.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn bans(
     command: &BansCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -44,12 +44,12 @@ pub fn bans(
         } => {
             let ban = json!({"as": kind.name(), "who": who, "until": until, "reason": reason});
             let broker = Broker::of(broker, environment);
-            broker.and_then(|broker| broker.ask("POST", PATH, &ban.to_string()).map(drop))
+            broker.and_then(|broker| broker.request("POST", PATH, &ban.to_string()).map(drop))
         }
         BansCommand::Delete { kind, who, broker } => {
             let path = format!("{PATH}/{}/{}", kind.name(), encoded(who));
             let broker = Broker::of(broker, environment);
-            broker.and_then(|broker| broker.ask("DELETE", &path, "").map(drop))
+            broker.and_then(|broker| broker.request("DELETE", &path, "").map(drop))
         }
         BansCommand::Import { file, broker } => {
             let json = broker.json;
@@ -71,24 +71,24 @@ fn import(
     json: bool,
     out: &mut dyn Write,
     errors: &mut dyn Write,
-) -> Result<(), Undone> {
-    let (bans, warnings) = read(&file.text).map_err(|why| Undone::Unable(file.message(why)))?;
+) -> Result<(), CliError> {
+    let (bans, warnings) = read(&file.text).map_err(|why| CliError::Failed(file.message(why)))?;
     file.check_count(bans.len(), "bans")?;
     file.warn(warnings, errors)?;
-    let said = broker.ask("POST", BULK, &Value::from(bans).to_string());
-    let said = said.map_err(|undone| file.blame(undone))?;
+    let response = broker.request("POST", BULK, &Value::from(bans).to_string());
+    let response = response.map_err(|error| file.add_path(error))?;
     if json {
-        return Ok(writeln!(out, "{said}")?);
+        return Ok(writeln!(out, "{response}")?);
     }
-    let said: Value = serde_json::from_str(&said).unwrap_or_default();
-    let added = said["added"].as_u64().unwrap_or_default();
+    let response: Value = serde_json::from_str(&response).unwrap_or_default();
+    let added = response["added"].as_u64().unwrap_or_default();
     Ok(writeln!(out, "{added} added")?)
 }
 
-/// The bans of a file: a table, a list of objects, or objects one behind the other. With them, warnings.
+/// Parses bans from CSV, a JSON array or concatenated JSON objects. Also returns warnings.
 fn read(text: &str) -> Result<(Vec<Value>, Vec<RuleError>), String> {
     if !text.trim().is_empty() && !text.trim_start().starts_with(['[', '{']) {
-        return of_table(text).map_err(|error| error.to_string());
+        return parse_csv(text).map_err(|error| error.to_string());
     }
     let parts = Deserializer::from_str(text).into_iter::<Value>();
     let parts = parts.collect::<Result<Vec<_>, _>>();
@@ -104,7 +104,7 @@ fn read(text: &str) -> Result<(Vec<Value>, Vec<RuleError>), String> {
     Ok((bans.collect(), Vec::new()))
 }
 
-fn of_table(text: &str) -> Result<(Vec<Value>, Vec<RuleError>), RuleError> {
+fn parse_csv(text: &str) -> Result<(Vec<Value>, Vec<RuleError>), RuleError> {
     let mut table = Table::open(text, &COLUMNS, &["as", "who"])?;
     let bans = table.by_ref().map(|row| {
         let row = row?;
@@ -127,7 +127,7 @@ fn of_table(text: &str) -> Result<(Vec<Value>, Vec<RuleError>), RuleError> {
     Ok((bans.collect::<Result<_, _>>()?, table.into_warnings()))
 }
 
-fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), CliError> {
     let bans = broker.read(PATH)?;
     if !json {
         writeln!(out, "{:<13} {:<21} WHO", "BY", "UNTIL")?;
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_says_the_same_as_json() {
+    fn csv_and_json_yield_the_same_bans() {
         let table = "as,who,until,reason\r\nclientid,c,,\"it said \"\"no\"\",\ntwice\"\r\n\nusername,\"a,b\",infinity,\n";
         let bans = [
             json!({"as": "clientid", "who": "c", "reason": "it said \"no\",\ntwice"}),
@@ -167,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_with_their_lines() {
-        for (text, told) in [
+    fn errors_include_the_line_number() {
+        for (text, expected) in [
             ("as,name\n", "line 1: there is no column `who`"),
             ("as,who\nemail,a", "line 2: `as` must be one of clientid"),
             ("as,who\nclientid,", "line 2: `who` is empty"),
@@ -181,7 +181,7 @@ mod tests {
             ("[{]", "line 1 column 3"),
         ] {
             let error = read(text).expect_err("there is a mistake");
-            assert!(error.contains(told), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -5,14 +5,14 @@ use std::io::{self, Write};
 
 use serde_json::{Map, Value};
 
-use crate::broker::{Broker, Undone, encoded, outcome};
+use crate::broker::{Broker, CliError, encoded, outcome};
 use crate::{ActionsCommand, BridgeCommand, BridgeFile, BridgesCommand, Outcome, dead_letters};
 
 /// Lists, shows, changes or tests connectors, actions or sources.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn bridges(
     command: &BridgesCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -36,7 +36,7 @@ fn run(
     command: &BridgeCommand,
     environment: Vec<(String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     use BridgeCommand as C;
     let base = format!("/api/v5/{section}");
     let target = match command {
@@ -53,11 +53,11 @@ fn run(
         C::List(_) | C::Show(_) => return Ok(writeln!(out, "{:#}", broker.read(&one)?)?),
         C::Metrics(_) if section == "connectors" => {
             let why = "a connector has no metrics: see those of its actions and sources";
-            return Err(Undone::Refused(why.to_owned()));
+            return Err(CliError::Refused(why.to_owned()));
         }
         C::Metrics(_) => {
-            let answer = broker.read(&format!("{one}/metrics"))?;
-            return Ok(metrics(&answer["metrics"], target.broker.json, out)?);
+            let reply = broker.read(&format!("{one}/metrics"))?;
+            return Ok(metrics(&reply["metrics"], target.broker.json, out)?);
         }
         C::Create(file) => ("POST", base, settings(file)?, "Created"),
         C::Probe(file) => (
@@ -81,7 +81,7 @@ fn run(
             "Enabled",
         ),
     };
-    broker.ask(method, &path, &body)?;
+    broker.request(method, &path, &body)?;
     let message = format!("{done} {}", target.id);
     if target.broker.json {
         return Ok(writeln!(
@@ -94,13 +94,13 @@ fn run(
 }
 
 /// The contents of the file, with `type` and `name`.
-fn settings(BridgeFile { target, file }: &BridgeFile) -> Result<String, Undone> {
+fn settings(BridgeFile { target, file }: &BridgeFile) -> Result<String, CliError> {
     let Some((kind, name)) = target.id.split_once(':') else {
         let why = format!(
             "expected TYPE:NAME, such as http:alerts, found `{}`",
             target.id
         );
-        return Err(Undone::Refused(why));
+        return Err(CliError::Refused(why));
     };
     let text = if file.as_os_str() == "-" {
         io::read_to_string(io::stdin())
@@ -108,10 +108,10 @@ fn settings(BridgeFile { target, file }: &BridgeFile) -> Result<String, Undone> 
         fs::read_to_string(file)
     };
     let path = file.display();
-    let text = text.map_err(|error| Undone::Unable(format!("cannot read {path}: {error}")))?;
+    let text = text.map_err(|error| CliError::Failed(format!("cannot read {path}: {error}")))?;
     let mut settings: Map<String, Value> =
         serde_json::from_str(text.trim_start_matches('\u{feff}'))
-            .map_err(|error| Undone::Refused(format!("{path} is not a JSON object: {error}")))?;
+            .map_err(|error| CliError::Refused(format!("{path} is not a JSON object: {error}")))?;
     settings.insert("type".to_owned(), kind.into());
     settings.insert("name".to_owned(), name.into());
     Ok(Value::Object(settings).to_string())

@@ -1,4 +1,4 @@
-//! A running broker, asked over HTTP with the key of whoever runs the command.
+//! HTTP client for the management API of a running broker.
 
 mod failed_nodes;
 mod tls;
@@ -19,19 +19,19 @@ use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector as _, TcpConnector};
 use ureq::{Agent, Body};
 
-use self::tls::{BrokerTls, Known};
+use self::tls::{BrokerTls, CertificatePin};
 use crate::{BrokerArguments, Outcome};
 
 /// The configuration of a broker that was installed from a package.
 pub(crate) const INSTALLED: &str = "/etc/skein/skein.conf";
 
-/// The type of most bodies.
+/// The default content type of requests.
 pub(crate) const JSON: &str = "application/json";
 
-/// Largest answer, bytes: pages are smaller. Larger: an error.
-const ANSWER_BYTES_MAX: u64 = 256 << 20;
+/// Maximum size of a response body. Larger: the request fails.
+const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
-/// Where a broker is asked, and with what right.
+/// The address of a broker's API, and the key to authenticate with.
 #[derive(Clone)]
 pub(crate) struct Broker {
     agent: Agent,
@@ -42,50 +42,50 @@ pub(crate) struct Broker {
     node: Option<String>,
 }
 
-/// Why nothing came of it.
-pub(crate) enum Undone {
-    /// The stream for what is said failed.
-    Out(io::Error),
-    /// The broker says no, and why.
+/// Why a command failed.
+pub(crate) enum CliError {
+    /// Writing the output failed.
+    Output(io::Error),
+    /// The broker refused the request, or the input is invalid: exit code 1.
     Refused(String),
-    /// It can't be asked.
-    Unable(String),
+    /// The broker is unreachable, or a file is unusable: exit code 2.
+    Failed(String),
 }
 
-impl Undone {
-    /// The reason in words.
+impl CliError {
+    /// The error message.
     pub(crate) fn into_reason(self) -> String {
         match self {
-            Self::Out(error) => error.to_string(),
-            Self::Refused(why) | Self::Unable(why) => why,
+            Self::Output(error) => error.to_string(),
+            Self::Refused(why) | Self::Failed(why) => why,
         }
     }
 }
 
-impl From<io::Error> for Undone {
+impl From<io::Error> for CliError {
     fn from(error: io::Error) -> Self {
-        Self::Out(error)
+        Self::Output(error)
     }
 }
 
-/// Says what kept a command from its end.
-pub(crate) fn outcome(done: Result<(), Undone>, errors: &mut dyn Write) -> io::Result<Outcome> {
+/// Prints warnings and the error, if any, and converts the result to an exit status.
+pub(crate) fn outcome(done: Result<(), CliError>, errors: &mut dyn Write) -> io::Result<Outcome> {
     failed_nodes::warn(errors)?;
     let (outcome, why) = match done {
         Ok(()) => return Ok(Outcome::Done),
-        Err(Undone::Out(error)) => return Err(error),
-        Err(Undone::Refused(why)) => (Outcome::Refused, why),
-        Err(Undone::Unable(why)) => (Outcome::Unable, why),
+        Err(CliError::Output(error)) => return Err(error),
+        Err(CliError::Refused(why)) => (Outcome::Refused, why),
+        Err(CliError::Failed(why)) => (Outcome::Failed, why),
     };
     writeln!(errors, "skein: {why}").map(|()| outcome)
 }
 
 impl Broker {
-    /// The broker that has this configuration.
+    /// Locates the broker that the command-line arguments select.
     pub(crate) fn of(
         arguments: &BrokerArguments,
         environment: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Self, Undone> {
+    ) -> Result<Self, CliError> {
         let found = Self::find(
             arguments.config.as_deref(),
             arguments.key.as_deref(),
@@ -94,36 +94,37 @@ impl Broker {
         let node = arguments.only_node.clone();
         found
             .map(|broker| Self { node, ..broker })
-            .map_err(Undone::Unable)
+            .map_err(CliError::Failed)
     }
 
-    /// The same; `key` is the file with the key, if not that of the broker's data folder.
+    /// Locates a broker by its configuration. `key` overrides the key file in its data directory.
     ///
     /// # Errors
     ///
-    /// In one sentence why the broker can't be asked.
+    /// If the configuration is invalid, the API is disabled, or the key is unreadable.
     pub(crate) fn find(
         config: Option<&Path>,
         key: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, String> {
-        let place = config.or_else(installed);
+        let config_file = config.or_else(default_config);
         let environment: Vec<_> = environment.into_iter().collect();
-        let loaded = broker_config::load_in_force(place, environment.iter().cloned());
-        // Who has a key need not be allowed to read the file of changes.
-        let loaded = loaded.or_else(|_| broker_config::load(place, environment.iter().cloned()));
+        let loaded = broker_config::load_in_force(config_file, environment.iter().cloned());
+        // A user with an API key may lack permission to read `changes.json`.
+        let loaded =
+            loaded.or_else(|_| broker_config::load(config_file, environment.iter().cloned()));
         let config = match loaded {
             Ok(loaded) => loaded.config,
-            // Somebody may be writing it, while the broker runs with what it was.
-            Err(error) => broker_config::load_roughly(place, environment)
-                .filter(|config| started(Path::new(&config.node.data_dir)).is_some())
+            // The file may have been broken by an edit since the broker started.
+            Err(error) => broker_config::load_roughly(config_file, environment)
+                .filter(|config| recorded_address(Path::new(&config.node.data_dir)).is_some())
                 .ok_or_else(|| format!("the configuration is invalid\n{error}"))?,
         };
         let data_dir = Path::new(&config.node.data_dir);
-        let own = data_dir.join(API_KEY_FILE);
-        let file = key.unwrap_or(&own);
-        // It is where it was started, wherever it is to be from the next start on.
-        let started = started(data_dir);
+        let default_key = data_dir.join(API_KEY_FILE);
+        let file = key.unwrap_or(&default_key);
+        // Prefer the address that the broker recorded: the configured one may need a restart.
+        let started = recorded_address(data_dir);
         if started.is_none() && !config.api.enable {
             return Err("`api.enable` is false, so the broker's API is not available".to_owned());
         }
@@ -137,53 +138,57 @@ impl Broker {
             let file = file.display();
             format!("query the broker at {address}: read its API key in {file}: {error}")
         })?;
-        let known = if at.ip().is_loopback() || at.ip().is_unspecified() {
-            Known::Any
+        let pin = if at.ip().is_loopback() || at.ip().is_unspecified() {
+            CertificatePin::Any
         } else {
-            Known::first_of(&named(chain, place))
+            CertificatePin::first_of(&resolve_path(chain, config_file))
         };
         Ok(Self {
-            agent: agent(BrokerTls::new(at.ip(), known)),
+            agent: agent(BrokerTls::new(at.ip(), pin)),
             address,
             key: key.trim().to_owned(),
             node: None,
         })
     }
 
-    /// Where it is.
+    /// The base URL.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    /// The body of the answer.
-    pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> Result<String, Undone> {
+    /// Sends a JSON request and returns the response body.
+    pub(crate) fn request(&self, method: &str, path: &str, body: &str) -> Result<String, CliError> {
         self.send(method, path, (JSON, body))
     }
 
-    /// The same for a body of any type, which stands before it.
+    /// Sends a request with the given content type and returns the response body.
     pub(crate) fn send(
         &self,
         method: &str,
         path: &str,
         (kind, body): (&str, &(impl AsRef<[u8]> + ?Sized)),
-    ) -> Result<String, Undone> {
-        let mut answer = self.answer(method, path, (kind, body.as_ref()))?;
-        let said = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX);
-        said.read_to_string().map_err(|error| self.failed(&error))
+    ) -> Result<String, CliError> {
+        let mut reply = self.execute(method, path, (kind, body.as_ref()))?;
+        let reader = reply.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
+        reader.read_to_string().map_err(|error| self.failed(&error))
     }
 
-    /// An answer that goes on, to be read as it comes.
-    pub(crate) fn follow(&self, path: &str, query: &Query) -> Result<impl BufRead + use<>, Undone> {
-        let answer = self.answer("GET", &query.behind(path), (JSON, &[]))?;
-        Ok(BufReader::new(answer.into_body().into_reader()))
+    /// Sends a GET request and streams the response body.
+    pub(crate) fn stream(
+        &self,
+        path: &str,
+        query: &Query,
+    ) -> Result<impl BufRead + use<>, CliError> {
+        let reply = self.execute("GET", &query.append_to(path), (JSON, &[]))?;
+        Ok(BufReader::new(reply.into_body().into_reader()))
     }
 
-    fn answer(
+    fn execute(
         &self,
         method: &str,
         path: &str,
         (kind, body): (&str, &[u8]),
-    ) -> Result<Response<Body>, Undone> {
+    ) -> Result<Response<Body>, CliError> {
         let separator = if path.contains('?') { '&' } else { '?' };
         let node = self
             .node
@@ -203,51 +208,52 @@ impl Broker {
             .header(header::CONTENT_TYPE, kind)
             .body(body.to_owned())
             .map_err(|error| self.failed(&error))?;
-        let answer = if body.is_empty() {
+        let reply = if body.is_empty() {
             self.agent.run(request.map(|_| ()))
         } else {
             self.agent.run(request)
         };
-        let mut answer = answer.map_err(|error| self.failed(&error))?;
-        if answer.status().is_success() {
-            failed_nodes::note(answer.headers());
-            return Ok(answer);
+        let mut reply = reply.map_err(|error| self.failed(&error))?;
+        if reply.status().is_success() {
+            failed_nodes::note(reply.headers());
+            return Ok(reply);
         }
-        let said = answer.body_mut().read_to_string();
-        let said = said.map_err(|error| self.failed(&error))?;
-        let problem = serde_json::from_str::<Value>(&said).ok();
+        let text = reply.body_mut().read_to_string();
+        let text = text.map_err(|error| self.failed(&error))?;
+        let problem = serde_json::from_str::<Value>(&text).ok();
         let message = problem
             .as_ref()
             .and_then(|problem| problem["message"].as_str());
-        let message = message.unwrap_or(said.trim_end());
-        Err(Undone::Refused(message.to_owned()))
+        let message = message.unwrap_or(text.trim_end());
+        Err(CliError::Refused(message.to_owned()))
     }
 
-    fn failed(&self, error: &dyn Display) -> Undone {
-        Undone::Unable(format!("query the broker at {}: {error}", self.address))
+    fn failed(&self, error: &dyn Display) -> CliError {
+        CliError::Failed(format!("query the broker at {}: {error}", self.address))
     }
 
-    /// The answer as JSON.
-    pub(crate) fn read(&self, path: &str) -> Result<Value, Undone> {
-        let said = self.ask("GET", path, "")?;
-        let value = serde_json::from_str(&said);
-        value.map_err(|error| Undone::Unable(format!("invalid response from the broker: {error}")))
+    /// Sends a GET request and parses the response as JSON.
+    pub(crate) fn read(&self, path: &str) -> Result<Value, CliError> {
+        let response = self.request("GET", path, "")?;
+        let value = serde_json::from_str(&response);
+        value
+            .map_err(|error| CliError::Failed(format!("invalid response from the broker: {error}")))
     }
 
-    /// Gives `each` row of a list that comes in pages, at most `limit` of them.
+    /// Calls `each` for up to `limit` rows of a paginated list.
     pub(crate) fn rows(
         &self,
         path: &str,
         query: &Query,
         limit: usize,
         mut each: impl FnMut(&Value) -> io::Result<()>,
-    ) -> Result<(), Undone> {
+    ) -> Result<(), CliError> {
         let (mut left, mut cursor) = (limit, None);
         while left > 0 {
             let mut query = query.clone();
             query.add("limit", Some(&left.min(1000).to_string()));
             query.add("cursor", cursor.as_deref());
-            let page = self.read(&query.behind(path))?;
+            let page = self.read(&query.append_to(path))?;
             for row in page["data"].as_array().into_iter().flatten() {
                 each(row)?;
                 left = left.saturating_sub(1);
@@ -261,44 +267,44 @@ impl Broker {
     }
 }
 
-/// Writes what the broker says that it has done: in words, or as it came.
-pub(crate) fn report(said: &str, json: bool, out: &mut dyn Write) -> io::Result<()> {
-    let report: Value = serde_json::from_str(said).unwrap_or_default();
+/// Prints the `message` field of a response or, with `json`, the whole response.
+pub(crate) fn report(response: &str, json: bool, out: &mut dyn Write) -> io::Result<()> {
+    let report: Value = serde_json::from_str(response).unwrap_or_default();
     let message = report["message"].as_str().filter(|_| !json);
-    writeln!(out, "{}", message.unwrap_or(said))
+    writeln!(out, "{}", message.unwrap_or(response))
 }
 
-/// Where the broker with this data folder has its endpoint, as it said at its start.
-pub(crate) fn started(data_dir: &Path) -> Option<(String, SocketAddr)> {
-    let said = fs::read_to_string(data_dir.join(API_ADDRESS_FILE)).ok()?;
-    let (scheme, place) = said.trim().split_once("://")?;
-    Some((scheme.to_owned(), place.parse().ok()?))
+/// The API scheme and address that the broker wrote to its data directory at startup.
+pub(crate) fn recorded_address(data_dir: &Path) -> Option<(String, SocketAddr)> {
+    let text = fs::read_to_string(data_dir.join(API_ADDRESS_FILE)).ok()?;
+    let (scheme, address) = text.trim().split_once("://")?;
+    Some((scheme.to_owned(), address.parse().ok()?))
 }
 
-/// A file that a configuration names: from the current folder, or beside the configuration, where an installed broker runs.
-fn named(file: &str, config: Option<&Path>) -> PathBuf {
+/// Resolves a path against the current directory or, failing that, the configuration's directory,
+/// in which an installed broker runs.
+fn resolve_path(file: &str, config: Option<&Path>) -> PathBuf {
     let beside = config.and_then(Path::parent).map(|place| place.join(file));
     let beside = beside.filter(|beside| !Path::new(file).exists() && beside.exists());
     beside.unwrap_or_else(|| file.into())
 }
 
-/// What asks a broker.
 fn agent(tls: BrokerTls) -> Agent {
-    // Whatever goes between this machine and others is not for the broker's endpoint.
+    // Never send management requests through an HTTP proxy.
     let settings = Agent::config_builder().proxy(None);
     let settings = settings.http_status_as_error(false).build();
     let connector = ().chain(TcpConnector::default()).chain(tls);
     Agent::with_parts(settings, connector, DefaultResolver::default())
 }
 
-/// Nobody says which broker is meant: it is that of the current folder, or else the one that was installed.
-pub(crate) fn installed<'a>() -> Option<&'a Path> {
+/// The installed configuration file, unless the current directory holds a broker's data.
+pub(crate) fn default_config<'a>() -> Option<&'a Path> {
     let is_here = Path::new("data").join(API_KEY_FILE).exists();
     let file = Path::new(INSTALLED);
     (!is_here && file.exists()).then_some(file)
 }
 
-/// What stands behind the path.
+/// A URL query string.
 #[derive(Clone, Default)]
 pub(crate) struct Query(String);
 
@@ -313,13 +319,13 @@ impl Query {
         }
     }
 
-    /// A path with this behind it.
-    pub(crate) fn behind(&self, path: &str) -> String {
+    /// Appends the query string to `path`.
+    pub(crate) fn append_to(&self, path: &str) -> String {
         format!("{path}{}", self.0)
     }
 }
 
-/// Text as a part of an address.
+/// Percent-encodes a path segment or query value.
 pub(crate) fn encoded(text: &str) -> String {
     /// All but the unreserved characters of RFC 3986.
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -335,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_asked_where_it_is_and_not_where_it_will_be() {
+    fn the_recorded_address_overrides_the_configured_one() {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
         let address = || {
@@ -365,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_can_stand_in_an_address() {
+    fn query_values_are_percent_encoded() {
         assert_eq!(encoded("a-1/ü?&"), "a-1%2F%C3%BC%3F%26");
         let mut query = Query::default();
         query.add("none", None);

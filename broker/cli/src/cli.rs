@@ -51,15 +51,15 @@ pub use users::{PasswordHash, UsersCommand};
 #[derive(Debug, Parser)]
 #[command(name = "skein", version, args_conflicts_with_subcommands = true)]
 pub struct Cli {
-    /// What to do; nothing means `run`.
+    /// The subcommand; `run` by default.
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// What bare `skein` runs with.
+    /// Arguments for `skein` without a subcommand.
     #[command(flatten)]
     pub run: RunArguments,
 }
 
-/// What to do.
+/// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Manage the bans of a running broker
@@ -90,7 +90,7 @@ pub enum Command {
     Keys(KeysCommand),
     /// List, start or stop the listeners of a running broker
     Listeners(ListenersArguments),
-    /// Ask how a running broker is and was.
+    /// Monitoring and diagnostic commands.
     #[command(flatten)]
     Operate(OperateCommand),
     /// Create and pack WebAssembly plugins, or manage those of a running broker
@@ -126,7 +126,7 @@ pub enum Command {
     Watch(WatchArguments),
 }
 
-/// What the broker runs with.
+/// Arguments of `skein run`.
 #[derive(Args, Clone, Debug)]
 pub struct RunArguments {
     /// Configuration file; without one, the defaults apply
@@ -134,7 +134,7 @@ pub struct RunArguments {
     pub config: Option<PathBuf>,
 }
 
-/// Describes this command line.
+/// Generates shell completions and man pages.
 #[derive(Debug, Subcommand)]
 pub enum DescribeCommand {
     /// Print a shell completion script
@@ -150,7 +150,7 @@ pub enum DescribeCommand {
     },
 }
 
-/// Makes API keys.
+/// Subcommands of `skein keys`.
 #[derive(Debug, Subcommand)]
 pub enum KeysCommand {
     /// Create an API key: print its line for the key file, and its secret to standard error
@@ -169,7 +169,7 @@ pub enum KeysCommand {
     },
 }
 
-/// What an API key is good for.
+/// The role of an API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum KeyRole {
     /// Full access
@@ -180,7 +180,7 @@ pub enum KeyRole {
     Viewer,
 }
 
-/// Reads the name of a part of the API.
+/// Parses an API scope.
 fn scope() -> impl TypedValueParser<Value = Scope> {
     PossibleValuesParser::new(Scope::ALL.map(Scope::name)).try_map(|name| name.parse::<Scope>())
 }
@@ -195,7 +195,7 @@ impl From<KeyRole> for broker_api::Role {
     }
 }
 
-/// Several machines as one broker.
+/// Subcommands of `skein cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Drain a node: move all its clients and sessions to other nodes, so that it can be taken out of the cluster
@@ -205,7 +205,7 @@ pub enum ClusterCommand {
         /// Host name or address of the other node, with the port of its `cluster.bind`
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// Which broker joins it.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -216,7 +216,7 @@ pub enum ClusterCommand {
     },
     /// Leave the cluster and run standalone until the next restart
     Leave {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -224,7 +224,7 @@ pub enum ClusterCommand {
     Rebalance(EvacuationArguments),
     /// Restore a majority after core nodes are lost for good. Run it on one remaining core node
     Recover {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -232,7 +232,7 @@ pub enum ClusterCommand {
     Remove {
         /// Name or ID of the dead node
         node: String,
-        /// Which broker is asked.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -266,13 +266,13 @@ pub enum DataCommand {
     },
     /// Check the integrity of a data directory; exit code 1 if it is damaged, 2 if the check can't run
     Check {
-        /// Where.
+        /// The data directory.
         #[command(flatten)]
         folder: DataFolder,
     },
     /// Export all data to an archive; exit code 1 if damaged data was skipped, 2 if no archive was written
     Export {
-        /// Where.
+        /// The data directory.
         #[command(flatten)]
         folder: DataFolder,
         /// Archive to write, which must not exist yet
@@ -285,7 +285,7 @@ pub enum DataCommand {
     /// Save all that is readable into a new data directory, leaving the original unchanged; exit code 1 if data was
     /// lost, 2 if nothing was written
     Repair {
-        /// Where.
+        /// The data directory.
         #[command(flatten)]
         folder: DataFolder,
         /// The new data directory, which must not exist yet
@@ -294,7 +294,7 @@ pub enum DataCommand {
     },
 }
 
-/// Which folder, and how to speak of it.
+/// Selects a data directory and the output format.
 #[derive(Args, Clone, Debug)]
 pub struct DataFolder {
     /// The broker's `node.data_dir`, or a checkpoint
@@ -306,7 +306,7 @@ pub struct DataFolder {
 }
 
 impl Cli {
-    /// The command that was meant.
+    /// The subcommand, which defaults to `run`.
     #[must_use]
     pub fn into_command(self) -> Command {
         self.command.unwrap_or(Command::Run(self.run))
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_means_run() {
+    fn the_default_command_is_run() {
         let command = |line: &str| Cli::try_parse_from(line.split(' ')).map(Cli::into_command);
         assert!(matches!(
             command("skein"),

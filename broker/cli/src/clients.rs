@@ -1,18 +1,17 @@
-//! `skein clients` and `skein subscriptions`: who is there and what he wants.
+//! `skein clients` and `skein subscriptions`.
 
 use std::io::{self, Write};
 
 use serde_json::Value;
 
-use crate::broker::{Broker, Query, Undone, encoded, outcome};
+use crate::broker::{Broker, CliError, Query, encoded, outcome};
 use crate::{ClientState, ClientsCommand, Outcome, SubscriptionsCommand};
 
-/// Does what was asked for and says what came of it to `out`, or why it can't be done to `errors`. `environment` is
-/// that of the broker's configuration.
+/// Runs `skein clients`.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn clients(
     command: &ClientsCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -23,13 +22,13 @@ pub fn clients(
         ClientsCommand::Kick { client, broker } => {
             let path = format!("/api/v5/clients/{}", encoded(client));
             let broker = Broker::of(broker, environment);
-            broker.and_then(|broker| broker.ask("DELETE", &path, "").map(drop))
+            broker.and_then(|broker| broker.request("DELETE", &path, "").map(drop))
         }
         ClientsCommand::List { .. } => list(command, environment, out),
         ClientsCommand::Show { client, broker } => {
             let path = format!("/api/v5/clients/{}", encoded(client));
             Broker::of(broker, environment)
-                .and_then(|asked| asked.read(&path))
+                .and_then(|api| api.read(&path))
                 .and_then(|client| Ok(show(&client, broker.json, out)?))
         }
     };
@@ -40,7 +39,7 @@ fn list(
     command: &ClientsCommand,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let ClientsCommand::List {
         part,
         user,
@@ -92,7 +91,7 @@ fn list(
     })
 }
 
-/// Everything that is known of something, a line for each field.
+/// Prints a client, one field per line.
 fn show(client: &Value, json: bool, out: &mut dyn Write) -> io::Result<()> {
     if json {
         return writeln!(out, "{client:#}");
@@ -106,11 +105,11 @@ fn show(client: &Value, json: bool, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// The same for subscriptions.
+/// Runs `skein subscriptions`.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn subscriptions(
     command: &SubscriptionsCommand,
     environment: impl IntoIterator<Item = (String, String)>,

@@ -1,4 +1,4 @@
-//! `skein cluster`: several machines as one broker.
+//! `skein cluster`: manages cluster membership.
 
 mod depart;
 mod evacuate;
@@ -8,15 +8,14 @@ mod status;
 
 use std::io::{self, Write};
 
-use crate::broker::{Undone, outcome};
+use crate::broker::{CliError, outcome};
 use crate::{ClusterCommand, Outcome};
 
-/// Does what was asked for and says what came of it to `out`, or why it can't be done to `errors`. `chance` is
-/// what nobody else knows, `environment` that of the broker's configuration.
+/// Runs `skein cluster`. `random` is secret key material for `keygen`.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn cluster(
     command: &ClusterCommand,
     random: [u8; 40],
@@ -24,18 +23,18 @@ pub fn cluster(
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
-    let said = match command {
+    let output = match command {
         ClusterCommand::Evacuate(arguments) => evacuate::evacuate(arguments, true, environment),
         ClusterCommand::Join { address, broker } => join::join(address, broker, environment),
         ClusterCommand::Leave { broker } => depart::leave(broker, environment),
         ClusterCommand::Rebalance(arguments) => evacuate::evacuate(arguments, false, environment),
-        ClusterCommand::Keygen { file } => keygen::keygen(file, &random).map_err(Undone::Unable),
+        ClusterCommand::Keygen { file } => keygen::keygen(file, &random).map_err(CliError::Failed),
         ClusterCommand::Recover { broker } => depart::recover(broker, environment),
         ClusterCommand::Remove { node, broker } => depart::remove(node, broker, environment),
         ClusterCommand::Status { config, json } => {
-            let said = status::status(config.as_deref(), environment, *json);
-            said.map_err(Undone::Unable)
+            let output = status::status(config.as_deref(), environment, *json);
+            output.map_err(CliError::Failed)
         }
     };
-    outcome(said.and_then(|text| Ok(write!(out, "{text}")?)), errors)
+    outcome(output.and_then(|text| Ok(write!(out, "{text}")?)), errors)
 }

@@ -1,10 +1,10 @@
-//! `skein config`: what a configuration says, and changes of that of a running broker.
+//! `skein config`: checks, shows and changes the configuration.
 
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Query, Undone, outcome, report};
+use crate::broker::{Broker, CliError, Query, outcome, report};
 use crate::config_diff::config_diff;
 use crate::config_history::{history, rollback};
 use crate::config_migrate::config_migrate;
@@ -12,12 +12,11 @@ use crate::config_reset::config_reset;
 use crate::config_show::show;
 use crate::{BrokerArguments, ConfigCommand, Outcome, StartCheck, config_check};
 
-/// Does what was asked for and says what came of it to `out`, or why it can't be done to `errors`. `environment` is
-/// that of the broker's configuration.
+/// Runs `skein config`.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn config(
     command: &ConfigCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -30,14 +29,14 @@ pub fn config(
         ConfigCommand::Diff { broker } => match config_diff(broker, environment, out) {
             Ok(0) => Ok(()),
             Ok(_) => return Ok(Outcome::Refused),
-            Err(undone) => Err(undone),
+            Err(error) => Err(error),
         },
         ConfigCommand::Example => {
             let written = out.write_all(broker_config::EXAMPLE.as_bytes());
             return written.map(|()| Outcome::Done);
         }
         ConfigCommand::History { broker } => {
-            Broker::of(broker, environment).and_then(|asked| history(&asked, broker.json, out))
+            Broker::of(broker, environment).and_then(|api| history(&api, broker.json, out))
         }
         ConfigCommand::Migrate(arguments) => {
             return config_migrate(arguments, environment, start_check, out, errors);
@@ -47,7 +46,7 @@ pub fn config(
             dry_run,
             broker,
         } => Broker::of(broker, environment)
-            .and_then(|asked| rollback(&asked, (*to, *dry_run), broker.json, out)),
+            .and_then(|api| rollback(&api, (*to, *dry_run), broker.json, out)),
         ConfigCommand::Reset {
             name,
             dry_run,
@@ -58,7 +57,7 @@ pub fn config(
             value,
             dry_run,
             broker,
-        } => written(value)
+        } => parse_value(value)
             .and_then(|value| change(broker, (name, &value), *dry_run, environment, out)),
         ConfigCommand::Show {
             config, key, json, ..
@@ -70,31 +69,31 @@ pub fn config(
     outcome(done, errors)
 }
 
-/// A value as it stands in a configuration file. Text needs no quotes, whatever signs are in it.
-fn written(text: &str) -> Result<Value, Undone> {
+/// Parses a value in configuration syntax. A string needs no quotes, even with special characters.
+fn parse_value(text: &str) -> Result<Value, CliError> {
     if text.trim_start().starts_with(['[', '{', '"']) {
         let value = broker_config::json_of(text);
         return value
-            .map_err(|error| Undone::Refused(format!("the value is not valid HOCON: {error}")));
+            .map_err(|error| CliError::Refused(format!("the value is not valid HOCON: {error}")));
     }
     Ok(serde_json::from_str(text).unwrap_or_else(|_| text.into()))
 }
 
-/// Has a running broker change a value, and says what it says.
+/// Changes a setting of a running broker and prints the result.
 pub(crate) fn change(
     broker: &BrokerArguments,
     (key, value): (&str, &Value),
-    is_trial: bool,
+    is_dry_run: bool,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let json = broker.json;
     let broker = Broker::of(broker, environment)?;
     let mut query = Query::default();
-    query.add("dry_run", is_trial.then_some("true"));
-    let path = query.behind("/api/v5/configs");
-    let said = broker.ask("PUT", &path, &json!({ key: value }).to_string())?;
-    Ok(report(&said, json, out)?)
+    query.add("dry_run", is_dry_run.then_some("true"));
+    let path = query.append_to("/api/v5/configs");
+    let response = broker.request("PUT", &path, &json!({ key: value }).to_string())?;
+    Ok(report(&response, json, out)?)
 }
 
 #[cfg(test)]
@@ -110,8 +109,11 @@ mod tests {
             ("10MB", json!("10MB")),
             ("a#b // c", json!("a#b // c")),
         ] {
-            assert_eq!(written(text).ok(), Some(expected), "{text}");
+            assert_eq!(parse_value(text).ok(), Some(expected), "{text}");
         }
-        assert!(matches!(written("[{ file = }"), Err(Undone::Refused(_))));
+        assert!(matches!(
+            parse_value("[{ file = }"),
+            Err(CliError::Refused(_))
+        ));
     }
 }

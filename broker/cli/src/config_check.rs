@@ -8,19 +8,19 @@ use broker_config::Config;
 use crate::Outcome;
 use crate::broker::INSTALLED;
 
-/// What is wrong with the files, addresses and processors that a configuration names.
+/// Problems with the files, addresses and CPUs that a configuration refers to.
 #[derive(Debug, Default)]
 pub struct StartProblems {
-    /// What would keep the broker from starting.
+    /// Problems that would prevent startup.
     pub errors: Vec<String>,
-    /// What might not.
+    /// Problems that might not prevent startup.
     pub warnings: Vec<String>,
 }
 
 /// Looks for [`StartProblems`]. The server provides it, as it has the code that a start runs.
 pub type StartCheck = fn(&Config) -> StartProblems;
 
-/// Writes every mistake in `file` and in what it names to `out`, one a line, or that there is none.
+/// Validates `file` and the files that it refers to, and prints one line per problem.
 ///
 /// The variables of `environment` and the saved runtime changes count, as they would at a start.
 /// For the installed configuration, this moves to the working directory of the service.

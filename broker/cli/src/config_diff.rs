@@ -1,4 +1,4 @@
-//! `skein config diff`: what a running broker does not yet do as its configuration says.
+//! `skein config diff`: compares a running broker's settings with its configuration file.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -7,31 +7,31 @@ use broker_api::ConfigValue;
 use serde_json::{Value, json};
 
 use crate::BrokerArguments;
-use crate::broker::{Broker, Undone, installed};
+use crate::broker::{Broker, CliError, default_config};
 
-/// Writes values that differ, and gives how many there are.
+/// Prints the values that differ, and returns their number.
 pub(crate) fn config_diff(
     arguments: &BrokerArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<usize, Undone> {
+) -> Result<usize, CliError> {
     let environment: Vec<_> = environment.into_iter().collect();
     let broker = Broker::of(arguments, environment.iter().cloned())?;
-    let held = broker.read("/api/v5/configs")?;
-    let file = arguments.config.as_deref().or_else(installed);
+    let running = broker.read("/api/v5/configs")?;
+    let file = arguments.config.as_deref().or_else(default_config);
     let loaded = broker_config::load_in_force(file, environment);
     let loaded = loaded
-        .map_err(|error| Undone::Refused(format!("the configuration is invalid\n{error}")))?;
-    let written = loaded.values.iter().map(ConfigValue::from);
-    let written: Vec<_> = written.map(|value| json!(value)).collect();
-    let differences = differences(held.as_array().map_or(&[], Vec::as_slice), &written);
-    for (key, (holds, configured)) in &differences {
+        .map_err(|error| CliError::Refused(format!("the configuration is invalid\n{error}")))?;
+    let on_disk = loaded.values.iter().map(ConfigValue::from);
+    let on_disk: Vec<_> = on_disk.map(|value| json!(value)).collect();
+    let differences = differences(running.as_array().map_or(&[], Vec::as_slice), &on_disk);
+    for (key, (effective, configured)) in &differences {
         if arguments.json {
-            let row = json!({"key": key, "holds": holds, "configured": configured});
+            let row = json!({"key": key, "holds": effective, "configured": configured});
             writeln!(out, "{row}")?;
             continue;
         }
-        for (sign, value) in [("-", holds), ("+", configured)] {
+        for (sign, value) in [("-", effective), ("+", configured)] {
             if let Some(value) = value {
                 writeln!(
                     out,
@@ -45,28 +45,31 @@ pub(crate) fn config_diff(
     Ok(differences.len())
 }
 
-/// What holds for a key, and what is written.
+/// The effective and the configured value of a key.
 type Difference<'a> = (Option<&'a Value>, Option<&'a Value>);
 
-fn differences<'a>(held: &'a [Value], written: &'a [Value]) -> BTreeMap<&'a str, Difference<'a>> {
+fn differences<'a>(
+    running: &'a [Value],
+    on_disk: &'a [Value],
+) -> BTreeMap<&'a str, Difference<'a>> {
     let key = |value: &'a Value| value["key"].as_str().unwrap_or_default();
     let mut all = BTreeMap::<_, Difference<'a>>::new();
-    for value in held {
+    for value in running {
         all.entry(key(value)).or_default().0 = Some(value);
     }
-    for value in written {
+    for value in on_disk {
         all.entry(key(value)).or_default().1 = Some(value);
     }
-    all.retain(|_, (holds, configured)| {
+    all.retain(|_, (effective, configured)| {
         let text = |value: Option<&Value>| value.map(|value| value["value"].clone());
-        // What is hidden from this key can't be compared.
-        let is_hidden = text(*holds).is_some_and(|value| value.to_string().contains("***"));
-        !is_hidden && text(*holds) != text(*configured)
+        // Redacted values cannot be compared.
+        let is_hidden = text(*effective).is_some_and(|value| value.to_string().contains("***"));
+        !is_hidden && text(*effective) != text(*configured)
     });
     all
 }
 
-/// Who said so, in words.
+/// Describes where a value was set.
 pub(crate) fn origin(value: &Value) -> String {
     let origin = &value["origin"];
     let text = |name: &str| origin[name].as_str().unwrap_or_default();
@@ -86,21 +89,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_differs_is_told() {
+    fn only_differences_are_reported() {
         let value = |key: &str, value: u64, kind: &str| json!({"key": key, "value": value, "origin": {"kind": kind}});
-        let held = [
+        let running = [
             value("a", 1, "default"),
             value("b", 2, "default"),
             value("c", 3, "file"),
         ];
-        let written = [
+        let on_disk = [
             value("a", 1, "file"),
             value("b", 3, "file"),
             value("d", 4, "default"),
         ];
-        let found = differences(&held, &written);
+        let found = differences(&running, &on_disk);
         assert_eq!(found.keys().copied().collect::<Vec<_>>(), ["b", "c", "d"]);
-        assert_eq!(found["b"], (Some(&held[1]), Some(&written[1])));
+        assert_eq!(found["b"], (Some(&running[1]), Some(&on_disk[1])));
         assert_eq!((found["c"].1, found["d"].0), (None, None));
         let origin = |origin: Value| super::origin(&json!({ "origin": origin }));
         assert_eq!(

@@ -4,9 +4,9 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Undone, report};
+use crate::broker::{Broker, CliError, report};
 
-pub(crate) fn history(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+pub(crate) fn history(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), CliError> {
     let revisions = broker.read("/api/v5/config/history")?;
     if !json {
         writeln!(
@@ -43,11 +43,11 @@ pub(crate) fn history(broker: &Broker, json: bool, out: &mut dyn Write) -> Resul
 
 pub(crate) fn rollback(
     broker: &Broker,
-    (version, is_trial): (u64, bool),
+    (version, is_dry_run): (u64, bool),
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
-    let body = json!({"version": version, "dry_run": is_trial});
-    let said = broker.ask("POST", "/api/v5/config/rollback", &body.to_string())?;
-    Ok(report(&said, json, out)?)
+) -> Result<(), CliError> {
+    let body = json!({"version": version, "dry_run": is_dry_run});
+    let response = broker.request("POST", "/api/v5/config/rollback", &body.to_string())?;
+    Ok(report(&response, json, out)?)
 }

@@ -28,14 +28,14 @@ pub(crate) fn config_migrate(
         (OtherBroker::Mosquitto, [file]) if cluster_key.is_none() => from_mosquitto(file),
         (OtherBroker::Emqx, _) => {
             writeln!(errors, "skein: name a FILE, or set EMQX_* variables")?;
-            return Ok(Outcome::Unable);
+            return Ok(Outcome::Failed);
         }
         (OtherBroker::Mosquitto, _) => {
             writeln!(
                 errors,
                 "skein: `--from mosquitto` takes one FILE, and no `--cluster-key`"
             )?;
-            return Ok(Outcome::Unable);
+            return Ok(Outcome::Failed);
         }
     };
     let migration = match migration {

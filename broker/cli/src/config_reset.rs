@@ -10,34 +10,34 @@ use broker_config::{CHANGES_FILE, Changes};
 use serde_json::{Value, json};
 
 use crate::BrokerArguments;
-use crate::broker::{Undone, installed, report, started};
+use crate::broker::{CliError, default_config, report, started};
 use crate::config::change;
 
-/// Time in which a broker on this machine takes a connection.
-const SOON: Duration = Duration::from_secs(1);
+/// Timeout for probing whether the broker is running.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Has the broker take a change back, or does so in its place if it can't be asked.
+/// Resets a setting through the API or, if the broker is down, by editing `changes.json`.
 pub(crate) fn config_reset(
     broker: &BrokerArguments,
     key: &str,
-    is_trial: bool,
+    is_dry_run: bool,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let environment: Vec<_> = environment.into_iter().collect();
-    let asked = change(
+    let result = change(
         broker,
         (key, &Value::Null),
-        is_trial,
+        is_dry_run,
         environment.clone(),
         out,
     );
-    if is_trial || !matches!(asked, Err(Undone::Unable(_))) {
-        return asked;
+    if is_dry_run || !matches!(result, Err(CliError::Failed(_))) {
+        return result;
     }
-    let config = broker.config.as_deref().or_else(installed);
-    let Some(file) = take_back(config, key, environment)? else {
-        return asked;
+    let config = broker.config.as_deref().or_else(default_config);
+    let Some(file) = reset_offline(config, key, environment)? else {
+        return result;
     };
     let file = file.display();
     let message = format!(
@@ -50,8 +50,8 @@ pub(crate) fn config_reset(
     )?)
 }
 
-/// Takes a change out of the file where the broker keeps them; `None` if it is not there.
-fn take_back(
+/// Removes a change from `changes.json` and returns its path. `None` if nothing was removed.
+fn reset_offline(
     config: Option<&Path>,
     key: &str,
     environment: Vec<(String, String)>,
@@ -60,9 +60,10 @@ fn take_back(
         return Ok(None);
     };
     let data_dir = Path::new(&loaded.config.node.data_dir);
-    let is_running = |(_, place): (_, SocketAddr)| TcpStream::connect_timeout(&place, SOON).is_ok();
-    if started(data_dir).is_some_and(is_running) {
-        // It can't be asked for another reason, and would not know of the change.
+    let is_running =
+        |(_, address): (_, SocketAddr)| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok();
+    if recorded_address(data_dir).is_some_and(is_running) {
+        // The broker is running after all, and would not notice the edit.
         return Ok(None);
     }
     let file = data_dir.join(CHANGES_FILE);
@@ -73,7 +74,7 @@ fn take_back(
     if !changes.take_back(&key) {
         return Ok(None);
     }
-    // In its place, so that it still belongs to the broker's user.
+    // Write in place, so that the file keeps its owner.
     fs::write(&file, changes.to_string())?;
     Ok(Some(file))
 }

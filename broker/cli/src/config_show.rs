@@ -9,11 +9,11 @@ use broker_config::{Effective, json_of};
 use serde_json::{Value, json};
 
 use crate::Outcome;
-use crate::broker::{Broker, Undone, installed, outcome};
+use crate::broker::{Broker, CliError, default_config, outcome};
 use crate::config_diff::origin;
 
-/// Writes every value that holds for a running broker, as [`config_show`] does. If none answers, that is said to `errors`, and
-/// its configuration speaks for it.
+/// Prints the effective values of a running broker. If none responds, warns and falls back to
+/// [`config_show`].
 pub(crate) fn show(
     (config, key): (Option<&Path>, Option<&Path>),
     environment: impl IntoIterator<Item = (String, String)>,
@@ -23,30 +23,30 @@ pub(crate) fn show(
 ) -> io::Result<Outcome> {
     let environment: Vec<_> = environment.into_iter().collect();
     let broker = Broker::find(config, key, environment.iter().cloned());
-    let asked = broker.map_err(Undone::Unable).and_then(|broker| {
+    let result = broker.map_err(CliError::Failed).and_then(|broker| {
         let values = broker.read("/api/v5/configs")?;
         Ok((broker, values))
     });
-    match asked {
+    match result {
         Ok((_, values)) if json => writeln!(out, "{values:#}").map(|()| Outcome::Done),
         Ok((broker, values)) => {
             writeln!(out, "# The broker at {}", broker.address())?;
             let rows = values.as_array().into_iter().flatten().map(row);
             write(&rows.collect::<Vec<_>>(), out)
         }
-        Err(Undone::Unable(why)) => {
+        Err(CliError::Failed(why)) => {
             writeln!(
                 errors,
                 "skein: {why}\nskein: no broker responds, so these values come from the files and this command's environment"
             )?;
-            config_show(config.or_else(installed), environment, json, out)
+            config_show(config.or_else(default_config), environment, json, out)
         }
-        Err(undone) => outcome(Err(undone), errors),
+        Err(error) => outcome(Err(error), errors),
     }
 }
 
-/// Writes every value that a start would find with its origin to `out`: as lines that are HOCON themselves, or as
-/// one JSON array. If the configuration is refused, its mistakes go to `out` instead.
+/// Prints the values that the broker would start with, and their origins, as HOCON or JSON. Prints
+/// the errors instead if the configuration is invalid.
 ///
 /// # Errors
 ///
@@ -73,10 +73,10 @@ pub fn config_show(
     write(&values.into_iter().map(row).collect::<Vec<_>>(), out)
 }
 
-/// Key, value and origin, of what a broker says.
+/// The key, value and origin of an API entry.
 fn row(value: &Value) -> [String; 3] {
     let text = match value["value"].as_str() {
-        // What is no JSON comes as text: a list of versions, for one.
+        // The API returns HOCON that is not valid JSON, such as a list of versions, as a string.
         Some(text) if text.starts_with(['[', '{']) && json_of(text).is_ok() => text.to_owned(),
         Some(text) => literal(text),
         None => value["value"].to_string(),
@@ -100,16 +100,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_broker_says_reads_as_what_its_file_says() {
+    fn api_and_file_values_print_identically() {
         let text = "node.name = \"a b\"\nlisteners.tcp.default.mqtt_versions = [3.1.1, 5.0]\nauthentication = [{file = users}]\n";
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("skein.conf");
         std::fs::write(&file, text).unwrap();
         let values = broker_config::load(Some(&file), []).unwrap().values;
         for value in &values {
-            let said = row(&json!(ConfigValue::from(value)));
+            let printed = row(&json!(ConfigValue::from(value)));
             let Effective { path, text, origin } = value;
-            assert_eq!(said, [path.clone(), text.clone(), origin.to_string()]);
+            assert_eq!(printed, [path.clone(), text.clone(), origin.to_string()]);
         }
         assert!(values.len() > 100);
     }

@@ -1,4 +1,4 @@
-//! `skein data`: what is stored.
+//! `skein data`: backup, check and repair of stored data.
 
 mod backup;
 mod check;
@@ -22,18 +22,17 @@ use self::emqx::import_emqx;
 use self::export::data_export;
 use self::import::data_import;
 use self::repair::data_repair;
-use crate::broker::outcome;
+use crate::broker::{CliError, outcome};
 use crate::{DataCommand, DataFolder, Outcome};
 
 /// The advice that follows a report of damage.
 const REPAIR: &str = "`skein data repair` saves all that is readable into a new data directory";
 
-/// Does what was asked for and says what came of it to `out`; why something can't be done to
-/// `errors`, or with `--json` to `out` as well. `environment` is that of the broker's configuration.
+/// Runs `skein data`. With `--json`, errors of the offline commands go to `out` as JSON.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn data(
     command: &DataCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -67,35 +66,21 @@ pub fn data(
     };
     match done {
         Ok(outcome) => Ok(outcome),
-        Err(Undone::Out(error)) => Err(error),
-        Err(Undone::Unable(why)) => {
+        Err(CliError::Output(error)) => Err(error),
+        Err(CliError::Failed(why) | CliError::Refused(why)) => {
             if json {
                 writeln!(out, "{:#}", json!({ "error": why }))?;
             } else {
                 writeln!(errors, "skein: {why}")?;
             }
-            Ok(Outcome::Unable)
+            Ok(Outcome::Failed)
         }
     }
 }
 
-/// Why a command ended early.
-enum Undone {
-    /// The stream for what is said failed.
-    Out(io::Error),
-    /// It can't be done, for this reason.
-    Unable(String),
-}
-
-impl From<io::Error> for Undone {
-    fn from(error: io::Error) -> Self {
-        Self::Out(error)
-    }
-}
-
-impl Undone {
-    /// A reason, with what caused it.
-    fn because(error: &dyn Error) -> Self {
+impl CliError {
+    /// A failure whose message includes the error's chain of sources.
+    fn with_sources(error: &dyn Error) -> Self {
         let mut why = error.to_string();
         let mut cause = error.source();
         while let Some(error) = cause {
@@ -103,16 +88,16 @@ impl Undone {
             why.push_str(&error.to_string());
             cause = error.source();
         }
-        Self::Unable(why)
+        Self::Failed(why)
     }
 
     fn file(verb: &str, path: &Path, error: &io::Error) -> Self {
-        Self::Unable(format!("{verb} {}: {error}", path.display()))
+        Self::Failed(format!("{verb} {}: {error}", path.display()))
     }
 }
 
 impl DataFolder {
-    /// Where the store is: in a broker's data folder under a name, in a copy at the top.
+    /// The store's directory: `store` in a data directory, or the top level of a checkpoint.
     fn store(&self) -> PathBuf {
         let below = self.data_dir.join("store");
         let is_copy = !below.exists() && self.data_dir.join("records").exists();
@@ -129,9 +114,9 @@ impl DataFolder {
     }
 
     /// Damage in the databases beside the store, a sentence for each.
-    fn state_damage(&self) -> Result<Vec<String>, Undone> {
+    fn state_damage(&self) -> Result<Vec<String>, CliError> {
         let damage = self.root().map_or(Ok(Vec::new()), store_rocks::check_state);
-        damage.map_err(|error| Undone::because(&error))
+        damage.map_err(|error| CliError::with_sources(&error))
     }
 }
 
@@ -141,7 +126,7 @@ fn records_json(records: impl Fn(Family) -> u64) -> Value {
     Value::Object(Family::ALL.into_iter().map(count).collect::<Map<_, _>>())
 }
 
-/// The same in lines.
+/// Prints the record count of each family.
 fn write_records(
     records: impl Fn(Family) -> u64,
     families: impl IntoIterator<Item = Family>,

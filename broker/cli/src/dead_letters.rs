@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use serde_json::Value;
 
-use crate::broker::{Broker, Query, Undone, encoded};
+use crate::broker::{Broker, CliError, Query, encoded};
 use crate::cli::DeadLettersCommand;
 
 /// Lists, downloads, replays or purges the dead-letter queue of an action.
@@ -12,13 +12,13 @@ pub(crate) fn run(
     command: &DeadLettersCommand,
     environment: Vec<(String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     use DeadLettersCommand as C;
     let (C::Download(target) | C::List { target, .. } | C::Purge(target) | C::Replay(target)) =
         command;
     let (broker, is_json) = (Broker::of(&target.broker, environment)?, target.broker.json);
     let path = format!("/api/v5/actions/{}/dead_letters", encoded(&target.id));
-    let (answer, done) = match command {
+    let (reply, done) = match command {
         C::List { limit, .. } => {
             let mut header = (!is_json).then(|| line(["REJECTED", "RULE", "BYTES", "REASON"]));
             return broker.rows(&path, &Query::default(), *limit, |row| {
@@ -33,20 +33,20 @@ pub(crate) fn run(
             });
         }
         C::Download(_) => {
-            let mut lines = broker.follow(&format!("{path}/download"), &Query::default())?;
+            let mut lines = broker.stream(&format!("{path}/download"), &Query::default())?;
             return Ok(io::copy(&mut lines, out).map(drop)?);
         }
-        C::Purge(_) => (broker.ask("DELETE", &path, "")?, "Deleted"),
+        C::Purge(_) => (broker.request("DELETE", &path, "")?, "Deleted"),
         C::Replay(_) => (
-            broker.ask("POST", &format!("{path}/replay"), "")?,
+            broker.request("POST", &format!("{path}/replay"), "")?,
             "Replayed",
         ),
     };
     if is_json {
-        return Ok(writeln!(out, "{answer}")?);
+        return Ok(writeln!(out, "{reply}")?);
     }
-    let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
-    let (count, remaining) = (&answer["count"], &answer["remaining"]);
+    let reply: Value = serde_json::from_str(&reply).unwrap_or_default();
+    let (count, remaining) = (&reply["count"], &reply["remaining"]);
     Ok(writeln!(out, "{done}: {count}. Remaining: {remaining}.")?)
 }
 

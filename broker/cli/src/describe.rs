@@ -8,11 +8,11 @@ use clap::CommandFactory as _;
 
 use crate::{Cli, DescribeCommand, Outcome};
 
-/// Does what was asked for, and says to `errors` why it can't be done.
+/// Generates a completion script or man pages.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn describe(
     command: &DescribeCommand,
     out: &mut dyn Write,
@@ -20,7 +20,7 @@ pub fn describe(
 ) -> io::Result<Outcome> {
     match command {
         DescribeCommand::Completions { shell } => {
-            // What writes them panics when its stream fails, and memory does not.
+            // Buffer the script, because `clap_complete` panics on write errors.
             let mut script = Vec::new();
             clap_complete::generate(*shell, &mut Cli::command(), "skein", &mut script);
             out.write_all(&script)?;
@@ -28,7 +28,7 @@ pub fn describe(
         DescribeCommand::Manual { folder } => {
             if let Err(error) = write_pages(folder) {
                 writeln!(errors, "skein: write to {}: {error}", folder.display())?;
-                return Ok(Outcome::Unable);
+                return Ok(Outcome::Failed);
             }
         }
     }
@@ -47,17 +47,17 @@ mod tests {
 
     use super::*;
 
-    fn said(command: &DescribeCommand) -> (Outcome, String, String) {
+    fn run(command: &DescribeCommand) -> (Outcome, String, String) {
         let (mut out, mut errors) = (Vec::new(), Vec::new());
-        let outcome = describe(command, &mut out, &mut errors).expect("memory takes everything");
-        let text = |bytes| String::from_utf8(bytes).expect("what is said is text");
+        let outcome = describe(command, &mut out, &mut errors).expect("in-memory I/O");
+        let text = |bytes| String::from_utf8(bytes).expect("UTF-8 output");
         (outcome, text(out), text(errors))
     }
 
     #[test]
     fn shells_know_every_command() {
         for shell in [Shell::Bash, Shell::Fish, Shell::Zsh] {
-            let (outcome, script, _) = said(&DescribeCommand::Completions { shell });
+            let (outcome, script, _) = run(&DescribeCommand::Completions { shell });
             assert_eq!(outcome, Outcome::Done);
             for word in ["subscriptions", "longer-than", "administrator"] {
                 assert!(script.contains(word), "{shell}: {word}");
@@ -67,17 +67,17 @@ mod tests {
 
     #[test]
     fn each_command_has_a_page() {
-        let folder = tempfile::tempdir().expect("there is a place");
-        let manual = |folder| said(&DescribeCommand::Manual { folder });
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let manual = |folder| run(&DescribeCommand::Manual { folder });
         let made = folder.path().join("man");
         assert_eq!(manual(made.clone()).0, Outcome::Done);
         for page in ["skein.1", "skein-run.1", "skein-clients-list.1"] {
             let text = fs::read_to_string(made.join(page)).expect("the page is there");
             assert!(text.contains(".SH SYNOPSIS"), "{page}");
         }
-        // A page is no folder.
+        // The output path is a file.
         let (outcome, _, why) = manual(made.join("skein.1"));
-        assert_eq!(outcome, Outcome::Unable);
+        assert_eq!(outcome, Outcome::Failed);
         assert!(why.contains("skein.1"), "{why}");
     }
 }

@@ -4,14 +4,14 @@ use std::io::{self, Write};
 
 use serde_json::Value;
 
-use crate::broker::{Broker, Query, Undone, encoded, outcome};
+use crate::broker::{Broker, CliError, Query, encoded, outcome};
 use crate::{GatewayCommand, GatewaysArguments, Outcome};
 
 /// Lists gateways, or shows, starts or stops one.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn gateways(
     arguments: &GatewaysArguments,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -26,7 +26,7 @@ pub fn gateways(
     outcome(done, errors)
 }
 
-fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), CliError> {
     let gateways = broker.read("/api/v5/gateways")?;
     if json {
         return Ok(writeln!(out, "{gateways:#}")?);
@@ -54,7 +54,7 @@ fn run(
     command: &GatewayCommand,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     use GatewayCommand::{Clients, Metrics, Show, Start, Stop};
     let (Clients(one) | Metrics(one) | Show(one) | Start(one) | Stop(one)) = command;
     let broker = Broker::of(&one.broker, environment)?;
@@ -97,7 +97,7 @@ fn run(
         Show(_) => writeln!(out, "{:#}", broker.read(&path)?)?,
         Start(_) | Stop(_) => {
             let enable = matches!(command, Start(_));
-            broker.ask("PUT", &format!("{path}/enable/{enable}"), "")?;
+            broker.request("PUT", &format!("{path}/enable/{enable}"), "")?;
             let status = if enable { "running" } else { "stopped" };
             if json {
                 writeln!(

@@ -4,7 +4,7 @@ use core::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use crate::broker::Undone;
+use crate::broker::CliError;
 
 /// The decoded text of a file to import.
 pub(crate) struct ImportFile<'a> {
@@ -13,14 +13,14 @@ pub(crate) struct ImportFile<'a> {
 }
 
 impl<'a> ImportFile<'a> {
-    pub(crate) fn read(path: &'a Path) -> Result<Self, Undone> {
+    pub(crate) fn read(path: &'a Path) -> Result<Self, CliError> {
         let name = path.display();
         match broker_config::read_text(path) {
             Ok(text) => Ok(Self { path, text }),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                Err(Undone::Refused(format!("{name}: {error}")))
+                Err(CliError::Refused(format!("{name}: {error}")))
             }
-            Err(error) => Err(Undone::Unable(format!("read {name}: {error}"))),
+            Err(error) => Err(CliError::Failed(format!("read {name}: {error}"))),
         }
     }
 
@@ -29,21 +29,21 @@ impl<'a> ImportFile<'a> {
         format!("{}: {why}", self.path.display())
     }
 
-    pub(crate) fn refused(&self, why: impl Display) -> Undone {
-        Undone::Refused(self.message(why))
+    pub(crate) fn refused(&self, why: impl Display) -> CliError {
+        CliError::Refused(self.message(why))
     }
 
     /// Adds the name of the file to a refusal.
-    pub(crate) fn blame(&self, undone: Undone) -> Undone {
-        match undone {
-            Undone::Refused(why) => self.refused(why),
-            other @ (Undone::Out(_) | Undone::Unable(_)) => other,
+    pub(crate) fn add_path(&self, error: CliError) -> CliError {
+        match error {
+            CliError::Refused(why) => self.refused(why),
+            other @ (CliError::Output(_) | CliError::Failed(_)) => other,
         }
     }
 
     /// Refuses a file that yields no entries although it has content. An empty JSON array says
     /// that there are none.
-    pub(crate) fn check_count(&self, count: usize, entries: &str) -> Result<(), Undone> {
+    pub(crate) fn check_count(&self, count: usize, entries: &str) -> Result<(), CliError> {
         let mut content = self.text.chars().filter(|it| !it.is_whitespace());
         if count > 0 || content.clone().eq("[]".chars()) || content.next().is_none() {
             return Ok(());

@@ -6,11 +6,12 @@ use broker_api::KeyLine;
 
 use crate::{KeysCommand, Outcome};
 
-/// Writes the line to `out`, and to `errors` the secret, which stands in no file; `chance` is what nobody else knows.
+/// Runs `skein keys`: prints the key file line to `out`, and the secret, which is derived from
+/// `random` and never stored, to `errors`.
 ///
 /// # Errors
 ///
-/// If a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn keys(
     command: &KeysCommand,
     random: [u8; 32],
@@ -45,7 +46,7 @@ mod tests {
     use crate::KeyRole;
 
     #[test]
-    fn a_line_is_a_key_and_does_not_show_its_secret() {
+    fn the_key_line_parses_and_omits_the_secret() {
         let make = |name: &str, scopes: &[Scope], until: Option<&str>| {
             let command = KeysCommand::Make {
                 name: name.to_owned(),
@@ -58,16 +59,19 @@ mod tests {
             let text = |bytes| String::from_utf8(bytes).expect("text");
             (outcome.expect("memory"), text(out), text(errors))
         };
-        let (outcome, line, said) = make("ada", &[], None);
+        let (outcome, line, stderr) = make("ada", &[], None);
         assert_eq!(outcome, Outcome::Done);
         assert_eq!(Keys::parse(&line).expect("valid").len(), 1);
-        let secret = said.trim_end().rsplit(' ').next().expect("a word");
-        assert!(secret.len() > 40 && !line.contains(secret), "{line}{said}");
+        let secret = stderr.trim_end().rsplit(' ').next().expect("a word");
+        assert!(
+            secret.len() > 40 && !line.contains(secret),
+            "{line}{stderr}"
+        );
         let (_, line, _) = make("ada", &[Scope::Publish, Scope::Audit], None);
         assert!(line.ends_with(":viewer:audit,publish\n"), "{line}");
         for (name, until) in [("a:b", None), ("ada", Some("soon"))] {
-            let (outcome, line, said) = make(name, &[], until);
-            assert_eq!((outcome, &*line), (Outcome::Refused, ""), "{said}");
+            let (outcome, line, stderr) = make(name, &[], until);
+            assert_eq!((outcome, &*line), (Outcome::Refused, ""), "{stderr}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The command line of the binary `skein`: what may be said, and every command beside `run`.
+//! The `skein` command line, and the implementation of every command except `run`.
 //!
-//! [`Cli`] is the grammar. `run` belongs to `broker/server`, which matches on [`Command`]; the
-//! commands here write to the streams that they are given and report failure by their [`Outcome`].
-//! Some of them ask a running broker (`broker.rs`). Nothing here reads the environment or a clock.
+//! [`Cli`] is the grammar, and `broker/server` dispatches on [`Command`]. Each command writes to
+//! the streams that it is given and returns an [`Outcome`]. Its `environment` argument holds the
+//! variables that override the configuration. The API client is in `broker.rs`.
 
 mod bans;
 mod bridges;

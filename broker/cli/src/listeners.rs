@@ -1,15 +1,15 @@
-//! `skein listeners`: where clients connect.
+//! `skein listeners`.
 
 use std::io::{self, Write};
 
-use crate::broker::{Broker, Undone, encoded, outcome, report};
+use crate::broker::{Broker, CliError, encoded, outcome, report};
 use crate::{BrokerArguments, ListenerChange, ListenersArguments, Outcome};
 
-/// Lists listeners, or has one be opened or closed.
+/// Lists listeners, or starts, stops or restarts one.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn listeners(
     arguments: &ListenersArguments,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -23,9 +23,9 @@ pub fn listeners(
         Some(ListenerChange::Stop { id, broker }) => ("stop", id, broker),
     };
     let path = format!("/api/v5/listeners/{}/{action}", encoded(id));
-    let change = || -> Result<(), Undone> {
-        let said = Broker::of(broker, environment)?.ask("POST", &path, "")?;
-        Ok(report(&said, broker.json, out)?)
+    let change = || -> Result<(), CliError> {
+        let response = Broker::of(broker, environment)?.request("POST", &path, "")?;
+        Ok(report(&response, broker.json, out)?)
     };
     outcome(change(), errors)
 }
@@ -34,7 +34,7 @@ fn list(
     broker: &BrokerArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let listeners = Broker::of(broker, environment)?.read("/api/v5/listeners")?;
     if broker.json {
         return Ok(writeln!(out, "{listeners:#}")?);

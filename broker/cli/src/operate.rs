@@ -1,4 +1,4 @@
-//! Commands that ask how a running broker is and was.
+//! Monitoring and diagnostic commands.
 
 mod alarms;
 mod audit;
@@ -16,19 +16,19 @@ mod why;
 
 use std::io::{self, Write};
 
-use crate::broker::{Broker, Undone, outcome};
+use crate::broker::{Broker, CliError, outcome};
 use crate::{BrokerArguments, DashboardCommand, OperateCommand, Outcome};
 
-/// A time as the API tells it, up to its second.
+/// Shortens an RFC 3339 timestamp to `YYYY-MM-DD hh:mm:ss`.
 fn to_second(time: &str) -> String {
     time.get(..19).unwrap_or_default().replace('T', " ")
 }
 
-/// Does what was asked for.
+/// Runs a monitoring or diagnostic command.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn operate(
     command: &OperateCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -45,37 +45,32 @@ pub fn operate(
                 alarms => alarms.map(drop),
             }
         }
-        OperateCommand::Audit { limit, broker } => ask(broker, environment, |asked| {
-            audit::audit(asked, *limit, broker.json, out)
+        OperateCommand::Audit { limit, broker } => with_api(broker, environment, |api| {
+            audit::audit(api, *limit, broker.json, out)
         }),
-        OperateCommand::Authenticators { broker } => ask(broker, environment, |asked| {
-            authenticators::authenticators(asked, broker.json, out)
+        OperateCommand::Authenticators { broker } => with_api(broker, environment, |api| {
+            authenticators::authenticators(api, broker.json, out)
         }),
         OperateCommand::Dashboard(DashboardCommand::Login { broker }) => {
-            ask(broker, environment, |asked| {
-                dashboard::login(asked, broker.json, out)
+            with_api(broker, environment, |api| {
+                dashboard::login(api, broker.json, out)
             })
         }
-        OperateCommand::History { last, broker } => ask(broker, environment, |asked| {
-            history::history(asked, last.0, broker.json, out)
+        OperateCommand::History { last, broker } => with_api(broker, environment, |api| {
+            history::history(api, last.0, broker.json, out)
         }),
-        OperateCommand::Log { level, broker } => ask(broker, environment, |asked| {
-            level::level(asked, level.as_deref(), out)
+        OperateCommand::Log { level, broker } => with_api(broker, environment, |api| {
+            level::level(api, level.as_deref(), out)
         }),
-        OperateCommand::Metrics { part, broker } => ask(broker, environment, |asked| {
-            metrics::metrics(asked, part.as_deref(), broker.json, out)
+        OperateCommand::Metrics { part, broker } => with_api(broker, environment, |api| {
+            metrics::metrics(api, part.as_deref(), broker.json, out)
         }),
         OperateCommand::Slow {
             longer_than,
             limit,
             broker,
-        } => ask(broker, environment, |asked| {
-            slow::slow(
-                asked,
-                (longer_than.map(|it| it.0), *limit),
-                broker.json,
-                out,
-            )
+        } => with_api(broker, environment, |api| {
+            slow::slow(api, (longer_than.map(|it| it.0), *limit), broker.json, out)
         }),
         OperateCommand::Status { broker } => {
             let json = broker.json;
@@ -85,8 +80,8 @@ pub fn operate(
                 status => status.map(drop),
             }
         }
-        OperateCommand::Top(arguments) => ask(&arguments.broker, environment, |asked| {
-            top::top(asked, arguments, out)
+        OperateCommand::Top(arguments) => with_api(&arguments.broker, environment, |api| {
+            top::top(api, arguments, out)
         }),
         OperateCommand::Topics(arguments) => topics::topics(arguments, environment, out),
         OperateCommand::Trace(command) => trace::trace(command, environment, out),
@@ -94,18 +89,18 @@ pub fn operate(
             client,
             topic,
             broker,
-        } => ask(broker, environment, |asked| {
-            why::why(asked, (client, topic.as_deref()), broker.json, out)
+        } => with_api(broker, environment, |api| {
+            why::why(api, (client, topic.as_deref()), broker.json, out)
         }),
     };
     outcome(done, errors)
 }
 
-/// Finds the broker that is meant and asks it.
-fn ask(
+/// Locates the broker and runs `action` against it.
+fn with_api(
     broker: &BrokerArguments,
     environment: impl IntoIterator<Item = (String, String)>,
-    question: impl FnOnce(&Broker) -> Result<(), Undone>,
-) -> Result<(), Undone> {
-    question(&Broker::of(broker, environment)?)
+    action: impl FnOnce(&Broker) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    action(&Broker::of(broker, environment)?)
 }

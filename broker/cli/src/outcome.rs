@@ -1,16 +1,16 @@
-//! How a command ended.
+//! Exit statuses.
 
 use std::process::ExitCode;
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// As it should: exit code 0.
+    /// Success: exit code 0.
     Done,
-    /// What was asked for was said, and it is bad news: exit code 1.
+    /// The request was refused, or a check found a problem: exit code 1.
     Refused,
-    /// It could not be done: exit code 2.
-    Unable,
+    /// The command could not run: exit code 2.
+    Failed,
 }
 
 impl From<Outcome> for ExitCode {
@@ -18,7 +18,7 @@ impl From<Outcome> for ExitCode {
         match outcome {
             Outcome::Done => Self::SUCCESS,
             Outcome::Refused => Self::FAILURE,
-            Outcome::Unable => Self::from(2),
+            Outcome::Failed => Self::from(2),
         }
     }
 }

@@ -9,7 +9,7 @@ use broker_plugins::limits::UNPACKED_BYTES_MAX;
 use broker_plugins::{FILES, Folder, Package, template};
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Undone, encoded, installed, outcome, report};
+use crate::broker::{Broker, CliError, default_config, encoded, outcome, report};
 use crate::{BrokerArguments, OnePlugin, Outcome, PluginsCommand};
 
 const BASE: &str = "/api/v5/plugins";
@@ -24,7 +24,7 @@ type Environment = Vec<(String, String)>;
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn plugins(
     command: &PluginsCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -34,8 +34,8 @@ pub fn plugins(
     let environment: Environment = environment.into_iter().collect();
     let change = |plugin: &OnePlugin, (method, action), done, out: &mut dyn Write| {
         let path = format!("{BASE}/{}{action}", encoded(&plugin.name));
-        Broker::of(&plugin.broker, environment.clone())?.ask(method, &path, "")?;
-        say(&format!("{done} {}", plugin.name), &plugin.broker, out)
+        Broker::of(&plugin.broker, environment.clone())?.request(method, &path, "")?;
+        print_message(&format!("{done} {}", plugin.name), &plugin.broker, out)
     };
     let done = match command {
         PluginsCommand::Allow { sha256, config } => {
@@ -63,33 +63,37 @@ pub fn plugins(
     outcome(done, errors)
 }
 
-fn say(message: &str, broker: &BrokerArguments, out: &mut dyn Write) -> Result<(), Undone> {
-    let said = json!({"message": message}).to_string();
-    Ok(report(&said, broker.json, out)?)
+fn print_message(
+    message: &str,
+    broker: &BrokerArguments,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let response = json!({"message": message}).to_string();
+    Ok(report(&response, broker.json, out)?)
 }
 
-fn unable(action: &str, path: &Path) -> impl Fn(io::Error) -> Undone + use<> {
+fn file_error(action: &str, path: &Path) -> impl Fn(io::Error) -> CliError + use<> {
     let what = format!("cannot {action} {}", path.display());
-    move |error| Undone::Unable(format!("{what}: {error}"))
+    move |error| CliError::Failed(format!("{what}: {error}"))
 }
 
-/// A file, or so much of it that it is refused as too large.
-fn read(path: &Path) -> Result<Vec<u8>, Undone> {
+/// Reads a file, stopping one byte past the size limit.
+fn read(path: &Path) -> Result<Vec<u8>, CliError> {
     let mut content = Vec::new();
     let file = File::open(path).map(|file| file.take(UNPACKED_BYTES_MAX + 1));
     let read = file.and_then(|mut file| file.read_to_end(&mut content));
-    read.map(|_| content).map_err(unable("read", path))
+    read.map(|_| content).map_err(file_error("read", path))
 }
 
-fn create(name: &str, out: &mut dyn Write) -> Result<(), Undone> {
-    let files = template(name).map_err(|why| Undone::Refused(format!("`{name}`: {why}")))?;
+fn create(name: &str, out: &mut dyn Write) -> Result<(), CliError> {
+    let files = template(name).map_err(|why| CliError::Refused(format!("`{name}`: {why}")))?;
     let folder = Path::new(name);
-    fs::create_dir(folder).map_err(unable("create", folder))?;
+    fs::create_dir(folder).map_err(file_error("create", folder))?;
     for (path, content) in files {
         let path = folder.join(path);
         let made = fs::create_dir_all(path.parent().unwrap_or(folder));
         let written = made.and_then(|()| fs::write(&path, content));
-        written.map_err(unable("write", &path))?;
+        written.map_err(file_error("write", &path))?;
     }
     Ok(writeln!(
         out,
@@ -102,7 +106,7 @@ fn pack(
     module: Option<&Path>,
     out: &mut dyn Write,
     errors: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let [manifest, own_module, readme, schema] = FILES.map(|name| folder.join(name));
     let manifest = read(&manifest)?;
     let built = || {
@@ -115,9 +119,9 @@ fn pack(
     let module = module.map_or_else(built, PathBuf::from);
     let contents = [manifest, read(&module)?, read(&readme)?, read(&schema)?];
     let (package, archive) =
-        Package::pack(&contents).map_err(|it| Undone::Refused(it.to_string()))?;
+        Package::pack(&contents).map_err(|it| CliError::Refused(it.to_string()))?;
     let name = format!("{}.tar.gz", package.manifest.id());
-    fs::write(&name, archive).map_err(unable("write", Path::new(&name)))?;
+    fs::write(&name, archive).map_err(file_error("write", Path::new(&name)))?;
     let built_at = fs::metadata(&module).and_then(|it| it.modified());
     if let Some(source) = built_at
         .ok()
@@ -148,16 +152,16 @@ fn newer_source(folder: &Path, built_at: SystemTime, depth: usize) -> Option<Pat
     })
 }
 
-fn allow(sha256: &str, config: Option<&Path>, environment: Environment) -> Result<(), Undone> {
+fn allow(sha256: &str, config: Option<&Path>, environment: Environment) -> Result<(), CliError> {
     let data_dir = data_dir(config, environment)?;
     let allowed = Folder::new(&data_dir).allow(sha256);
-    allowed.map_err(unable("allow the upload in", &data_dir))
+    allowed.map_err(file_error("allow the upload in", &data_dir))
 }
 
-fn data_dir(config: Option<&Path>, environment: Environment) -> Result<PathBuf, Undone> {
-    let config = config.or_else(installed);
+fn data_dir(config: Option<&Path>, environment: Environment) -> Result<PathBuf, CliError> {
+    let config = config.or_else(default_config);
     let loaded = broker_config::load(config, environment);
-    let loaded = loaded.map_err(|error| Undone::Unable(error.to_string()))?;
+    let loaded = loaded.map_err(|error| CliError::Failed(error.to_string()))?;
     Ok(loaded.config.node.data_dir.into())
 }
 
@@ -166,9 +170,9 @@ fn install(
     arguments: &BrokerArguments,
     environment: Environment,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let archive = read(path)?;
-    let refused = |why| Undone::Refused(format!("{}: {why}", path.display()));
+    let refused = |why| CliError::Refused(format!("{}: {why}", path.display()));
     let package = Package::read(&archive).map_err(refused)?;
     let broker = Broker::of(arguments, environment.clone())?;
     // Away from the broker's data directory this fails, and the broker says how to allow the upload.
@@ -188,14 +192,14 @@ fn install(
     broker.send("POST", &format!("{BASE}/install"), (kind.as_str(), &form))?;
     let plugin = broker.read(&format!("{BASE}/{}", package.manifest.name))?;
     let status = plugin["status"].as_str().unwrap_or_default();
-    say(&format!("Installed {id} ({status})"), arguments, out)
+    print_message(&format!("Installed {id} ({status})"), arguments, out)
 }
 
 fn list(
     arguments: &BrokerArguments,
     environment: Environment,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let all = Broker::of(arguments, environment)?.read(BASE)?;
     let row = |[name, version, status, calls, failures]: [&str; 5]| {
         format!("{name:<24} {version:<10} {status:<12} {calls:>10} {failures:>8}")
@@ -225,7 +229,7 @@ fn configure(
     settings: &[String],
     environment: Environment,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let broker = Broker::of(&plugin.broker, environment)?;
     let base = format!("{BASE}/{}", encoded(&plugin.name));
     let path = format!("{base}/config");
@@ -236,7 +240,7 @@ fn configure(
     let schema = broker.read(&format!("{base}/schema"))?;
     let mut config = config.as_object().cloned().unwrap_or_default();
     for setting in settings {
-        let malformed = || Undone::Refused("expected settings as KEY=VALUE".to_owned());
+        let malformed = || CliError::Refused("expected settings as KEY=VALUE".to_owned());
         let (key, text) = setting.split_once('=').ok_or_else(malformed)?;
         let is_string = schema["properties"][key]["type"] == "string";
         let json = serde_json::from_str(text).ok().filter(|_| !is_string);
@@ -246,6 +250,6 @@ fn configure(
             config.insert(key.to_owned(), json.unwrap_or_else(|| text.into()));
         }
     }
-    broker.ask("PUT", &path, &Value::Object(config).to_string())?;
-    say(&format!("Configured {}", plugin.name), &plugin.broker, out)
+    broker.request("PUT", &path, &Value::Object(config).to_string())?;
+    print_message(&format!("Configured {}", plugin.name), &plugin.broker, out)
 }

@@ -1,4 +1,4 @@
-//! `skein publish`: a message in the broker's name.
+//! `skein publish`: publishes a message through the API.
 
 use std::io::{self, Read, Write};
 
@@ -9,11 +9,11 @@ use serde_json::json;
 use crate::broker::{Broker, outcome};
 use crate::{Outcome, PublishArguments};
 
-/// Publishes what the command says, or what comes from `input`.
+/// Publishes the payload argument or, without one, the content of `input`.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn publish(
     message: &PublishArguments,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -33,11 +33,11 @@ pub fn publish(
         "qos": message.qos,
         "retain": message.retain,
     });
-    let said = Broker::of(&message.broker, environment)
-        .and_then(|broker| broker.ask("POST", "/api/v5/publish", &body.to_string()));
-    let done = match said {
-        Ok(said) if message.broker.json => writeln!(out, "{said}").map_err(Into::into),
-        said => said.map(drop),
+    let response = Broker::of(&message.broker, environment)
+        .and_then(|broker| broker.request("POST", "/api/v5/publish", &body.to_string()));
+    let done = match response {
+        Ok(response) if message.broker.json => writeln!(out, "{response}").map_err(Into::into),
+        response => response.map(drop),
     };
     outcome(done, errors)
 }

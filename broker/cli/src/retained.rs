@@ -1,18 +1,18 @@
-//! `skein retained`: the messages that who subscribes later gets.
+//! `skein retained`: manages retained messages.
 
 use std::io::{self, Write};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::broker::{Broker, Query, Undone, encoded, outcome};
+use crate::broker::{Broker, CliError, Query, encoded, outcome};
 use crate::{Outcome, RetainedCommand};
 
-/// Does what was asked for.
+/// Runs `skein retained`.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn retained(
     command: &RetainedCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -25,12 +25,12 @@ pub fn retained(
             let path = if topic.contains(['+', '#']) {
                 let mut query = Query::default();
                 query.add("topic", Some(topic));
-                query.behind("/api/v5/mqtt/retainer/messages")
+                query.append_to("/api/v5/mqtt/retainer/messages")
             } else {
                 of_topic(topic)
             };
             let broker = Broker::of(broker, environment);
-            broker.and_then(|broker| broker.ask("DELETE", &path, "").map(drop))
+            broker.and_then(|broker| broker.request("DELETE", &path, "").map(drop))
         }
         RetainedCommand::List {
             filter,
@@ -56,7 +56,7 @@ fn list(
     limit: usize,
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let mut query = Query::default();
     query.add("topic", filter);
     if !json {
@@ -74,7 +74,7 @@ fn list(
 }
 
 /// Writes the payload as it is; on a terminal, `out` escapes it.
-fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<(), CliError> {
     let message = broker.read(path)?;
     if json {
         return Ok(writeln!(out, "{message:#}")?);
@@ -82,6 +82,6 @@ fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<
     let payload = message["payload"].as_str().unwrap_or_default();
     let payload = STANDARD.decode(payload);
     let payload = payload
-        .map_err(|error| Undone::Unable(format!("invalid response from the broker: {error}")))?;
+        .map_err(|error| CliError::Failed(format!("invalid response from the broker: {error}")))?;
     Ok(out.write_all(&payload)?)
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use serde_json::{Map, Value, json};
 
-use crate::broker::{Broker, Query, Undone, encoded, outcome};
+use crate::broker::{Broker, CliError, Query, encoded, outcome};
 use crate::{NewRule, Outcome, RuleEngineCommand, RuleSample};
 
 const RULES: &str = "/api/v5/rules";
@@ -13,7 +13,7 @@ const RULES: &str = "/api/v5/rules";
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn rule_engine(
     command: &RuleEngineCommand,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -28,7 +28,7 @@ pub fn rule_engine(
     let (json, path) = (broker.json, |id: &str| format!("{RULES}/{}", encoded(id)));
     let done = Broker::of(broker, environment).and_then(|broker| match command {
         RuleEngineCommand::Add(rule) => add(&broker, rule, out),
-        RuleEngineCommand::Delete { id, .. } => broker.ask("DELETE", &path(id), "").map(drop),
+        RuleEngineCommand::Delete { id, .. } => broker.request("DELETE", &path(id), "").map(drop),
         RuleEngineCommand::List(_) => list(&broker, json, out),
         RuleEngineCommand::Show { id, .. } => show(&broker, &path(id), json, out),
         RuleEngineCommand::Test(sample) => test(&broker, sample, out),
@@ -50,7 +50,7 @@ fn names(list: &Value) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-fn add(broker: &Broker, rule: &NewRule, out: &mut dyn Write) -> Result<(), Undone> {
+fn add(broker: &Broker, rule: &NewRule, out: &mut dyn Write) -> Result<(), CliError> {
     let republish = rule.republish.as_ref().map(|topic| {
         let payload = rule.payload.as_deref().unwrap_or_default();
         json!({"function": "republish", "args": {"topic": topic, "payload": payload, "qos": rule.qos, "retain": rule.retain}})
@@ -62,19 +62,19 @@ fn add(broker: &Broker, rule: &NewRule, out: &mut dyn Write) -> Result<(), Undon
         .chain(rule.action.iter().map(|name| json!(name)))
         .collect();
     let body = json!({"id": rule.id, "sql": rule.sql, "actions": actions, "description": rule.description});
-    let said = broker.ask("POST", RULES, &body.to_string())?;
+    let response = broker.request("POST", RULES, &body.to_string())?;
     if rule.broker.json {
-        return Ok(writeln!(out, "{said}")?);
+        return Ok(writeln!(out, "{response}")?);
     }
     writeln!(out, "rule {} is in force", rule.id)?;
-    let created: Value = serde_json::from_str(&said).unwrap_or_default();
+    let created: Value = serde_json::from_str(&response).unwrap_or_default();
     for warning in items(&created["warnings"]) {
         writeln!(out, "warning: {}", text(warning))?;
     }
     Ok(())
 }
 
-fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), CliError> {
     if !json {
         writeln!(
             out,
@@ -85,7 +85,7 @@ fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> 
     let mut query = Query::default();
     // More than a configuration can hold.
     query.add("limit", Some("10000"));
-    for rule in items(&broker.read(&query.behind(RULES))?["data"]) {
+    for rule in items(&broker.read(&query.append_to(RULES))?["data"]) {
         if json {
             writeln!(out, "{rule}")?;
         } else {
@@ -101,7 +101,7 @@ fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> 
     Ok(())
 }
 
-fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<(), CliError> {
     let mut rule = broker.read(path)?;
     rule["metrics"] = broker.read(&format!("{path}/metrics"))?["metrics"].take();
     rule["errors"] = broker.read(&format!("{path}/errors"))?;
@@ -130,10 +130,10 @@ fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<
     Ok(())
 }
 
-fn test(broker: &Broker, sample: &RuleSample, out: &mut dyn Write) -> Result<(), Undone> {
+fn test(broker: &Broker, sample: &RuleSample, out: &mut dyn Write) -> Result<(), CliError> {
     let context = serde_json::from_str::<Map<_, _>>(&sample.columns);
     let mut context = context
-        .map_err(|error| Undone::Refused(format!("--columns is not a JSON object: {error}")))?;
+        .map_err(|error| CliError::Refused(format!("--columns is not a JSON object: {error}")))?;
     for (name, value) in [
         ("event_type", Some(&sample.event)),
         ("topic", sample.topic.as_ref()),
@@ -145,6 +145,6 @@ fn test(broker: &Broker, sample: &RuleSample, out: &mut dyn Write) -> Result<(),
     Ok(writeln!(
         out,
         "{}",
-        broker.ask("POST", "/api/v5/rule_test", &body.to_string())?
+        broker.request("POST", "/api/v5/rule_test", &body.to_string())?
     )?)
 }

@@ -1,4 +1,4 @@
-//! `skein rules`: those of a running broker, and those of other brokers in the words of `authorization.sources`.
+//! `skein rules`: manages ACL rules, and translates those of other brokers.
 
 mod running;
 
@@ -12,26 +12,23 @@ use crate::{Outcome, RulesCommand, RulesOrigin};
 /// Bytes of another broker's ACL file. More: refused.
 const INPUT_BYTES_MAX: usize = 128 << 20;
 
-/// Does what was asked for.
+/// Runs `skein rules`.
 ///
 /// # Errors
 ///
-/// If a stream fails, or the input is no text.
+/// If an I/O stream fails, or the input is not text.
 pub fn rules(
     command: &RulesCommand,
     environment: impl IntoIterator<Item = (String, String)>,
     input: &mut impl Read,
     out: &mut impl Write,
-    complaints: &mut impl Write,
+    stderr: &mut impl Write,
 ) -> io::Result<Outcome> {
     let RulesCommand::Import {
         from: Some(from), ..
     } = command
     else {
-        return outcome(
-            running::rules(command, environment, out, complaints),
-            complaints,
-        );
+        return outcome(running::rules(command, environment, out, stderr), stderr);
     };
     let text = broker_config::text_of(input, INPUT_BYTES_MAX)
         .map_err(|error| io::Error::new(error.kind(), format!("standard input: {error}")))?;
@@ -42,10 +39,10 @@ pub fn rules(
     match translated {
         Ok(Translation { rules, warnings }) => {
             for warning in warnings {
-                writeln!(complaints, "skein: warning: {warning}")?;
+                writeln!(stderr, "skein: warning: {warning}")?;
             }
             if rules.is_empty() && !text.trim().is_empty() {
-                writeln!(complaints, "skein: no rules found in standard input")?;
+                writeln!(stderr, "skein: no rules found in standard input")?;
                 return Ok(Outcome::Refused);
             }
             out.write_all(rules.as_bytes())?;
@@ -53,7 +50,7 @@ pub fn rules(
         }
         Err(errors) => {
             for error in errors {
-                writeln!(complaints, "skein: {error}")?;
+                writeln!(stderr, "skein: {error}")?;
             }
             Ok(Outcome::Refused)
         }
@@ -66,7 +63,7 @@ mod tests {
     use crate::BrokerArguments;
 
     #[test]
-    fn rules_are_translated_or_complained_of() {
+    fn translation_prints_rules_and_diagnostics() {
         let command = RulesCommand::Import {
             file: None,
             from: Some(RulesOrigin::Mosquitto),
@@ -78,7 +75,7 @@ mod tests {
                 json: false,
             },
         };
-        for (text, outcome, written, complained) in [
+        for (text, outcome, written, diagnostics) in [
             (
                 "\u{feff}# ours\rpattern read a/%u\r",
                 Outcome::Done,
@@ -99,17 +96,11 @@ mod tests {
                 "skein: line 1: `hello` is neither `user`, `topic` nor `pattern`\n",
             ),
         ] {
-            let (mut out, mut complaints) = (Vec::new(), Vec::new());
-            let ended = rules(
-                &command,
-                [],
-                &mut text.as_bytes(),
-                &mut out,
-                &mut complaints,
-            );
-            assert_eq!(ended.expect("streams of memory"), outcome);
+            let (mut out, mut stderr) = (Vec::new(), Vec::new());
+            let ended = rules(&command, [], &mut text.as_bytes(), &mut out, &mut stderr);
+            assert_eq!(ended.expect("in-memory I/O"), outcome);
             assert_eq!(out, written.as_bytes());
-            assert_eq!(complaints, complained.as_bytes());
+            assert_eq!(stderr, diagnostics.as_bytes());
         }
     }
 }

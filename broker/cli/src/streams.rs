@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Query, Undone, encoded, outcome};
+use crate::broker::{Broker, CliError, Query, encoded, outcome};
 use crate::{
     Outcome, QueuesCommand, StreamCommand, StreamName, StreamRange, StreamSettings, StreamsCommand,
 };
@@ -91,23 +91,23 @@ struct Run<'a> {
 
 impl Run<'_> {
     /// The broker, and the path of the stream or queue.
-    fn locate(&self, target: &StreamName) -> Result<(Broker, String), Undone> {
+    fn locate(&self, target: &StreamName) -> Result<(Broker, String), CliError> {
         let path = format!("/api/v5/{}/{}", self.kind, encoded(&target.name));
         Ok((Broker::of(&target.broker, self.environment.clone())?, path))
     }
 
-    fn declare(self, target: &StreamName, body: &Value, is_new: bool) -> Result<(), Undone> {
+    fn declare(self, target: &StreamName, body: &Value, is_new: bool) -> Result<(), CliError> {
         let ((broker, path), kind) = (self.locate(target)?, self.kind);
-        let answer = if is_new {
-            broker.ask("POST", &format!("/api/v5/{kind}s"), &body.to_string())?
+        let reply = if is_new {
+            broker.request("POST", &format!("/api/v5/{kind}s"), &body.to_string())?
         } else {
-            broker.ask("PUT", &path, &body.to_string())?
+            broker.request("PUT", &path, &body.to_string())?
         };
         if target.broker.json {
-            return Ok(writeln!(self.out, "{answer}")?);
+            return Ok(writeln!(self.out, "{reply}")?);
         }
-        let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
-        let state = if answer["stats"].is_null() {
+        let reply: Value = serde_json::from_str(&reply).unwrap_or_default();
+        let state = if reply["stats"].is_null() {
             "declared, but its leader has not answered yet"
         } else {
             "ready"
@@ -115,11 +115,11 @@ impl Run<'_> {
         Ok(writeln!(self.out, "{kind} {} is {state}", target.name)?)
     }
 
-    fn shared(self, command: &StreamCommand) -> Result<(), Undone> {
+    fn shared(self, command: &StreamCommand) -> Result<(), CliError> {
         match command {
             StreamCommand::Delete(target) => {
                 let (broker, path) = self.locate(target)?;
-                broker.ask("DELETE", &path, "").map(drop)
+                broker.request("DELETE", &path, "").map(drop)
             }
             StreamCommand::List(arguments) => {
                 let broker = Broker::of(arguments, self.environment.clone())?;
@@ -128,7 +128,7 @@ impl Run<'_> {
             StreamCommand::Purge(target) => {
                 let (broker, path) = self.locate(target)?;
                 broker
-                    .ask("DELETE", &format!("{path}/messages"), "")
+                    .request("DELETE", &format!("{path}/messages"), "")
                     .map(drop)
             }
             StreamCommand::Read { range, limit } => self.read(range, *limit),
@@ -139,7 +139,7 @@ impl Run<'_> {
         }
     }
 
-    fn list(self, broker: &Broker, is_json: bool) -> Result<(), Undone> {
+    fn list(self, broker: &Broker, is_json: bool) -> Result<(), CliError> {
         const COLUMNS: [&str; 4] = ["messages", "bytes", "readers", "lag"];
         let line = |name: &str, [messages, bytes, readers, lag]: [String; 4], filter: &str| {
             format!("{name:<20} {messages:>10} {bytes:>13} {readers:>8} {lag:>10}  {filter}")
@@ -169,7 +169,7 @@ impl Run<'_> {
         })
     }
 
-    fn read(self, range: &StreamRange, limit: usize) -> Result<(), Undone> {
+    fn read(self, range: &StreamRange, limit: usize) -> Result<(), CliError> {
         let (broker, path) = self.locate(&range.target)?;
         let mut query = Query::default();
         query.add("start", Some(&range.start));
@@ -187,19 +187,19 @@ impl Run<'_> {
     }
 
     /// Each line of progress has the options with which an interrupted replay continues.
-    fn replay(self, range: &StreamRange, rule: &str) -> Result<(), Undone> {
+    fn replay(self, range: &StreamRange, rule: &str) -> Result<(), CliError> {
         let (broker, _) = self.locate(&range.target)?;
         let path = format!("/api/v5/rules/{}/replay", encoded(rule));
         let mut body = json!({"stream": range.target.name, "start": range.start, "end": range.end, "topic": range.topic});
         let mut total = 0;
         loop {
-            let answer = broker.ask("POST", &path, &body.to_string())?;
-            let progress: Value = serde_json::from_str(&answer).unwrap_or_default();
+            let reply = broker.request("POST", &path, &body.to_string())?;
+            let progress: Value = serde_json::from_str(&reply).unwrap_or_default();
             let [count, skipped, next, end] = ["count", "skipped", "next", "end"]
                 .map(|name| progress[name].as_u64().unwrap_or(0));
             total += count;
             if range.target.broker.json {
-                writeln!(self.out, "{answer}")?;
+                writeln!(self.out, "{reply}")?;
             } else {
                 if skipped > 0 {
                     writeln!(

@@ -9,18 +9,18 @@ use broker_access::{HashError, ScramHash, User, hash_password, is_valid_username
 use crate::broker::outcome;
 use crate::{Outcome, PasswordHash, UsersCommand};
 
-/// Does what was asked for; `salt` is chance.
+/// Runs `skein users`. `salt` must be random.
 ///
 /// # Errors
 ///
-/// If a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn users(
     command: &UsersCommand,
     salt: [u8; 16],
     environment: impl IntoIterator<Item = (String, String)>,
     input: &mut impl BufRead,
     out: &mut impl Write,
-    complaints: &mut impl Write,
+    stderr: &mut impl Write,
 ) -> io::Result<Outcome> {
     let UsersCommand::Hash {
         name,
@@ -28,19 +28,19 @@ pub fn users(
         hash,
     } = command
     else {
-        let done = running::users(command, environment, input, out, complaints);
-        return outcome(done, complaints);
+        let done = running::users(command, environment, input, out, stderr);
+        return outcome(done, stderr);
     };
     if !is_valid_username(name) {
         writeln!(
-            complaints,
+            stderr,
             "skein: a name must be text of 1 to 65535 bytes, without control characters"
         )?;
         return Ok(Outcome::Refused);
     }
     let password = password(input)?;
     if password.is_empty() {
-        writeln!(complaints, "skein: no password on standard input")?;
+        writeln!(stderr, "skein: no password on standard input")?;
         return Ok(Outcome::Refused);
     }
     let hash = match hash {
@@ -53,14 +53,14 @@ pub fn users(
     Ok(Outcome::Done)
 }
 
-/// A line of a file of users.
+/// Formats a line of a user file.
 fn line(name: &str, hash: &str, is_superuser: bool) -> Result<String, HashError> {
     let superuser = if is_superuser { ":superuser" } else { "" };
     let user = User::new(&format!("{hash}{superuser}"))?;
     Ok(user.line(name))
 }
 
-/// The first line, without its end.
+/// Reads one line and strips the line ending.
 fn password(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut password = Vec::new();
     input.read_until(b'\n', &mut password)?;
@@ -83,28 +83,24 @@ mod tests {
             superuser,
             hash: PasswordHash::ScramSha256,
         };
-        let (mut out, mut complaints) = (Vec::new(), Vec::new());
+        let (mut out, mut stderr) = (Vec::new(), Vec::new());
         let outcome = users(
             &command,
             [7; 16],
             [],
             &mut typed.as_bytes(),
             &mut out,
-            &mut complaints,
+            &mut stderr,
         );
         let text = |bytes| String::from_utf8(bytes).expect("text");
-        (
-            outcome.expect("streams of memory"),
-            text(out),
-            text(complaints),
-        )
+        (outcome.expect("in-memory I/O"), text(out), text(stderr))
     }
 
     #[test]
-    fn a_line_is_a_user_whose_password_opens() {
+    fn the_printed_hash_verifies_the_password() {
         for name in ["alice", "00:1a:2b", "#a"] {
-            let (outcome, line, complaints) = hash(name, true, "open sesame\r\nrest");
-            assert_eq!((outcome, complaints.as_str()), (Outcome::Done, ""));
+            let (outcome, line, stderr) = hash(name, true, "open sesame\r\nrest");
+            assert_eq!((outcome, stderr.as_str()), (Outcome::Done, ""));
             let users = Users::parse(&line, Seed(0)).expect("valid");
             let user = users.find(name).expect("there");
             assert!(user.superuser && user.password.verify(b"open sesame"));
@@ -112,11 +108,11 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_no_user_is_refused() {
+    fn invalid_names_and_empty_passwords_are_refused() {
         for (name, typed) in [("", "x"), ("a\nb", "x"), ("alice", "\n"), ("alice", "")] {
-            let (outcome, line, complaints) = hash(name, false, typed);
+            let (outcome, line, stderr) = hash(name, false, typed);
             assert_eq!((outcome, line.as_str()), (Outcome::Refused, ""), "{name}");
-            assert!(complaints.starts_with("skein: "), "{complaints}");
+            assert!(stderr.starts_with("skein: "), "{stderr}");
         }
     }
 }

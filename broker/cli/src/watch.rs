@@ -1,37 +1,40 @@
-//! `skein watch`: a client's packets as they come and go.
+//! `skein watch`: shows packets live.
 
 use std::io::{self, BufRead, Write};
 
 use broker_api::packet_line;
 
-use crate::broker::{Broker, Query, Undone, outcome};
+use crate::broker::{Broker, CliError, Query, outcome};
 use crate::{Outcome, WatchArguments};
 
 /// Writes a line for each packet until the broker ends or `out` is closed.
 ///
 /// # Errors
 ///
-/// Only if a stream fails.
+/// If an I/O stream fails. Other failures are reported as an [`Outcome`].
 pub fn watch(
-    whom: &WatchArguments,
+    arguments: &WatchArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
     let mut query = Query::default();
-    query.add("clientid", whom.client.as_deref());
+    query.add("clientid", arguments.client.as_deref());
     query.add(
         "ip_address",
-        whom.address.map(|it| it.to_string()).as_deref(),
+        arguments.address.map(|it| it.to_string()).as_deref(),
     );
-    query.add("topic", whom.topic.as_deref());
-    query.add("payload", whom.payload.then_some("true"));
-    query.add("duration", whom.seconds.map(|it| it.to_string()).as_deref());
-    let follow = || -> Result<(), Undone> {
-        let broker = Broker::of(&whom.broker, environment)?;
-        for line in broker.follow("/api/v5/watch", &query)?.lines() {
+    query.add("topic", arguments.topic.as_deref());
+    query.add("payload", arguments.payload.then_some("true"));
+    query.add(
+        "duration",
+        arguments.seconds.map(|it| it.to_string()).as_deref(),
+    );
+    let stream = || -> Result<(), CliError> {
+        let broker = Broker::of(&arguments.broker, environment)?;
+        for line in broker.stream("/api/v5/watch", &query)?.lines() {
             let line = line?;
-            if whom.broker.json {
+            if arguments.broker.json {
                 writeln!(out, "{line}")?;
             } else if let Ok(packet) = serde_json::from_str(&line) {
                 writeln!(out, "{}", packet_line(&packet))?;
@@ -40,6 +43,6 @@ pub fn watch(
         }
         Ok(())
     };
-    let done = follow();
+    let done = stream();
     outcome(done, errors)
 }

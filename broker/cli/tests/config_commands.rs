@@ -1,4 +1,4 @@
-//! What the commands say and how they end.
+//! Output and exit status of `skein config`.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -17,11 +17,11 @@ fn file(name: &str, text: &str) -> PathBuf {
     path
 }
 
-fn nothing(_: &broker_config::Config) -> StartProblems {
+fn no_problems(_: &broker_config::Config) -> StartProblems {
     StartProblems::default()
 }
 
-fn said(
+fn run(
     command: impl FnOnce(&mut dyn std::io::Write) -> std::io::Result<Outcome>,
 ) -> (Outcome, String) {
     let mut out = Vec::new();
@@ -30,12 +30,12 @@ fn said(
 }
 
 #[test]
-fn check_names_every_mistake_and_fails() {
+fn check_reports_every_error_and_fails() {
     let path = file(
         "bad.conf",
         "mqtt.max_pakcet_size = 1\nmqtt.max_inflight = 0\n",
     );
-    let (outcome, text) = said(|out| config_check(&path, [], nothing, out));
+    let (outcome, text) = run(|out| config_check(&path, [], no_problems, out));
     assert_eq!(outcome, Outcome::Refused);
     assert_eq!(text.lines().count(), 2, "{text}");
     assert!(
@@ -53,14 +53,14 @@ fn check_names_every_mistake_and_fails() {
 }
 
 #[test]
-fn check_says_that_all_is_well() {
+fn check_accepts_a_valid_file() {
     let path = file("good.conf", "mqtt.max_inflight = 3\n");
-    let (outcome, text) = said(|out| config_check(&path, [], nothing, out));
+    let (outcome, text) = run(|out| config_check(&path, [], no_problems, out));
     assert_eq!(outcome, Outcome::Done);
     assert!(text.ends_with("good.conf: no mistakes\n"), "{text}");
     let variables = [("SKEIN__MQTT__MAX_INFLIGHT".to_owned(), "x".to_owned())];
     assert_eq!(
-        said(|out| config_check(&path, variables, nothing, out)).0,
+        run(|out| config_check(&path, variables, no_problems, out)).0,
         Outcome::Refused
     );
 }
@@ -68,7 +68,7 @@ fn check_says_that_all_is_well() {
 #[test]
 fn show_gives_lines_that_can_be_read_again() {
     let path = file("shown.conf", "mqtt.max_inflight = 3\nnode.name = \"a b\"\n");
-    let (outcome, text) = said(|out| config_show(Some(&path), [], false, out));
+    let (outcome, text) = run(|out| config_show(Some(&path), [], false, out));
     assert_eq!(outcome, Outcome::Done);
     let line = |key: &str| {
         text.lines()
@@ -90,7 +90,7 @@ fn show_gives_lines_that_can_be_read_again() {
     );
     let again = file("shown_again.conf", &text);
     assert_eq!(
-        said(|out| config_check(&again, [], nothing, out)).0,
+        run(|out| config_check(&again, [], no_problems, out)).0,
         Outcome::Done
     );
 }
@@ -99,7 +99,7 @@ fn show_gives_lines_that_can_be_read_again() {
 fn show_gives_json() {
     let path = file("json.conf", "mqtt.max_inflight = 3\n");
     let variables = [("SKEIN__LOG__LEVEL".to_owned(), "debug".to_owned())];
-    let (_, text) = said(|out| config_show(Some(&path), variables, true, out));
+    let (_, text) = run(|out| config_show(Some(&path), variables, true, out));
     let values: Vec<serde_json::Value> = serde_json::from_str(&text).unwrap();
     let value = |key: &str| values.iter().find(|value| value["key"] == key).unwrap();
     assert_eq!(value("mqtt.max_inflight")["value"], 3);
@@ -114,7 +114,7 @@ fn show_gives_json() {
 }
 
 #[test]
-fn a_change_is_taken_back_while_no_broker_runs() {
+fn reset_works_while_the_broker_is_down() {
     let folder = tempfile::tempdir().unwrap();
     let changes = folder.path().join("changes.json");
     let change = r#"{"value": "99", "by": "ada", "at": "now"}"#;
@@ -133,18 +133,18 @@ fn a_change_is_taken_back_while_no_broker_runs() {
         };
         let data_dir = folder.path().display().to_string();
         let variable = ("SKEIN__NODE__DATA_DIR".to_owned(), data_dir);
-        said(|out| config(&command, [variable], nothing, out, &mut Vec::new()))
+        run(|out| config(&command, [variable], no_problems, out, &mut Vec::new()))
     };
     let (outcome, text) = reset("node.cpus");
     assert_eq!(outcome, Outcome::Done);
     assert!(text.contains("changes.json"), "{text}");
-    assert_eq!(reset("node.cpus").0, Outcome::Unable);
+    assert_eq!(reset("node.cpus").0, Outcome::Failed);
     let left = std::fs::read_to_string(&changes).unwrap();
     assert!(
         left.contains("node.shards") && !left.contains("node.cpus"),
         "{left}"
     );
-    // With all that stands below it.
+    // Resetting a key also resets its children.
     assert_eq!(reset("node").0, Outcome::Done);
     let left = std::fs::read_to_string(&changes).unwrap();
     assert_eq!(left.trim(), "{}");

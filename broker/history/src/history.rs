@@ -1,4 +1,4 @@
-//! The rings and the file that outlasts the process.
+//! The in-memory history and its backing file.
 
 use core::time::Duration;
 use std::fs::{self, File};
@@ -8,32 +8,32 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::layout::{HEADER_BYTES, Read, Reader, RowBytes, encode, file_bytes, header, offset};
-use crate::rings::{Place, Rings, Stretch};
+use crate::rings::{Position, Rings, Stretch};
 use crate::series::Sample;
 
-/// What happened in the last seven days.
+/// Metrics of the last seven days.
 #[derive(Debug, Default)]
 pub struct History {
     rings: Rings,
-    /// Without one it ends with the process.
+    /// `None` if the history is not persisted.
     file: Option<Arc<File>>,
 }
 
-/// What came of opening a file.
+/// The result of opening the history file.
 #[derive(Debug)]
 pub enum Opening {
-    /// It is there, but for so many rows that were damaged.
+    /// The file was loaded, except for this many damaged rows.
     Read(usize),
-    /// There was none, or one that could not be understood: a new one has been begun.
+    /// The file was missing or unrecognized, so a new one was created.
     New {
-        /// Whether there was something else.
+        /// Whether an unrecognized file was replaced.
         is_replaced: bool,
     },
-    /// It can't be used. The history is in memory until the process ends.
+    /// The file cannot be used, so the history is kept in memory only.
     Unusable(io::Error),
 }
 
-/// What has changed in the file, to be written where waiting for a disk hurts nobody.
+/// Modified rows, to be written on a thread that may block.
 #[derive(Debug, Default)]
 #[must_use = "it is not in the file yet"]
 pub struct Changes {
@@ -42,11 +42,11 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Writes them. They are not synced: a loss of power may cost what is younger than half a minute.
+    /// Writes the rows without syncing, so a power failure may lose about half a minute.
     ///
     /// # Errors
     ///
-    /// What the disk says. The history in memory goes on.
+    /// If a write fails. The in-memory history is not affected.
     pub fn write(self) -> io::Result<()> {
         let Some(file) = self.file else { return Ok(()) };
         let mut rows = self.rows.iter();
@@ -55,7 +55,7 @@ impl Changes {
 }
 
 impl History {
-    /// Reads the file at `path`, or begins one. Whatever is wrong with it, there is a history.
+    /// Loads or creates the file at `path`. Falls back to memory on I/O errors.
     #[must_use]
     pub fn open(path: &Path) -> (Self, Opening) {
         let mut rings = Rings::default();
@@ -67,18 +67,18 @@ impl History {
         (Self { rings, file }, opening)
     }
 
-    /// Takes in what happened in the time `covers` until `end`, which is counted from 1970.
+    /// Records a sample for the interval of length `covers` that ends at Unix time `end`.
     pub fn record(&mut self, end: Duration, covers: Duration, sample: &Sample) -> Changes {
-        let places = self.rings.record(end, covers, sample).into_iter();
-        let row = |place: Place| (offset(place), encode(self.rings.row(place)));
+        let positions = self.rings.record(end, covers, sample).into_iter();
+        let row = |position: Position| (offset(position), encode(self.rings.row(position)));
         Changes {
             file: self.file.clone(),
-            rows: places.map(row).collect(),
+            rows: positions.map(row).collect(),
         }
     }
 
-    /// The last `span` before `now`, which is counted from 1970: the last minute by the second, as far as it was measured
-    /// so often, an hour by ten seconds, a day by the minute, three days by five minutes, more by ten.
+    /// The `span` before Unix time `now`. The resolution is 1 s for a minute (if sampled that
+    /// often), 10 s for an hour, 1 min for a day, 5 min for three days, and 10 min beyond.
     #[must_use]
     pub fn last(&self, span: Duration, now: Duration) -> Stretch {
         self.rings.last(span, now)
@@ -94,45 +94,45 @@ fn open(path: &Path, rings: &mut Rings) -> io::Result<(File, Opening)> {
     let is_replaced = found.is_some();
     if let Some(file) = found {
         let mut bytes = Vec::new();
-        // Another version's may have more series.
+        // A file from another version may have more series.
         (&file).take(4 * file_bytes()).read_to_end(&mut bytes)?;
         let (first, rest) = bytes.split_at(bytes.len().min(HEADER_BYTES));
         if let Some(reader) = Reader::of(first) {
             let damaged = fill(rings, reader.rows(rest));
-            let file = if reader.is_ours() {
+            let file = if reader.is_current() {
                 file
             } else {
-                begin(path, rings)?
+                create(path, rings)?
             };
             return Ok((file, Opening::Read(damaged)));
         }
     }
-    Ok((begin(path, rings)?, Opening::New { is_replaced }))
+    Ok((create(path, rings)?, Opening::New { is_replaced }))
 }
 
-/// Takes over what was read; says how many rows were damaged.
+/// Loads rows into the rings, and returns the number of damaged ones.
 fn fill(rings: &mut Rings, rows: impl Iterator<Item = Read>) -> usize {
     let mut damaged = 0;
-    for (place, read) in Rings::places().zip(rows) {
+    for (position, read) in Rings::positions().zip(rows) {
         match read {
             Read::Damaged => damaged += 1,
-            Read::Nothing => {}
-            Read::Row(row) => *rings.row_mut(place) = row,
+            Read::Empty => {}
+            Read::Row(row) => *rings.row_mut(position) = row,
         }
     }
     damaged
 }
 
-/// Puts a new file in the place of whatever is there, whole or not at all.
-fn begin(path: &Path, rings: &Rings) -> io::Result<File> {
+/// Atomically replaces the file with the contents of `rings`.
+fn create(path: &Path, rings: &Rings) -> io::Result<File> {
     let new = path.with_extension("new");
     let mut options = File::options();
     let file = options.write(true).create(true).truncate(true).open(&new)?;
     file.write_all_at(&header(), 0)?;
-    // What is not written takes no room on the disk.
+    // The file is sparse.
     file.set_len(file_bytes())?;
-    for place in Rings::places().filter(|place| rings.row(*place)[0] > 0) {
-        file.write_all_at(&encode(rings.row(place)), offset(place))?;
+    for position in Rings::positions().filter(|position| rings.row(*position)[0] > 0) {
+        file.write_all_at(&encode(rings.row(position)), offset(position))?;
     }
     fs::rename(&new, path)?;
     Ok(file)
@@ -156,19 +156,19 @@ mod tests {
                 ..Sample::default()
             };
             let changes = history.record(NOW.saturating_sub(before * TEN), TEN, &sample);
-            changes.write().expect("there is room");
+            changes.write().expect("the write succeeds");
         }
         history
     }
 
     fn sum(history: &History, span: Duration) -> u64 {
         let steps = history.last(span, NOW).steps;
-        steps.iter().map(|past| past.sample.received).sum()
+        steps.iter().map(|point| point.sample.received).sum()
     }
 
     #[test]
-    fn it_outlasts_the_process_and_goes_on() {
-        let folder = tempfile::tempdir().expect("there is a place");
+    fn history_survives_reopening() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("history");
         let before = filled(&path).last(WEEK, NOW);
         let (mut history, opening) = History::open(&path);
@@ -180,7 +180,7 @@ mod tests {
             ..Sample::default()
         };
         let changes = history.record(NOW + TEN, TEN, &sample);
-        changes.write().expect("there is room");
+        changes.write().expect("the write succeeds");
         let (history, _) = History::open(&path);
         assert_eq!(sum(&history, WEEK), 360 + 5);
         assert_eq!(fs::metadata(&path).expect("it is there").len(), length);
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_torn_row_is_a_gap() {
-        let folder = tempfile::tempdir().expect("there is a place");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("history");
         let mut history = filled(&path);
         let changes = history.record(NOW, TEN, &Sample::default());
@@ -196,10 +196,11 @@ mod tests {
             .write(true)
             .open(&path)
             .expect("it is there");
-        // Of the ring with steps of ten seconds.
+        // A row of the ten-second ring.
         let (offset, bytes) = changes.rows[0];
         let torn = [&bytes[..8], &[9; 8]].concat();
-        file.write_all_at(&torn, offset).expect("there is room");
+        file.write_all_at(&torn, offset)
+            .expect("the write succeeds");
         let (history, opening) = History::open(&path);
         assert!(matches!(opening, Opening::Read(1)), "{opening:?}");
         let hour = Duration::from_hours(1);
@@ -209,8 +210,8 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_in_its_place_there_is_a_history() {
-        let folder = tempfile::tempdir().expect("there is a place");
+    fn an_unrecognized_file_is_replaced() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("history");
         drop(filled(&path));
         let bytes = fs::read(&path).expect("it is there");
@@ -220,24 +221,24 @@ mod tests {
             bytes[1..].to_vec(),
             vec![0xff; bytes.len()],
         ] {
-            fs::write(&path, &garbage).expect("there is room");
+            fs::write(&path, &garbage).expect("the write succeeds");
             let (history, opening) = History::open(&path);
             assert!(matches!(opening, Opening::New { is_replaced: true }));
             assert_eq!(sum(&history, WEEK), 0);
             let (_, opening) = History::open(&path);
             assert!(matches!(opening, Opening::Read(0)), "{opening:?}");
         }
-        // One that was cut off has lost its end only.
-        fs::write(&path, &bytes[..bytes.len() / 2]).expect("there is room");
+        // A truncated file loses only its tail.
+        fs::write(&path, &bytes[..bytes.len() / 2]).expect("the write succeeds");
         let (mut history, opening) = History::open(&path);
         assert!(matches!(opening, Opening::Read(0 | 1)), "{opening:?}");
         let changes = history.record(NOW, TEN, &Sample::default());
-        changes.write().expect("there is room");
+        changes.write().expect("the write succeeds");
     }
 
     #[test]
     fn without_a_file_it_is_in_memory() {
-        let folder = tempfile::tempdir().expect("there is a place");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let (mut history, opening) = History::open(folder.path());
         assert!(matches!(opening, Opening::Unusable(_)), "{opening:?}");
         let sample = Sample {

@@ -1,18 +1,18 @@
-//! The file as bytes: a page that names the series, then every row at a place of its own.
+//! The file format: a header page that names the series, then rows at fixed offsets.
 
-use crate::rings::{Place, RINGS, Row};
+use crate::rings::{Position, RINGS, Row};
 use crate::series::{COUNT, Sample};
 
-/// Bytes of the header, text with zeros behind it and a checksum at the end.
+/// Size of the header: zero-padded text followed by a checksum.
 pub(crate) const HEADER_BYTES: usize = 4096;
 
-/// Its first line; another number stands for rows that are not as here.
+/// The header's first line, with the format version.
 const FORMAT: &str = "skein history 1";
 
 /// Bytes of a checksum.
-const SUM_BYTES: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 
-/// A row and its checksum, to a multiple of eight.
+/// Size of a row and its checksum, padded to a multiple of eight.
 pub(crate) const ROW_BYTES: usize = row_bytes(COUNT);
 
 pub(crate) type RowBytes = [u8; ROW_BYTES];
@@ -29,10 +29,10 @@ pub(crate) fn file_bytes() -> u64 {
     (HEADER_BYTES + rows * ROW_BYTES) as u64
 }
 
-/// Where a row stands in the file.
-pub(crate) fn offset(place: Place) -> u64 {
-    let before: usize = RINGS[..place.ring].iter().map(|(_, slots)| slots).sum();
-    (HEADER_BYTES + (before + place.slot) * ROW_BYTES) as u64
+/// The file offset of a row.
+pub(crate) fn offset(position: Position) -> u64 {
+    let before: usize = RINGS[..position.ring].iter().map(|(_, slots)| slots).sum();
+    (HEADER_BYTES + (before + position.slot) * ROW_BYTES) as u64
 }
 
 /// The line of the header that says which rings there are.
@@ -45,7 +45,7 @@ pub(crate) fn header() -> Vec<u8> {
     let names: Vec<_> = Sample::SERIES.iter().map(|(name, _)| *name).collect();
     let series = names.join(" ");
     let mut bytes = format!("{FORMAT}\n{}\nseries {series}\n", rings_line()).into_bytes();
-    bytes.resize(HEADER_BYTES - SUM_BYTES, 0);
+    bytes.resize(HEADER_BYTES - CHECKSUM_BYTES, 0);
     let sum = crc32c::crc32c(&bytes);
     bytes.extend(sum.to_le_bytes());
     bytes
@@ -53,34 +53,34 @@ pub(crate) fn header() -> Vec<u8> {
 
 pub(crate) fn encode(row: &Row) -> RowBytes {
     let mut bytes = [0; ROW_BYTES];
-    for (place, value) in bytes.chunks_exact_mut(8).zip(row) {
-        place.copy_from_slice(&value.to_le_bytes());
+    for (position, value) in bytes.chunks_exact_mut(8).zip(row) {
+        position.copy_from_slice(&value.to_le_bytes());
     }
     let (content, sum) = bytes.split_at_mut(ROW_BYTES - 8);
-    sum[..SUM_BYTES].copy_from_slice(&crc32c::crc32c(content).to_le_bytes());
+    sum[..CHECKSUM_BYTES].copy_from_slice(&crc32c::crc32c(content).to_le_bytes());
     bytes
 }
 
-/// How rows of a file are read, which may be one of another version with other series.
+/// Decodes rows, including those of versions with different series.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Reader {
-    /// Which number of a row belongs to a series of ours.
+    /// The file's column for each current series.
     columns: [Option<usize>; COUNT],
     row_bytes: usize,
 }
 
-/// What stands at a place of the file.
+/// A decoded slot of the file.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Damaged,
-    Nothing,
+    Empty,
     Row(Row),
 }
 
 impl Reader {
     /// Reads a header; none if it is damaged or belongs to another kind of file.
     pub(crate) fn of(header: &[u8]) -> Option<Self> {
-        let (text, sum) = header.split_last_chunk::<SUM_BYTES>()?;
+        let (text, sum) = header.split_last_chunk::<CHECKSUM_BYTES>()?;
         if header.len() != HEADER_BYTES || crc32c::crc32c(text) != u32::from_le_bytes(*sum) {
             return None;
         }
@@ -91,7 +91,7 @@ impl Reader {
         let names: Vec<_> = lines.next()?.strip_prefix("series ")?.split(' ').collect();
         let column = |index: usize| {
             let (name, _) = Sample::SERIES[index];
-            // Behind the time.
+            // Column 0 is the timestamp.
             Some(names.iter().position(|known| *known == name)? + 1)
         };
         Some(Self {
@@ -100,25 +100,25 @@ impl Reader {
         })
     }
 
-    /// Whether rows are written as we write them, so that the file can be gone on with.
-    pub(crate) fn is_ours(&self) -> bool {
+    /// Whether the file has the current layout, so that it can be updated in place.
+    pub(crate) fn is_current(&self) -> bool {
         let is_own = |(index, column): (usize, &Option<usize>)| *column == Some(index + 1);
         self.row_bytes == ROW_BYTES && self.columns.iter().enumerate().all(is_own)
     }
 
-    /// Every row of the bytes behind the header. Those that are missing at the end are nothing.
+    /// Decodes the rows that follow the header.
     pub(crate) fn rows<'a>(&'a self, rows: &'a [u8]) -> impl Iterator<Item = Read> + 'a {
         rows.chunks(self.row_bytes).map(|bytes| self.row(bytes))
     }
 
     fn row(&self, bytes: &[u8]) -> Read {
         if bytes.iter().all(|byte| *byte == 0) {
-            return Read::Nothing;
+            return Read::Empty;
         }
         let content = &bytes[..bytes.len().saturating_sub(8)];
         let sum = bytes.get(content.len()..).and_then(<[u8]>::first_chunk);
-        let is_right = |sum| crc32c::crc32c(content) == u32::from_le_bytes(sum);
-        if bytes.len() != self.row_bytes || !sum.copied().is_some_and(is_right) {
+        let is_valid = |sum| crc32c::crc32c(content) == u32::from_le_bytes(sum);
+        if bytes.len() != self.row_bytes || !sum.copied().is_some_and(is_valid) {
             return Read::Damaged;
         }
         let (numbers, _) = content.as_chunks::<8>();
@@ -147,16 +147,16 @@ mod tests {
     #[test]
     fn a_row_is_read_as_it_was_written() {
         let reader = Reader::of(&header()).expect("it is ours");
-        assert!(reader.is_ours());
+        assert!(reader.is_current());
         let mut bytes = encode(&row()).to_vec();
         bytes.extend([0; ROW_BYTES]);
         bytes.extend(&encode(&row())[..ROW_BYTES - 1]);
         let read: Vec<_> = reader.rows(&bytes).collect();
-        assert_eq!(read, [Read::Row(row()), Read::Nothing, Read::Damaged]);
+        assert_eq!(read, [Read::Row(row()), Read::Empty, Read::Damaged]);
     }
 
     #[test]
-    fn one_wrong_bit_is_seen_wherever_it_is() {
+    fn any_flipped_bit_is_detected() {
         let reader = Reader::of(&header()).expect("it is ours");
         for bit in 0..(ROW_BYTES - 4) * 8 {
             let mut bytes = encode(&row());
@@ -174,10 +174,10 @@ mod tests {
     fn series_are_found_by_name_in_files_of_other_versions() {
         let text = format!("{FORMAT}\n{}\nseries sent gone received\n", rings_line());
         let mut old = text.into_bytes();
-        old.resize(HEADER_BYTES - SUM_BYTES, 0);
+        old.resize(HEADER_BYTES - CHECKSUM_BYTES, 0);
         old.extend(crc32c::crc32c(&old).to_le_bytes());
         let reader = Reader::of(&old).expect("it is one of ours");
-        assert!(!reader.is_ours());
+        assert!(!reader.is_current());
         let mut bytes: Vec<u8> = [600_u64, 1, 2, 3]
             .iter()
             .flat_map(|it| it.to_le_bytes())

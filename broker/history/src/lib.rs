@@ -1,8 +1,8 @@
-//! Seven days of figures in a file that never grows.
+//! Seven days of metrics in a fixed-size round-robin file.
 //!
-//! A [`Sample`] says what happened in a few seconds. [`History::record`] adds it to five rings, each of which covers a longer
-//! time in longer steps, and gives back the few bytes that have changed in the file. A row's place follows from its
-//! time alone, and each has a checksum, so whatever befalls the file costs rows and never a start.
+//! A [`Sample`] covers a few seconds. [`History::record`] merges it into five ring buffers of
+//! decreasing resolution and returns the rows to write. A row's position depends only on its time,
+//! and each has a checksum, so corruption loses rows but never prevents startup.
 //!
 //! It is not a database: it holds what `series.rs` declares, and nothing that grows with clients or topics.
 //!

@@ -1,42 +1,42 @@
-//! Figures in rings: the last minute by the second, seven days by ten minutes, and three between them.
+//! Ring buffers of samples at five resolutions, from one second to ten minutes.
 
 use core::time::Duration;
 
 use crate::series::{COUNT, Sample, merge};
 
-/// Seconds of a step, and steps that a ring holds. Full: the newest takes the place of the oldest.
+/// Step in seconds and number of slots of each ring. Full: the oldest row is overwritten.
 pub(crate) const RINGS: [(u64, usize); 5] =
     [(1, 60), (10, 360), (60, 1440), (300, 864), (600, 1008)];
 
-/// The start of the step, seconds since 1970, and a value of each series. Without a start there is nothing.
+/// The step's start in Unix seconds (0 if the row is empty), then one value per series.
 pub(crate) type Row = [u64; COUNT + 1];
 
 /// Where a row is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     pub(crate) ring: usize,
     pub(crate) slot: usize,
 }
 
-/// What happened in one step of time.
+/// The metrics of one time step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Past {
-    /// When it began, seconds since 1970.
+    /// The start, in Unix seconds.
     pub start_s: u64,
-    /// What happened.
+    /// The aggregated values.
     pub sample: Sample,
 }
 
-/// A stretch of time in steps of the same length.
+/// A time series with a fixed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stretch {
     /// Seconds of a step.
     pub step_s: u64,
-    /// The steps in their order. Those of which nothing is known are missing.
+    /// The data points in time order. Steps without data are omitted.
     pub steps: Vec<Past>,
 }
 
-/// All rings. A time has one place in each, wherever the clock goes.
+/// All ring buffers. A timestamp always maps to the same slot, even if the clock jumps.
 #[derive(Clone, Debug)]
 pub(crate) struct Rings([Vec<Row>; RINGS.len()]);
 
@@ -47,83 +47,83 @@ impl Default for Rings {
     }
 }
 
-/// The place of a time in a ring, and the start of its step.
-fn place(ring: usize, time_s: u64) -> (Place, u64) {
+/// The slot of a timestamp in a ring, and the start of its step.
+fn position(ring: usize, time_s: u64) -> (Position, u64) {
     let (step_s, slots) = RINGS[ring];
     let step = time_s / step_s;
     // Less than `slots`.
     let slot = usize::try_from(step % slots as u64).unwrap_or_default();
-    (Place { ring, slot }, step * step_s)
+    (Position { ring, slot }, step * step_s)
 }
 
 impl Rings {
-    /// Takes in what happened in the time `covers` until `end`, which is counted from 1970. Says what has changed.
+    /// Merges a sample for the interval `covers` that ends at `end`. Returns the modified rows.
     pub(crate) fn record(
         &mut self,
         end: Duration,
         covers: Duration,
         sample: &Sample,
-    ) -> Vec<Place> {
-        // Who measures at the end of each step may be a little early or late.
+    ) -> Vec<Position> {
+        // Use the midpoint to tolerate sampling jitter.
         let middle = end.saturating_sub(covers / 2).as_secs();
-        // What took much longer than a step says nothing of a single one.
+        // Skip rings whose step is much shorter than the sample.
         let fits = |(step_s, _): (u64, usize)| covers < 2 * Duration::from_secs(step_s);
         let rings = (0..RINGS.len()).filter(|ring| fits(RINGS[*ring]));
-        let places = rings.map(|ring| {
-            let (place, start_s) = place(ring, middle);
-            let row = self.row_mut(place);
+        let positions = rings.map(|ring| {
+            let (position, start_s) = position(ring, middle);
+            let row = self.row_mut(position);
             if row[0] != start_s {
                 *row = Row::default();
                 row[0] = start_s;
             }
             merge(&mut row[1..], &sample.values());
-            place
+            position
         });
-        places.collect()
+        positions.collect()
     }
 
-    /// The last `span` before `now`, which is counted from 1970, in the shortest steps of which that many are kept. What was
-    /// not measured by the second comes by ten seconds.
+    /// The `span` before `now`, from the finest ring that covers it. Falls back to the ten-second
+    /// ring if there are no one-second samples.
     pub(crate) fn last(&self, span: Duration, now: Duration) -> Stretch {
         let holds = |(step_s, slots): &(u64, usize)| span.as_secs() <= step_s * *slots as u64;
         let ring = RINGS.iter().position(holds).unwrap_or(RINGS.len() - 1);
-        let stretch = self.stretch(ring, span, now);
-        if ring == 0 && stretch.steps.is_empty() {
-            return self.stretch(1, span, now);
+        let series = self.read_ring(ring, span, now);
+        if ring == 0 && series.steps.is_empty() {
+            return self.read_ring(1, span, now);
         }
-        stretch
+        series
     }
 
-    fn stretch(&self, ring: usize, span: Duration, now: Duration) -> Stretch {
+    fn read_ring(&self, ring: usize, span: Duration, now: Duration) -> Stretch {
         let (step_s, slots) = RINGS[ring];
         let newest = now.as_secs() / step_s;
         let wanted = span.as_secs().div_ceil(step_s).clamp(1, slots as u64);
         let all = (newest + 1).saturating_sub(wanted)..=newest;
-        let past = all.filter_map(|step| {
-            let (place, start_s) = place(ring, step * step_s);
-            let [found_s, values @ ..] = self.row(place);
+        let point = all.filter_map(|step| {
+            let (position, start_s) = position(ring, step * step_s);
+            let [found_s, values @ ..] = self.row(position);
             let sample = Sample::of(*values);
-            // The epoch itself is no time that anything happened at.
+            // A start of zero marks an empty row.
             (*found_s == start_s && start_s > 0).then_some(Past { start_s, sample })
         });
         Stretch {
             step_s,
-            steps: past.collect(),
+            steps: point.collect(),
         }
     }
 
-    pub(crate) fn row(&self, place: Place) -> &Row {
-        &self.0[place.ring][place.slot]
+    pub(crate) fn row(&self, position: Position) -> &Row {
+        &self.0[position.ring][position.slot]
     }
 
-    pub(crate) fn row_mut(&mut self, place: Place) -> &mut Row {
-        &mut self.0[place.ring][place.slot]
+    pub(crate) fn row_mut(&mut self, position: Position) -> &mut Row {
+        &mut self.0[position.ring][position.slot]
     }
 
-    /// Every place, in the order of the file.
-    pub(crate) fn places() -> impl Iterator<Item = Place> {
+    /// All positions, in file order.
+    pub(crate) fn positions() -> impl Iterator<Item = Position> {
         let rings = RINGS.iter().enumerate();
-        rings.flat_map(|(ring, (_, slots))| (0..*slots).map(move |slot| Place { ring, slot }))
+        rings.flat_map(|(ring, (_, slots))| (0..*slots).map(move |slot| Position { ring, slot }))
     }
 }
 
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_week_is_told_in_steps_that_fit_the_span() {
+    fn the_resolution_depends_on_the_span() {
         let rings = filled(7 * 8640);
         let hour = 3600;
         for (span_s, step_s, steps, each) in [
@@ -174,13 +174,13 @@ mod tests {
             let full = found
                 .steps
                 .iter()
-                .filter(|past| past.sample.received == each);
+                .filter(|point| point.sample.received == each);
             assert_eq!(
                 (found.step_s, full.count()),
                 (step_s, steps - 1),
                 "{span_s}"
             );
-            assert!(found.steps.is_sorted_by_key(|past| past.start_s));
+            assert!(found.steps.is_sorted_by_key(|point| point.start_s));
         }
         let minute = Duration::from_mins(1);
         let found = rings.last(minute, NOW);
@@ -192,28 +192,28 @@ mod tests {
     }
 
     #[test]
-    fn longer_steps_have_the_sum_or_the_most() {
+    fn coarser_steps_hold_the_sum_or_the_maximum() {
         let mut rings = Rings::default();
         for (received, live) in [(3, 5), (4, 9), (5, 1)] {
             rings.record(NOW, TEN, &sample(received, live));
         }
         let found = rings.last(Duration::from_hours(24), NOW);
-        let Some(past) = found.steps.last() else {
+        let Some(point) = found.steps.last() else {
             unreachable!("something was recorded")
         };
-        assert_eq!(past.sample, sample(12, 9));
+        assert_eq!(point.sample, sample(12, 9));
     }
 
     #[test]
-    fn what_took_longer_than_a_step_is_no_figure_of_it() {
+    fn a_long_sample_skips_the_finer_rings() {
         let mut rings = Rings::default();
-        let places = rings.record(NOW, Duration::from_secs(45), &sample(1, 1));
-        let rings: Vec<_> = places.iter().map(|place| place.ring).collect();
+        let positions = rings.record(NOW, Duration::from_secs(45), &sample(1, 1));
+        let rings: Vec<_> = positions.iter().map(|position| position.ring).collect();
         assert_eq!(rings, [2, 3, 4]);
     }
 
     #[test]
-    fn a_clock_that_is_set_back_hides_what_is_yet_to_come() {
+    fn future_rows_are_hidden_after_the_clock_goes_back() {
         let mut rings = filled(100);
         let earlier = NOW.saturating_sub(Duration::from_mins(5));
         let before = rings.last(Duration::from_hours(1), earlier).steps.len();
@@ -223,13 +223,12 @@ mod tests {
             found
                 .steps
                 .iter()
-                .all(|past| past.start_s <= earlier.as_secs())
+                .all(|point| point.start_s <= earlier.as_secs())
         );
         assert_eq!(found.steps.len(), before);
     }
 
     proptest! {
-        /// Whatever is recorded when: the sum over a week is that of all that happened in it.
         #[test]
         fn nothing_is_lost_or_counted_twice(ages_s in proptest::collection::vec(600_u64..600_000, 0..50)) {
             let mut rings = Rings::default();
@@ -240,7 +239,7 @@ mod tests {
                 rings.record(at, TEN, &sample(1, 0));
             }
             let found = rings.last(Duration::from_hours(168), NOW);
-            let sum: u64 = found.steps.iter().map(|past| past.sample.received).sum();
+            let sum: u64 = found.steps.iter().map(|point| point.sample.received).sum();
             prop_assert_eq!(sum, ages_s.len() as u64);
         }
     }

@@ -1,18 +1,18 @@
-//! What is remembered: each series declared once, with its name and how longer times are made of shorter ones.
+//! Declares the recorded series and how each is aggregated.
 
-/// How the figure of a longer time is made of those of its parts.
+/// How samples are aggregated into a longer step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Merge {
-    /// The most there was at once.
-    Most,
-    /// All of them.
+    /// The peak of a gauge.
+    Max,
+    /// The total of a counter.
     Sum,
 }
 
 impl Merge {
     fn of(self, one: u64, other: u64) -> u64 {
         match self {
-            Self::Most => one.max(other),
+            Self::Max => one.max(other),
             Self::Sum => one.saturating_add(other),
         }
     }
@@ -20,7 +20,7 @@ impl Merge {
 
 macro_rules! series {
     ($($(#[doc = $about:literal])+ $field:ident: $merge:ident,)+) => {
-        /// What happened in a stretch of time, and the most there was at once in it.
+        /// Counter increases and gauge peaks over an interval.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub struct Sample {
             $($(#[doc = $about])+ pub $field: u64,)+
@@ -32,11 +32,11 @@ macro_rules! series {
         const MERGES: [Merge; COUNT] = [$(Merge::$merge),+];
 
         impl Sample {
-            /// The series by name, with what they tell.
+            /// The name and description of each series.
             pub const SERIES: &[(&'static str, &'static str)] =
                 &[$((stringify!($field), concat!($($about),+).trim_ascii()),)+];
 
-            /// Every figure with its name.
+            /// The name and value of each series.
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
                 [$((stringify!($field), self.$field),)+].into_iter()
             }
@@ -66,33 +66,33 @@ series! {
     /// Bytes of packets to clients
     sent_bytes: Sum,
     /// Sessions, connected and offline
-    connections: Most,
+    connections: Max,
     /// Connected clients
-    live_connections: Most,
+    live_connections: Max,
     /// Distinct topic filters
-    topics: Most,
+    topics: Max,
     /// Subscriptions, shared ones included
-    subscriptions: Most,
+    subscriptions: Max,
     /// Shared subscriptions
-    shared_subscriptions: Most,
+    shared_subscriptions: Max,
     /// Retained messages
-    retained_msg_count: Most,
+    retained_msg_count: Max,
     /// Messages queued in memory
-    queued_messages: Most,
+    queued_messages: Max,
     /// Bytes queued on disk for offline clients
-    waiting_bytes: Most,
+    waiting_bytes: Max,
     /// CPU time in milliseconds
     cpu_ms: Sum,
     /// Bytes of resident memory
-    memory_used: Most,
+    memory_used: Max,
     /// Open file descriptors, including connections
-    open_fds: Most,
+    open_fds: Max,
     /// 99th percentile of group commit latency in microseconds, rounded up to a bucket of
     /// `skein_store_group_latency_seconds`
-    store_latency_us: Most,
+    store_latency_us: Max,
 }
 
-/// Adds a figure of each series to those that are there.
+/// Aggregates `more` into `into`, series by series.
 pub(crate) fn merge(into: &mut [u64], more: &[u64]) {
     for ((value, more), merge) in into.iter_mut().zip(more).zip(MERGES) {
         *value = merge.of(*value, *more);

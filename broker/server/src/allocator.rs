@@ -1,13 +1,12 @@
-//! The allocator of the whole process, chosen in this file and nowhere else.
+//! The global allocator.
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Has the kernel give memory in small pages only.
+/// Disables transparent huge pages.
 ///
-/// The allocator asks for huge ones, and then a few bytes can cost two megabytes; the messages of a
-/// broker are no faster for them.
+/// With them a few bytes can occupy two megabytes, and they do not make the broker faster.
 pub(crate) fn use_small_pages() {
-    // Refused by very old kernels only, which costs some memory and nothing else.
+    // Fails only on very old kernels, at the cost of some memory.
     let _ = nix::sys::prctl::set_thp_disable(true);
 }

@@ -1,4 +1,4 @@
-//! Who may use the control endpoint: keys from a file, and one for whoever may read the data folder.
+//! API keys: those of `api.key_file`, and a local key for users who can read the data directory.
 
 use core::net::{Ipv4Addr, SocketAddr};
 use std::fs;
@@ -11,32 +11,36 @@ use broker_config::Config;
 use broker_config::value::LogFormat;
 use broker_control::write_private;
 
-/// Name of the key that is made at each start.
-const OWN: &str = "local";
+/// Name of the key that is generated at each start.
+const LOCAL_KEY_NAME: &str = "local";
 
-/// All keys that are good now.
+/// The currently valid API keys.
 pub(crate) struct ApiKeys {
-    own: KeyLine,
+    local: KeyLine,
     secret: String,
-    place: PathBuf,
+    key_path: PathBuf,
     pub(crate) ring: KeyRing,
     /// The users and keys that the configuration itself holds.
     pub(crate) live: LiveConfig,
 }
 
 impl ApiKeys {
-    /// Makes a key for this run and reads the others; `chance` is what nobody else knows.
+    /// Generates the local key from the secret bytes `random`, and loads the other keys.
     ///
     /// # Errors
     ///
-    /// In one sentence what is wrong with the file.
+    /// If the key file or the configured accounts are invalid.
     pub(crate) fn new(config: &Config, random: [u8; 32]) -> anyhow::Result<Self> {
-        let (own, secret) =
-            KeyLine::new(OWN, (Role::Administrator, Scopes::default()), None, random)?;
+        let (local, secret) = KeyLine::new(
+            LOCAL_KEY_NAME,
+            (Role::Administrator, Scopes::default()),
+            None,
+            random,
+        )?;
         let keys = Self {
-            own,
+            local,
             secret,
-            place: Path::new(&config.node.data_dir).join(broker_config::API_KEY_FILE),
+            key_path: Path::new(&config.node.data_dir).join(broker_config::API_KEY_FILE),
             ring: KeyRing::default(),
             live: LiveConfig::default(),
         };
@@ -45,7 +49,7 @@ impl ApiKeys {
         Ok(keys)
     }
 
-    /// The keys that are good from now on if this configuration holds.
+    /// Loads the key file of `config` and adds the local key.
     ///
     /// # Errors
     ///
@@ -58,24 +62,25 @@ impl ApiKeys {
             let text = broker_config::read_regular_text(file);
             text.with_context(|| format!("`api.key_file`: can't read {file}"))?
         };
-        let keys = Keys::parse(&format!("{}\n{text}", self.own));
-        // The first line is our own.
+        let keys = Keys::parse(&format!("{}\n{text}", self.local));
+        // Line 1 is the local key, which is not in the file.
         keys.map_err(|(line, problem)| {
             anyhow!("`api.key_file`: {file}: line {}: {problem}", line - 1)
         })
     }
 
-    /// Writes the key of this run, and the address where it is good, where the owner of the data folder finds them, and
-    /// nobody else.
+    /// Writes the local key and the API address to owner-only files, for the command line.
     ///
     /// # Errors
     ///
     /// If the folder can't be written to.
     pub(crate) fn write(&self, address: &str) -> anyhow::Result<()> {
-        let key = format!("{OWN}:{}\n", self.secret);
+        let key = format!("{LOCAL_KEY_NAME}:{}\n", self.secret);
         let address = format!("{address}\n");
-        let beside = self.place.with_file_name(broker_config::API_ADDRESS_FILE);
-        for (file, line) in [(&self.place, key), (&beside, address)] {
+        let address_path = self
+            .key_path
+            .with_file_name(broker_config::API_ADDRESS_FILE);
+        for (file, line) in [(&self.key_path, key), (&address_path, address)] {
             write_private(file, line.as_bytes())
                 .with_context(|| format!("write {}", file.display()))?;
         }
@@ -103,13 +108,16 @@ impl ApiKeys {
             ),
             LogFormat::Text => format!("{message}: {url}"),
         };
-        // `skein dashboard login` prints another if nobody reads this one.
+        // `skein dashboard login` can issue another link.
         _ = io::stdout().write_all(format!("{line}\n").as_bytes());
     }
 
-    /// Removes the address of an earlier run, as this one has none.
-    pub(crate) fn withdraw(&self) {
-        // Left behind, it leads to where nobody answers, which is said then.
-        _ = fs::remove_file(self.place.with_file_name(broker_config::API_ADDRESS_FILE));
+    /// Removes the address file of an earlier run, when the API is disabled.
+    pub(crate) fn remove_address_file(&self) {
+        // A stale file only causes a connection error in the command line.
+        _ = fs::remove_file(
+            self.key_path
+                .with_file_name(broker_config::API_ADDRESS_FILE),
+        );
     }
 }

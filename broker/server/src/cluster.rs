@@ -1,4 +1,4 @@
-//! This process as a node of a cluster: who it is, and what it needs for that.
+//! Cluster startup: node identity, keys and discovery.
 
 pub(crate) mod address;
 mod upgrade;
@@ -25,7 +25,7 @@ pub(crate) const CONSENSUS: &str = "consensus";
 /// Exists in the data directory from a node's first start until it admits clients, so that a restart does not end the wait.
 const JOINING: &str = ".joining";
 
-/// What makes the process a node, before it runs.
+/// Everything that this node needs to join its cluster.
 pub(crate) struct Membership {
     keys: KeyFile,
     identity: Identity,
@@ -37,18 +37,19 @@ pub(crate) struct Membership {
     replication: ReplicatedMode,
 }
 
-/// Which node, and which start of it.
+/// The node's ID and incarnation number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Identity {
     node: NodeId,
     run: u64,
 }
 
-/// Reads the cluster's secret and this node's id; `None` if the broker is to be alone. `certificates`: those for other nodes.
+/// Loads the cluster key and the node ID; `None` for a standalone broker. `certificates` is the TLS
+/// configuration for peer connections.
 ///
 /// # Errors
 ///
-/// In one sentence which file can't be used, and why.
+/// If a file or address is unusable, or a peer runs an incompatible version.
 pub(crate) async fn prepare(
     config: &Config,
     certificates: Option<SharedTls>,
@@ -63,7 +64,8 @@ pub(crate) async fn prepare(
     upgrade::check_peers(config, &keys, certificates.clone()).await?;
     broker_control::prepare_to_join(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
     let file = Path::new(&config.node.data_dir).join("node");
-    let identity = identify(&file).with_context(|| format!("node id in {}", file.display()))?;
+    let identity =
+        next_identity(&file).with_context(|| format!("node id in {}", file.display()))?;
     Ok(Some(Membership {
         keys,
         identity,
@@ -115,22 +117,22 @@ fn discard(config: &Config, name: &str) {
     _ = fs::remove_file(Path::new(&config.node.data_dir).join(name));
 }
 
-/// The cluster's secret; `None` if the broker is to be alone.
+/// Loads the cluster key; `None` for a standalone broker.
 ///
 /// # Errors
 ///
-/// In one sentence why the file can't be used.
+/// If the key file is unreadable or invalid.
 pub(crate) fn keys(config: &Config) -> anyhow::Result<Option<KeyFile>> {
     let path = &config.cluster.key_file;
     if path.is_empty() {
         return Ok(None);
     }
-    let named = || format!("`cluster.key_file`: {path}");
-    let text = broker_config::read_regular_text(path).with_context(named)?;
-    KeyFile::parse(&text).map(Some).with_context(named)
+    let context = || format!("`cluster.key_file`: {path}");
+    let text = broker_config::read_regular_text(path).with_context(context)?;
+    KeyFile::parse(&text).map(Some).with_context(context)
 }
 
-/// Where other nodes are looked for.
+/// The peer discovery settings.
 pub(crate) fn discovery(config: &Config) -> Discovery {
     let cluster = &config.cluster;
     let file = Some(&cluster.seeds_file).filter(|file| !file.is_empty());
@@ -141,7 +143,7 @@ pub(crate) fn discovery(config: &Config) -> Discovery {
     }
 }
 
-/// The TLS with other nodes.
+/// The TLS settings for peer connections.
 pub(crate) fn tls(config: &Config, certificates: Option<SharedTls>) -> Option<ClusterTls> {
     certificates.map(|certificates| ClusterTls {
         certificates,
@@ -150,8 +152,8 @@ pub(crate) fn tls(config: &Config, certificates: Option<SharedTls>) -> Option<Cl
 }
 
 impl Membership {
-    /// What all nodes tell clients of users whom there is not is made from this. The key may be another tomorrow, and the
-    /// difference would tell who is none.
+    /// The secret from which all nodes derive fake credentials for unknown users. It comes from the
+    /// seed, because a change at key rotation would reveal which users do not exist.
     pub(crate) fn secret(&self) -> Secret {
         Secret::of_cluster(self.keys.seed)
     }
@@ -165,7 +167,7 @@ impl Membership {
         }
     }
 
-    /// What the shards are told.
+    /// The cluster settings for the shards.
     pub(crate) const fn settings(&self, config: &Config) -> ClusterSettings {
         ClusterSettings {
             node: self.identity.node,
@@ -180,7 +182,7 @@ impl Membership {
     ///
     /// # Errors
     ///
-    /// If this node can't be reached. Whether others answer is no matter.
+    /// If this node cannot start its cluster services. Unreachable peers are not an error.
     pub(crate) async fn start(
         self,
         config: &Config,
@@ -219,12 +221,12 @@ impl Membership {
     }
 }
 
-/// How far runs are apart at least, if the clock was set back. A run takes the next numbers, too, each time when it has
-/// forgotten a node that comes back.
-const RUNS_APART: u64 = 1000;
+/// Minimum increase of the incarnation number per start, in case the clock went back. A running
+/// node also increments it whenever a peer that it had removed returns.
+const INCARNATION_GAP: u64 = 1000;
 
-/// The node's id, drawn at its first start, and a number that is higher at each. Both stand in the file.
-fn identify(file: &Path) -> anyhow::Result<Identity> {
+/// Loads or generates the node ID, and persists it with a higher incarnation number.
+fn next_identity(file: &Path) -> anyhow::Result<Identity> {
     let former = match fs::read_to_string(file) {
         Ok(text) => Some(
             parse(&text)
@@ -238,19 +240,19 @@ fn identify(file: &Path) -> anyhow::Result<Identity> {
     let identity = match former {
         Some(Identity { node, run }) => Identity {
             node,
-            run: now.max(run + RUNS_APART),
+            run: now.max(run + INCARNATION_GAP),
         },
         None => Identity {
             node: NodeId(random_bytes()?),
             run: now,
         },
     };
-    // Whole or not at all, and before anybody hears of the number.
-    let fresh: PathBuf = file.with_extension("new");
-    let mut written = File::create(&fresh)?;
+    // Write atomically, before any peer can see the new number.
+    let temporary: PathBuf = file.with_extension("new");
+    let mut written = File::create(&temporary)?;
     written.write_all(format!("{} {}\n", identity.node, identity.run).as_bytes())?;
     written.sync_all()?;
-    fs::rename(&fresh, file)?;
+    fs::rename(&temporary, file)?;
     Ok(identity)
 }
 
@@ -270,8 +272,8 @@ mod tests {
     fn a_node_keeps_its_id_and_counts_its_starts() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("node");
-        let first = identify(&file).unwrap();
-        let second = identify(&file).unwrap();
+        let first = next_identity(&file).unwrap();
+        let second = next_identity(&file).unwrap();
         assert_eq!(first.node, second.node);
         assert!(second.run > first.run);
         // The clock went back.
@@ -280,8 +282,11 @@ mod tests {
             ..first
         };
         fs::write(&file, format!("{} {}\n", later.node, later.run)).unwrap();
-        assert_eq!(identify(&file).unwrap().run, later.run + RUNS_APART);
+        assert_eq!(
+            next_identity(&file).unwrap().run,
+            later.run + INCARNATION_GAP
+        );
         fs::write(&file, "nonsense").unwrap();
-        assert!(identify(&file).is_err());
+        assert!(next_identity(&file).is_err());
     }
 }

@@ -23,7 +23,7 @@ const RUNTIME_FOLDER: &str = "/run/skein";
 pub(crate) fn problems(config: &Config) -> StartProblems {
     let mut found = StartProblems::default();
     let folder = &config.node.data_dir;
-    if let Err(error) = can_make(Path::new(folder)) {
+    if let Err(error) = check_creatable(Path::new(folder)) {
         let problem = format!("`node.data_dir`: can't create the directory {folder}: {error}");
         // The service manager may make it, or the service may run as another user.
         if error.kind() == ErrorKind::PermissionDenied {
@@ -36,7 +36,7 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
         keys.map_or(Ok(()), |_| {
             let bind = cluster::address::bind(&config.cluster)?;
             cluster::address::advertised(&config.cluster, bind)?;
-            is_local("cluster.bind", bind)
+            check_local("cluster.bind", bind)
         })
     });
     let api = config.api.enable.then_some(config.api.bind.0);
@@ -45,7 +45,7 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
         logging::check(&config.log, Path::new(folder)),
         telemetry::check(config),
         cluster,
-        api.map_or(Ok(()), |address| is_local("api.bind", address)),
+        api.map_or(Ok(()), |address| check_local("api.bind", address)),
         ApiKeys::new(config, [0; 32]).map(drop),
         Integration::new(config, 1, [])
             .map(drop)
@@ -54,9 +54,9 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
     let sockets = config.listening().map(|listener| {
         let key = format!("{}.bind", listener.path());
         match &listener.config.bind {
-            ListenAddress::Internet(address) => is_local(&key, *address),
+            ListenAddress::Internet(address) => check_local(&key, *address),
             ListenAddress::Unix(path) => {
-                has_folder(&key, Path::new(path))?;
+                check_parent_directory(&key, Path::new(path))?;
                 listeners::socket(listener, folder).map(drop)
             }
         }
@@ -84,8 +84,8 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
     found
 }
 
-/// Whether the folder exists or can be made. Nothing is left behind.
-fn can_make(folder: &Path) -> std::io::Result<()> {
+/// Checks that the directory exists or can be created, and removes what the check created.
+fn check_creatable(folder: &Path) -> std::io::Result<()> {
     let missing = folder.ancestors().take_while(|folder| !folder.exists());
     let missing: Vec<_> = missing.collect();
     let made = fs::create_dir_all(folder);
@@ -96,15 +96,15 @@ fn can_make(folder: &Path) -> std::io::Result<()> {
     made
 }
 
-/// Whether the address is one of this machine.
-fn is_local(key: &str, address: SocketAddr) -> anyhow::Result<()> {
+/// Checks that the address belongs to this machine.
+fn check_local(key: &str, address: SocketAddr) -> anyhow::Result<()> {
     let mut any_port = address;
     any_port.set_port(0);
     let bound = UdpSocket::bind(any_port).map(drop);
     bound.with_context(|| format!("`{key}`: can't listen on {address}"))
 }
 
-fn has_folder(key: &str, socket: &Path) -> anyhow::Result<()> {
+fn check_parent_directory(key: &str, socket: &Path) -> anyhow::Result<()> {
     let folder = socket.parent().unwrap_or(socket);
     if folder == Path::new(RUNTIME_FOLDER) {
         return Ok(());

@@ -1,20 +1,19 @@
-//! Which processor each shard runs on.
+//! Assigns CPUs to shards.
 
 use anyhow::bail;
 use broker_config::NodeConfig;
 use broker_config::value::{Auto, CpuList};
 use tracing::warn;
 
-/// One processor of so many is left to the kernel, the store and the control side by default.
+/// By default, one CPU in this many is reserved for the kernel, the store and the control plane.
 const PROCESSORS_PER_RESERVED: usize = 16;
 
-/// Which processors shards have.
+/// The CPUs of the shards.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Assignment {
     /// The processor of each shard, in the order of the shards.
     pub(crate) shards: Vec<usize>,
-    /// Those without a shard that shards may use while they have little to do. None if the operator includes CPUs: then
-    /// shards stay where they were put.
+    /// CPUs without a shard, to which lightly loaded shards may move. Empty if `node.cpus` is set.
     pub(crate) free: Vec<usize>,
     /// Whether shards are pinned to their processors.
     pub(crate) is_pinned: bool,
@@ -26,43 +25,45 @@ pub(crate) fn assign_here(node: &NodeConfig) -> anyhow::Result<Assignment> {
     // The standard library reads the quotas of cgroup v1 and v2, ancestors included, and rounds down.
     let usable = std::thread::available_parallelism().map_or(usize::MAX, usize::from);
     let quota = (usable < available.len()).then_some(usable);
-    Ok(assign(node, &available)?.within(quota, node))
+    Ok(assign(node, &available)?.with_quota(quota, node))
 }
 
-/// Gives each shard its processor.
+/// Assigns a CPU to each shard.
 ///
-/// `available` are those that the process may use. With more shards than processors some share one.
-/// Unless the operator names the processors, or wants as many shards as there are, some processors
-/// are left free: the first ones, which serve most interrupts.
+/// `available` is the process's affinity set. Shards share CPUs if there are too few. Unless the
+/// configuration needs them, the first CPUs, which handle most interrupts, stay free.
 pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<Assignment> {
-    let named: Option<Vec<usize>> = match &node.cpus {
+    let explicit: Option<Vec<usize>> = match &node.cpus {
         Auto::Auto => None,
         Auto::Of(CpuList(cpus)) => Some(cpus.iter().map(|cpu| usize::from(*cpu)).collect()),
     };
-    let strange = named.iter().flatten().find(|cpu| !available.contains(cpu));
-    if let Some(cpu) = strange {
+    let unavailable = explicit
+        .iter()
+        .flatten()
+        .find(|cpu| !available.contains(cpu));
+    if let Some(cpu) = unavailable {
         bail!(
             "`node.cpus` includes CPU {cpu}, which this process may not use; it may use {available:?}"
         );
     }
     let unreserved = &available[reserved(available.len())..];
-    let shards = match (node.shards, &named) {
-        (Auto::Auto, Some(named)) => named.len(),
+    let shards = match (node.shards, &explicit) {
+        (Auto::Auto, Some(explicit)) => explicit.len(),
         (Auto::Auto, None) => unreserved.len(),
         (Auto::Of(shards), _) => usize::from(shards),
     };
     let shards = shards.min(wire_message::SHARDS_MAX);
-    let is_named = named.is_some();
-    let chosen = match named {
-        Some(named) => named,
+    let is_explicit = explicit.is_some();
+    let chosen = match explicit {
+        Some(explicit) => explicit,
         None if shards <= unreserved.len() => unreserved.to_vec(),
         None => available.to_vec(),
     };
     // Without a free CPU, other threads and interrupts must share one with a shard, and the kernel balances that better.
-    let is_pinned = is_named || shards < available.len().max(2);
+    let is_pinned = is_explicit || shards < available.len().max(2);
     let shards: Vec<usize> = chosen.into_iter().cycle().take(shards).collect();
     let free = available.iter().copied();
-    let free = free.filter(|cpu| !is_named && !shards.contains(cpu));
+    let free = free.filter(|cpu| !is_explicit && !shards.contains(cpu));
     Ok(Assignment {
         free: free.collect(),
         shards,
@@ -73,7 +74,7 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
 impl Assignment {
     /// Counts a CPU quota as that many processors, unless the operator names them. The process shares the machine then,
     /// and pinned shards of several containers would all choose the same processors.
-    fn within(mut self, quota: Option<usize>, node: &NodeConfig) -> Self {
+    fn with_quota(mut self, quota: Option<usize>, node: &NodeConfig) -> Self {
         if let (Some(quota), Auto::Auto) = (quota, &node.cpus) {
             if node.shards == Auto::Auto {
                 self.shards.truncate(quota - reserved(quota));
@@ -84,16 +85,16 @@ impl Assignment {
         self
     }
 
-    /// Where the control side runs, so that it leaves shards alone: at the free processors, or anywhere (none are named) if
-    /// there are fewer than threads that check passwords.
-    pub(crate) fn beside_shards(&self, checking: u8) -> Vec<usize> {
-        let is_enough = self.free.len() >= usize::from(checking);
+    /// The CPUs for the control plane: the free ones. Empty, meaning unrestricted, if there are
+    /// fewer of them than authentication threads.
+    pub(crate) fn control_cpus(&self, auth_threads: u8) -> Vec<usize> {
+        let is_enough = self.free.len() >= usize::from(auth_threads);
         self.free.iter().copied().filter(|_| is_enough).collect()
     }
 }
 
-/// Has the calling thread run at these processors, if any are named, and the threads that it starts from here on.
-pub(crate) fn keep_to(processors: &[usize]) {
+/// Sets the affinity of this thread and its future children, unless `processors` is empty.
+pub(crate) fn restrict_affinity(processors: &[usize]) {
     if !processors.is_empty()
         && let Err(error) = shard_runtime::set_affinity(processors)
     {
@@ -139,8 +140,8 @@ mod tests {
         assert_eq!(shards(31).len(), 30);
         assert_eq!(shards(64), (4..64).collect::<Vec<_>>());
         let assigned = assign(&node("auto", "auto"), &[0, 2, 5]).unwrap();
-        let places = [1, 2].map(|checking| assigned.beside_shards(checking));
-        assert_eq!(places, [vec![0], vec![]]);
+        let control = [1, 2].map(|auth_threads| assigned.control_cpus(auth_threads));
+        assert_eq!(control, [vec![0], vec![]]);
         assert_eq!((assigned.shards, assigned.free), (vec![2, 5], vec![0]));
     }
 
@@ -158,7 +159,7 @@ mod tests {
             ("auto", "1-6", Some(4), (6, 0, true)),
         ] {
             let node = node(shards, cpus);
-            let found = assign(&node, &available).unwrap().within(quota, &node);
+            let found = assign(&node, &available).unwrap().with_quota(quota, &node);
             let found = (found.shards.len(), found.free.len(), found.is_pinned);
             assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
         }
@@ -172,7 +173,7 @@ mod tests {
             assigned.free.is_empty(),
             "they were to run there and nowhere else"
         );
-        assert!(assigned.beside_shards(1).is_empty());
+        assert!(assigned.control_cpus(1).is_empty());
     }
 
     #[test]
@@ -182,13 +183,13 @@ mod tests {
     }
 
     #[test]
-    fn shards_take_turns_on_few_processors() {
+    fn shards_share_cpus_when_there_are_too_few() {
         assert_eq!(shards("5", "auto", &[0, 1]), [0, 1, 0, 1, 0]);
         assert_eq!(shards("3", "\"0,1\"", &[0, 1]), [0, 1, 0]);
     }
 
     #[test]
-    fn a_processor_that_is_not_ours_is_refused() {
+    fn an_unavailable_cpu_is_refused() {
         let error = assign(&node("auto", "\"0,9\""), &[0, 1])
             .unwrap_err()
             .to_string();

@@ -1,4 +1,4 @@
-//! The folder for what the broker keeps.
+//! The data directory.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
@@ -7,17 +7,27 @@ use std::path::Path;
 use anyhow::Context as _;
 use tracing::warn;
 
-/// Makes the folder, so that a wrong path shows at once and not when something is to be kept. Messages and passwords are
-/// in it: a new one is for the broker's user only.
+/// Creates the directory at startup, so that a wrong path fails early. A new directory is private
+/// to the broker's user, because it holds messages and password hashes.
 pub(crate) fn prepare(path: &str) -> anyhow::Result<()> {
     let mut private = DirBuilder::new();
     let made = private.recursive(true).mode(0o700).create(path);
     made.with_context(|| format!("`node.data_dir`: create the directory {path}"))
 }
 
-/// Tells the operator if a folder of his is open to everybody on the machine.
-pub(crate) fn look(folder: &str) {
-    if is_open(Path::new(folder)) {
+/// Replaces `file` by a rename, so that readers never see a partial write. Does not sync.
+pub(crate) fn write_atomically(file: &Path, content: &[u8]) -> std::io::Result<()> {
+    if let Some(folder) = file.parent() {
+        fs::create_dir_all(folder)?;
+    }
+    let temporary = file.with_extension("new");
+    fs::write(&temporary, content)?;
+    fs::rename(temporary, file)
+}
+
+/// Warns if all local users can enter the directory.
+pub(crate) fn warn_if_exposed(folder: &str) {
+    if is_world_accessible(Path::new(folder)) {
         warn!(
             code = "data_dir_open",
             folder, "The data directory is readable by every user of this machine"
@@ -25,12 +35,12 @@ pub(crate) fn look(folder: &str) {
     }
 }
 
-/// Whether everybody gets there: nobody does whom a folder above does not let through.
-fn is_open(folder: &Path) -> bool {
-    let lets_through =
+/// Whether all users have search permission on the directory and each of its ancestors.
+fn is_world_accessible(folder: &Path) -> bool {
+    let is_searchable =
         |folder: &Path| fs::metadata(folder).is_ok_and(|it| it.permissions().mode() & 0o001 != 0);
-    let whole = folder.canonicalize();
-    whole.is_ok_and(|whole| whole.ancestors().all(lets_through))
+    let absolute = folder.canonicalize();
+    absolute.is_ok_and(|absolute| absolute.ancestors().all(is_searchable))
 }
 
 #[cfg(test)]
@@ -40,22 +50,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_folder_is_for_nobody_else_and_an_old_one_stays_as_it_is() {
-        // Not below a folder that is closed, as one of the user's own may be.
-        let place = tempfile::tempdir_in("/tmp").unwrap();
-        let set = |mode| fs::set_permissions(place.path(), Permissions::from_mode(mode)).unwrap();
+    fn a_new_directory_is_private_and_an_existing_one_keeps_its_mode() {
+        // `TMPDIR` may be below a private directory.
+        let root = tempfile::tempdir_in("/tmp").unwrap();
+        let set = |mode| fs::set_permissions(root.path(), Permissions::from_mode(mode)).unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         set(0o755);
-        let data = place.path().join("new/data");
+        let data = root.path().join("new/data");
         prepare(data.to_str().unwrap()).unwrap();
         assert_eq!(mode(&data), 0o700);
-        assert!(!is_open(&data));
+        assert!(!is_world_accessible(&data));
         fs::set_permissions(&data, Permissions::from_mode(0o755)).unwrap();
-        assert!(!is_open(&data), "the one above is closed");
-        prepare(place.path().to_str().unwrap()).unwrap();
-        assert_eq!(mode(place.path()), 0o755);
-        assert!(is_open(place.path()));
+        assert!(!is_world_accessible(&data), "the one above is closed");
+        prepare(root.path().to_str().unwrap()).unwrap();
+        assert_eq!(mode(root.path()), 0o755);
+        assert!(is_world_accessible(root.path()));
         set(0o750);
-        assert!(!is_open(place.path()));
+        assert!(!is_world_accessible(root.path()));
     }
 }

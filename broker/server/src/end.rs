@@ -1,4 +1,4 @@
-//! The end of the broker: its clients, then its place in the cluster, then its shards.
+//! Graceful shutdown: disconnect clients, leave the cluster, stop the shards.
 
 use core::pin::pin;
 use core::time::Duration;
@@ -12,38 +12,38 @@ use tracing::info;
 
 use crate::signals::Signals;
 
-/// What the shards may take beyond their grace before they are ended by force.
+/// Time beyond the grace period before the shards are halted.
 const GRACE_MARGIN: Duration = Duration::from_secs(2);
 
-/// What shards that are ended by force and their store may take before the process ends under them.
+/// Time that halted shards and the store get before the process exits.
 const HALT_TIME: Duration = Duration::from_secs(1);
 
-/// How often to look whether the clients have gone.
-const LOOK: Duration = Duration::from_millis(5);
+/// Interval at which to check whether all clients have disconnected.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Why the end is not the one that was asked for.
+/// The error message of a forced shutdown.
 pub(crate) const BY_SECOND_SIGNAL: &str = "stopped immediately by a second signal";
 
-/// What an end in peace needs.
-pub(crate) struct End<'a> {
+/// The state needed for a graceful shutdown.
+pub(crate) struct Shutdown<'a> {
     pub(crate) stop: &'a StopSignal,
-    /// Time that clients get.
+    /// The grace period for clients.
     pub(crate) grace: Duration,
     /// The shards' threads.
     pub(crate) ended: &'a mut JoinHandle<Result<(), EndError>>,
-    /// A second signal ends everything at once.
+    /// A second signal forces the shutdown.
     pub(crate) signals: &'a mut Signals,
 }
 
-impl End<'_> {
-    /// Ends the shards, and leaves the cluster as soon as they have no clients: what those have published is acknowledged
-    /// when the other nodes have it, and they give up a node that leaves.
-    pub(crate) async fn come(self, control: &Control) -> anyhow::Result<()> {
+impl Shutdown<'_> {
+    /// Stops the shards, and leaves the cluster once they have no clients. Leaving earlier would
+    /// strand publishes whose acknowledgements depend on other nodes.
+    pub(crate) async fn execute(self, control: &Control) -> anyhow::Result<()> {
         let stop = self.stop;
         let mut stopped = pin!(self.stop_shards());
         let early = tokio::select! {
             result = &mut stopped => Some(result),
-            () = without_clients(stop) => None,
+            () = until_clients_gone(stop) => None,
         };
         control.leave_cluster().await;
         match early {
@@ -70,19 +70,19 @@ impl End<'_> {
             }
         };
         self.stop.halt();
-        // Whatever they say now, the end is not the one that was asked for.
+        // The shutdown has failed regardless of their result.
         _ = timeout(HALT_TIME, self.ended).await;
         bail!(reason)
     }
 }
 
-async fn without_clients(stop: &StopSignal) {
+async fn until_clients_gone(stop: &StopSignal) {
     while !stop.are_clients_gone() {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The end of the shards' threads as a result of ours.
+/// Flattens the result of joining the shard threads.
 pub(crate) fn joined(result: Result<Result<(), EndError>, JoinError>) -> anyhow::Result<()> {
     Ok(result.context("wait for the shards")??)
 }

@@ -1,4 +1,4 @@
-//! From the configuration to the gateways of listeners.
+//! Builds protocol gateways from the configuration.
 
 mod coap;
 mod lwm2m;
@@ -13,7 +13,7 @@ use shard_runtime::{GatewayTransport, SharedDtls};
 ///
 /// # Errors
 ///
-/// In one sentence which gateway's settings cannot be used, and why.
+/// If the gateway's settings are invalid.
 pub(crate) fn transport(
     config: &ListenerGateway,
     dtls: Option<SharedDtls>,

@@ -1,4 +1,4 @@
-//! From the configuration to listeners: at the start, and again while the broker runs.
+//! Builds listener settings from the configuration, at startup and on reload.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,22 +16,21 @@ use shard_uring::{DatagramSettings, KeepAlive, ListenerSettings};
 
 use crate::reset_secret::reset_secret;
 
-/// Where the numbers of groups stand.
+/// The system's group database.
 const GROUPS: &str = "/etc/group";
 
-/// Receive buffer in the kernel of a shard's socket for UDP, unless the operator chose one: a few milliseconds of
-/// a fast network. Full: the kernel drops datagrams, and clients send again.
+/// Default kernel receive buffer of a shard's UDP socket: a few milliseconds of a fast network.
+/// Full: the kernel drops datagrams, and clients retransmit.
 const UDP_RECEIVE_BYTES: u32 = 8 << 20;
 
-/// Bytes of the headers of IPv6 and UDP, which are part of what networks limit; IPv4's is shorter.
+/// Size of the IPv6 and UDP headers, which count against the MTU. IPv4 needs less.
 const HEADERS_BYTES: u16 = 48;
 
-/// What the listeners of a configuration are to be, those included that are disabled; `transports` are those of the
-/// enabled ones.
+/// The desired state of every listener. `transports` has one entry per enabled listener.
 ///
 /// # Errors
 ///
-/// In one sentence which of them can't be, and why.
+/// If a listener's socket settings are invalid.
 pub(crate) fn plans(
     config: &Config,
     transports: Vec<TransportSettings>,
@@ -51,11 +50,11 @@ pub(crate) fn plans(
     config.listeners.0.iter().map(plan).collect()
 }
 
-/// Where a listener listens, and how; `data_dir` has what must outlast the process.
+/// The socket settings of a listener. `data_dir` holds the QUIC stateless reset secret.
 ///
 /// # Errors
 ///
-/// In one sentence what is wrong with it.
+/// If the Unix group is unknown, or the secret cannot be read or created.
 pub(crate) fn socket(listener: &Listener, data_dir: &str) -> anyhow::Result<SocketSettings> {
     let config = &listener.config;
     let path = match &config.bind {
@@ -77,7 +76,7 @@ pub(crate) fn socket(listener: &Listener, data_dir: &str) -> anyhow::Result<Sock
                     let secret = reset_secret(Path::new(data_dir))?;
                     SocketSettings::Quic(Box::new(quic(config, options, *address, secret)))
                 }
-                None => internet(config, *address).into(),
+                None => tcp(config, *address).into(),
             });
         }
         ListenAddress::Unix(path) => path,
@@ -95,7 +94,7 @@ pub(crate) fn socket(listener: &Listener, data_dir: &str) -> anyhow::Result<Sock
     }))
 }
 
-fn internet(listener: &ListenerConfig, address: SocketAddr) -> ListenerSettings {
+fn tcp(listener: &ListenerConfig, address: SocketAddr) -> ListenerSettings {
     let options = &listener.tcp_options;
     ListenerSettings {
         backlog: options.backlog,
@@ -155,13 +154,13 @@ fn quic(
     }
 }
 
-/// Bytes of a kernel's buffer, if the operator chose them.
+/// The size of a socket buffer, if it is configured.
 fn buffer_bytes(size: Auto<ByteCount>) -> Option<u32> {
     let ByteCount(bytes) = size.chosen()?;
     u32::try_from(bytes).ok()
 }
 
-/// The number of a group that is named or numbered.
+/// Resolves a group name or numeric ID.
 fn group_number(group: &str) -> anyhow::Result<u32> {
     if let Ok(number) = group.parse() {
         return Ok(number);
@@ -169,8 +168,8 @@ fn group_number(group: &str) -> anyhow::Result<u32> {
     let groups = std::fs::read_to_string(GROUPS).with_context(|| format!("read {GROUPS}"))?;
     let number = groups.lines().find_map(|line| {
         let mut fields = line.split(':');
-        let is_it = fields.next() == Some(group);
-        fields.nth(1).filter(|_| is_it)?.parse().ok()
+        let is_match = fields.next() == Some(group);
+        fields.nth(1).filter(|_| is_match)?.parse().ok()
     });
     number.with_context(|| format!("there is no group `{group}` in {GROUPS}"))
 }

@@ -1,4 +1,4 @@
-//! The log: where it goes, how it looks, which records it takes.
+//! Log outputs, formats and filters.
 
 mod file;
 mod files;
@@ -28,15 +28,15 @@ use levels::Levels;
 pub(crate) use levels::level_filter;
 use throttle::Throttle;
 
-/// One of those who are given records.
-type Taker = Box<dyn Layer<Registry> + Send + Sync>;
+/// A log output.
+type LogLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
-/// Starts the log, and gives what changes its level, and what is to be dropped last if there are files. Records that pass go to
-/// `tap` as well.
+/// Installs the global subscriber, with `tap` as an extra output. Returns the handle for changing
+/// levels and, with file logging, a guard that flushes on drop.
 ///
 /// # Errors
 ///
-/// In one sentence why the file can't be written.
+/// If the log file cannot be opened.
 pub(crate) fn start(
     config: &LogConfig,
     data_dir: &Path,
@@ -44,26 +44,26 @@ pub(crate) fn start(
 ) -> anyhow::Result<(LogLevels, Option<LogFileGuard>)> {
     let levels = Levels::of(config.level);
     let (filter, handle) = reload::Layer::new(levels.targets());
-    let mut written = Vec::new();
+    let mut outputs = Vec::new();
     if config.console.enable {
         let color = io::stderr().is_terminal();
-        written.push(taker(config.format, color, io::stderr));
+        outputs.push(format_layer(config.format, color, io::stderr));
     }
     let unwritten = Arc::new(AtomicU64::new(0));
     let mut guard = None;
     if config.file.enable {
         let files = Files::open(&config.file, data_dir).context("`log.file`")?;
         let started = LogFile::start(files, Arc::clone(&unwritten));
-        let (file, last_records) = started.context("`log.file`")?;
-        written.push(taker(config.format, false, file));
-        guard = Some(last_records);
+        let (file, flush_guard) = started.context("`log.file`")?;
+        outputs.push(format_layer(config.format, false, file));
+        guard = Some(flush_guard);
     }
     let throttle = Throttle::default();
-    let left_out = throttle.clone();
-    let mut takers = vec![written.with_filter(throttle).boxed()];
-    takers.extend(tap.map(Layer::boxed));
+    let throttled = throttle.clone();
+    let mut layers = vec![outputs.with_filter(throttle).boxed()];
+    layers.extend(tap.map(Layer::boxed));
     tracing_subscriber::registry()
-        .with(takers)
+        .with(layers)
         .with(filter)
         .init();
     let levels = Arc::new(Mutex::new(levels));
@@ -75,26 +75,26 @@ pub(crate) fn start(
                 .unwrap_or_else(PoisonError::into_inner)
                 .to_string()
         }),
-        change: Arc::new(move |wanted| {
-            let wanted: Levels = wanted.parse()?;
+        change: Arc::new(move |requested| {
+            let requested: Levels = requested.parse()?;
             handle
-                .reload(wanted.targets())
+                .reload(requested.targets())
                 .map_err(|error| error.to_string())?;
             let mut held = levels.lock().unwrap_or_else(PoisonError::into_inner);
-            *held = wanted;
+            *held = requested;
             tracing::info!(code = "log_level_changed", level = %*held, "Log level changed");
             Ok(())
         }),
-        dropped_records: Arc::new(move || left_out.left_out() + unwritten.load(Ordering::Relaxed)),
+        dropped_records: Arc::new(move || throttled.dropped() + unwritten.load(Ordering::Relaxed)),
     };
     Ok((log_levels, guard))
 }
 
-/// Whether the log could be written to files where the configuration wants them.
+/// Checks that the configured log file is writable.
 ///
 /// # Errors
 ///
-/// In one sentence why not.
+/// If it is not.
 pub(crate) fn check(config: &LogConfig, data_dir: &Path) -> anyhow::Result<()> {
     if config.file.enable {
         Files::check(&config.file, data_dir).context("`log.file`")?;
@@ -106,7 +106,7 @@ pub(crate) fn check(config: &LogConfig, data_dir: &Path) -> anyhow::Result<()> {
 ///
 /// # Errors
 ///
-/// In one sentence which file is in the way.
+/// If the new path or one of its rotations is not a Skein log.
 pub(crate) fn check_change(
     before: &LogConfig,
     after: &LogConfig,
@@ -119,8 +119,8 @@ pub(crate) fn check_change(
     Ok(())
 }
 
-/// Who writes records in their form.
-fn taker<W>(format: LogFormat, color: bool, writer: W) -> Taker
+/// Creates a layer that formats records and writes them to `writer`.
+fn format_layer<W>(format: LogFormat, color: bool, writer: W) -> LogLayer
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {

@@ -1,9 +1,7 @@
-//! The binary `skein`: parse the command line, read the configuration, wire everything up, and stop
-//! in order when told to.
+//! The `skein` binary: parses the command line, then runs the broker or a management command.
 //!
-//! `run.rs` tells the story of a run from start to end; every other file is one of its steps. The
-//! commands beside `run` are in `broker/cli`. A mistake of the operator or a refusal of the machine is
-//! one sentence on standard error and exit code 1.
+//! `run.rs` covers the broker's lifecycle, and the other modules are its steps. All other commands
+//! are in `broker/cli`. A startup error prints one message to standard error and exits with code 1.
 #![allow(
     clippy::disallowed_methods,
     reason = "the one place that reads the process's environment, clock and folders"
@@ -61,7 +59,7 @@ fn main() -> ExitCode {
         Ok(outcome) => outcome.into(),
         Err(error) => {
             let error = broker_config::scrubbed(&format!("{error:#}"));
-            // Nobody is left to tell if this fails too.
+            // There is nowhere to report a failure of stderr.
             let _ = writeln!(Escaped::new(io::stderr()), "skein: {error}");
             ExitCode::FAILURE
         }
@@ -130,16 +128,16 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             out,
             errors,
         ),
-        Command::Watch(whom) => broker_cli::watch(&whom, environment(), out, errors),
+        Command::Watch(arguments) => broker_cli::watch(&arguments, environment(), out, errors),
     };
     match written.and_then(|outcome| out.flush().map(|()| outcome)) {
-        // Whoever reads, `head` for one, has seen enough.
+        // The reader, such as `head`, closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Outcome::Done),
         other => Ok(other?),
     }
 }
 
-/// The process's environment, as far as it is text.
+/// The environment variables that are valid Unicode.
 fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))

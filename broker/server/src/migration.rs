@@ -1,4 +1,4 @@
-//! What someone is told who starts Skein with the settings of another broker.
+//! Hints for users who start Skein with another broker's configuration.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use tracing::warn;
 
 use crate::environment;
 
-/// Adds to the refusal of a configuration whose format `file` has, if it is another broker's.
+/// Appends a migration hint to `error` if `file` has another broker's format.
 pub(crate) fn with_hint(error: anyhow::Error, file: Option<&Path>) -> anyhow::Error {
     match file.and_then(broker_migrate::migration_hint) {
         Some(hint) => anyhow!("{error}\n{hint}"),

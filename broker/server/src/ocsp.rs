@@ -1,5 +1,5 @@
-//! OCSP responses for the certificates of listeners that want them: fetched on a thread of their own, kept in the
-//! data folder, and taken up from there like any other file that certificates are made from.
+//! Fetches OCSP responses for stapling in the background. They are cached in the data directory,
+//! where the certificate watcher picks them up.
 
 use core::hash::{Hash as _, Hasher as _};
 use core::time::Duration;
@@ -14,44 +14,45 @@ use shard_tls::{OcspQuery, OcspValidity, file_label};
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
 
+use crate::data_dir::write_atomically;
 use crate::pki_http;
 
 /// The folder below the data folder.
 const FOLDER: &str = "ocsp";
 
-/// What stands in the configuration for the responder that a certificate names.
-const NAMED: &str = "auto";
+/// The setting that selects the responder named in the certificate.
+const AUTO: &str = "auto";
 
-/// Bytes of the largest answer that is read.
-const ANSWER_BYTES_MAX: u64 = 64 << 10;
+/// Maximum size of a response.
+const RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
-/// Time from a failure to the next attempt.
-const AGAIN: Duration = Duration::from_mins(5);
+/// Delay after a failure, and the minimum time between fetches.
+const RETRY_DELAY: Duration = Duration::from_mins(5);
 
-/// Time from a response to the next, if the responder says no end or a very early one.
-const USUAL: Duration = Duration::from_hours(1);
+/// Refresh interval for a response without a usable `nextUpdate`.
+const REFRESH_INTERVAL: Duration = Duration::from_hours(1);
 
-/// A response that somebody wants to have.
+/// A certificate that needs an OCSP response.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Wanted {
-    /// The file of the certificate, and of its issuer's.
+pub(crate) struct OcspTarget {
+    /// The file with the certificate and its issuer.
     chain: PathBuf,
-    /// When that was written: a new certificate needs a new response.
-    stamp: Option<SystemTime>,
+    /// The file's modification time: a new certificate needs a new response.
+    modified: Option<SystemTime>,
     responder: String,
-    /// Where the response goes.
+    /// The cache file for the response.
     pub(crate) file: PathBuf,
 }
 
-impl Wanted {
-    /// A response for the certificate in `chain`, from the place that the configuration names.
+impl OcspTarget {
+    /// Creates the target for the certificate in `chain`.
     ///
     /// # Errors
     ///
-    /// If nobody can be asked about this certificate.
+    /// If the chain is unusable, or no responder is known.
     pub(crate) fn new(chain: &Path, responder: &str, data_dir: &Path) -> anyhow::Result<Self> {
-        let question = OcspQuery::new(chain)?;
-        if responder == NAMED && question.responder().is_none() {
+        let query = OcspQuery::new(chain)?;
+        if responder == AUTO && query.responder().is_none() {
             bail!("{} names no OCSP responder", file_label(chain));
         }
         let mut name = DefaultHasher::new();
@@ -59,133 +60,127 @@ impl Wanted {
         let file = format!("{:016x}.der", name.finish());
         Ok(Self {
             chain: chain.to_owned(),
-            stamp: None,
+            modified: None,
             responder: responder.to_owned(),
             file: data_dir.join(FOLDER).join(file),
         })
     }
 
-    /// The same for the certificate that is there now.
-    fn stamped(self) -> Self {
+    /// Records the current modification time of the certificate file.
+    fn with_mtime(self) -> Self {
         let data = fs::metadata(&self.chain);
         Self {
-            stamp: data.and_then(|data| data.modified()).ok(),
+            modified: data.and_then(|data| data.modified()).ok(),
             ..self
         }
     }
 
-    /// Makes sure that there is a response; returns when to come back.
+    /// Fetches a response unless the cached one is fresh. Returns the next refresh time.
     fn fetch(&self) -> anyhow::Result<SystemTime> {
-        let question = OcspQuery::new(&self.chain)?;
+        let query = OcspQuery::new(&self.chain)?;
         let now = SystemTime::now();
-        // From before a restart, perhaps.
-        if let Ok(known) = fs::read(&self.file)
-            && let Ok(validity) = question.check(&known, now)
+        // The cache survives restarts.
+        if let Ok(cached) = fs::read(&self.file)
+            && let Ok(validity) = query.check(&cached, now)
         {
-            let next = next(validity, now);
+            let next = refresh_time(validity, now);
             if next > now {
                 return Ok(next);
             }
         }
-        let address = match (&*self.responder, question.responder()) {
-            (NAMED, Some(named)) => named,
-            (NAMED, None) => bail!("the certificate names no responder"),
+        let address = match (&*self.responder, query.responder()) {
+            (AUTO, Some(named)) => named,
+            (AUTO, None) => bail!("the certificate names no responder"),
             (address, _) => address,
         };
-        let answer =
-            ask(address, &question.request()).with_context(|| format!("request {address}"))?;
-        let validity = question
-            .check(&answer, now)
+        let response = post_request(address, &query.request())
+            .with_context(|| format!("request {address}"))?;
+        let validity = query
+            .check(&response, now)
             .context("invalid OCSP response")?;
-        self.keep(&answer)
+        write_atomically(&self.file, &response)
             .with_context(|| format!("write {}", self.file.display()))?;
         info!(code = "ocsp_fetched", certificate = %file_label(&self.chain), "OCSP response fetched");
-        Ok(next(validity, now).max(now + AGAIN))
-    }
-
-    /// Whole or not at all.
-    fn keep(&self, answer: &[u8]) -> std::io::Result<()> {
-        if let Some(folder) = self.file.parent() {
-            fs::create_dir_all(folder)?;
-        }
-        let new = self.file.with_extension("new");
-        fs::write(&new, answer)?;
-        fs::rename(new, &self.file)
+        Ok(refresh_time(validity, now).max(now + RETRY_DELAY))
     }
 }
 
-fn ask(address: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
+fn post_request(address: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     pki_http::post(
         address,
         "application/ocsp-request",
         request,
-        ANSWER_BYTES_MAX,
+        RESPONSE_BYTES_MAX,
     )
 }
 
-/// When half of a response's time is over.
-fn next(validity: OcspValidity, now: SystemTime) -> SystemTime {
+/// The midpoint of a response's validity period.
+fn refresh_time(validity: OcspValidity, now: SystemTime) -> SystemTime {
     let OcspValidity { since, until } = validity;
     let half = until.and_then(|until| until.duration_since(since).ok());
-    half.map_or(now + USUAL, |time| since + time / 2)
+    half.map_or(now + REFRESH_INTERVAL, |time| since + time / 2)
 }
 
-/// What came of asking: when to come back, or why there is no response.
-type Answer = (Wanted, Result<SystemTime, String>);
+/// The next refresh time of a target, or the error.
+type FetchResult = (OcspTarget, Result<SystemTime, String>);
 
-/// Who asks, now and then.
+/// Schedules OCSP fetches.
 #[derive(Debug, Default)]
-pub(crate) struct Fetcher {
-    /// When to ask next, and whether the last time went well.
-    known: BTreeMap<Wanted, (SystemTime, bool)>,
-    asking: Option<JoinHandle<Vec<Answer>>>,
+pub(crate) struct OcspFetcher {
+    /// The next fetch time of each target, and whether its last fetch succeeded.
+    known: BTreeMap<OcspTarget, (SystemTime, bool)>,
+    task: Option<JoinHandle<Vec<FetchResult>>>,
 }
 
-impl Fetcher {
-    /// Asks about what is due, in the background. Call it every few seconds with all that is wanted.
-    pub(crate) async fn look(&mut self, wanted: impl Iterator<Item = Wanted>) {
-        if let Some(asking) = self.asking.take_if(|asking| asking.is_finished())
-            && let Ok(answers) = asking.await
+impl OcspFetcher {
+    /// Starts the fetches that are due. Call it every few seconds with all current targets.
+    pub(crate) async fn poll(&mut self, targets: impl Iterator<Item = OcspTarget>) {
+        if let Some(task) = self.task.take_if(|task| task.is_finished())
+            && let Ok(results) = task.await
         {
-            for (wanted, answer) in answers {
-                self.note(wanted, answer);
+            for (target, result) in results {
+                self.record(target, result);
             }
         }
-        if self.asking.is_some() {
+        if self.task.is_some() {
             return;
         }
-        let wanted: Vec<_> = wanted.map(Wanted::stamped).collect();
-        self.known.retain(|known, _| wanted.contains(known));
+        let targets: Vec<_> = targets.map(OcspTarget::with_mtime).collect();
+        self.known.retain(|known, _| targets.contains(known));
         let now = SystemTime::now();
-        let is_due = |wanted: &Wanted| self.known.get(wanted).is_none_or(|(next, _)| *next <= now);
-        let due: Vec<_> = wanted.into_iter().filter(is_due).collect();
+        let is_due =
+            |target: &OcspTarget| self.known.get(target).is_none_or(|(next, _)| *next <= now);
+        let due: Vec<_> = targets.into_iter().filter(is_due).collect();
         if due.is_empty() {
             return;
         }
-        self.asking = Some(tokio::task::spawn_blocking(move || {
-            let ask = |wanted: Wanted| {
-                let answer = wanted.fetch();
-                (wanted, answer.map_err(|error| format!("{error:#}")))
+        self.task = Some(tokio::task::spawn_blocking(move || {
+            let fetch_one = |target: OcspTarget| {
+                let result = target.fetch();
+                (target, result.map_err(|error| format!("{error:#}")))
             };
-            due.into_iter().map(ask).collect()
+            due.into_iter().map(fetch_one).collect()
         }));
     }
 
-    fn note(&mut self, wanted: Wanted, answer: Result<SystemTime, String>) {
-        let went_well = self.known.get(&wanted).is_none_or(|(_, well)| *well);
-        let (next, well) = match answer {
+    fn record(&mut self, target: OcspTarget, result: Result<SystemTime, String>) {
+        let last_succeeded = self
+            .known
+            .get(&target)
+            .is_none_or(|(_, succeeded)| *succeeded);
+        let (next, succeeded) = match result {
             Ok(next) => (next, true),
             Err(error) => {
-                let certificate = file_label(&wanted.chain);
-                if went_well {
+                let certificate = file_label(&target.chain);
+                if last_succeeded {
                     warn!(code = "ocsp_not_fetched", %certificate, error, "Could not fetch an OCSP response; the last one is stapled until it expires");
                 } else {
                     debug!(code = "ocsp_still_missing", %certificate, error, "Still no OCSP response");
                 }
-                (SystemTime::now() + AGAIN, false)
+                (SystemTime::now() + RETRY_DELAY, false)
             }
         };
-        self.known.insert(wanted, (next, well));
+        self.known.insert(target, (next, succeeded));
     }
 }
 
@@ -194,15 +189,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_response_is_renewed_when_half_of_its_time_is_over() {
+    fn a_response_is_refreshed_halfway_through_its_validity() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_hours(500_000);
         let hours = Duration::from_hours;
         let validity = |until| OcspValidity {
             since: now - hours(10),
             until,
         };
-        assert_eq!(next(validity(Some(now + hours(30))), now), now + hours(10));
-        assert_eq!(next(validity(Some(now + hours(2))), now), now - hours(4));
-        assert_eq!(next(validity(None), now), now + hours(1));
+        assert_eq!(
+            refresh_time(validity(Some(now + hours(30))), now),
+            now + hours(10)
+        );
+        assert_eq!(
+            refresh_time(validity(Some(now + hours(2))), now),
+            now - hours(4)
+        );
+        assert_eq!(refresh_time(validity(None), now), now + hours(1));
     }
 }

@@ -1,5 +1,4 @@
-//! The configuration read again while the broker runs: listeners, users, rules and bans follow it, everything
-//! else waits for the next start.
+//! Applies configuration changes at run time. Settings that cannot be reloaded wait for a restart.
 
 mod accounts;
 mod changes;
@@ -31,53 +30,53 @@ use self::report::{Report, changed_listeners};
 use crate::access::Access;
 use crate::api_keys::ApiKeys;
 use crate::listeners::plans;
-use crate::ocsp::Fetcher;
-use crate::revocation_lists::ListFetcher;
-use crate::transports::{Certificates, LOOK_INTERVAL, transports};
+use crate::ocsp::OcspFetcher;
+use crate::revocation_lists::CrlFetcher;
+use crate::transports::{Certificates, POLL_INTERVAL, transports};
 use crate::{access, cluster, environment, startup_log, telemetry};
 
-/// What can change while the broker runs.
+/// The reloadable state of a running broker.
 pub(crate) struct Reload {
-    /// Where the configuration is read from, if from anywhere but the environment.
+    /// The configuration file, if any.
     file: Option<PathBuf>,
-    /// What the broker was started with.
+    /// The values at startup.
     started: Vec<Effective>,
-    /// That of the log, unless somebody has changed it until the next start.
+    /// The configured log level, which a temporary override may hide.
     log_level: String,
-    /// What the file said when it was read last: changes are built on that, whatever the file says by now.
+    /// The file as of the last reload. Run-time changes build on this, not on later edits.
     written: Written,
-    /// What holds, but for what waits for the next start.
+    /// The configuration last applied, including values that wait for a restart.
     config: Config,
-    /// What decides about clients.
+    /// Authentication, authorization and bans.
     access: Access,
     api_keys: ApiKeys,
     certificates: Certificates,
     integration: Integration,
-    fetcher: Fetcher,
-    list_fetcher: ListFetcher,
+    ocsp_fetcher: OcspFetcher,
+    crl_fetcher: CrlFetcher,
     /// None while they are being changed.
     listeners: Option<Listeners>,
     /// Whether the broker was started without a cluster.
-    is_alone: bool,
-    /// The cluster's values that were put in force last.
+    is_standalone: bool,
+    /// The cluster's values that were last applied.
     shared: Option<Changes>,
     /// The text that a change last wrote to `changes.json`, and its parsed form.
     stored: Option<(String, Changes)>,
     /// The keys that this node has brought into a cluster with another configuration.
-    brought: Vec<String>,
+    inherited: Vec<String>,
 }
 
-/// What becomes of users, rules, bans and keys in files that the configuration names.
+/// Whether to reread the user, ACL, ban and API key files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Named {
-    /// They are read again.
-    Read,
-    /// They stay as they were read, unless the configuration has something new to say of them.
-    Stay,
+enum Reread {
+    /// Always.
+    Always,
+    /// Only if their settings changed.
+    IfChanged,
 }
 
 impl Reload {
-    /// What was read from `file`, and what was made of it.
+    /// Takes ownership of the components that startup built from `loaded`.
     pub(crate) fn new(
         file: Option<&Path>,
         loaded: &Loaded,
@@ -95,18 +94,17 @@ impl Reload {
             api_keys,
             certificates,
             integration,
-            fetcher: Fetcher::default(),
-            list_fetcher: ListFetcher::default(),
+            ocsp_fetcher: OcspFetcher::default(),
+            crl_fetcher: CrlFetcher::default(),
             listeners,
-            is_alone: loaded.config.cluster.key_file.is_empty(),
+            is_standalone: loaded.config.cluster.key_file.is_empty(),
             shared: None,
             stored: None,
-            brought: Vec::new(),
+            inherited: Vec::new(),
         }
     }
 
-    /// Reads certificates again when their files change, and everything when somebody wants it: by SIGHUP or
-    /// through the control endpoint.
+    /// Watches certificate files, and serves SIGHUP and configuration requests from the API.
     pub(crate) async fn run(
         mut self,
         control: &Control,
@@ -115,45 +113,47 @@ impl Reload {
     ) -> ! {
         let streams = self.config.stream_definitions();
         control.broker().set_streams(streams).await;
-        let mut look = tokio::time::interval(LOOK_INTERVAL);
+        let mut ticker = tokio::time::interval(POLL_INTERVAL);
         loop {
             tokio::select! {
-                _ = look.tick() => {
-                    self.fetcher.look(self.certificates.wanted()).await;
+                _ = ticker.tick() => {
+                    self.ocsp_fetcher.poll(self.certificates.ocsp_targets()).await;
                     if self.certificates.renew(false) {
                         self.change_cluster(control);
                     }
-                    control.set_certificates(self.certificates.ends());
-                    self.list_fetcher.look(self.certificates.lists()).await;
+                    control.set_certificates(self.certificates.expiry_times());
+                    self.crl_fetcher.poll(self.certificates.crl_caches()).await;
                     self.certificates.write_secrets();
-                    self.tidy().await;
+                    self.close_drained_listeners().await;
                 }
                 _ = hangups.recv() => drop(Box::pin(self.serve(ConfigAction::Read, control)).await),
-                // Whoever went away needs no answer.
+                // The requester may have gone away.
                 Some(request) = requests.recv() => drop(request.answer.send(Box::pin(self.serve(request.action, control)).await)),
             }
         }
     }
 
-    /// Closes what closed listeners had left open for their clients, once those have gone.
-    async fn tidy(&mut self) {
-        let untidy = self.listeners.take_if(|listeners| listeners.is_draining());
-        let Some(mut listeners) = untidy else { return };
-        let tidy = move || {
-            let tidied = listeners.close_drained();
-            (listeners, tidied)
+    /// Closes the sockets of stopped listeners once their last clients have left.
+    async fn close_drained_listeners(&mut self) {
+        let draining = self.listeners.take_if(|listeners| listeners.is_draining());
+        let Some(mut listeners) = draining else {
+            return;
         };
-        if let Ok((listeners, tidied)) = tokio::task::spawn_blocking(tidy).await {
+        let close = move || {
+            let result = listeners.close_drained();
+            (listeners, result)
+        };
+        if let Ok((listeners, result)) = tokio::task::spawn_blocking(close).await {
             self.listeners = Some(listeners);
-            if let Err(error) = tidied {
+            if let Err(error) = result {
                 warn!(code = "sockets_left_open", %error, "Could not close the sockets of stopped listeners");
             }
         }
     }
 
-    /// A configuration that was read, as far as it can hold before the next start, and what is new in it.
-    fn compared(&self, config: Config, values: &[Effective]) -> anyhow::Result<(Config, Report)> {
-        // Zones are as they were at the start, so listeners can name no others. So is the data folder.
+    /// Keeps the running values of sections that need a restart, and reports what changed.
+    fn reconcile(&self, config: Config, values: &[Effective]) -> anyhow::Result<(Config, Report)> {
+        // Zones and the data directory are fixed at startup.
         let (node, zones) = (self.config.node.clone(), self.config.zones.clone());
         let weight = config.node.weight;
         let node = NodeConfig { weight, ..node };
@@ -174,15 +174,15 @@ impl Reload {
         };
         let report = Report {
             changed: changed_listeners(&self.config, &config),
-            waiting: changes::waiting(&self.started, values),
+            needs_restart: changes::needs_restart(&self.started, values),
             ..Report::default()
         };
         Ok((config, report))
     }
 
-    /// What decides about clients, as a configuration says. Many users take a while.
-    async fn read_access(&self, config: &Config, named: Named) -> anyhow::Result<Access> {
-        if named == Named::Stay && access::agree(config, &self.config) {
+    /// Loads access control on a blocking thread, because a large user file is slow to read.
+    async fn read_access(&self, config: &Config, reread: Reread) -> anyhow::Result<Access> {
+        if reread == Reread::IfChanged && access::agree(config, &self.config) {
             return Ok(self.access.clone());
         }
         let config = config.clone();
@@ -193,19 +193,19 @@ impl Reload {
         read.await?
     }
 
-    /// Has the first users be there, if they have not been yet.
-    async fn begin(&self, config: &Config) -> anyhow::Result<()> {
+    /// Imports the bootstrap users, unless that was done before.
+    async fn bootstrap_users(&self, config: &Config) -> anyhow::Result<()> {
         let (config, dynamic) = (config.clone(), self.access.access_chain.dynamic.clone());
         tokio::task::spawn_blocking(move || access::begin(&config, &dynamic.users)).await?
     }
 
-    /// API keys, if they are to be read.
-    fn read_keys(&self, config: &Config, named: Named) -> anyhow::Result<Option<Keys>> {
-        let is_read = named == Named::Read || config.api.key_file != self.config.api.key_file;
+    /// Loads the API keys; `None` if they need no reload.
+    fn read_keys(&self, config: &Config, reread: Reread) -> anyhow::Result<Option<Keys>> {
+        let is_read = reread == Reread::Always || config.api.key_file != self.config.api.key_file;
         is_read.then(|| self.api_keys.read(config)).transpose()
     }
 
-    /// Has everything follow the configuration as its file says it now.
+    /// Rereads the configuration file and applies it.
     async fn reload(&mut self, control: &Control) -> anyhow::Result<Report> {
         // A key that was deleted from its file is revoked even if the rest fails, which also reports an error here.
         if let Ok(keys) = self.api_keys.read(&self.config) {
@@ -215,15 +215,16 @@ impl Reload {
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.check_streams(&loaded.config)?;
-        self.follow(loaded, None, Named::Read, control).await
+        self.apply(loaded, None, Reread::Always, control).await
     }
 
-    /// Has everything follow a configuration, or nothing if a part can't. Its catalog may be `prepared` already.
-    async fn follow(
+    /// Applies a configuration, or fails without applying it. Its catalog may be `prepared`
+    /// already.
+    async fn apply(
         &mut self,
         loaded: Loaded,
         prepared: Option<Catalog>,
-        named: Named,
+        reread: Reread,
         control: &Control,
     ) -> anyhow::Result<Report> {
         let Loaded {
@@ -232,8 +233,8 @@ impl Reload {
             written,
             access_lists,
         } = loaded;
-        let (config, report) = self.compared(config, &values)?;
-        let api_keys = self.read_keys(&config, named)?;
+        let (config, report) = self.reconcile(config, &values)?;
+        let api_keys = self.read_keys(&config, reread)?;
         let catalog = match prepared {
             Some(catalog) => Ok(catalog),
             None => self.integration.prepare(&config).await,
@@ -244,8 +245,8 @@ impl Reload {
         let (transports, certificates) = transports(&config, Some(&self.certificates))?;
         let has_plans = !report.changed.is_empty();
         let planned = has_plans.then(|| plans(&config, transports)).transpose()?;
-        let mut access = self.read_access(&config, named).await?;
-        self.begin(&config).await?;
+        let mut access = self.read_access(&config, reread).await?;
+        self.bootstrap_users(&config).await?;
         if !Arc::ptr_eq(&access.policy, &self.access.policy) {
             access.access_chain.inherit(&self.access.access_chain);
         }
@@ -255,9 +256,9 @@ impl Reload {
             let before = Arc::clone(&self.access.policy);
             let access_chain = access.access_chain.clone();
             control.change_access(Some(before), access_chain).await;
-            let changed = self.change(plans).await;
+            let changed = self.change_listeners(plans).await;
             if changed.is_err() {
-                self.decide(control).await;
+                self.activate_access(control).await;
             }
             let bound = changed?;
             for name in &report.changed {
@@ -265,14 +266,14 @@ impl Reload {
             }
             control.set_listeners(bound);
         }
-        telemetry::follow(&self.config, &config, control)?;
+        telemetry::apply(&self.config, &config, control)?;
         self.api_keys.live.set_accounts(accounts);
         self.api_keys.live.set_access_lists(access_lists);
         self.certificates = certificates;
         (self.config, self.written) = (config, written);
         let former = mem::replace(&mut self.access, access);
-        self.decide(control).await;
-        replace(former, self.access.clone());
+        self.activate_access(control).await;
+        retire_access(former, self.access.clone());
         if let Some(api_keys) = api_keys {
             self.api_keys.ring.replace(api_keys);
         }
@@ -286,26 +287,29 @@ impl Reload {
             changed.map_err(|problem| anyhow!("`log.level`: {problem}"))?;
             self.log_level = log_level;
         }
-        control.set_pending_config(&report.waiting, &values);
-        control.set_config(changes::in_force(&self.started, values));
+        control.set_pending_config(&report.needs_restart, &values);
+        control.set_config(changes::effective_values(&self.started, values));
         Ok(report)
     }
 
-    /// Has this node say and do about others what the configuration says.
+    /// Applies the discovery, weight and TLS settings of the cluster.
     fn change_cluster(&self, control: &Control) {
         let (config, certificates) = (&self.config, self.certificates.cluster());
         let tls = cluster::tls(config, certificates);
         control.change_cluster(cluster::discovery(config), config.node.weight, tls);
     }
 
-    /// Has [`Self::access`] decide about clients.
-    async fn decide(&self, control: &Control) {
+    /// Activates [`Self::access`].
+    async fn activate_access(&self, control: &Control) {
         let access_chain = self.access.access_chain.clone();
         control.change_access(None, access_chain).await;
     }
 
-    /// Changes the listeners, which takes a while, without holding this thread up.
-    async fn change(&mut self, plans: Vec<ListenerPlan>) -> anyhow::Result<Vec<BoundListener>> {
+    /// Reconfigures the listeners on a blocking thread.
+    async fn change_listeners(
+        &mut self,
+        plans: Vec<ListenerPlan>,
+    ) -> anyhow::Result<Vec<BoundListener>> {
         let mut listeners = self
             .listeners
             .take()
@@ -322,22 +326,22 @@ impl Reload {
     }
 }
 
-/// Frees what decided about clients, without holding this thread up: with many users that takes a while.
-fn let_go(access: Access) {
+/// Drops `access` on a blocking thread, because freeing many users is slow.
+fn drop_in_background(access: Access) {
     drop(tokio::task::spawn_blocking(move || drop(access)));
 }
 
-/// The same, and tells what files say anew.
-fn replace(former: Access, present: Access) {
+/// Logs the differences and drops `former`, on a blocking thread.
+fn retire_access(former: Access, present: Access) {
     drop(tokio::task::spawn_blocking(move || {
         if !Arc::ptr_eq(&former.policy, &present.policy) {
-            tell_amendments(&former, &present);
+            log_access_changes(&former, &present);
         }
     }));
 }
 
-/// Who changes a file leaves no other trace here.
-fn tell_amendments(former: &Access, present: &Access) {
+/// File edits bypass the audit log, so this is their only record.
+fn log_access_changes(former: &Access, present: &Access) {
     let policies = (&*former.policy, &*present.policy);
     let chains = (&*former.access_chain.chain, &*present.access_chain.chain);
     for (what, diff) in [

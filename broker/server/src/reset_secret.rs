@@ -1,4 +1,5 @@
-//! The secret by which QUIC clients learn that a broker which was killed has lost them: kept in the data folder.
+//! The QUIC stateless reset secret. It is persisted, so that a restarted broker can reset old
+//! connections.
 
 use std::fs;
 use std::io;
@@ -11,7 +12,7 @@ use shard_runtime::ResetSecret;
 /// Its name in the data folder.
 const FILE: &str = "quic.reset";
 
-/// Reads the secret, or makes one if there is none that can be used.
+/// Loads the secret, or generates one if the file is missing or damaged.
 ///
 /// # Errors
 ///
@@ -20,7 +21,7 @@ pub(crate) fn reset_secret(data_dir: &Path) -> anyhow::Result<ResetSecret> {
     let path = data_dir.join(FILE);
     match fs::read(&path).map(<[u8; 32]>::try_from) {
         Ok(Ok(secret)) => return Ok(ResetSecret(secret)),
-        // Half of one helps nobody, and a new one costs clients from before no more than their own patience.
+        // Replace a damaged file. Old connections then time out instead of being reset.
         Ok(Err(_)) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
@@ -38,13 +39,13 @@ mod tests {
 
     #[test]
     fn the_secret_stays_the_same_until_its_file_is_damaged() {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let first = reset_secret(folder.path()).expect("the folder is there");
         assert_eq!(reset_secret(folder.path()).ok(), Some(first));
         let file = folder.path().join(FILE);
         let mode = fs::metadata(&file).expect("it was written").permissions();
         assert_eq!(mode.mode() & 0o777, 0o600);
-        fs::write(&file, b"half").expect("there is room");
+        fs::write(&file, b"half").expect("the write succeeds");
         let second = reset_secret(folder.path()).expect("the folder is there");
         assert_ne!(second, first);
         assert_eq!(reset_secret(folder.path()).ok(), Some(second));
@@ -52,7 +53,7 @@ mod tests {
 
     #[test]
     fn a_folder_that_is_not_there_is_an_error_that_names_the_file() {
-        let folder = tempfile::tempdir().expect("there is room");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let error = reset_secret(&folder.path().join("nowhere")).expect_err("no folder");
         assert!(
             format!("{error:#}").contains("nowhere/quic.reset"),

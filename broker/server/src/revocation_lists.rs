@@ -1,5 +1,5 @@
-//! Revocation lists of those who certify clients: fetched from where certificates name them, on a thread of their own, kept in the
-//! data folder, and taken up from there like any other file that certificates are judged by.
+//! Fetches CRLs from the distribution points of client certificates in the background. They are
+//! cached in the data directory, where the certificate watcher picks them up.
 
 #[cfg(test)]
 mod tests;
@@ -17,24 +17,25 @@ use shard_tls::{CrlDownloadError, CrlSource};
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
 
+use crate::data_dir::write_atomically;
 use crate::pki_http;
 
 /// The folder below the data folder.
 const FOLDER: &str = "crl";
 
-/// Bytes of the largest list that is read.
+/// Maximum size of a CRL.
 const LIST_BYTES_MAX: u64 = 16 << 20;
 
 /// Time from a failure to the next attempt.
-const AGAIN: Duration = Duration::from_mins(1);
+const RETRY_DELAY: Duration = Duration::from_mins(1);
 
-/// Time for all lists that are due. The others come in the next round.
+/// Time budget of one round of fetches. Remaining CRLs wait for the next round.
 const ROUND: Duration = Duration::from_mins(1);
 
-/// Time after which a failure is news again, and longer than lists wait for their successors.
-const FORGOTTEN: Duration = Duration::from_hours(8 * 24);
+/// How long an attempt is remembered; longer than any refresh interval.
+const ATTEMPT_TTL: Duration = Duration::from_hours(8 * 24);
 
-/// Where the lists of a listener are kept.
+/// The cache directory of a listener.
 pub(crate) fn folder(data_dir: &Path, listener: &str) -> PathBuf {
     let mut name = DefaultHasher::new();
     listener.hash(&mut name);
@@ -43,88 +44,88 @@ pub(crate) fn folder(data_dir: &Path, listener: &str) -> PathBuf {
         .join(format!("{:016x}", name.finish()))
 }
 
-/// The lists of one listener.
+/// The CRL cache of one listener.
 #[derive(Clone, Debug)]
-pub(crate) struct Lists {
+pub(crate) struct CrlCache {
     pub(crate) listener: String,
     pub(crate) folder: PathBuf,
-    /// Time from a list to its successor.
+    /// The refresh interval.
     pub(crate) interval: Duration,
-    /// Lists at the most. Full: no further ones are fetched, and the log says so.
+    /// Maximum number of CRLs. Full: no new ones are fetched, and a warning is logged.
     pub(crate) capacity: usize,
     /// CRLs that clients' certificates name and that the listener has not loaded.
     pub(crate) missing: BTreeSet<CrlSource>,
 }
 
-/// What became of a list the last time.
+/// The last fetch of a CRL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Attempt {
     at: SystemTime,
-    went_well: bool,
+    succeeded: bool,
 }
 
-/// What became of lists, by their files; for a listener that wants too many, of its folder.
+/// Attempts by cache file. An entry for a cache directory records its "cache full" warning.
 type Attempts = BTreeMap<PathBuf, Attempt>;
 
-/// Who fetches them, now and then.
+/// Schedules CRL fetches.
 #[derive(Debug, Default)]
-pub(crate) struct ListFetcher {
+pub(crate) struct CrlFetcher {
     attempts: Attempts,
-    working: Option<JoinHandle<Attempts>>,
+    task: Option<JoinHandle<Attempts>>,
 }
 
-impl ListFetcher {
-    /// Fetches what is due, in the background. Call it every few seconds with all listeners that want lists.
-    pub(crate) async fn look(&mut self, listeners: Vec<Lists>) {
-        if let Some(working) = self.working.take_if(|working| working.is_finished()) {
-            self.attempts = working.await.unwrap_or_default();
+impl CrlFetcher {
+    /// Starts the fetches that are due. Call it every few seconds with the caches of all listeners.
+    pub(crate) async fn poll(&mut self, listeners: Vec<CrlCache>) {
+        if let Some(task) = self.task.take_if(|task| task.is_finished()) {
+            self.attempts = task.await.unwrap_or_default();
         }
-        if self.working.is_some() || listeners.is_empty() {
+        if self.task.is_some() || listeners.is_empty() {
             return;
         }
         let mut attempts = core::mem::take(&mut self.attempts);
         let now = SystemTime::now();
-        attempts.retain(|_, attempt| attempt.at + FORGOTTEN > now);
-        self.working = Some(tokio::task::spawn_blocking(move || {
+        attempts.retain(|_, attempt| attempt.at + ATTEMPT_TTL > now);
+        self.task = Some(tokio::task::spawn_blocking(move || {
             let end = Instant::now() + ROUND;
             for lists in &listeners {
-                lists.renew(&mut attempts, end);
+                lists.refresh(&mut attempts, end);
             }
             attempts
         }));
     }
 }
 
-impl Lists {
+impl CrlCache {
     /// Fetches what is due and what is missing, until `end`.
-    fn renew(&self, attempts: &mut Attempts, end: Instant) {
-        let kept = CrlSource::cached(&self.folder);
-        let new = self.missing.difference(&kept);
-        // Those that are there go on being renewed.
-        let wanted: Vec<_> = kept.iter().chain(new).collect();
-        if wanted.len() > self.capacity {
-            self.tell_full(attempts);
+    fn refresh(&self, attempts: &mut Attempts, end: Instant) {
+        let cached = CrlSource::cached(&self.folder);
+        let new = self.missing.difference(&cached);
+        // Cached CRLs take priority over new ones.
+        let sources: Vec<_> = cached.iter().chain(new).collect();
+        if sources.len() > self.capacity {
+            self.warn_full(attempts);
         }
-        for source in wanted.into_iter().take(self.capacity) {
+        for source in sources.into_iter().take(self.capacity) {
             let (file, now) = (source.file(&self.folder), SystemTime::now());
             let last = attempts.get(&file).copied();
-            // One that ended before its successor was due is missing, too.
+            // A CRL that expires before its refresh counts as missing too.
             let pause = |last: Attempt| {
-                if last.went_well && !self.missing.contains(source) {
+                if last.succeeded && !self.missing.contains(source) {
                     self.interval
                 } else {
-                    AGAIN
+                    RETRY_DELAY
                 }
             };
             if last.is_some_and(|last| now < last.at + pause(last)) || Instant::now() > end {
                 continue;
             }
             let fetched = fetch(source, &file, now);
-            let went_well = fetched.is_ok();
+            let succeeded = fetched.is_ok();
             if let Err(error) = fetched {
                 let (listener, from) = (&self.listener, source.addresses().next());
                 let error = format!("{error:#}");
-                if last.is_none_or(|last| last.went_well) {
+                if last.is_none_or(|last| last.succeeded) {
                     warn!(
                         code = "crl_not_fetched",
                         listener,
@@ -139,17 +140,17 @@ impl Lists {
                     );
                 }
             }
-            attempts.insert(file, Attempt { at: now, went_well });
+            attempts.insert(file, Attempt { at: now, succeeded });
         }
     }
 
-    /// Once in a while.
-    fn tell_full(&self, attempts: &mut Attempts) {
-        let told = Attempt {
+    /// Warns that the cache is full, without repeating the warning.
+    fn warn_full(&self, attempts: &mut Attempts) {
+        let warning = Attempt {
             at: SystemTime::now(),
-            went_well: false,
+            succeeded: false,
         };
-        if attempts.insert(self.folder.clone(), told).is_none() {
+        if attempts.insert(self.folder.clone(), warning).is_none() {
             let (listener, capacity) = (&self.listener, self.capacity);
             warn!(
                 code = "crl_cache_full",
@@ -161,7 +162,7 @@ impl Lists {
     }
 }
 
-/// Makes sure that `file` has the latest list.
+/// Updates `file` from the first distribution point that serves a valid CRL.
 fn fetch(source: &CrlSource, file: &Path, now: SystemTime) -> anyhow::Result<()> {
     let former = fs::read(file).ok();
     let mut outcome = Err(anyhow!("there is no distribution point"));
@@ -170,7 +171,7 @@ fn fetch(source: &CrlSource, file: &Path, now: SystemTime) -> anyhow::Result<()>
             pki_http::get(address, LIST_BYTES_MAX).with_context(|| format!("request {address}"));
         outcome = list.and_then(
             |answer| match source.check(&answer, former.as_deref(), now) {
-                // Not every copy is made at the same time.
+                // A mirror may lag behind.
                 Err(CrlDownloadError::Older) => Ok(former.clone().unwrap_or_default()),
                 checked => checked.with_context(|| format!("invalid CRL from {address}")),
             },
@@ -179,12 +180,12 @@ fn fetch(source: &CrlSource, file: &Path, now: SystemTime) -> anyhow::Result<()>
             break;
         }
     }
-    let is_over =
+    let is_expired =
         |former: &Vec<u8>| source.check(former, None, now) == Err(CrlDownloadError::Expired);
     match outcome {
-        // What is written is read by the listener, whose tickets are void then.
+        // Write only on a change: a reload invalidates the listener's session tickets.
         Ok(list) if former.as_ref() != Some(&list) => {
-            keep(file, &list).with_context(|| format!("write {}", file.display()))?;
+            write_atomically(file, &list).with_context(|| format!("write {}", file.display()))?;
             info!(
                 code = "crl_fetched",
                 from = source.addresses().next(),
@@ -194,21 +195,11 @@ fn fetch(source: &CrlSource, file: &Path, now: SystemTime) -> anyhow::Result<()>
         }
         Ok(_) => Ok(()),
         Err(error) => {
-            // It leaves its place to others. Whoever needs it makes it missing again.
-            if former.as_ref().is_some_and(is_over) {
+            // Evict an expired CRL. It is fetched again when a client needs it.
+            if former.as_ref().is_some_and(is_expired) {
                 _ = fs::remove_file(file);
             }
             Err(error)
         }
     }
-}
-
-/// Whole or not at all.
-fn keep(file: &Path, list: &[u8]) -> std::io::Result<()> {
-    if let Some(folder) = file.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    let new = file.with_extension("new");
-    fs::write(&new, list)?;
-    fs::rename(new, file)
 }

@@ -1,4 +1,4 @@
-//! A run of the broker, from the configuration to the exit code.
+//! The broker's lifecycle, from loading the configuration to the exit code.
 
 use core::num::NonZeroUsize;
 use core::time::Duration;
@@ -30,7 +30,7 @@ use tracing::{error, info};
 use crate::api_keys::ApiKeys;
 use crate::cluster::Membership;
 use crate::cores::Assignment;
-use crate::end::{BY_SECOND_SIGNAL, End, joined};
+use crate::end::{BY_SECOND_SIGNAL, Shutdown, joined};
 use crate::reload::Reload;
 use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
@@ -43,8 +43,7 @@ use crate::{
 ///
 /// # Errors
 ///
-/// What keeps the broker from starting or broke it, in one sentence. If the log is for machines, the
-/// sentence goes there instead.
+/// If startup or a shard fails. With JSON logging to the console, the error is logged instead.
 pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let file = arguments.config.as_deref();
     let load = || {
@@ -55,10 +54,10 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let config = &loaded.config;
     let mut cores = cores::assign_here(&config.node)?;
     data_dir::prepare(&config.node.data_dir)?;
-    // The last records are sent when this function ends.
-    let (tap, _last_records) = telemetry::log_tap(config)?.unzip();
+    // The guards flush the log when this function returns.
+    let (tap, _export_guard) = telemetry::log_tap(config)?.unzip();
     let data_dir = Path::new(&config.node.data_dir);
-    let (log_levels, _last_lines) = logging::start(&config.log, data_dir, tap)?;
+    let (log_levels, _file_guard) = logging::start(&config.log, data_dir, tap)?;
     // An archive brings its configuration changes along.
     let restored = crate::restore::restore(file, config)
         .then(load)
@@ -67,10 +66,11 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         cores = cores::assign_here(&restored.config.node)?;
     }
     let loaded = restored.as_ref().unwrap_or(&loaded);
-    // The first thread keeps all processors of the process: whoever asks for them looks there.
+    // The main thread keeps its full affinity set, which `available_cores` reads.
     let ended = std::thread::scope(|scope| {
         let control = Builder::new().name("control".to_owned());
-        let control = control.spawn_scoped(scope, || turn_on(loaded, file, cores, log_levels));
+        let control =
+            control.spawn_scoped(scope, || control_thread(loaded, file, cores, log_levels));
         let control = control.context("start the control thread")?;
         control.join().unwrap_or_else(|panic| resume_unwind(panic))
     });
@@ -90,24 +90,24 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     }
 }
 
-/// Starts the control thread's runtime, which is this thread's, and serves on it.
-fn turn_on(
+/// The control thread: builds its tokio runtime and runs the broker on it.
+fn control_thread(
     loaded: &Loaded,
     file: Option<&Path>,
     cores: Assignment,
     log_levels: LogLevels,
 ) -> anyhow::Result<()> {
-    cores::keep_to(&cores.beside_shards(loaded.config.authentication_settings.threads));
+    cores::restrict_affinity(&cores.control_cpus(loaded.config.authentication_settings.threads));
     let node = node(&loaded.config);
     startup_log::starting(&node, file, &cores);
-    data_dir::look(&loaded.config.node.data_dir);
+    data_dir::warn_if_exposed(&loaded.config.node.data_dir);
     crate::migration::warn_of_variables();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("start the control thread")?;
     let result = runtime.block_on(serve(loaded, file, node, cores, log_levels));
-    // What still waits there waits for shards that were given up.
+    // Remaining blocking tasks wait for shards that did not stop.
     runtime.shutdown_background();
     result
 }
@@ -119,25 +119,25 @@ async fn serve(
     cores: Assignment,
     log_levels: LogLevels,
 ) -> anyhow::Result<()> {
-    // Before anything else, so that no signal finds the broker half built.
+    // Install handlers first, so that a signal cannot kill a half-started broker.
     let mut signals = Signals::catch().context("install signal handlers")?;
     let mut hangups = signal(SignalKind::hangup()).context("install signal handlers")?;
     let config = &loaded.config;
     let (transports, certificates) = transports(config, None)?;
     let membership = cluster::prepare(config, certificates.cluster()).await?;
-    let dynamic = dynamic(config, membership.as_ref())?;
+    let dynamic = open_database(config, membership.as_ref())?;
     let mut access = access::load(config, &dynamic, None)?;
     let api_keys = ApiKeys::new(config, random_bytes()?)?;
     let integration =
         Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
     access.access_chain.hooks = integration.plugins().access_hooks();
-    let decides = dynamic.wrap(
+    let policy = dynamic.wrap(
         access
             .access_chain
             .with_hooks(Arc::clone(&access.policy) as _),
     );
     let mut settings =
-        shards_settings(config, cores, transports, (decides, integration.rule_set()))?;
+        shards_settings(config, cores, transports, (policy, integration.rule_set()))?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));
     let Some(mut shards) = start_shards(settings, config, &mut signals).await? else {
         return Ok(());
@@ -146,23 +146,23 @@ async fn serve(
     let listeners = shards.take_listeners();
     node.listeners = listeners.iter().flat_map(Listeners::bound).collect();
     let (reload, mut reloads) = mpsc::channel(1);
-    let asking = (reload, access.access_chain.clone());
+    let hooks = (reload, access.access_chain.clone());
     let ports = membership.zip(shards.take_cluster());
-    let guarding = (&api_keys, certificates.endpoint(), &integration);
-    let started = control(config, node, log_levels, asking, guarding, &mut shards);
+    let api = (&api_keys, certificates.endpoint(), &integration);
+    let started = start_control(config, node, log_levels, hooks, api, &mut shards);
     let started = join_cluster(config, started.await, ports).await;
     let mut ended = tokio::task::spawn_blocking(move || shards.join());
     let control = match started {
         Ok(control) => control,
         Err(error) => {
             stop.halt();
-            // The reason for the end is the error that we have already.
+            // The startup error is the one to report.
             let _ = ended.await;
             return Err(error);
         }
     };
-    let decides = (access, api_keys, certificates);
-    let reload = Reload::new(file, loaded, decides, (listeners, integration.clone()));
+    let security = (access, api_keys, certificates);
+    let reload = Reload::new(file, loaded, security, (listeners, integration.clone()));
     integration.start(control.broker()).await;
     control.set_config(loaded.values.clone());
     tokio::select! {
@@ -175,8 +175,8 @@ async fn serve(
             control.set_ready(false);
             control.hand_over().await;
             integration.stop().await;
-            let end = End { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
-            end.come(&control).await
+            let end = Shutdown { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
+            end.execute(&control).await
         }
         result = &mut ended => {
             error!(code = "shard_ended", "A shard exited unexpectedly");
@@ -185,26 +185,26 @@ async fn serve(
     }
 }
 
-/// Starts the shards; none if a signal calls that off.
+/// Starts the shards; `None` if a signal cancels startup.
 async fn start_shards(
     settings: ShardsSettings,
     config: &Config,
     signals: &mut Signals,
 ) -> anyhow::Result<Option<Shards>> {
-    let called_off = Arc::new(AtomicBool::new(false));
-    let given_up = Arc::clone(&called_off);
+    let cancelled = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&cancelled);
     let mut started = tokio::task::spawn_blocking(move || {
-        // Shards choose their processors, and the store's threads have all.
-        cores::keep_to(&shard_runtime::available_cores());
-        Shards::start(&settings, &given_up)
+        // Shards pin themselves, and the store's threads may use every CPU.
+        cores::restrict_affinity(&shard_runtime::available_cores());
+        Shards::start(&settings, &flag)
     });
     let started = tokio::select! {
         started = &mut started => started,
         signal = signals.next() => {
             info!(code = "start_called_off", signal, "Skein is shutting down during startup; a second signal stops it immediately");
-            called_off.store(true, Ordering::Relaxed);
+            cancelled.store(true, Ordering::Relaxed);
             let grace = config.shutdown.grace_period.0;
-            return call_off(started, grace, signals).await.map(|()| None);
+            return await_cancelled(started, grace, signals).await.map(|()| None);
         }
     };
     let started = started.context("wait for the shards")?;
@@ -213,8 +213,11 @@ async fn start_shards(
         .map_err(|error| start_error(error, config))
 }
 
-/// What is changed while the broker runs. All nodes of a cluster have one secret.
-fn dynamic(config: &Config, membership: Option<&Membership>) -> anyhow::Result<DynamicAccess> {
+/// Opens the built-in database of users, ACL rules and bans. Cluster nodes share one secret.
+fn open_database(
+    config: &Config,
+    membership: Option<&Membership>,
+) -> anyhow::Result<DynamicAccess> {
     let mut dynamic =
         DynamicAccess::open(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
     if let Some(membership) = membership {
@@ -225,14 +228,14 @@ fn dynamic(config: &Config, membership: Option<&Membership>) -> anyhow::Result<D
     Ok(dynamic)
 }
 
-/// Waits until a start that is called off has ended. Nobody was served, so nothing can be lost.
-async fn call_off(
+/// Waits for a cancelled startup to finish. No client was served, so no data can be lost.
+async fn await_cancelled(
     started: JoinHandle<Result<Shards, StartError>>,
     grace: Duration,
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
     let ended = async {
-        // Whatever kept it from starting matters to nobody now.
+        // Startup errors no longer matter.
         if let Ok(Ok(shards)) = started.await {
             shards.stop_signal().halt();
             _ = tokio::task::spawn_blocking(move || shards.join()).await;
@@ -248,8 +251,8 @@ async fn call_off(
     }
 }
 
-/// Connects the control side with the running shards and opens the endpoint.
-async fn control(
+/// Starts the control plane and the API, connected to the running shards.
+async fn start_control(
     config: &Config,
     mut node: Node,
     log_levels: LogLevels,
@@ -322,7 +325,7 @@ async fn control(
         info!(code = "control_open", %address, port = address.port(), "API listener is open");
         api_keys.print_setup_link(config, scheme, address);
     } else {
-        api_keys.withdraw();
+        api_keys.remove_address_file();
     }
     Ok(control)
 }
@@ -341,7 +344,7 @@ const fn alarm_limits(config: &AlarmsConfig) -> AlarmLimits {
     }
 }
 
-/// Makes the process a node of its cluster, if it is to be one.
+/// Joins the cluster, if one is configured.
 async fn join_cluster(
     config: &Config,
     control: anyhow::Result<Control>,
@@ -368,7 +371,7 @@ fn node(config: &Config) -> Node {
     }
 }
 
-/// Names the key that an operator would change.
+/// Adds the relevant configuration key to a startup error.
 fn start_error(error: StartError, config: &Config) -> anyhow::Error {
     if let StartError::Store(reason) = error {
         return anyhow!("`node.data_dir`: {reason}");

@@ -1,4 +1,4 @@
-//! What the service manager that started the process, systemd for one, is told of it.
+//! Notifications to the service manager, such as systemd.
 
 use core::time::Duration;
 use std::io;
@@ -11,23 +11,23 @@ use sd_notify::NotifyState;
 use tokio::time::interval;
 use tracing::{info, warn};
 
-/// Clients are served from now on, or again. An operator who asks for the service's state is shown `status`.
+/// Reports readiness, with a `status` for `systemctl status`.
 pub(crate) fn ready(status: &str) {
-    // A status ends with its line.
+    // The protocol is line-based.
     let status = status.replace('\n', "; ");
-    tell(&[NotifyState::Ready, NotifyState::Status(&status)]);
+    send(&[NotifyState::Ready, NotifyState::Status(&status)]);
 }
 
-/// The configuration is being read again, until [`ready`].
+/// Reports a reload, which lasts until [`ready`].
 pub(crate) fn reloading() {
     if let Ok(now) = NotifyState::monotonic_usec_now() {
-        tell(&[NotifyState::Reloading, now]);
+        send(&[NotifyState::Reloading, now]);
     }
 }
 
-/// The process is about to end.
+/// Reports that shutdown has begun.
 pub(crate) fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    send(&[NotifyState::Stopping]);
 }
 
 /// Reports ready as soon as clients are admitted, and alive from then on.
@@ -36,27 +36,27 @@ pub(crate) async fn become_ready(config: &Config, control: &Control) -> ! {
     control.set_ready(true);
     info!(code = "broker_ready", "Skein is ready");
     ready("Serving clients");
-    show_life(control).await
+    feed_watchdog(control).await
 }
 
-/// Says that the broker is alive, four times as often as it has to, while all its shards answer. A shard that is stuck
-/// for so long that the service manager loses patience serves its clients sooner in a new process.
-async fn show_life(control: &Control) -> ! {
-    let patience = match sd_notify::watchdog_enabled() {
-        Some(patience) => patience,
+/// Sends four watchdog keep-alives per timeout while all shards respond, so that a stuck shard
+/// causes a restart.
+async fn feed_watchdog(control: &Control) -> ! {
+    let timeout = match sd_notify::watchdog_enabled() {
+        Some(timeout) => timeout,
         None => core::future::pending().await,
     };
-    let mut beat = interval((patience / 4).max(Duration::from_millis(1)));
+    let mut ticker = interval((timeout / 4).max(Duration::from_millis(1)));
     loop {
-        beat.tick().await;
+        ticker.tick().await;
         if control.are_shards_responsive().await {
-            tell(&[NotifyState::Watchdog]);
+            send(&[NotifyState::Watchdog]);
         }
     }
 }
 
-/// Tells nobody if nobody asked to be told.
-fn tell(state: &[NotifyState<'_>]) {
+/// Sends a notification and logs a failure. Does nothing without a service manager.
+fn send(state: &[NotifyState<'_>]) {
     if let Err(error) = notify(state) {
         warn!(code = "service_manager_not_told", %error, "Could not notify the service manager");
     }

@@ -1,4 +1,4 @@
-//! From the configuration to what the shards are started with.
+//! Builds the shards' settings from the configuration.
 
 use core::num::NonZeroUsize;
 use std::path::Path;
@@ -14,12 +14,11 @@ use shard_uring::{DriverSettings, IoBackend};
 use crate::cores::Assignment;
 use crate::listeners::socket;
 
-/// What the shards are started with, on `cores`; `transports` are those of the enabled listeners,
-/// and `access` decides about clients.
+/// The startup settings of the shards. `transports` has one entry per enabled listener.
 ///
 /// # Errors
 ///
-/// In one sentence which listener can't be, and why.
+/// If a listener's socket settings are invalid.
 pub(crate) fn shards_settings(
     config: &Config,
     cores: Assignment,
@@ -57,7 +56,7 @@ pub(crate) fn shards_settings(
     })
 }
 
-/// Bytes of memory that the process may use; `None`: any.
+/// The memory budget in bytes; `None` if unlimited.
 pub(crate) fn memory_budget(config: &Config) -> Option<u64> {
     match config.node.max_memory {
         Auto::Auto => broker_control::default_memory_budget(),
@@ -65,7 +64,7 @@ pub(crate) fn memory_budget(config: &Config) -> Option<u64> {
     }
 }
 
-/// Bytes of the disk that `folder` is on, or will be; `None` if the system does not say.
+/// The size of the file system that holds `folder` or its nearest existing ancestor.
 fn disk_bytes(folder: &Path) -> Option<u64> {
     let found = folder.ancestors().find_map(|folder| {
         let is_here = folder.as_os_str().is_empty();
@@ -75,7 +74,7 @@ fn disk_bytes(folder: &Path) -> Option<u64> {
     found.map(|disk| disk.blocks() * disk.fragment_size())
 }
 
-/// The store, in its folder below the one for everything that the broker keeps.
+/// The settings of the store, which lives in the data directory.
 fn store(config: &Config) -> StoreSettings {
     let readers = NonZeroUsize::new(config.store.reader_threads.into());
     StoreSettings {

@@ -1,4 +1,4 @@
-//! SIGTERM and SIGINT.
+//! Shutdown signals: SIGTERM and SIGINT.
 
 use std::io;
 
@@ -19,7 +19,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next of them, and gives its name.
+    /// Waits for a signal and returns its name.
     pub(crate) async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "SIGINT",

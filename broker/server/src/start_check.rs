@@ -1,4 +1,4 @@
-//! Whether a start would go well, as far as that can be told while the broker runs.
+//! Checks, while the broker runs, whether it could restart with a configuration.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -9,12 +9,11 @@ use broker_config::{Config, Effective};
 
 use crate::{access, cluster, cores, logging, telemetry, transports};
 
-/// The keys of addresses that are taken at a start and at no other time.
+/// The keys of addresses that are bound only at startup.
 const ADDRESSES: [&str; 2] = ["api.bind", "cluster.bind"];
 
-/// What would keep the broker from starting, a sentence each: looks at the processors, addresses and files that are
-/// taken up at a start and at no other time, and at what files say of zones, which are new at each start. `started`: the
-/// values with which the broker runs that is asked.
+/// Lists problems with the CPUs, addresses, files and zones that only startup uses. `started` holds
+/// the running broker's values, so that its own ports do not count as busy.
 pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
     let held = started
         .iter()
@@ -25,7 +24,9 @@ pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
     let cluster = cluster::keys(config).and_then(|keys| {
         // A host name is not resolved here: that could block the control thread.
         match (keys, &config.cluster.bind) {
-            (Some(_), HostPort::Address(address)) => is_free("cluster.bind", *address, &held),
+            (Some(_), HostPort::Address(address)) => {
+                check_bindable("cluster.bind", *address, &held)
+            }
             _ => Ok(()),
         }
     });
@@ -35,22 +36,22 @@ pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
         logging::check(&config.log, Path::new(&config.node.data_dir)),
         telemetry::check(config),
         cluster,
-        api.map_or(Ok(()), |it| is_free("api.bind", it, &held)),
-        transports::check_own(config),
+        api.map_or(Ok(()), |it| check_bindable("api.bind", it, &held)),
+        transports::check_api_and_cluster(config),
         access::check_files(config),
     ];
     let problems = checks.into_iter().filter_map(Result::err);
     problems.map(|problem| format!("{problem:#}")).collect()
 }
 
-/// Whether the broker could listen there, or does, with what it was started with.
-fn is_free(key: &str, mut address: SocketAddr, held: &[SocketAddr]) -> anyhow::Result<()> {
-    let wanted = address;
+/// Checks that `address` can be bound, or is one that the broker already holds.
+fn check_bindable(key: &str, mut address: SocketAddr, held: &[SocketAddr]) -> anyhow::Result<()> {
+    let configured = address;
     if held.contains(&address) {
         address.set_port(0);
     }
     let bound = TcpListener::bind(address).map(drop);
-    bound.with_context(|| format!("`{key}`: can't listen on {wanted}"))
+    bound.with_context(|| format!("`{key}`: can't listen on {configured}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What an operator reads when the broker starts.
+//! Log messages at startup.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use crate::access::anonymous;
 use crate::cores::Assignment;
 
-/// Who starts, on what.
+/// Logs the version, the configuration file and the CPU assignment.
 pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &Assignment) {
     let file = file.map_or_else(
         || "none, using defaults".to_owned(),
@@ -30,7 +30,7 @@ pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &Assignment) {
     info!(code = "shards_starting", shards = cores.shards.len(), cores = ?pinned_to, "Starting shards, one thread each");
 }
 
-/// What the machine allows.
+/// Logs the open file limit, and warns if the listeners could exceed it.
 pub(crate) fn limits(open_files: OpenFiles, config: &Config) {
     let OpenFiles { limit, connections } = open_files;
     info!(
@@ -41,7 +41,7 @@ pub(crate) fn limits(open_files: OpenFiles, config: &Config) {
     );
     let wanted = config
         .listening()
-        // QUIC has one file for all connections of a shard.
+        // QUIC uses one socket per shard, not per connection.
         .filter(|listener| listener.quic_options.is_none())
         .filter_map(|listener| listener.config.max_connections.finite());
     let wanted: u64 = wanted.map(u64::from).sum();
@@ -66,7 +66,7 @@ pub(crate) fn tenants(config: &Config) {
     }
 }
 
-/// Where clients connect, who can, and how to let others in.
+/// Logs the address and exposure of each listener.
 pub(crate) fn listeners(bound: &[BoundListener], config: &Config) {
     for listener in bound {
         self::listener(&listener.name, bound, config);
@@ -93,13 +93,13 @@ pub(crate) fn listeners(bound: &[BoundListener], config: &Config) {
     }
 }
 
-/// Whether the kernel could encrypt records, which is not made use of (decision 17).
+/// Whether the kernel offers kTLS, which Skein does not use (ADR 17).
 pub(crate) fn has_kernel_tls() -> bool {
     let protocols = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_available_ulp");
     protocols.is_ok_and(|protocols| protocols.split_whitespace().any(|name| name == "tls"))
 }
 
-/// The same for one listener that is open or has been closed.
+/// Logs that one listener is open or closed.
 pub(crate) fn listener(name: &str, bound: &[BoundListener], config: &Config) {
     let Some(open) = bound.iter().find(|bound| *bound.name == *name) else {
         info!(code = "listener_closed", name, "Listener is closed");
@@ -123,18 +123,21 @@ pub(crate) fn listener(name: &str, bound: &[BoundListener], config: &Config) {
             "Listener accepts local clients only"
         );
     } else {
-        reachable(name, listener, config);
+        warn_if_unauthenticated(name, listener, config);
     }
 }
 
-/// Who may connect from the network.
-fn reachable(name: &str, listener: &Listener, config: &Config) {
+/// Warns about a network listener that has no authentication.
+fn warn_if_unauthenticated(name: &str, listener: &Listener, config: &Config) {
     let is_restricted = config
         .authorization
         .sources
         .iter()
         .any(|source| source.enable);
-    let is_authenticated = config.authentication.iter().any(|way| way.enable);
+    let is_authenticated = config
+        .authentication
+        .iter()
+        .any(|authenticator| authenticator.enable);
     if listener.config.enable_authn && config.listeners_with_own_chain().any(|it| it == name) {
         return;
     }

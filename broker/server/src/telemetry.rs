@@ -1,46 +1,46 @@
-//! Who is told how the broker is without asking, as the configuration has it.
+//! Starts the configured `OpenTelemetry` and `StatsD` exporters.
 
 use anyhow::Context as _;
-use broker_config::value::StatsdForm as Form;
+use broker_config::value::StatsdFormat as Form;
 use broker_config::{Config, StatsdConfig};
 use broker_control::Control;
-use broker_telemetry::{Collector, LogTap, LogTapGuard, Resource, Statsd, StatsdForm};
+use broker_telemetry::{Collector, LogTap, LogTapGuard, Resource, Statsd, StatsdFormat};
 use wire_message::TopicFilter;
 
 use crate::access::trust;
 use crate::logging::level_filter;
 
-/// The collector of the configuration.
+/// Creates the OTLP client.
 fn collector(config: &Config) -> anyhow::Result<Collector> {
-    let told = &config.opentelemetry;
-    let is_secure = told.endpoint.starts_with("https:");
-    let trust = trust("opentelemetry", is_secure, [&told.cacertfile, "", ""])?;
+    let otlp = &config.opentelemetry;
+    let is_secure = otlp.endpoint.starts_with("https:");
+    let trust = trust("opentelemetry", is_secure, [&otlp.cacertfile, "", ""])?;
     let resource = Resource {
         node: config.node.name.clone(),
         version: env!("CARGO_PKG_VERSION"),
     };
-    let headers = told.headers.0.clone();
-    Ok(Collector::new(&told.endpoint, headers, &trust, &resource))
+    let headers = otlp.headers.0.clone();
+    Ok(Collector::new(&otlp.endpoint, headers, &trust, &resource))
 }
 
-/// Whether a collector could be told what it is to be told.
+/// Validates the OTLP settings, if an exporter is enabled.
 ///
 /// # Errors
 ///
-/// In one sentence which certificates can't be used.
+/// If the CA bundle is unusable.
 pub(crate) fn check(config: &Config) -> anyhow::Result<()> {
-    let told = &config.opentelemetry;
-    if told.logs.enable || told.metrics.enable || !told.trace_topics.0.is_empty() {
+    let otlp = &config.opentelemetry;
+    if otlp.logs.enable || otlp.metrics.enable || !otlp.trace_topics.0.is_empty() {
         collector(config)?;
     }
     Ok(())
 }
 
-/// What gives log records to the collector, if it is to have them.
+/// Starts OTLP log export, if it is enabled.
 ///
 /// # Errors
 ///
-/// In one sentence which certificates can't be used, or that there can't be another thread.
+/// If the CA bundle is unusable, or the thread cannot be spawned.
 pub(crate) fn log_tap(config: &Config) -> anyhow::Result<Option<(LogTap, LogTapGuard)>> {
     let logs = &config.opentelemetry.logs;
     if !logs.enable {
@@ -54,17 +54,17 @@ pub(crate) fn log_tap(config: &Config) -> anyhow::Result<Option<(LogTap, LogTapG
 ///
 /// # Errors
 ///
-/// In one sentence which certificates can't be used.
+/// If the CA bundle or a topic filter is invalid.
 pub(crate) fn start(config: &Config, control: &Control, is_change: bool) -> anyhow::Result<()> {
     let mut tasks = Vec::new();
     let metrics = &config.opentelemetry.metrics;
     if metrics.enable {
-        tasks.push(collector(config)?.tell_figures(control.broker(), metrics.interval.0));
+        tasks.push(collector(config)?.export_metrics(control.broker(), metrics.interval.0));
     }
     for text in &config.opentelemetry.trace_topics.0 {
         let topics =
             TopicFilter::try_from(text.as_str()).context("`opentelemetry.trace_topics`")?;
-        tasks.push(collector(config)?.tell_spans(control.broker(), topics));
+        tasks.push(collector(config)?.export_spans(control.broker(), topics));
     }
     if config.statsd.enable {
         tasks.push(statsd(&config.statsd).start(control.broker(), is_change));
@@ -78,7 +78,7 @@ pub(crate) fn start(config: &Config, control: &Control, is_change: bool) -> anyh
 /// # Errors
 ///
 /// As [`start`].
-pub(crate) fn follow(before: &Config, after: &Config, control: &Control) -> anyhow::Result<()> {
+pub(crate) fn apply(before: &Config, after: &Config, control: &Control) -> anyhow::Result<()> {
     if before.statsd == after.statsd && before.opentelemetry == after.opentelemetry {
         return Ok(());
     }
@@ -93,7 +93,7 @@ fn statsd(config: &StatsdConfig) -> Statsd {
     Statsd {
         server: config.server.clone(),
         interval: config.interval.0,
-        form: StatsdForm {
+        form: StatsdFormat {
             prefix: config.prefix.clone(),
             tags,
         },

@@ -1,4 +1,4 @@
-//! What clients speak below MQTT, from the configuration, and certificates that are read again.
+//! Builds listener transports from the configuration, and reloads certificates when they change.
 
 mod check;
 mod fetched;
@@ -21,54 +21,54 @@ use shard_tls::{CertificateFiles, Staple, TlsAcceptor, TlsSettings, TlsSettingsE
 use tracing::{info, warn};
 use wire_framing::{Origins, WebSocketSettings};
 
-use crate::ocsp::Wanted;
+use crate::ocsp::OcspTarget;
 use crate::revocation_lists;
 pub(crate) use check::problems;
 use fetched::fetched_staples;
 use tls_settings::{password_file, peer_settings, tls_settings};
 
-/// How long before its end the operator is told that a certificate has to be renewed. Those that are renewed by
-/// themselves usually are a month before.
-const NOTICE: Duration = Duration::from_hours(14 * 24);
+/// How long before a certificate expires the warnings start. Automatic renewal usually happens a
+/// month before.
+const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
 
-/// How often he is told.
-const NOTICE_INTERVAL: Duration = Duration::from_hours(24);
+/// Time between expiry warnings.
+const WARNING_INTERVAL: Duration = Duration::from_hours(24);
 
-/// How often the files of certificates are looked at.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// How often certificate files are checked for changes.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the TLS of the control endpoint is called among those of the listeners.
+/// The pseudo listener name of the API.
 const ENDPOINT: &str = "api";
 
-/// The same of connections with other nodes.
+/// The pseudo listener name of peer connections.
 const CLUSTER: &str = "cluster";
 
-/// The TLS of all listeners, of the control endpoint and of connections with other nodes, and the files that it was made from.
+/// The TLS configurations of the listeners, the API and the cluster, with their source files.
 pub(crate) struct Certificates(Vec<Watched>);
 
 #[derive(Clone)]
 struct Watched {
-    /// Or [`ENDPOINT`], or [`CLUSTER`].
+    /// A listener's name, [`ENDPOINT`] or [`CLUSTER`].
     listener: String,
-    /// What a listener's was made from.
+    /// The listener's options, to detect changes on reload.
     options: Option<SslOptionsConfig>,
     settings: TlsSettings,
     tls: SharedTls,
-    /// On a DTLS listener, what is made of the same files.
+    /// The acceptor of a DTLS listener, built from the same files.
     dtls: Option<SharedDtls>,
-    /// When the files were changed last.
-    stamps: Vec<Option<SystemTime>>,
-    /// OCSP responses that are fetched.
-    wanted: Vec<Wanted>,
-    /// When the operator was told last that a certificate ends.
-    noted: Option<SystemTime>,
+    /// The modification time of each file.
+    mtimes: Vec<Option<SystemTime>>,
+    /// Certificates whose OCSP responses are fetched.
+    ocsp_targets: Vec<OcspTarget>,
+    /// When the last expiry warning was logged.
+    warned_at: Option<SystemTime>,
 }
 
-/// The transports of all enabled listeners, in their order. Those whose TLS was among the `former` go on with it.
+/// The transports of all enabled listeners, in order. Unchanged TLS state is reused from `former`.
 ///
 /// # Errors
 ///
-/// In one sentence which listener's certificates can't be used, and why.
+/// If a listener's certificates or gateway settings are unusable.
 pub(crate) fn transports(
     config: &Config,
     former: Option<&Certificates>,
@@ -83,12 +83,12 @@ pub(crate) fn transports(
     Ok((transports, certificates))
 }
 
-/// Whether the control endpoint and the connections with other nodes could have their certificates at a start.
+/// Checks the certificates of the API and the cluster.
 ///
 /// # Errors
 ///
-/// In one sentence why not.
-pub(crate) fn check_own(config: &Config) -> anyhow::Result<()> {
+/// If they cannot be loaded.
+pub(crate) fn check_api_and_cluster(config: &Config) -> anyhow::Result<()> {
     let mut certificates = Certificates(Vec::new());
     certificates.watch_endpoint(&config.api, None)?;
     certificates.watch_cluster(&config.cluster, None)
@@ -145,26 +145,26 @@ impl Certificates {
             self.0.push(former.clone());
             return Ok(former.tls.clone());
         }
-        let place = || format!("`{}`", listener.tls_path());
+        let key = || format!("`{}`", listener.tls_path());
         let key_log = crate::logging::check_regular(Path::new(&options.sslkeylogfile));
         key_log.with_context(|| format!("`{}.sslkeylogfile`", listener.tls_path()))?;
         let mut settings = tls_settings(options, protocol);
         settings.listener = listener.to_string();
         if listener.quic_options.is_some() && settings.versions.contains(&TlsVersion::Tls13) {
-            // RFC 9001 section 4.2: no other is spoken, so none needs suites.
+            // QUIC uses only TLS 1.3 (RFC 9001 section 4.2), so it needs no TLS 1.2 suites.
             settings.versions = vec![TlsVersion::Tls13];
         }
-        let wanted = fetched_staples(options, &mut settings, data_dir).with_context(place)?;
+        let ocsp_targets = fetched_staples(options, &mut settings, data_dir).with_context(key)?;
         settings.crl_cache = options
             .enable_crl_check
             .then(|| revocation_lists::folder(data_dir, &listener.to_string()));
-        let read = Watched::read(listener.to_string(), settings, former).with_context(place)?;
+        let read = Watched::read(listener.to_string(), settings, former).with_context(key)?;
         let tls = read.tls.clone();
         let dtls = (listener.kind == ListenerKind::Dtls).then(|| read.read_dtls());
         let watched = Watched {
-            dtls: dtls.transpose().with_context(place)?,
+            dtls: dtls.transpose().with_context(key)?,
             options: Some(options.clone()),
-            wanted,
+            ocsp_targets,
             ..read
         };
         watched.warn_of_secrets();
@@ -172,7 +172,7 @@ impl Certificates {
         Ok(tls)
     }
 
-    /// The endpoint has the same certificate files until the next start.
+    /// Loads the API's certificate, whose paths are fixed until a restart.
     fn watch_endpoint(&mut self, config: &ApiConfig, former: Option<&Self>) -> anyhow::Result<()> {
         let files = &config.ssl_options;
         if let Some(former) = former {
@@ -185,7 +185,7 @@ impl Certificates {
             });
             settings.protocols = vec!["http/1.1".to_owned()];
             settings.key_passwords = password_file(&files.password_file);
-            // Devices are served whatever becomes of the endpoint's certificate.
+            // An expired API certificate must not keep the broker from serving clients.
             settings.outdated_allowed = true;
             let read = Watched::read(ENDPOINT.to_owned(), settings, None);
             self.0.push(read.context("`api.ssl_options`")?);
@@ -213,56 +213,56 @@ impl Certificates {
         self.0.iter().find(|tls| tls.listener == listener)
     }
 
-    /// The TLS of the control endpoint, if it has any.
+    /// The API's TLS configuration, if any.
     pub(crate) fn endpoint(&self) -> Option<SharedTls> {
         self.of(ENDPOINT).map(|endpoint| endpoint.tls.clone())
     }
 
-    /// The TLS of connections with other nodes, if they have any.
+    /// The TLS configuration for peer connections, if any.
     pub(crate) fn cluster(&self) -> Option<SharedTls> {
         self.of(CLUSTER).map(|cluster| cluster.tls.clone())
     }
 
-    /// The listeners whose certificates expire, and when the first of each does.
-    pub(crate) fn ends(&self) -> Vec<(Box<str>, SystemTime)> {
+    /// The earliest certificate expiry of each listener.
+    pub(crate) fn expiry_times(&self) -> Vec<(Box<str>, SystemTime)> {
         let end =
             |it: &Watched| Some((it.listener.as_str().into(), it.tls.current().valid_until()?));
         self.0.iter().filter_map(end).collect()
     }
 
-    /// The OCSP responses that are to be fetched.
-    pub(crate) fn wanted(&self) -> impl Iterator<Item = Wanted> {
+    /// The certificates that need OCSP responses.
+    pub(crate) fn ocsp_targets(&self) -> impl Iterator<Item = OcspTarget> {
         let watched = self.0.iter();
-        watched.flat_map(|watched| watched.wanted.iter().cloned())
+        watched.flat_map(|watched| watched.ocsp_targets.iter().cloned())
     }
 
-    /// Reads certificates again whose files have changed or whose OCSP response has ended, or all of them. What can't
-    /// be used changes nothing. Whether those for other nodes were among them.
+    /// Reloads `all` certificates, or those with changed files or an expired OCSP response.
+    /// Unusable files change nothing. Returns whether the cluster's certificates were among them.
     pub(crate) fn renew(&mut self, all: bool) -> bool {
-        let (now, mut for_nodes) = (SystemTime::now(), false);
+        let (now, mut has_cluster) = (SystemTime::now(), false);
         for watched in &mut self.0 {
-            let stamps = stamps(&watched.settings);
+            let mtimes = mtimes(&watched.settings);
             let end = watched.tls.current().staples_until();
-            if all || stamps != watched.stamps || end.is_some_and(|end| end < now) {
-                watched.stamps = stamps;
+            if all || mtimes != watched.mtimes || end.is_some_and(|end| end < now) {
+                watched.mtimes = mtimes;
                 watched.renew();
-                for_nodes |= watched.listener == CLUSTER;
+                has_cluster |= watched.listener == CLUSTER;
             }
-            watched.note_end(now);
+            watched.warn_of_expiry(now);
         }
-        for_nodes
+        has_cluster
     }
 }
 
 impl Watched {
-    /// Reads the files of `settings`, for new connections of what had `former` until now.
+    /// Loads the files of `settings`, as the successor of `former` if there is one.
     fn read(
         listener: String,
         settings: TlsSettings,
         former: Option<&Self>,
     ) -> Result<Self, TlsSettingsError> {
-        // Before they are read: what changes meanwhile is read again.
-        let stamps = stamps(&settings);
+        // Take the times first, so that a concurrent write triggers another reload.
+        let mtimes = mtimes(&settings);
         let now = SystemTime::now();
         let acceptor = match former {
             Some(former) => former.reload(&settings, now),
@@ -275,20 +275,20 @@ impl Watched {
             settings,
             tls: SharedTls::new(acceptor),
             dtls: None,
-            stamps,
-            wanted: Vec::new(),
-            noted: None,
+            mtimes,
+            ocsp_targets: Vec::new(),
+            warned_at: None,
         })
     }
 
-    /// Tells the operator once a day that a certificate is about to expire, or has.
-    fn note_end(&mut self, now: SystemTime) {
-        let is_told = self
-            .noted
-            .is_some_and(|noted| noted + NOTICE_INTERVAL > now);
+    /// Warns once a day about a certificate that has expired or soon will.
+    fn warn_of_expiry(&mut self, now: SystemTime) {
+        let has_warned = self
+            .warned_at
+            .is_some_and(|warned_at| warned_at + WARNING_INTERVAL > now);
         let end = self.tls.current().valid_until();
-        if let Some(end) = end.filter(|end| *end < now + NOTICE && !is_told) {
-            self.noted = Some(now);
+        if let Some(end) = end.filter(|end| *end < now + EXPIRY_NOTICE && !has_warned) {
+            self.warned_at = Some(now);
             let hours_left = end.duration_since(now).unwrap_or_default().as_secs() / 3600;
             warn!(
                 code = "certificate_expires",
@@ -299,7 +299,7 @@ impl Watched {
         }
     }
 
-    /// Reads the files of `settings` for new connections. What has expired takes the place of nothing that is good.
+    /// Builds a new acceptor. An expired certificate never replaces a valid one.
     fn reload(
         &self,
         settings: &TlsSettings,
@@ -334,7 +334,7 @@ impl Watched {
     }
 }
 
-/// Tells the operator which of his OCSP responses clients don't get.
+/// Warns about OCSP responses that are not stapled.
 fn warn_of_staples(listener: &str, acceptor: &TlsAcceptor) {
     for (path, error) in acceptor.rejected_staples() {
         let file = path.display();
@@ -342,8 +342,8 @@ fn warn_of_staples(listener: &str, acceptor: &TlsAcceptor) {
     }
 }
 
-/// When each file that TLS is made from was written last; none for a file that is not there.
-fn stamps(settings: &TlsSettings) -> Vec<Option<SystemTime>> {
+/// The modification time of each TLS file; `None` if it is missing.
+fn mtimes(settings: &TlsSettings) -> Vec<Option<SystemTime>> {
     let changed = |path: &Path| {
         std::fs::metadata(path)
             .and_then(|data| data.modified())

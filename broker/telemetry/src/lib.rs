@@ -1,8 +1,9 @@
-//! Tells monitoring systems how the broker is: those that do not ask by themselves.
+//! Pushes metrics, logs and traces to monitoring systems.
 //!
-//! [`Statsd`] sends figures by UDP, [`Collector`] sends figures, log records and traces by OTLP over HTTP. Figures are those of
-//! `/metrics`, under the same names. Nothing here is on the path of a message, and nobody waits for a system that does
-//! not answer: figures come anew the next time, log records wait within bounds and are then left out and counted.
+//! [`Statsd`] sends metrics over UDP; [`Collector`] sends metrics, logs and traces over OTLP/HTTP.
+//! Metrics have the names of `/metrics`. An unreachable receiver never blocks the broker: metrics
+//! are sent again at the next interval, and log records that overflow their queue are dropped and
+//! counted.
 //!
 //! Start with `statsd.rs`, then `otlp.rs`.
 
@@ -11,9 +12,9 @@
     reason = "drives I/O: sockets, wall time, a thread that waits for them"
 )]
 
+mod health;
 mod otlp;
-mod reach;
 mod statsd;
 
 pub use otlp::{Collector, LogTap, LogTapGuard, Resource, StartError};
-pub use statsd::{Statsd, StatsdForm};
+pub use statsd::{Statsd, StatsdFormat};

@@ -1,6 +1,6 @@
-//! A collector of `OpenTelemetry`, told by OTLP over HTTP. What is said is JSON, which every collector reads.
+//! `OpenTelemetry` export over OTLP/HTTP with JSON encoding.
 
-mod figures;
+mod metrics;
 mod records;
 mod response;
 mod spans;
@@ -21,21 +21,21 @@ use wire_message::TopicFilter;
 use self::response::ExportError;
 use self::spans::Spans;
 pub use self::tap::{LogTap, LogTapGuard, StartError};
-use crate::reach::Reach;
+use crate::health::Health;
 
-/// Time for an answer.
+/// Request timeout.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Records or spans of one request.
-const REQUEST_MAX: usize = 512;
+/// Maximum log records or spans per request.
+const BATCH_MAX: usize = 512;
 
-/// Time for which a request is filled.
-const FILLING: Duration = Duration::from_secs(1);
+/// Maximum time spent collecting a batch.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time between two attempts to watch the traced topics.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Who speaks.
+/// The OTLP resource that identifies this node.
 #[derive(Clone, Debug)]
 pub struct Resource {
     /// The node's name.
@@ -44,7 +44,7 @@ pub struct Resource {
     pub version: &'static str,
 }
 
-/// Where a collector is, and what it needs to be told.
+/// A client for an OTLP collector.
 #[derive(Clone, Debug)]
 pub struct Collector {
     agent: Agent,
@@ -54,7 +54,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// The collector at `endpoint`, whose certificate `trust` certifies.
+    /// Creates a client for `endpoint`, which is verified with `trust`.
     #[must_use]
     pub fn new(
         endpoint: &str,
@@ -75,91 +75,95 @@ impl Collector {
         }
     }
 
-    /// Tells it all figures from now on, on the current tokio runtime, until the task is aborted.
+    /// Spawns a tokio task that exports all metrics periodically.
     #[must_use]
-    pub fn tell_figures(self, broker: BrokerHandle, every: Duration) -> AbortHandle {
+    pub fn export_metrics(self, broker: BrokerHandle, every: Duration) -> AbortHandle {
         let task = tokio::spawn(async move {
-            let mut reach = Reach::new(self.endpoint.clone());
-            let mut beat = interval(every);
-            beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut health = Health::new(self.endpoint.clone());
+            let mut ticker = interval(every);
+            ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
-                beat.tick().await;
+                ticker.tick().await;
                 let families = broker.metrics().await;
                 let span = (broker.node().started, SystemTime::now());
-                let said = figures::request(&families, &self.resource, span);
-                self.tell("/v1/metrics", said, &mut reach).await;
+                let body = metrics::request(&families, &self.resource, span);
+                self.push("/v1/metrics", body, &mut health).await;
             }
         });
         task.abort_handle()
     }
 
-    /// Tells it, on the current tokio runtime, how messages of these topics pass through the broker, if their publishers
-    /// take part in a trace. Whatever is published is looked at more closely then.
+    /// Spawns a tokio task that exports spans for messages on `topics` that carry a trace context.
+    /// This enables packet tracing, which adds work to every publish.
     #[must_use]
-    pub fn tell_spans(self, broker: BrokerHandle, topics: TopicFilter) -> AbortHandle {
+    pub fn export_spans(self, broker: BrokerHandle, topics: TopicFilter) -> AbortHandle {
         let task = tokio::spawn(async move {
-            let mut reach = Reach::new(self.endpoint.clone());
+            let mut health = Health::new(self.endpoint.clone());
             let mut spans = Spans::default();
             loop {
                 if let Some(mut events) = broker.trace(TraceTarget::Topic(topics.clone())).await {
-                    while let Some(sight) = events.recv().await {
-                        let seen = fill(&mut spans, &sight, &mut events).await;
-                        if !seen.is_empty() {
-                            let said = spans::request(&seen, &self.resource);
-                            self.tell("/v1/traces", said, &mut reach).await;
+                    while let Some(event) = events.recv().await {
+                        let batch = collect_batch(&mut spans, &event, &mut events).await;
+                        if !batch.is_empty() {
+                            let body = spans::request(&batch, &self.resource);
+                            self.push("/v1/traces", body, &mut health).await;
                         }
                     }
                 }
-                // Others watch as much as can be watched.
-                sleep(AGAIN).await;
+                // The limit of concurrent traces may have been reached.
+                sleep(RETRY_INTERVAL).await;
             }
         });
         task.abort_handle()
     }
 
-    /// Sends one request from a thread that may wait, then pauses if the collector asks for that.
-    async fn tell(&self, path: &'static str, said: Value, reach: &mut Reach) {
+    /// Sends one request on a blocking thread, then honours any `Retry-After`.
+    async fn push(&self, path: &'static str, body: Value, health: &mut Health) {
         let collector = self.clone();
-        let post = move || collector.post(path, &said);
+        let post = move || collector.post(path, &body);
         // Fails only when the process ends.
-        if let Ok(told) = tokio::task::spawn_blocking(post).await {
-            reach.note(&told);
-            if let Some(pause) = told.err().and_then(|error| error.retry_after()) {
+        if let Ok(result) = tokio::task::spawn_blocking(post).await {
+            health.record(&result);
+            if let Some(pause) = result.err().and_then(|error| error.retry_after()) {
                 sleep(pause).await;
             }
         }
     }
 
-    /// Sends one request, and waits for the answer.
-    fn post(&self, path: &str, said: &Value) -> Result<(), ExportError> {
+    /// Sends one request and blocks until the response.
+    fn post(&self, path: &str, body: &Value) -> Result<(), ExportError> {
         let mut post = self.agent.post(format!("{}{path}", self.endpoint));
         post = post.header("content-type", "application/json");
         for (name, value) in &self.headers {
             post = post.header(name.as_str(), value.as_str());
         }
         let post = post.config().timeout_global(Some(TIMEOUT)).build();
-        response::check(post.send(said.to_string())?, SystemTime::now())
+        response::check(post.send(body.to_string())?, SystemTime::now())
     }
 }
 
-/// Spans for a request, until it is full or time is up.
-async fn fill(spans: &mut Spans, first: &TraceEvent, events: &mut TraceEvents) -> Vec<Value> {
-    let until = Instant::now() + FILLING;
-    let mut seen = Vec::from_iter(spans.see(first));
-    while seen.len() < REQUEST_MAX
-        && let Ok(Some(sight)) = timeout_at(until, events.recv()).await
+/// Collects spans until the batch is full or times out.
+async fn collect_batch(
+    spans: &mut Spans,
+    first: &TraceEvent,
+    events: &mut TraceEvents,
+) -> Vec<Value> {
+    let until = Instant::now() + BATCH_TIMEOUT;
+    let mut batch = Vec::from_iter(spans.span_for(first));
+    while batch.len() < BATCH_MAX
+        && let Ok(Some(event)) = timeout_at(until, events.recv()).await
     {
-        seen.extend(spans.see(&sight));
+        batch.extend(spans.span_for(&event));
     }
-    seen
+    batch
 }
 
-/// A name and a value as OTLP has them.
+/// Encodes an OTLP key-value pair.
 fn attribute(key: &str, value: &Value) -> Value {
     let kind = match value {
         Value::Bool(_) => "boolValue",
         Value::Number(number) if number.is_f64() => "doubleValue",
-        // Whole numbers are texts there, because not every reader has 64 bits for them.
+        // OTLP JSON encodes 64-bit integers as strings.
         Value::Number(number) => {
             return json!({ "key": key, "value": { "intValue": number.to_string() } });
         }
@@ -168,7 +172,7 @@ fn attribute(key: &str, value: &Value) -> Value {
     json!({ "key": key, "value": { kind: value } })
 }
 
-/// Nanoseconds since 1970, as OTLP has them.
+/// Encodes an OTLP timestamp in Unix nanoseconds.
 fn nanoseconds(time: SystemTime) -> String {
     let since = time.duration_since(SystemTime::UNIX_EPOCH);
     since.unwrap_or_default().as_nanos().to_string()

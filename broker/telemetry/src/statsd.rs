@@ -1,4 +1,4 @@
-//! Figures for a server that is told them by UDP.
+//! Exports metrics to `StatsD` over UDP.
 
 mod lines;
 
@@ -11,56 +11,57 @@ use tokio::net::{UdpSocket, lookup_host};
 use tokio::task::AbortHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-pub use self::lines::StatsdForm;
-use self::lines::Teller;
-use crate::reach::Reach;
+use self::lines::Encoder;
+pub use self::lines::StatsdFormat;
+use crate::health::Health;
 
 /// Time for an ICMP "port unreachable" to arrive, if there is another address to try.
 const REFUSAL_WAIT: Duration = Duration::from_millis(200);
 
-/// Who is told, how, and how often.
+/// Settings of the `StatsD` exporter.
 #[derive(Clone, Debug)]
 pub struct Statsd {
     /// A name or an address, and a port.
     pub server: String,
-    /// Time from one sending to the next.
+    /// The export interval.
     pub interval: Duration,
-    /// How figures are written.
-    pub form: StatsdForm,
+    /// The line format.
+    pub form: StatsdFormat,
 }
 
 impl Statsd {
     /// Sends all metrics from now on, on the current tokio runtime, until the task is aborted.
     ///
-    /// With `skips_past`, what was counted so far is left out: an earlier task may have sent it.
+    /// With `skips_past`, counters start from their current values, which an earlier task may have
+    /// sent.
     #[must_use]
     pub fn start(self, broker: BrokerHandle, skips_past: bool) -> AbortHandle {
         tokio::spawn(self.run(broker, skips_past)).abort_handle()
     }
 
     async fn run(self, broker: BrokerHandle, skips_past: bool) {
-        let mut teller = Teller::new(self.form);
+        let mut encoder = Encoder::new(self.form);
         if skips_past {
-            let (_, stand) = teller.tell(&broker.metrics().await);
-            teller.told(stand);
+            let (_, totals) = encoder.encode(&broker.metrics().await);
+            encoder.commit(totals);
         }
-        let mut reach = Reach::new(self.server.clone());
-        let mut beat = interval(self.interval);
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut health = Health::new(self.server.clone());
+        let mut ticker = interval(self.interval);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            beat.tick().await;
-            let (datagrams, stand) = teller.tell(&broker.metrics().await);
+            ticker.tick().await;
+            let (datagrams, totals) = encoder.encode(&broker.metrics().await);
             let sent = send(&self.server, &datagrams).await;
-            reach.note(&sent);
-            // What nobody took is told the next time.
+            health.record(&sent);
+            // After a failure, the next export includes these increments.
             if sent.is_ok() {
-                teller.told(stand);
+                encoder.commit(totals);
             }
         }
     }
 }
 
-/// Sends datagrams to where the name leads now.
+/// Resolves `server` and sends the datagrams.
 async fn send(server: &str, datagrams: &[String]) -> io::Result<()> {
     let addresses: Vec<_> = lookup_host(server).await?.collect();
     send_to_any(&addresses, datagrams).await
@@ -88,7 +89,7 @@ async fn send_to(address: SocketAddr, datagrams: &[String]) -> io::Result<UdpSoc
         SocketAddr::V6(_) => ([0; 16], 0).into(),
     };
     let socket = UdpSocket::bind(own).await?;
-    // So that the kernel tells if nobody is there.
+    // Only a connected socket reports ICMP errors.
     socket.connect(address).await?;
     for datagram in datagrams {
         socket.send(datagram.as_bytes()).await?;

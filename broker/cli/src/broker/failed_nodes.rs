@@ -1,4 +1,4 @@
-//! The nodes that were missing from a command's answers.
+//! Collects the nodes that failed to respond during a command.
 
 use core::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub(super) fn note(headers: &HeaderMap) {
     }
 }
 
-/// Writes a line for each, and forgets them.
+/// Prints a warning for each failed node, and clears the list.
 pub(super) fn warn(errors: &mut dyn Write) -> io::Result<()> {
     let mut failed = FAILED.take().into_iter();
     failed.try_for_each(|(node, reason)| writeln!(errors, "skein: warning: node {node}: {reason}"))

@@ -1,5 +1,5 @@
-//! TLS to the broker's endpoint, which is asked by its address while its certificate is for a name: what counts is that it
-//! shows the very certificate that its configuration names.
+//! TLS for the API client. It connects by IP address, so it pins the certificate from the broker's
+//! configuration instead of verifying a host name.
 
 use core::fmt;
 use core::net::IpAddr;
@@ -17,16 +17,16 @@ use ureq::unversioned::transport::{
     TransportAdapter,
 };
 
-/// The certificate that a broker has to show.
+/// The certificate that the broker must present.
 #[derive(Debug)]
-pub(super) enum Known {
-    /// Any: nobody can stand between this process and others of its machine.
+pub(super) enum CertificatePin {
+    /// Any certificate: loopback traffic cannot be intercepted from the network.
     Any,
-    /// This one, if it can be read.
+    /// Exactly this one. `None` if the file is unreadable, which fails every handshake.
     Only(Option<CertificateDer<'static>>),
 }
 
-impl Known {
+impl CertificatePin {
     /// The server's own certificate, which is the first in its file.
     pub(super) fn first_of(file: &Path) -> Self {
         let chain = shard_tls::read_certificates(file);
@@ -34,7 +34,7 @@ impl Known {
     }
 }
 
-/// Wraps connections to a broker in TLS, if it wants that.
+/// A `ureq` connector that adds TLS for `https` URLs.
 pub(super) struct BrokerTls {
     address: IpAddr,
     config: Arc<ClientConfig>,
@@ -45,9 +45,9 @@ impl BrokerTls {
         deprecated,
         reason = "ring lacks key exchange against quantum computers, which decision 17 weighs"
     )]
-    pub(super) fn new(address: IpAddr, known: Known) -> Self {
+    pub(super) fn new(address: IpAddr, pin: CertificatePin) -> Self {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = Verifier(known);
+        let verifier = Verifier(pin);
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the provider has what TLS 1.2 and 1.3 need")
@@ -62,13 +62,13 @@ impl BrokerTls {
 }
 
 impl<In: Transport> Connector<In> for BrokerTls {
-    type Out = Either<In, Secured<In>>;
+    type Output = Either<In, TlsTransport<In>>;
 
     fn connect(
         &self,
         details: &ConnectionDetails<'_>,
         chained: Option<In>,
-    ) -> Result<Option<Self::Out>, ureq::Error> {
+    ) -> Result<Option<Self::Output>, ureq::Error> {
         let Some(transport) = chained else {
             return Ok(None);
         };
@@ -84,7 +84,7 @@ impl<In: Transport> Connector<In> for BrokerTls {
             details.config.input_buffer_size(),
             details.config.output_buffer_size(),
         );
-        Ok(Some(Either::B(Secured {
+        Ok(Some(Either::B(TlsTransport {
             buffers: LazyBuffers::new(input, output),
             stream: StreamOwned::new(connection, socket),
         })))
@@ -92,12 +92,12 @@ impl<In: Transport> Connector<In> for BrokerTls {
 }
 
 /// A connection with TLS.
-pub(super) struct Secured<T: Transport> {
+pub(super) struct TlsTransport<T: Transport> {
     buffers: LazyBuffers,
     stream: StreamOwned<ClientConnection, TransportAdapter<T>>,
 }
 
-impl<T: Transport> Transport for Secured<T> {
+impl<T: Transport> Transport for TlsTransport<T> {
     fn buffers(&mut self) -> &mut dyn Buffers {
         &mut self.buffers
     }
@@ -124,9 +124,9 @@ impl<T: Transport> Transport for Secured<T> {
     }
 }
 
-/// Whoever shows the certificate must prove as well to have its key.
+/// Checks the pin, and the handshake signature that proves possession of the key.
 #[derive(Debug)]
-struct Verifier(Known);
+struct Verifier(CertificatePin);
 
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
@@ -138,12 +138,12 @@ impl ServerCertVerifier for Verifier {
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let why = match &self.0 {
-            Known::Any => return Ok(ServerCertVerified::assertion()),
-            Known::Only(Some(known)) if known == certificate => {
+            CertificatePin::Any => return Ok(ServerCertVerified::assertion()),
+            CertificatePin::Only(Some(pin)) if pin == certificate => {
                 return Ok(ServerCertVerified::assertion());
             }
-            Known::Only(Some(_)) => "presents a certificate that differs from",
-            Known::Only(None) => "can't be verified without the certificate in",
+            CertificatePin::Only(Some(_)) => "presents a certificate that differs from",
+            CertificatePin::Only(None) => "can't be verified without the certificate in",
         };
         let why = format!("the broker {why} `api.ssl_options.certfile`");
         Err(Error::General(why))
@@ -178,7 +178,7 @@ impl fmt::Debug for BrokerTls {
     }
 }
 
-impl<T: Transport> fmt::Debug for Secured<T> {
+impl<T: Transport> fmt::Debug for TlsTransport<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let inner = self.stream.sock.inner();
         f.debug_tuple("Secured").field(&inner).finish()
@@ -199,10 +199,10 @@ mod tests {
 
     #[test]
     #[expect(deprecated, reason = "as above")]
-    #[expect(clippy::disallowed_methods, reason = "somebody has to be the broker")]
-    fn a_broker_is_known_by_its_certificate_whatever_that_is_for() {
-        let made = || rcgen::generate_simple_self_signed(["broker.example.org".to_owned()]);
-        let (own, other) = (made().unwrap(), made().unwrap());
+    #[expect(clippy::disallowed_methods, reason = "the test server needs a thread")]
+    fn the_pinned_certificate_is_accepted_regardless_of_its_name() {
+        let generate = || rcgen::generate_simple_self_signed(["broker.example.org".to_owned()]);
+        let (own, other) = (generate().unwrap(), generate().unwrap());
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, text: String| {
             let path = folder.path().join(name);
@@ -226,25 +226,28 @@ mod tests {
                 let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
                 let stream = StreamOwned::new(connection, socket.unwrap());
                 let mut stream = BufReader::new(stream);
-                // Whoever does not believe us is gone by now.
+                // A client that rejected the certificate sends no request.
                 let lines = stream.by_ref().lines().map_while(Result::ok);
                 if lines.take_while(|line| !line.is_empty()).count() > 0 {
-                    let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
-                    stream.get_mut().write_all(answer).unwrap();
+                    let reply = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
+                    stream.get_mut().write_all(reply).unwrap();
                 }
             }
         });
-        let ask = |known: Known| {
-            let agent = agent(BrokerTls::new(address.ip(), known));
-            let answer = agent.get(format!("https://{address}/")).call();
-            let answer = answer.and_then(|mut answer| answer.body_mut().read_to_string());
-            answer.map_err(|error| error.to_string())
+        let request = |pin: CertificatePin| {
+            let agent = agent(BrokerTls::new(address.ip(), pin));
+            let reply = agent.get(format!("https://{address}/")).call();
+            let reply = reply.and_then(|mut reply| reply.body_mut().read_to_string());
+            reply.map_err(|error| error.to_string())
         };
-        assert_eq!(ask(Known::Any).as_deref(), Ok("hi"));
-        assert_eq!(ask(Known::first_of(&chain)).as_deref(), Ok("hi"));
-        let refused = ask(Known::first_of(&wrong)).unwrap_err();
+        assert_eq!(request(CertificatePin::Any).as_deref(), Ok("hi"));
+        assert_eq!(
+            request(CertificatePin::first_of(&chain)).as_deref(),
+            Ok("hi")
+        );
+        let refused = request(CertificatePin::first_of(&wrong)).unwrap_err();
         assert!(refused.contains("a certificate that differs"), "{refused}");
-        let refused = ask(Known::first_of(&folder.path().join("none")));
+        let refused = request(CertificatePin::first_of(&folder.path().join("none")));
         assert!(refused.unwrap_err().contains("can't be verified"));
     }
 }

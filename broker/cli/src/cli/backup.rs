@@ -1,4 +1,4 @@
-//! Archives that a running broker makes of what it has stored.
+//! The grammar of `skein data backup`.
 
 use std::path::PathBuf;
 
@@ -6,26 +6,26 @@ use clap::Subcommand;
 
 use crate::BrokerArguments;
 
-/// Has a running broker keep archives of what it has stored.
+/// Manages the backup archives of a running broker.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
     /// Delete an archive
     Delete {
         /// Name of the archive
         name: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// List archives, the newest first
     List {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// Write a backup archive into the broker's data directory
     Make {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -41,7 +41,7 @@ pub enum BackupCommand {
         /// action its unsent buffer
         #[arg(long, conflicts_with = "cancel")]
         replace: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -52,7 +52,7 @@ pub enum BackupCommand {
         /// Output file, which must not exist yet
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },

@@ -23,7 +23,7 @@ pub enum BridgesCommand {
 /// What to do with actions.
 #[derive(Debug, Subcommand)]
 pub enum ActionsCommand {
-    /// What connectors and sources have too.
+    /// The subcommands shared with connectors and sources.
     #[command(flatten)]
     Bridge(BridgeCommand),
     /// Manage the messages that an action could not deliver
@@ -80,7 +80,7 @@ pub struct BridgeId {
     /// Type and name, such as `http:alerts`
     #[arg(value_name = "TYPE:NAME")]
     pub id: String,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }

@@ -6,7 +6,7 @@ use clap::Subcommand;
 
 use super::{BrokerArguments, MigrateArguments};
 
-/// Looks at a configuration, or changes that of a running broker.
+/// Subcommands of `skein config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
     /// Check FILE and every file that it names, as `skein run` would; exit code 1 if there is an error
@@ -17,7 +17,7 @@ pub enum ConfigCommand {
     /// Compare a running broker's values with its configuration file, to show what a reload or restart would change; exit code 1 if they
     /// differ
     Diff {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -25,7 +25,7 @@ pub enum ConfigCommand {
     Example,
     /// List the last changes of a running broker's configuration, with their versions and authors
     History {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -37,7 +37,7 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -49,7 +49,7 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -63,7 +63,7 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },

@@ -9,7 +9,7 @@ use crate::BrokerArguments;
 pub enum DashboardCommand {
     /// Print a one-time link that creates an administrator or resets a password
     Login {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },

@@ -8,10 +8,10 @@ use super::BrokerArguments;
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct GatewaysArguments {
-    /// What to do; nothing means to list them.
+    /// The subcommand; without one, the gateways are listed.
     #[command(subcommand)]
     pub command: Option<GatewayCommand>,
-    /// Which broker is to list them.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
@@ -36,7 +36,7 @@ pub enum GatewayCommand {
 pub struct OneGateway {
     /// The gateway: stomp, mqttsn, coap or lwm2m
     pub name: String,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }

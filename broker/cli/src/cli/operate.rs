@@ -1,4 +1,4 @@
-//! How a running broker is and was.
+//! The grammar of the monitoring and diagnostic commands.
 
 use core::net::IpAddr;
 
@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use crate::{BrokerArguments, DashboardCommand};
 
-/// Asks how a running broker is and was.
+/// Monitoring and diagnostic commands.
 #[derive(Debug, Subcommand)]
 pub enum OperateCommand {
     /// List active alarms; exit code 1 if there are any
@@ -15,7 +15,7 @@ pub enum OperateCommand {
         /// List cleared alarms instead, the newest first
         #[arg(long)]
         past: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -24,13 +24,13 @@ pub enum OperateCommand {
         /// Maximum number of rows
         #[arg(long, default_value_t = 100)]
         limit: usize,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// Show the authenticator chain and the ACL sources, with their health and counts
     Authenticators {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -42,7 +42,7 @@ pub enum OperateCommand {
         /// Time range, such as 30m, 12h or 7d
         #[arg(long, value_name = "TIME", default_value = "1h")]
         last: Interval,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -51,7 +51,7 @@ pub enum OperateCommand {
         /// New level: off, error, warning, info, debug or trace, optionally followed by levels per module, such as
         /// `info,shard_runtime=debug`
         level: Option<String>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -59,7 +59,7 @@ pub enum OperateCommand {
     Metrics {
         /// Only metrics whose name contains this text
         part: Option<String>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -71,13 +71,13 @@ pub enum OperateCommand {
         /// Maximum number of rows
         #[arg(long, default_value_t = 10)]
         limit: usize,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// Show the status of a running broker; exit code 1 if it is not ready
     Status {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -94,13 +94,13 @@ pub enum OperateCommand {
         client: String,
         /// Only what concerns this topic, without the listener's mount point
         topic: Option<String>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// What is shown of a running broker.
+/// Arguments of `skein top`.
 #[derive(Args, Clone, Debug)]
 pub struct TopArguments {
     /// Print one snapshot after two seconds, and exit
@@ -109,16 +109,16 @@ pub struct TopArguments {
     /// Disable packet inspection, which saves CPU time but hides the busiest clients and topics
     #[arg(long)]
     pub no_packets: bool,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
 
-/// Lists topic filters, or has messages counted.
+/// Arguments of `skein topics`.
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct TopicsArguments {
-    /// What to count; nothing means to list topic filters.
+    /// The subcommand; without one, the topic filters are listed.
     #[command(subcommand)]
     pub count: Option<TopicsCommand>,
     /// Only this exact topic filter
@@ -127,19 +127,19 @@ pub struct TopicsArguments {
     /// Maximum number of rows
     #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
     pub limit: usize,
-    /// Which broker is to list them.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
 
-/// Has messages counted.
+/// Manages topic metrics.
 #[derive(Clone, Debug, Subcommand)]
 pub enum TopicsCommand {
     /// Count messages that match a topic filter
     Count {
         /// Topic filter
         filter: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -147,32 +147,32 @@ pub enum TopicsCommand {
     Forget {
         /// Topic filter
         filter: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// List the counted topic filters with their message counts
     List {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// Has packets written down.
+/// Subcommands of `skein trace`.
 #[derive(Debug, Subcommand)]
 pub enum TraceCommand {
     /// Stop a trace and delete its log
     Delete {
         /// Name of the trace
         name: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// List traces
     List {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -180,7 +180,7 @@ pub enum TraceCommand {
     Show {
         /// Name of the trace
         name: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -190,13 +190,13 @@ pub enum TraceCommand {
     Stop {
         /// Name of the trace
         name: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// A trace.
+/// Arguments of `skein trace start`.
 #[derive(Args, Clone, Debug)]
 #[group(id = "whose", required = true, multiple = false, args = ["client", "address", "rule", "topic"])]
 pub struct TraceArguments {
@@ -223,7 +223,7 @@ pub struct TraceArguments {
     /// Write each packet as a JSON object
     #[arg(long)]
     pub json_lines: bool,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
@@ -240,7 +240,7 @@ pub enum TracePayload {
 }
 
 impl TracePayload {
-    /// The word that the API has for it.
+    /// The name used by the API.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Hex => "hex",

@@ -30,7 +30,7 @@ pub enum PluginsCommand {
     Install {
         /// The package, name-version.tar.gz
         package: PathBuf,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -63,7 +63,7 @@ pub enum PluginsCommand {
 pub struct OnePlugin {
     /// The plugin's name
     pub name: String,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }

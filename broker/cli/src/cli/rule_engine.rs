@@ -13,7 +13,7 @@ pub enum RuleEngineCommand {
     Delete {
         /// The rule's ID
         id: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -23,7 +23,7 @@ pub enum RuleEngineCommand {
     Show {
         /// The rule's ID
         id: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -59,7 +59,7 @@ pub struct NewRule {
     /// A description of the rule
     #[arg(long, default_value = "")]
     pub description: String,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
@@ -81,7 +81,7 @@ pub struct RuleSample {
     /// Further columns, as a JSON object
     #[arg(long, value_name = "JSON", default_value = "{}")]
     pub columns: String,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }

@@ -1,4 +1,4 @@
-//! What may be done with rules.
+//! The grammar of `skein rules`.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ pub enum RulesCommand {
         /// A rule in ACL file syntax, for users, clients or all: 'allow user alice publish,subscribe home/#'
         #[arg(required = true, value_name = "RULE")]
         rules: Vec<String>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -22,7 +22,7 @@ pub enum RulesCommand {
     ClearCache {
         /// Only for this client ID
         client: Option<String>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -34,7 +34,7 @@ pub enum RulesCommand {
         /// Client ID or user name
         #[arg(required_if_eq_any = [("whose", "client"), ("whose", "user")])]
         name: Option<String>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -43,7 +43,7 @@ pub enum RulesCommand {
         /// Print CSV, with one rule per row
         #[arg(long, conflicts_with = "json")]
         csv: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -60,19 +60,19 @@ pub enum RulesCommand {
         /// Show how many rules would change, without changing them
         #[arg(long, conflicts_with = "from")]
         dry_run: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// List the rules of the built-in database; ACL files are not included
     List {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// Whose rules go.
+/// The scope of the rules to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RulesOf {
     /// The rules for all clients, which are evaluated last

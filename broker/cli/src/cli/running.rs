@@ -1,4 +1,4 @@
-//! What may be asked of a running broker.
+//! The grammar of commands that manage a running broker.
 
 use core::net::IpAddr;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ pub struct BrokerArguments {
     pub only_node: Option<String>,
 }
 
-/// How clients leave a node.
+/// Arguments of `skein cluster evacuate` and `rebalance`.
 #[derive(Args, Clone, Debug)]
 pub struct EvacuationArguments {
     /// Sessions to move per second, connected or offline
@@ -46,19 +46,19 @@ pub struct EvacuationArguments {
     /// Cancel: keep the remaining clients and accept new ones again
     #[arg(long, conflicts_with_all = ["rate", "wait", "to", "for_good", "until_done"])]
     pub stop: bool,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
 
-/// Asks for clients.
+/// Subcommands of `skein clients`.
 #[derive(Debug, Subcommand)]
 pub enum ClientsCommand {
     /// Disconnect a client and end its session; its queued messages are lost
     Kick {
         /// Client ID
         client: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -81,7 +81,7 @@ pub enum ClientsCommand {
         /// Maximum number of rows
         #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
         limit: usize,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -89,7 +89,7 @@ pub enum ClientsCommand {
     Show {
         /// Client ID
         client: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -99,22 +99,22 @@ pub enum ClientsCommand {
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct ListenersArguments {
-    /// What to change; nothing means to list them.
+    /// The subcommand; without one, the listeners are listed.
     #[command(subcommand)]
     pub change: Option<ListenerChange>,
-    /// Which broker is to list them.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
 
-/// Opens or closes a listener, now and after each start.
+/// Starts, stops or restarts a listener.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ListenerChange {
     /// Restart a listener
     Restart {
         /// Listener ID, such as tcp:default
         id: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -122,7 +122,7 @@ pub enum ListenerChange {
     Start {
         /// Listener ID, such as tcp:default
         id: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -130,13 +130,13 @@ pub enum ListenerChange {
     Stop {
         /// Listener ID, such as tcp:default
         id: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// Changes who may not connect.
+/// Subcommands of `skein bans`.
 #[derive(Debug, Subcommand)]
 pub enum BansCommand {
     /// Add a ban, and disconnect the clients that match it
@@ -152,7 +152,7 @@ pub enum BansCommand {
         /// Reason, shown in the list of bans
         #[arg(long, default_value = "", hide_default_value = true)]
         reason: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -163,7 +163,7 @@ pub enum BansCommand {
         kind: BanKind,
         /// Client ID, user name, address, network or regular expression
         who: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -172,19 +172,19 @@ pub enum BansCommand {
     Import {
         /// File to import
         file: PathBuf,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// List bans, except those in `banned.file`
     List {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// By what somebody is banned.
+/// The client attribute that a ban matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum BanKind {
     /// A client ID
@@ -202,7 +202,7 @@ pub enum BanKind {
 }
 
 impl BanKind {
-    /// The word that the API has for it.
+    /// The name used by the API.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Client => "clientid",
@@ -215,7 +215,7 @@ impl BanKind {
     }
 }
 
-/// Whether a client is there.
+/// The connection state of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClientState {
     /// Connected clients
@@ -225,7 +225,7 @@ pub enum ClientState {
 }
 
 impl ClientState {
-    /// The state in a word.
+    /// The name used by the API.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Connected => "connected",
@@ -234,7 +234,7 @@ impl ClientState {
     }
 }
 
-/// Asks for subscriptions.
+/// Subcommands of `skein subscriptions`.
 #[derive(Debug, Subcommand)]
 pub enum SubscriptionsCommand {
     /// List subscriptions
@@ -248,20 +248,20 @@ pub enum SubscriptionsCommand {
         /// Maximum number of rows
         #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
         limit: usize,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// Asks for retained messages.
+/// Subcommands of `skein retained`.
 #[derive(Debug, Subcommand)]
 pub enum RetainedCommand {
     /// Delete the retained message of a topic, or all that match a filter; subscribers are not notified
     Forget {
         /// The topic, or a filter such as `plant/#`
         topic: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -272,7 +272,7 @@ pub enum RetainedCommand {
         /// Maximum number of rows
         #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
         limit: usize,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -280,13 +280,13 @@ pub enum RetainedCommand {
     Show {
         /// The topic
         topic: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// A message.
+/// Arguments of `skein publish`.
 #[derive(Args, Clone, Debug)]
 pub struct PublishArguments {
     /// Topic name
@@ -299,12 +299,12 @@ pub struct PublishArguments {
     /// Publish as a retained message
     #[arg(long)]
     pub retain: bool,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
 
-/// Whom to watch.
+/// Arguments of `skein watch`.
 #[derive(Args, Clone, Debug)]
 pub struct WatchArguments {
     /// Client ID
@@ -322,7 +322,7 @@ pub struct WatchArguments {
     /// Stop after this many seconds; default: one hour
     #[arg(long)]
     pub seconds: Option<u32>,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }

@@ -64,7 +64,7 @@ pub enum StreamCommand {
 pub struct StreamName {
     /// Name of the stream or queue
     pub name: String,
-    /// Which broker.
+    /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }

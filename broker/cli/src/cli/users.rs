@@ -1,4 +1,4 @@
-//! What may be done with users.
+//! The grammar of `skein users`.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueEnum};
 
 use super::BrokerArguments;
 
-/// Makes users, or changes those of a running broker that has `backend = built_in_database`.
+/// Hashes passwords, or manages the users in a running broker's built-in database.
 #[derive(Debug, Subcommand)]
 pub enum UsersCommand {
     /// Add a user to a running broker; the password is read from standard input
@@ -19,7 +19,7 @@ pub enum UsersCommand {
         /// Password hash algorithm; default: the broker's setting, usually argon2id
         #[arg(long, value_enum)]
         hash: Option<PasswordHash>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -27,7 +27,7 @@ pub enum UsersCommand {
     Delete {
         /// User name
         name: String,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -36,7 +36,7 @@ pub enum UsersCommand {
         /// Print CSV: `user_id,password_hash,salt,is_superuser`
         #[arg(long)]
         csv: bool,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
@@ -62,19 +62,19 @@ pub enum UsersCommand {
         /// Position of the salt in bare digests; default: the broker's `password_hash_algorithm`
         #[arg(long, value_parser = ["prefix", "suffix", "disable"])]
         salt_position: Option<String>,
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
     /// List the users of a running broker
     List {
-        /// Which broker.
+        /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
 }
 
-/// How a password is kept.
+/// A password hash algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum PasswordHash {
     /// Password authentication only
@@ -86,7 +86,7 @@ pub enum PasswordHash {
 }
 
 impl PasswordHash {
-    /// The word that the API has for it.
+    /// The name used by the API.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Argon2id => "argon2id",

@@ -3,17 +3,17 @@
 use serde_json::json;
 
 use crate::BrokerArguments;
-use crate::broker::{Broker, Undone};
+use crate::broker::{Broker, CliError};
 
-/// Has the node that is asked join another one.
+/// Makes the node join the cluster of the node at `address`.
 pub(super) fn join(
     address: &str,
     broker: &BrokerArguments,
     environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<String, Undone> {
+) -> Result<String, CliError> {
     let broker = Broker::of(broker, environment)?;
-    let wanted = json!({ "address": address });
-    broker.ask("POST", "/api/v5/cluster/join", &wanted.to_string())?;
+    let body = json!({ "address": address });
+    broker.request("POST", "/api/v5/cluster/join", &body.to_string())?;
     Ok(format!(
         "the node at {address} is up; add it to `cluster.seeds` so that it is found after every restart\n"
     ))

@@ -7,7 +7,7 @@ use cluster_link::KeyFile;
 
 use crate::private::new_file;
 
-/// Makes a file that only its owner may read.
+/// Writes a new cluster key to a file that only its owner can read.
 pub(super) fn keygen(path: &Path, random: &[u8; 40]) -> Result<String, String> {
     let failed = |error: io::Error| format!("create {}: {error}", path.display());
     let mut file = new_file(path).map_err(failed)?;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::broker::{Broker, Undone};
+use crate::broker::{Broker, CliError};
 
-/// What a running broker knows of its cluster.
+/// Fetches the cluster status as text or JSON.
 pub(super) fn status(
     config: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -12,6 +12,6 @@ pub(super) fn status(
 ) -> Result<String, String> {
     let form = if json { "?format=json" } else { "" };
     let broker = Broker::find(config, None, environment)?;
-    let said = broker.ask("GET", &format!("/cluster{form}"), "");
-    said.map_err(Undone::into_reason)
+    let response = broker.request("GET", &format!("/cluster{form}"), "");
+    response.map_err(CliError::into_reason)
 }

@@ -5,24 +5,24 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Query, Undone, encoded};
+use crate::broker::{Broker, CliError, Query, encoded};
 use crate::private::new_file;
 use crate::{BackupCommand, BrokerArguments};
 
 const FILES: &str = "/api/v5/data/files";
 const IMPORT: &str = "/api/v5/data/import";
 
-/// Does what was asked for.
+/// Runs `skein data backup`.
 pub(super) fn backup(
     command: &BackupCommand,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let find = |arguments: &BrokerArguments| Broker::of(arguments, environment);
     match command {
         BackupCommand::Delete { name, broker } => {
             let path = format!("{FILES}/{}", encoded(name));
-            find(broker)?.ask("DELETE", &path, "").map(drop)
+            find(broker)?.request("DELETE", &path, "").map(drop)
         }
         BackupCommand::List { broker } => {
             let found = find(broker)?.read(FILES)?;
@@ -35,8 +35,8 @@ pub(super) fn backup(
             Ok(())
         }
         BackupCommand::Make { broker } => {
-            let said = find(broker)?.ask("POST", "/api/v5/data/export", "")?;
-            let made = serde_json::from_str(&said).unwrap_or_default();
+            let response = find(broker)?.request("POST", "/api/v5/data/export", "")?;
+            let made = serde_json::from_str(&response).unwrap_or_default();
             Ok(show(&made, broker.json, out)?)
         }
         BackupCommand::Restore {
@@ -47,10 +47,10 @@ pub(super) fn backup(
         } => {
             let broker = find(broker)?;
             let Some(name) = name else {
-                return broker.ask("DELETE", IMPORT, "").map(drop);
+                return broker.request("DELETE", IMPORT, "").map(drop);
             };
             let chosen = json!({ "filename": name, "replace": replace }).to_string();
-            broker.ask("POST", IMPORT, &chosen)?;
+            broker.request("POST", IMPORT, &chosen)?;
             writeln!(
                 out,
                 "The archive will be restored at the broker's next start."
@@ -59,16 +59,16 @@ pub(super) fn backup(
         }
         BackupCommand::Save { name, to, broker } => {
             let path = format!("{FILES}/{}", encoded(name));
-            let mut archive = find(broker)?.follow(&path, &Query::default())?;
+            let mut archive = find(broker)?.stream(&path, &Query::default())?;
             let saved = new_file(to).and_then(|mut file| {
                 let saved = io::copy(&mut archive, &mut file).and_then(|_| file.sync_all());
                 if saved.is_err() {
-                    // Whoever reads the first error learns more than from a second one.
+                    // Best effort: the write error is the one to report.
                     _ = fs::remove_file(to);
                 }
                 saved
             });
-            saved.map_err(|error| Undone::Unable(format!("write {}: {error}", to.display())))
+            saved.map_err(|error| CliError::Failed(format!("write {}: {error}", to.display())))
         }
     }
 }

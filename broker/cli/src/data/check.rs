@@ -6,13 +6,14 @@ use serde_json::json;
 use store_model::{Family, Finding};
 use store_rocks::{Checked, Options, check};
 
-use super::{REPAIR, Undone, records_json, write_records};
+use super::{CliError, REPAIR, records_json, write_records};
 use crate::{DataFolder, Outcome};
 
-/// Says how many records there are and what is wrong with them.
-pub(super) fn data_check(folder: &DataFolder, out: &mut dyn Write) -> Result<Outcome, Undone> {
+/// Checks the store, and prints record counts and findings.
+pub(super) fn data_check(folder: &DataFolder, out: &mut dyn Write) -> Result<Outcome, CliError> {
     let store = folder.store();
-    let mut checked = check(&store, Options::default()).map_err(|error| Undone::because(&error))?;
+    let mut checked =
+        check(&store, Options::default()).map_err(|error| CliError::with_sources(&error))?;
     checked.damaged_files.extend(folder.state_damage()?);
     if folder.json {
         writeln!(out, "{:#}", checked_json(&checked))?;
@@ -48,7 +49,7 @@ fn checked_json(checked: &Checked) -> serde_json::Value {
     })
 }
 
-fn write_lines(checked: &Checked, out: &mut dyn Write) -> Result<(), Undone> {
+fn write_lines(checked: &Checked, out: &mut dyn Write) -> Result<(), CliError> {
     let check = &checked.check;
     write_records(|family| check.records_of(family), Family::ALL, out)?;
     writeln!(out, "{} live sessions", check.sessions)?;

@@ -13,13 +13,13 @@ use serde_json::{Map, Value, json};
 use ureq::Agent;
 
 use crate::ImportArguments;
-use crate::broker::{Broker, Undone};
+use crate::broker::{Broker, CliError};
 
 /// Time limit for one request to EMQX.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Largest answer of EMQX, in bytes. Larger: the import ends.
-const ANSWER_BYTES_MAX: u64 = 64 << 20;
+const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
 /// The REST API of a running EMQX.
 struct Emqx {
@@ -35,8 +35,8 @@ pub(super) fn import_emqx(
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
     errors: &mut dyn Write,
-) -> Result<(), Undone> {
-    let emqx = Emqx::new(arguments).map_err(Undone::Unable)?;
+) -> Result<(), CliError> {
+    let emqx = Emqx::new(arguments).map_err(CliError::Failed)?;
     let folder = arguments.data_dir.iter().map(|folder| {
         let folder = json!(folder.to_string_lossy()).to_string();
         ("SKEIN__NODE__DATA_DIR".to_owned(), folder)
@@ -47,9 +47,9 @@ pub(super) fn import_emqx(
     let report = import_from_emqx(&mut |path, _| emqx.read(path), &mut |path, body| {
         let method = if body.is_some() { "POST" } else { "GET" };
         let body = body.map(Value::to_string).unwrap_or_default();
-        match broker.ask(method, &format!("/api/v5{path}"), &body) {
-            Ok(answer) => Ok(serde_json::from_str(&answer).unwrap_or_default()),
-            Err(Undone::Refused(why)) => Err(RequestError::Refused(why)),
+        match broker.request(method, &format!("/api/v5{path}"), &body) {
+            Ok(reply) => Ok(serde_json::from_str(&reply).unwrap_or_default()),
+            Err(CliError::Refused(why)) => Err(RequestError::Refused(why)),
             Err(other) => Err(RequestError::Failed(other.into_reason())),
         }
     });
@@ -62,8 +62,8 @@ pub(super) fn import_emqx(
     write_counts(&report, arguments.broker.json, out)?;
     let failed: usize = report.tallies.iter().map(|(_, tally)| tally.failed).sum();
     match report.failure {
-        Some(why) => Err(Undone::Unable(why)),
-        None if failed > 0 => Err(Undone::Refused(format!(
+        Some(why) => Err(CliError::Failed(why)),
+        None if failed > 0 => Err(CliError::Refused(format!(
             "items that were not copied: {failed}"
         ))),
         None => Ok(()),
@@ -135,11 +135,11 @@ impl Emqx {
             .get(&url)
             .header("authorization", &self.authorization);
         let request = request.config().timeout_global(Some(TIMEOUT)).build();
-        let mut answer = request.call().map_err(|error| failed(&error))?;
-        let body = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX);
+        let mut reply = request.call().map_err(|error| failed(&error))?;
+        let body = reply.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
         let body = body.read_to_vec().map_err(|error| failed(&error))?;
         let body = serde_json::from_slice::<Value>(&body).ok();
-        match (answer.status().as_u16(), body) {
+        match (reply.status().as_u16(), body) {
             (200, Some(body)) => Ok(body),
             (401, _) => Err(failed(&"EMQX refuses the API key")),
             (status, Some(body)) => {

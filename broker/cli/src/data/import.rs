@@ -10,17 +10,17 @@ use store_archive::FAMILIES;
 use store_model::Family;
 use store_rocks::{Existing, Options, RestoredState, import, restore};
 
-use super::{Undone, records_json, write_records};
+use super::{CliError, records_json, write_records};
 use crate::{DataFolder, Outcome};
 
-/// Reads the archive in and says what was in it.
+/// Imports the archive and prints a summary.
 pub(super) fn data_import(
     folder: &DataFolder,
     from: &Path,
     replace: bool,
     out: &mut dyn Write,
-) -> Result<Outcome, Undone> {
-    let file = File::open(from).map_err(|error| Undone::file("open", from, &error))?;
+) -> Result<Outcome, CliError> {
+    let file = File::open(from).map_err(|error| CliError::file("open", from, &error))?;
     let mut archive = BufReader::with_capacity(1 << 20, file);
     let existing = if replace {
         Existing::Replace
@@ -36,11 +36,11 @@ pub(super) fn data_import(
             import(&store, options, &mut archive, existing).map(|it| (it, RestoredState::default()))
         }
     };
-    let (imported, state) = imported.map_err(|error| Undone::because(&error))?;
+    let (imported, state) = imported.map_err(|error| CliError::with_sources(&error))?;
     let lost = former.keys_not_in(&settings(folder));
     let records = |family: Family| imported.records[usize::from(family.tag())];
     if folder.json {
-        let said = json!({
+        let summary = json!({
             "records": records_json(records),
             "replaced": imported.replaced,
             "receipts_left_out": imported.receipts_left_out,
@@ -49,7 +49,7 @@ pub(super) fn data_import(
             "kept": state.kept,
             "settings_replaced": lost,
         });
-        writeln!(out, "{said:#}")?;
+        writeln!(out, "{summary:#}")?;
     } else {
         write_records(records, FAMILIES, out)?;
         if !state.restored.is_empty() {

@@ -8,7 +8,7 @@ use store_archive::FAMILIES;
 use store_model::Family;
 use store_rocks::{Options, Repaired, repair};
 
-use super::{Undone, records_json, write_records};
+use super::{CliError, records_json, write_records};
 use crate::{DataFolder, Outcome};
 
 /// Writes the new data directory and says what was saved and what was lost.
@@ -16,9 +16,9 @@ pub(super) fn data_repair(
     folder: &DataFolder,
     to: &Path,
     out: &mut dyn Write,
-) -> Result<Outcome, Undone> {
+) -> Result<Outcome, CliError> {
     let repaired = repair(&folder.store(), folder.root(), to, Options::default());
-    let Repaired { saved, damage } = repaired.map_err(|error| Undone::because(&error))?;
+    let Repaired { saved, damage } = repaired.map_err(|error| CliError::with_sources(&error))?;
     let records = |family: Family| saved.records[usize::from(family.tag())];
     if folder.json {
         let report = json!({

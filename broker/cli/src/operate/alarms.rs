@@ -1,23 +1,23 @@
-//! `skein alarms`: what is the matter, or was.
+//! `skein alarms`: active and cleared alarms.
 
 use std::io::Write;
 
 use serde_json::Value;
 
 use super::to_second;
-use crate::broker::{Broker, Query, Undone};
+use crate::broker::{Broker, CliError, Query};
 
-/// Writes a line for each alarm, and says how many there are.
+/// Prints one line per alarm, and returns their number.
 pub(super) fn alarms(
     broker: &Broker,
     past: bool,
     json: bool,
     out: &mut dyn Write,
-) -> Result<usize, Undone> {
+) -> Result<usize, CliError> {
     let mut query = Query::default();
     query.add("activated", Some(if past { "false" } else { "true" }));
     query.add("limit", Some("10000"));
-    let page = broker.read(&query.behind("/api/v5/alarms"))?;
+    let page = broker.read(&query.append_to("/api/v5/alarms"))?;
     let alarms = page["data"].as_array().map_or(&[][..], Vec::as_slice);
     // In a cluster, each line starts with its node.
     let is_cluster = !json
@@ -55,7 +55,7 @@ pub(super) fn alarms(
     Ok(alarms.len())
 }
 
-/// An alarm in a line.
+/// Formats an alarm as a table row.
 fn line(alarm: &Value) -> String {
     let text = |name: &str| alarm[name].as_str().unwrap_or_default();
     let since = to_second(text("activate_at"));
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alarm_is_a_line() {
+    fn an_alarm_is_formatted_as_a_row() {
         let alarm = json!({"activate_at": "2026-02-28T23:59:50.125+00:00", "duration": 61_900,
             "name": "ring_full", "message": "too busy"});
         let expected = "2026-02-28 23:59:50        61 ring_full                  too busy";

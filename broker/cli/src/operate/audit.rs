@@ -1,13 +1,13 @@
-//! `skein audit`: who wanted which change, and what clients may not.
+//! `skein audit`: administrative changes and client denials.
 
 use std::io::Write;
 
 use serde_json::Value;
 
 use super::to_second;
-use crate::broker::{Broker, Query, Undone};
+use crate::broker::{Broker, CliError, Query};
 
-/// Rows of an answer at the most.
+/// The API's maximum page size.
 const LIMIT_MAX: usize = 10_000;
 
 /// Writes a line for each change and each denial, the newest first.
@@ -16,10 +16,10 @@ pub(super) fn audit(
     limit: usize,
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let mut query = Query::default();
     query.add("limit", Some(&limit.clamp(1, LIMIT_MAX).to_string()));
-    let page = broker.read(&query.behind("/api/v5/audit"))?;
+    let page = broker.read(&query.append_to("/api/v5/audit"))?;
     if !json {
         writeln!(
             out,
@@ -37,7 +37,7 @@ pub(super) fn audit(
     Ok(())
 }
 
-/// A change or a denial in a line.
+/// Formats a change or a denial as a table row.
 fn line(change: &Value) -> String {
     let text = |name: &str| change[name].as_str().unwrap_or_default();
     let time = to_second(text("time"));
@@ -50,9 +50,9 @@ fn line(change: &Value) -> String {
             },
         };
         let topic = text("topic");
-        let wanted = [text("action"), topic].join(if topic.is_empty() { "" } else { " " });
+        let action = [text("action"), topic].join(if topic.is_empty() { "" } else { " " });
         return format!(
-            "{:<19} {:<16} {:<15} {:>4} denied {wanted}: {}{times}",
+            "{:<19} {:<16} {:<15} {:>4} denied {action}: {}{times}",
             time,
             text("clientid"),
             text("ip_address"),
@@ -83,22 +83,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_denial_is_a_line() {
+    fn a_denial_is_formatted_as_a_row() {
         let denial = json!({"time": "2026-02-28T23:59:50.125+00:00", "clientid": "c", "ip_address": "10.0.0.7", "action": "publish",
             "topic": "a/b", "reason_code": 135, "reason": "acl line 3: `deny all`", "times": 7});
         let expected = "2026-02-28 23:59:50 c                10.0.0.7         135 denied publish a/b: acl line 3: `deny all` (7 times)";
         assert_eq!(line(&denial), expected);
         let mut several = denial;
         several["topics"] = json!(3);
-        let said = line(&several);
+        let row = line(&several);
         assert!(
-            said.ends_with("(7 times on 3 topics, this the last)"),
-            "{said}"
+            row.ends_with("(7 times on 3 topics, this the last)"),
+            "{row}"
         );
     }
 
     #[test]
-    fn a_change_is_a_line() {
+    fn a_change_is_formatted_as_a_row() {
         let change = json!({"time": "2026-02-28T23:59:50.125+00:00", "source": "ada", "source_ip": "10.0.0.7",
             "http_status_code": 200, "http_method": "POST", "http_request": "/api/v5/banned", "names": ["clientid:c"]});
         let expected = "2026-02-28 23:59:50 ada              10.0.0.7         200 POST /api/v5/banned clientid:c";

@@ -1,27 +1,27 @@
-//! `skein authenticators`: who is asked about clients, and what he has said.
+//! `skein authenticators`: health and counts of authenticators and ACL sources.
 
 use std::io::Write;
 
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Undone, encoded};
+use crate::broker::{Broker, CliError, encoded};
 
-/// Writes a line for each: first those who know who clients are, then those who know what these may do.
+/// Prints one line per authenticator, then one per ACL source.
 pub(super) fn authenticators(
     broker: &Broker,
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
-    let clients = "/api/v5/authentication";
-    let rights = "/api/v5/authorization/sources";
-    let (knowers, sources) = (broker.read(clients)?, broker.read(rights)?);
+) -> Result<(), CliError> {
+    let chain_path = "/api/v5/authentication";
+    let sources_path = "/api/v5/authorization/sources";
+    let (chain, sources) = (broker.read(chain_path)?, broker.read(sources_path)?);
     if !json {
         let head = ["ASKED FOR", "WHO", "STATE", "YES", "NO", "UNKNOWN", "MS"];
         line(head.map(str::to_owned), out)?;
     }
     for (what, path, list) in [
-        ("clients", clients, &knowers),
-        ("rights", rights, &sources["sources"]),
+        ("clients", chain_path, &chain),
+        ("rights", sources_path, &sources["sources"]),
     ] {
         for one in list.as_array().into_iter().flatten() {
             let id = one["id"].as_str().unwrap_or_default();
@@ -51,7 +51,7 @@ pub(super) fn authenticators(
     Ok(())
 }
 
-/// The first that there is.
+/// Formats the first value that is not null.
 fn text(one: &Value, other: &Value) -> String {
     match [one, other].into_iter().find(|value| !value.is_null()) {
         Some(Value::String(text)) => text.clone(),
@@ -61,9 +61,9 @@ fn text(one: &Value, other: &Value) -> String {
 }
 
 fn line(cells: [String; 7], out: &mut dyn Write) -> std::io::Result<()> {
-    let [what, id, state, yes, no, unknown, latency] = cells;
+    let [what, id, state, allowed, denied, unknown, latency] = cells;
     writeln!(
         out,
-        "{what:<10} {id:<36} {state:<12} {yes:>10} {no:>10} {unknown:>10} {latency:>6}"
+        "{what:<10} {id:<36} {state:<12} {allowed:>10} {denied:>10} {unknown:>10} {latency:>6}"
     )
 }

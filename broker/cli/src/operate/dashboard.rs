@@ -4,14 +4,14 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Undone};
+use crate::broker::{Broker, CliError};
 
-/// Has the broker issue a setup link, and writes it.
-pub(super) fn login(broker: &Broker, is_json: bool, out: &mut dyn Write) -> Result<(), Undone> {
-    let answer = broker.ask("POST", "/api/v5/setup_links", "")?;
-    let link: Value = serde_json::from_str(&answer).unwrap_or_default();
+/// Requests a setup link and prints it.
+pub(super) fn login(broker: &Broker, is_json: bool, out: &mut dyn Write) -> Result<(), CliError> {
+    let reply = broker.request("POST", "/api/v5/setup_links", "")?;
+    let link: Value = serde_json::from_str(&reply).unwrap_or_default();
     let Some(path) = link["path"].as_str() else {
-        return Err(Undone::Unable(
+        return Err(CliError::Failed(
             "the broker's response has no link".to_owned(),
         ));
     };

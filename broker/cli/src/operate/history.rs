@@ -1,4 +1,4 @@
-//! `skein history`: what a broker did.
+//! `skein history`: the metric history.
 
 use core::time::Duration;
 use std::io::Write;
@@ -8,18 +8,18 @@ use serde_json::Value;
 use store_model::UnixMillis;
 
 use super::to_second;
-use crate::broker::{Broker, Query, Undone};
+use crate::broker::{Broker, CliError, Query};
 
-/// Writes a line for each step of the last `span`.
+/// Prints one line per interval of the last `span`.
 pub(super) fn history(
     broker: &Broker,
     span: Duration,
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let mut query = Query::default();
     query.add("latest", Some(&span.as_secs().max(1).to_string()));
-    let steps = broker.read(&query.behind("/api/v5/monitor"))?;
+    let steps = broker.read(&query.append_to("/api/v5/monitor"))?;
     if !json {
         writeln!(
             out,
@@ -37,7 +37,7 @@ pub(super) fn history(
     Ok(())
 }
 
-/// A step in a line.
+/// Formats an interval as a table row.
 fn line(step: &Value) -> String {
     let number = |name: &str| step[name].as_u64().unwrap_or_default();
     let seconds = number("interval").max(1);
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_is_a_line() {
+    fn an_interval_is_formatted_as_a_row() {
         let step = json!({"time_stamp": 1_772_323_190_000_u64, "interval": 10, "received": 1000, "sent": 25,
             "dropped": 1, "delivery_dropped": 2, "live_connections": 7, "connections": 9, "cpu_ms": 12_000,
             "memory_used": 30 << 20});

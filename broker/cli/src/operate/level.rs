@@ -1,16 +1,16 @@
-//! `skein log`: how much a broker writes to its log.
+//! `skein log`: shows or changes the log level.
 
 use std::io::Write;
 
-use crate::broker::{Broker, Undone};
+use crate::broker::{Broker, CliError};
 
-/// Writes the level in force, which is `wanted` from now on if that is given.
+/// Sets the log level if one is given, and prints the effective level.
 pub(super) fn level(
     broker: &Broker,
-    wanted: Option<&str>,
+    new_level: Option<&str>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
-    let method = if wanted.is_some() { "PUT" } else { "GET" };
-    let level = broker.ask(method, "/log/level", wanted.unwrap_or_default())?;
+) -> Result<(), CliError> {
+    let method = if new_level.is_some() { "PUT" } else { "GET" };
+    let level = broker.request(method, "/log/level", new_level.unwrap_or_default())?;
     Ok(write!(out, "{level}")?)
 }

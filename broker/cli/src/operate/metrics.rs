@@ -1,30 +1,30 @@
-//! `skein metrics`: counters, and how much there is of what.
+//! `skein metrics`: counters and gauges.
 
 use std::io::Write;
 
 use serde_json::{Map, Value};
 
-use crate::broker::{Broker, Undone};
+use crate::broker::{Broker, CliError};
 
-/// Writes a line for each figure whose name has `part` in it.
+/// Prints the metrics whose name contains `part`.
 pub(super) fn metrics(
     broker: &Broker,
     part: Option<&str>,
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
-    let mut figures = Map::new();
+) -> Result<(), CliError> {
+    let mut values = Map::new();
     for path in ["/api/v5/metrics", "/api/v5/stats"] {
         let Value::Object(found) = broker.read(&format!("{path}?aggregate=true"))? else {
             continue;
         };
-        let wanted = |name: &String| part.is_none_or(|part| name.contains(part));
-        figures.extend(found.into_iter().filter(|(name, _)| wanted(name)));
+        let is_selected = |name: &String| part.is_none_or(|part| name.contains(part));
+        values.extend(found.into_iter().filter(|(name, _)| is_selected(name)));
     }
     if json {
-        return Ok(writeln!(out, "{:#}", Value::Object(figures))?);
+        return Ok(writeln!(out, "{:#}", Value::Object(values))?);
     }
-    for (name, value) in figures {
+    for (name, value) in values {
         writeln!(out, "{name:<40} {value}")?;
     }
     Ok(())

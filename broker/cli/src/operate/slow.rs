@@ -3,20 +3,20 @@
 use core::time::Duration;
 use std::io::Write;
 
-use crate::broker::{Broker, Query, Undone};
+use crate::broker::{Broker, CliError, Query};
 
 /// Writes a line for each of the slowest.
 pub(super) fn slow(
     broker: &Broker,
-    (than, limit): (Option<Duration>, usize),
+    (threshold, limit): (Option<Duration>, usize),
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let mut query = Query::default();
-    let than = than.map(|than| than.as_millis().to_string());
-    query.add("threshold", than.as_deref());
+    let threshold = threshold.map(|threshold| threshold.as_millis().to_string());
+    query.add("threshold", threshold.as_deref());
     query.add("limit", Some(&limit.to_string()));
-    let found = broker.read(&query.behind("/api/v5/slow_subscriptions"))?;
+    let found = broker.read(&query.append_to("/api/v5/slow_subscriptions"))?;
     if !json {
         writeln!(out, "{:<24} {:>9} {:<9} TOPIC", "CLIENT", "MS", "STATE")?;
     }

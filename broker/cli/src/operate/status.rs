@@ -1,21 +1,21 @@
-//! `skein status`: whether a broker takes clients.
+//! `skein status`: the broker's readiness.
 
 use std::io::Write;
 
-use crate::broker::{Broker, Undone};
+use crate::broker::{Broker, CliError};
 
-/// Writes the state, and says whether the broker is ready.
-pub(super) fn status(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<bool, Undone> {
+/// Prints the status, and returns whether the broker is ready.
+pub(super) fn status(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<bool, CliError> {
     let path = if json {
         "/status?format=json"
     } else {
         "/status"
     };
-    let (page, is_ready) = match broker.ask("GET", path, "") {
+    let (page, is_ready) = match broker.request("GET", path, "") {
         Ok(page) => (page, true),
-        // A broker that takes nobody says how it is all the same.
-        Err(Undone::Refused(page)) => (page, false),
-        Err(undone) => return Err(undone),
+        // A broker that is not ready returns its status page with an error code.
+        Err(CliError::Refused(page)) => (page, false),
+        Err(error) => return Err(error),
     };
     writeln!(out, "{}", page.trim_end())?;
     Ok(is_ready)

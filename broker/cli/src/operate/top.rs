@@ -1,9 +1,9 @@
-//! `skein top`: what a running broker does, anew each second.
+//! `skein top`: live statistics.
 
-mod busy;
-mod figures;
+mod scrape;
 mod screen;
 mod terminal;
+mod traffic;
 
 use core::time::Duration;
 use std::io::Write;
@@ -13,109 +13,109 @@ use std::thread;
 use serde_json::Value;
 
 use crate::TopArguments;
-use crate::broker::{Broker, Query, Undone};
+use crate::broker::{Broker, CliError, Query};
 
-use busy::Busy;
-use figures::Figures;
+use scrape::Scrape;
 use screen::Screen;
 use terminal::Terminal;
+use traffic::Traffic;
 
-/// Time between two looks.
-const EACH: Duration = Duration::from_secs(1);
+/// Time between screen updates.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// For how long nobody looks at packets after a second in which somebody did.
-const REST: Duration = Duration::from_secs(4);
+/// Pause between one-second packet samples, which cost the broker CPU time.
+const SAMPLE_PAUSE: Duration = Duration::from_secs(4);
 
-/// Subscribers, clients and topics that are shown at the most.
+/// Maximum rows in the subscriber, client and topic tables.
 const ROWS_MAX: usize = 8;
 
-/// What a broker says at one moment.
+/// The broker's statistics at one moment.
 #[derive(Default)]
-struct Look {
-    figures: Figures,
+struct Snapshot {
+    scrape: Scrape,
     /// Subscribers that do not keep up.
     slow: Vec<Value>,
 }
 
-impl Look {
-    fn take(broker: &Broker) -> Result<Self, Undone> {
-        let figures = Figures::parse(&broker.ask("GET", "/metrics", "")?);
+impl Snapshot {
+    fn take(broker: &Broker) -> Result<Self, CliError> {
+        let scrape = Scrape::parse(&broker.request("GET", "/metrics", "")?);
         let mut query = Query::default();
         query.add("limit", Some(&ROWS_MAX.to_string()));
-        let mut slow = broker.read(&query.behind("/api/v5/slow_subscriptions"))?;
+        let mut slow = broker.read(&query.append_to("/api/v5/slow_subscriptions"))?;
         let slow = slow["data"].as_array_mut().map(core::mem::take);
         Ok(Self {
-            figures,
+            scrape,
             slow: slow.unwrap_or_default(),
         })
     }
 }
 
-/// Shows it until somebody has seen enough, or writes it once.
+/// Shows live statistics until the user quits, or prints one snapshot.
 pub(super) fn top(
     broker: &Broker,
     arguments: &TopArguments,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     if arguments.once {
         return once(broker, arguments.no_packets, out);
     }
-    let busy = (!arguments.no_packets).then(|| watch(broker.clone()));
+    let traffic = (!arguments.no_packets).then(|| watch(broker.clone()));
     let mut terminal = Terminal::open(out)?;
-    let shown = live(broker, busy.as_ref(), &mut terminal);
+    let shown = live(broker, traffic.as_ref(), &mut terminal);
     terminal.close()?;
     shown
 }
 
 fn live(
     broker: &Broker,
-    watched: Option<&Receiver<Busy>>,
+    watched: Option<&Receiver<Traffic>>,
     terminal: &mut Terminal<'_>,
-) -> Result<(), Undone> {
-    let (mut before, mut busy) = (Look::take(broker)?, None);
+) -> Result<(), CliError> {
+    let (mut before, mut traffic) = (Snapshot::take(broker)?, None);
     loop {
         if let Some(seen) = watched.and_then(|watched| watched.try_iter().last()) {
-            busy = Some(seen);
+            traffic = Some(seen);
         }
-        let now = Look::take(broker)?;
-        terminal.draw(&Screen::of(&before, &now, busy.as_ref()))?;
+        let now = Snapshot::take(broker)?;
+        terminal.draw(&Screen::of(&before, &now, traffic.as_ref()))?;
         before = now;
-        if Terminal::is_over(EACH)? {
+        if Terminal::wait_for_quit(REFRESH_INTERVAL)? {
             return Ok(());
         }
     }
 }
 
-fn once(broker: &Broker, no_packets: bool, out: &mut dyn Write) -> Result<(), Undone> {
-    let before = Look::take(broker)?;
-    let busy = if no_packets {
-        rest(EACH);
+fn once(broker: &Broker, no_packets: bool, out: &mut dyn Write) -> Result<(), CliError> {
+    let before = Snapshot::take(broker)?;
+    let traffic = if no_packets {
+        thread::sleep(REFRESH_INTERVAL);
         None
     } else {
-        Some(Busy::watch(broker)?)
+        Some(Traffic::watch(broker)?)
     };
-    let now = Look::take(broker)?;
-    Ok(write!(out, "{}", Screen::of(&before, &now, busy.as_ref()))?)
+    let now = Snapshot::take(broker)?;
+    Ok(write!(
+        out,
+        "{}",
+        Screen::of(&before, &now, traffic.as_ref())
+    )?)
 }
 
-/// Looks at packets for a second again and again, until nobody listens or the broker does not let us.
+/// Samples traffic on a background thread, until the receiver is dropped or a request fails.
 #[expect(
     clippy::disallowed_methods,
-    reason = "an answer that goes on is read beside the screen"
+    reason = "reading the packet stream must not block the screen"
 )]
-fn watch(broker: Broker) -> Receiver<Busy> {
+fn watch(broker: Broker) -> Receiver<Traffic> {
     let (seen, listener) = channel();
     thread::spawn(move || {
-        while let Ok(busy) = Busy::watch(&broker) {
-            if seen.send(busy).is_err() {
+        while let Ok(traffic) = Traffic::watch(&broker) {
+            if seen.send(traffic).is_err() {
                 return;
             }
-            rest(REST);
+            thread::sleep(SAMPLE_PAUSE);
         }
     });
     listener
-}
-
-fn rest(time: Duration) {
-    thread::sleep(time);
 }

@@ -1,34 +1,34 @@
-//! `skein topics`: topic filters that somebody wants, and how many messages there are on single topics.
+//! `skein topics`: subscribed topic filters and topic metrics.
 
 use std::io::Write;
 
 use serde_json::json;
 
-use crate::broker::{Broker, Query, Undone, encoded};
+use crate::broker::{Broker, CliError, Query, encoded};
 use crate::{TopicsArguments, TopicsCommand};
 
 const PATH: &str = "/api/v5/mqtt/topic_metrics";
 
-/// Does what was asked for.
+/// Runs `skein topics`.
 pub(super) fn topics(
     arguments: &TopicsArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let Some(command) = &arguments.count else {
         return list(arguments, &Broker::of(&arguments.broker, environment)?, out);
     };
     match command {
         TopicsCommand::Count { filter, broker } => {
-            let wanted = json!({ "topic": filter }).to_string();
+            let body = json!({ "topic": filter }).to_string();
             Broker::of(broker, environment)?
-                .ask("POST", PATH, &wanted)
+                .request("POST", PATH, &body)
                 .map(drop)
         }
         TopicsCommand::Forget { filter, broker } => {
             let path = format!("{PATH}/{}", encoded(filter));
             Broker::of(broker, environment)?
-                .ask("DELETE", &path, "")
+                .request("DELETE", &path, "")
                 .map(drop)
         }
         TopicsCommand::List { broker } => {
@@ -51,8 +51,8 @@ pub(super) fn topics(
     }
 }
 
-/// Writes a line for each filter that somebody wants.
-fn list(arguments: &TopicsArguments, broker: &Broker, out: &mut dyn Write) -> Result<(), Undone> {
+/// Prints the subscribed topic filters.
+fn list(arguments: &TopicsArguments, broker: &Broker, out: &mut dyn Write) -> Result<(), CliError> {
     let mut query = Query::default();
     query.add("topic", arguments.topic.as_deref());
     broker.rows("/api/v5/topics", &query, arguments.limit, |row| {

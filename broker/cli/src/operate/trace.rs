@@ -1,61 +1,63 @@
-//! `skein trace`: packets that a broker writes down.
+//! `skein trace`: manages packet traces.
 
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
 use crate::TraceCommand;
-use crate::broker::{Broker, Query, Undone, encoded};
+use crate::broker::{Broker, CliError, Query, encoded};
 
 const PATH: &str = "/api/v5/trace";
 
-/// Does what was asked for.
+/// Runs `skein trace`.
 pub(super) fn trace(
     command: &TraceCommand,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     match command {
-        TraceCommand::Start(wanted) => {
+        TraceCommand::Start(arguments) => {
             let kinds = [
-                ("clientid", wanted.client.clone()),
-                ("ip_address", wanted.address.map(|it| it.to_string())),
-                ("rule", wanted.rule.clone()),
-                ("topic", wanted.topic.clone()),
+                ("clientid", arguments.client.clone()),
+                ("ip_address", arguments.address.map(|it| it.to_string())),
+                ("rule", arguments.rule.clone()),
+                ("topic", arguments.topic.clone()),
             ];
-            // The grammar sees to it that there is one.
+            // clap guarantees exactly one selector.
             let kind = kinds.into_iter().find(|(_, value)| value.is_some());
             let (kind, value) = kind.unwrap_or(("clientid", None));
             let spec = json!({
-                "name": wanted.name, "type": kind, kind: value, "end_at": wanted.until,
-                "formatter": if wanted.json_lines { "json" } else { "text" },
-                "payload_encode": wanted.payload.name(),
+                "name": arguments.name, "type": kind, kind: value, "end_at": arguments.until,
+                "formatter": if arguments.json_lines { "json" } else { "text" },
+                "payload_encode": arguments.payload.name(),
             });
-            let broker = Broker::of(&wanted.broker, environment)?;
-            broker.ask("POST", PATH, &spec.to_string()).map(drop)
+            let broker = Broker::of(&arguments.broker, environment)?;
+            broker.request("POST", PATH, &spec.to_string()).map(drop)
         }
         TraceCommand::Stop { name, broker } => {
             let path = format!("{PATH}/{}/stop", encoded(name));
             Broker::of(broker, environment)?
-                .ask("PUT", &path, "")
+                .request("PUT", &path, "")
                 .map(drop)
         }
         TraceCommand::Delete { name, broker } => {
             let path = format!("{PATH}/{}", encoded(name));
             Broker::of(broker, environment)?
-                .ask("DELETE", &path, "")
+                .request("DELETE", &path, "")
                 .map(drop)
         }
         TraceCommand::Show { name, broker } => {
             let path = format!("{PATH}/{}/download", encoded(name));
             let broker = Broker::of(broker, environment)?;
-            let mut packets = broker.follow(&path, &Query::default())?;
-            io::copy(&mut packets, out).map(drop).map_err(Undone::from)
+            let mut packets = broker.stream(&path, &Query::default())?;
+            io::copy(&mut packets, out)
+                .map(drop)
+                .map_err(CliError::from)
         }
         TraceCommand::List { broker } => {
             let json = broker.json;
             let traces = Broker::of(broker, environment)?.read(PATH)?;
-            list(&traces, json, out).map_err(Undone::from)
+            list(&traces, json, out).map_err(CliError::from)
         }
     }
 }

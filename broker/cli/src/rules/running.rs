@@ -7,7 +7,7 @@ use broker_access::{DynamicRule, Effect, Pattern, RuleScope, parse_rules};
 use broker_api::{OwnRules, is_rules_table};
 use serde_json::Value;
 
-use crate::broker::{Broker, JSON, Query, Undone, encoded};
+use crate::broker::{Broker, CliError, JSON, Query, encoded};
 use crate::import_file::ImportFile;
 use crate::{RulesCommand, RulesOf};
 
@@ -15,7 +15,7 @@ const PATH: &str = "/api/v5/authorization/sources/built_in_database/rules";
 const EXPORT: &str = "/api/v5/authorization/sources/built_in_database/export_rules";
 const IMPORT: &str = "/api/v5/authorization/sources/built_in_database/import_rules";
 
-/// Rules by whose they are.
+/// Rules grouped by scope and by client ID or user name.
 type Lists = BTreeMap<(RuleScope, Box<str>), Vec<DynamicRule>>;
 
 /// Changes or lists rules.
@@ -24,10 +24,10 @@ pub(super) fn rules(
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut impl Write,
     errors: &mut impl Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     match command {
         RulesCommand::Add { rules, broker } => {
-            let (lists, _) = of_lines(&rules.join("\n"))?;
+            let (lists, _) = parse_acl(&rules.join("\n"))?;
             let broker = Broker::of(broker, environment)?;
             let mut query = Query::default();
             query.add("existing", Some("extend"));
@@ -41,7 +41,7 @@ pub(super) fn rules(
                 None => "/api/v5/authorization/cache".to_owned(),
             };
             let broker = Broker::of(broker, environment)?;
-            broker.ask("DELETE", &path, "").map(drop)
+            broker.request("DELETE", &path, "").map(drop)
         }
         RulesCommand::Delete {
             whose: scope,
@@ -61,7 +61,7 @@ pub(super) fn rules(
                 }
             };
             let broker = Broker::of(broker, environment)?;
-            broker.ask("DELETE", &path, "").map(drop)
+            broker.request("DELETE", &path, "").map(drop)
         }
         RulesCommand::Export { csv, broker } => {
             let (csv, json) = (*csv, broker.json);
@@ -80,10 +80,10 @@ pub(super) fn rules(
         } => {
             let json = broker.json;
             let broker = Broker::of(broker, environment)?;
-            let said = import(&broker, &ImportFile::read(file)?, *dry_run, errors)?;
-            tell(&said, (*dry_run, json), out)
+            let response = import(&broker, &ImportFile::read(file)?, *dry_run, errors)?;
+            print_summary(&response, (*dry_run, json), out)
         }
-        // It asks nobody.
+        // Translation is offline, and handled by the caller.
         RulesCommand::Import { file: None, .. } => Ok(()),
         RulesCommand::List { broker } => {
             let json = broker.json;
@@ -93,11 +93,11 @@ pub(super) fn rules(
     }
 }
 
-fn refused(why: impl Into<String>) -> Undone {
-    Undone::Refused(why.into())
+fn refused(why: impl Into<String>) -> CliError {
+    CliError::Refused(why.into())
 }
 
-fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), Undone> {
+fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), CliError> {
     let mut unknown = None;
     let mut show = |row: &Value| {
         if json {
@@ -128,47 +128,47 @@ fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), Undone>
         show(&common)?;
     }
     match unknown {
-        Some(why) => Err(Undone::Unable(format!(
+        Some(why) => Err(CliError::Failed(format!(
             "invalid response from the broker: {why}"
         ))),
         None => Ok(()),
     }
 }
 
-/// Writes all rules as a file of the broker's.
-fn export(broker: &Broker, format: &str, out: &mut impl Write) -> Result<(), Undone> {
+/// Prints the broker's export of all rules.
+fn export(broker: &Broker, format: &str, out: &mut impl Write) -> Result<(), CliError> {
     let mut query = Query::default();
     query.add("format", Some(format));
-    let file = broker.ask("GET", &query.behind(EXPORT), "")?;
+    let file = broker.request("GET", &query.append_to(EXPORT), "")?;
     Ok(out.write_all(file.as_bytes())?)
 }
 
-/// Sends a file: lines with rules, a table, or JSON. Nothing changes if that is all that is wanted.
+/// Imports a file in ACL, CSV or JSON format, and returns the broker's response.
 fn import(
     broker: &Broker,
     file: &ImportFile<'_>,
     dry_run: bool,
     errors: &mut impl Write,
-) -> Result<String, Undone> {
+) -> Result<String, CliError> {
     let mut query = Query::default();
     query.add("dry_run", dry_run.then_some("true"));
-    let said = if let Some(kind) = kind_of(&file.text) {
-        broker.send("POST", &query.behind(IMPORT), (kind, &file.text))
+    let response = if let Some(kind) = content_type(&file.text) {
+        broker.send("POST", &query.append_to(IMPORT), (kind, &file.text))
     } else {
-        let (lists, warnings) = of_lines(&file.text).map_err(|undone| file.blame(undone))?;
+        let (lists, warnings) = parse_acl(&file.text).map_err(|error| file.add_path(error))?;
         file.check_count(lists.len(), "rules")?;
         file.warn(warnings, errors)?;
         send(broker, &lists, &query)
     };
-    let said = said.map_err(|undone| file.blame(undone))?;
-    let answer: Value = serde_json::from_str(&said).unwrap_or_default();
-    let warnings = answer["warnings"].as_array().into_iter().flatten();
+    let response = response.map_err(|error| file.add_path(error))?;
+    let reply: Value = serde_json::from_str(&response).unwrap_or_default();
+    let warnings = reply["warnings"].as_array().into_iter().flatten();
     file.warn(warnings.filter_map(Value::as_str), errors)?;
-    Ok(said)
+    Ok(response)
 }
 
-/// The type of a file that the broker reads itself; `None`: there are lines with rules in it.
-fn kind_of(text: &str) -> Option<&'static str> {
+/// The content type of a JSON or CSV file. `None` for ACL syntax, which is parsed locally.
+fn content_type(text: &str) -> Option<&'static str> {
     if text.trim_start().starts_with(['[', '{']) {
         return Some(JSON);
     }
@@ -177,23 +177,27 @@ fn kind_of(text: &str) -> Option<&'static str> {
     (!is_rule && is_rules_table(text)).then_some("text/csv")
 }
 
-/// Has rules take effect, all or none.
-fn send(broker: &Broker, lists: &Lists, query: &Query) -> Result<String, Undone> {
+/// Imports the rules atomically.
+fn send(broker: &Broker, lists: &Lists, query: &Query) -> Result<String, CliError> {
     let lists = lists.iter();
     let lists = lists.map(|((scope, name), rules)| OwnRules::new(*scope, name, rules));
     let body = serde_json::to_string(&lists.collect::<Vec<_>>());
     let body = body.map_err(|error| refused(error.to_string()))?;
-    broker.ask("POST", &query.behind(IMPORT), &body)
+    broker.request("POST", &query.append_to(IMPORT), &body)
 }
 
-/// Says what a file has changed, or would change.
-fn tell(said: &str, (dry_run, json): (bool, bool), out: &mut impl Write) -> Result<(), Undone> {
+/// Prints how many rules an import changed, or would change.
+fn print_summary(
+    response: &str,
+    (dry_run, json): (bool, bool),
+    out: &mut impl Write,
+) -> Result<(), CliError> {
     if json {
-        return Ok(writeln!(out, "{said}")?);
+        return Ok(writeln!(out, "{response}")?);
     }
-    let said: Value = serde_json::from_str(said).unwrap_or_default();
+    let response: Value = serde_json::from_str(response).unwrap_or_default();
     let [total, added, removed] =
-        ["total", "added", "removed"].map(|name| said[name].as_u64().unwrap_or_default());
+        ["total", "added", "removed"].map(|name| response[name].as_u64().unwrap_or_default());
     let would = if dry_run { "would be " } else { "" };
     let line = format!("{total} rules: {added} {would}added, {removed} {would}removed");
     Ok(writeln!(out, "{line}")?)
@@ -201,7 +205,7 @@ fn tell(said: &str, (dry_run, json): (bool, bool), out: &mut impl Write) -> Resu
 
 /// The rules of a text, and a warning for each that the database evaluates before an earlier,
 /// opposite one.
-fn of_lines(text: &str) -> Result<(Lists, Vec<String>), Undone> {
+fn parse_acl(text: &str) -> Result<(Lists, Vec<String>), CliError> {
     let rules = parse_rules(text).map_err(|errors| {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         refused(errors.join("; "))
@@ -225,12 +229,12 @@ fn of_lines(text: &str) -> Result<(Lists, Vec<String>), Undone> {
             last.insert((*scope, denies), line);
         }
         for (scope, name, rules) in of {
-            // The API would take it for that very topic.
-            let is_strange = |rule: &DynamicRule| {
+            // The API would read the `eq ` prefix as a literal match.
+            let is_ambiguous = |rule: &DynamicRule| {
                 matches!(&rule.topic, Pattern::Filter(_))
                     && rule.topic.to_string().starts_with("eq ")
             };
-            if rules.iter().any(is_strange) {
+            if rules.iter().any(is_ambiguous) {
                 return Err(refused(format!(
                     "line {line}: topics that begin with `eq ` are supported only in an ACL file"
                 )));
@@ -253,9 +257,11 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_gathered_by_whose_they_are() {
+    fn rules_are_grouped_by_owner() {
         let text = "# ours\nallow all subscribe news\nallow user a,b publish x, y\n\ndeny user a publish z";
-        let (lists, warnings) = of_lines(text).map_err(Undone::into_reason).expect("valid");
+        let (lists, warnings) = parse_acl(text)
+            .map_err(CliError::into_reason)
+            .expect("valid");
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].starts_with("line 5: where both match, this rule wins over line 2"));
         let expected = [
@@ -267,12 +273,12 @@ mod tests {
             "allow all subscribe news",
         ];
         assert_eq!(shown(&lists), expected);
-        let again = of_lines(&expected.join("\n")).map_err(Undone::into_reason);
+        let again = parse_acl(&expected.join("\n")).map_err(CliError::into_reason);
         assert_eq!(again.ok(), Some((lists, Vec::new())));
     }
 
     #[test]
-    fn a_file_tells_what_it_is() {
+    fn the_file_format_is_detected() {
         for (text, kind) in [
             ("\n [{\"rules\": []}]", Some(JSON)),
             ("{\"rules\": []}\n{}", Some(JSON)),
@@ -285,26 +291,27 @@ mod tests {
             ("# a,b\nallow all", None),
             ("", None),
         ] {
-            assert_eq!(kind_of(text), kind, "{text}");
+            assert_eq!(content_type(text), kind, "{text}");
         }
     }
 
     #[test]
-    fn what_a_file_changes_is_told_in_words() {
-        let said = r#"{"total": 3, "added": 2, "removed": 1}"#;
-        for (dry_run, told) in [
+    fn the_import_summary_has_counts() {
+        let response = r#"{"total": 3, "added": 2, "removed": 1}"#;
+        for (dry_run, expected) in [
             (false, "3 rules: 2 added, 1 removed\n"),
             (true, "3 rules: 2 would be added, 1 would be removed\n"),
         ] {
             let mut out = Vec::new();
-            let done = tell(said, (dry_run, false), &mut out).map_err(Undone::into_reason);
-            assert_eq!((done, out), (Ok(()), told.into()));
+            let done =
+                print_summary(response, (dry_run, false), &mut out).map_err(CliError::into_reason);
+            assert_eq!((done, out), (Ok(()), expected.into()));
         }
     }
 
     #[test]
-    fn what_can_not_stand_there_is_told_with_its_line() {
-        for (text, told) in [
+    fn invalid_rules_are_reported_with_their_line() {
+        for (text, expected) in [
             (
                 "allow all publish a\npermit b",
                 "line 2: a rule must begin with",
@@ -314,9 +321,9 @@ mod tests {
                 "line 2: rules for attributes",
             ),
         ] {
-            let problem = of_lines(text).map(drop).map_err(Undone::into_reason);
+            let problem = parse_acl(text).map(drop).map_err(CliError::into_reason);
             assert!(
-                problem.is_err_and(|problem| problem.starts_with(told)),
+                problem.is_err_and(|problem| problem.starts_with(expected)),
                 "{text}"
             );
         }

@@ -7,23 +7,23 @@ use broker_access::{ImportedUser, UserImport, table_record};
 use serde_json::{Value, json};
 
 use super::{line, password};
-use crate::broker::{Broker, Query, Undone, encoded};
+use crate::broker::{Broker, CliError, Query, encoded};
 use crate::import_file::ImportFile;
 use crate::{PasswordHash, UsersCommand};
 
 const PATH: &str = "/api/v5/authentication/password_based:built_in_database";
 
-/// How a table of users begins.
-const TABLE: &str = "user_id,password_hash,salt,is_superuser";
+/// The header row of a CSV export.
+const CSV_HEADER: &str = "user_id,password_hash,salt,is_superuser";
 
-/// Users that are sent at once.
+/// Users per import request.
 const CHUNK: usize = 1000;
 
-/// The same if the broker has to hash their passwords, which takes it two seconds.
+/// Plaintext passwords per request. Hashing this many takes the broker two seconds.
 const PLAIN_CHUNK: usize = 100;
 
-/// Such users after which it is told how far it is.
-const TOLD: usize = 1000;
+/// Users between progress reports.
+const PROGRESS_INTERVAL: usize = 1000;
 
 /// Changes or lists users.
 pub(super) fn users(
@@ -32,7 +32,7 @@ pub(super) fn users(
     input: &mut impl BufRead,
     out: &mut impl Write,
     progress: &mut impl Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     match command {
         UsersCommand::Add {
             name,
@@ -48,12 +48,12 @@ pub(super) fn users(
             });
             let broker = Broker::of(broker, environment)?;
             let path = format!("{PATH}/users");
-            broker.ask("POST", &path, &user.to_string()).map(drop)
+            broker.request("POST", &path, &user.to_string()).map(drop)
         }
         UsersCommand::Delete { name, broker } => {
             let path = format!("{PATH}/users/{}", encoded(name));
             let broker = Broker::of(broker, environment)?;
-            broker.ask("DELETE", &path, "").map(drop)
+            broker.request("DELETE", &path, "").map(drop)
         }
         UsersCommand::Export { csv, broker } => {
             export(&Broker::of(broker, environment)?, (*csv, broker.json), out)
@@ -85,15 +85,19 @@ pub(super) fn users(
                 writeln!(out, "{name}{superuser}")
             })
         }
-        // It asks nobody.
+        // Hashing is offline, and handled by the caller.
         UsersCommand::Hash { .. } => Ok(()),
     }
 }
 
-fn export(broker: &Broker, (csv, json): (bool, bool), out: &mut impl Write) -> Result<(), Undone> {
+fn export(
+    broker: &Broker,
+    (csv, json): (bool, bool),
+    out: &mut impl Write,
+) -> Result<(), CliError> {
     let path = format!("{PATH}/export_users");
     if csv {
-        writeln!(out, "{TABLE}")?;
+        writeln!(out, "{CSV_HEADER}")?;
     }
     broker.rows(&path, &Query::default(), usize::MAX, |row| {
         if json {
@@ -110,17 +114,16 @@ fn export(broker: &Broker, (csv, json): (bool, bool), out: &mut impl Write) -> R
     })
 }
 
-fn refused(why: &str) -> Undone {
-    Undone::Refused(why.to_owned())
+fn refused(why: &str) -> CliError {
+    CliError::Refused(why.to_owned())
 }
 
 fn is_superuser(row: &Value) -> bool {
     row["is_superuser"].as_bool().unwrap_or_default()
 }
 
-/// Users on their way to the broker, a part at a time. What a mistake stands behind is there already, and replaced if it comes
-/// again.
-struct Cargo<'a> {
+/// Sends users in batches. After an error, earlier batches stay imported; a retry replaces them.
+struct Importer<'a> {
     broker: &'a Broker,
     path: String,
     /// How the broker interpreted bare digests.
@@ -131,8 +134,8 @@ struct Cargo<'a> {
     total: usize,
 }
 
-impl Cargo<'_> {
-    fn add(&mut self, imported: &ImportedUser) -> Result<(), Undone> {
+impl Importer<'_> {
+    fn add(&mut self, imported: &ImportedUser) -> Result<(), CliError> {
         self.chunk.push(imported.to_record());
         self.plain += usize::from(imported.is_plain());
         if self.chunk.len() < CHUNK && self.plain < PLAIN_CHUNK {
@@ -141,16 +144,16 @@ impl Cargo<'_> {
         self.send()
     }
 
-    fn send(&mut self) -> Result<(), Undone> {
+    fn send(&mut self) -> Result<(), CliError> {
         if self.chunk.is_empty() {
             return Ok(());
         }
         self.total += self.chunk.len();
         self.plain = 0;
         let body = Value::Array(core::mem::take(&mut self.chunk)).to_string();
-        let said = self.broker.ask("POST", &self.path, &body)?;
-        let said: Value = serde_json::from_str(&said).unwrap_or_default();
-        let assumed = said["assumed_hashes"].as_array().into_iter().flatten();
+        let response = self.broker.request("POST", &self.path, &body)?;
+        let response: Value = serde_json::from_str(&response).unwrap_or_default();
+        let assumed = response["assumed_hashes"].as_array().into_iter().flatten();
         let assumed = assumed.filter_map(Value::as_str).map(str::to_owned);
         self.assumed.extend(assumed);
         Ok(())
@@ -164,7 +167,7 @@ fn import(
     [function, salt]: [Option<&str>; 2],
     out: &mut impl Write,
     progress: &mut impl Write,
-) -> Result<(), Undone> {
+) -> Result<(), CliError> {
     let open = || UserImport::new(&file.text).map_err(|error| file.refused(error));
     let (mut users, mut count, mut first_bare) = (open()?, 0, None);
     for found in &mut users {
@@ -177,30 +180,32 @@ fn import(
     let mut query = Query::default();
     query.add("hash_function", function);
     query.add("salt_position", salt);
-    let mut cargo = Cargo {
+    let mut importer = Importer {
         broker,
-        path: query.behind(&format!("{PATH}/import_users")),
+        path: query.append_to(&format!("{PATH}/import_users")),
         assumed: BTreeSet::new(),
         chunk: Vec::new(),
         plain: 0,
         total: 0,
     };
-    let mut told = 0;
+    let mut reported = 0;
     for (_, imported) in open()?.flatten() {
-        cargo.add(&imported).map_err(|undone| file.blame(undone))?;
-        if imported.is_plain() && cargo.total >= told + TOLD {
-            told = cargo.total;
-            writeln!(progress, "{told} users so far")?;
+        importer
+            .add(&imported)
+            .map_err(|error| file.add_path(error))?;
+        if imported.is_plain() && importer.total >= reported + PROGRESS_INTERVAL {
+            reported = importer.total;
+            writeln!(progress, "{reported} users so far")?;
         }
     }
-    cargo.send().map_err(|undone| file.blame(undone))?;
+    importer.send().map_err(|error| file.add_path(error))?;
     if let Some(line) = first_bare.filter(|_| function.is_none() || salt.is_none()) {
-        let assumed = Vec::from_iter(cargo.assumed).join(", or ");
+        let assumed = Vec::from_iter(importer.assumed).join(", or ");
         let warning = format!(
             "line {line}: this and any other bare digest is assumed to be {assumed}; if that is \
              wrong, import again with --hash-function and --salt-position"
         );
         file.warn([warning], progress)?;
     }
-    Ok(writeln!(out, "{} users", cargo.total)?)
+    Ok(writeln!(out, "{} users", importer.total)?)
 }

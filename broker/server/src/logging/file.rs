@@ -1,4 +1,4 @@
-//! The log in files, written by a thread of its own: whoever logs never waits for a disk.
+//! Writes log files on a dedicated thread, so that logging never blocks on the disk.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -12,49 +12,46 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::files::Files;
 
-/// Records that wait to be written. Full: more are left out, and counted.
-const WAITING_MAX: usize = 4096;
+/// Queued records. Full: new ones are dropped and counted.
+const QUEUE_MAX: usize = 4096;
 
-/// Bytes that are written at once, and a record more.
+/// Target size of one write, which may be exceeded by one record.
 const WRITE_BYTES: usize = 32 << 10;
 
-/// How long the end of the process waits for the last records.
-const LAST: Duration = Duration::from_secs(2);
+/// How long shutdown waits for queued records.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Takes records for the files, each in one piece.
+/// Queues records for the writer thread. Each `write` is one record.
 #[derive(Debug)]
 pub(super) struct LogFile {
     records: SyncSender<Vec<u8>>,
-    left_out: Arc<AtomicU64>,
+    dropped: Arc<AtomicU64>,
 }
 
-/// Has the last records written when it is dropped.
+/// Flushes queued records on drop.
 #[derive(Debug)]
 pub(crate) struct LogFileGuard {
     records: SyncSender<Vec<u8>>,
-    is_over: Arc<AtomicBool>,
-    /// Nothing ever comes; its other end is gone when the thread is.
+    is_stopping: Arc<AtomicBool>,
+    /// Disconnects when the writer thread exits.
     ended: Receiver<()>,
 }
 
 impl LogFile {
-    /// Starts the thread that writes to these; `left_out` counts what they did not take.
+    /// Starts the writer thread. `dropped` counts records that were not written.
     ///
     /// # Errors
     ///
-    /// If there can't be another thread.
-    pub(super) fn start(
-        files: Files,
-        left_out: Arc<AtomicU64>,
-    ) -> io::Result<(Self, LogFileGuard)> {
-        let (records, waiting) = sync_channel(WAITING_MAX);
+    /// If the thread cannot be spawned.
+    pub(super) fn start(files: Files, dropped: Arc<AtomicU64>) -> io::Result<(Self, LogFileGuard)> {
+        let (records, queue) = sync_channel(QUEUE_MAX);
         let (alive, ended) = sync_channel(1);
-        let is_over = Arc::new(AtomicBool::new(false));
+        let is_stopping = Arc::new(AtomicBool::new(false));
         let writer = Writer {
             files,
-            waiting,
-            is_over: Arc::clone(&is_over),
-            left_out: Arc::clone(&left_out),
+            queue,
+            is_stopping: Arc::clone(&is_stopping),
+            dropped: Arc::clone(&dropped),
             is_failing: false,
         };
         let run = move || {
@@ -66,10 +63,10 @@ impl LogFile {
             .spawn(run)?;
         let guard = LogFileGuard {
             records: records.clone(),
-            is_over,
+            is_stopping,
             ended,
         };
-        Ok((Self { records, left_out }, guard))
+        Ok((Self { records, dropped }, guard))
     }
 }
 
@@ -82,10 +79,10 @@ impl<'a> MakeWriter<'a> for LogFile {
 }
 
 impl Write for &LogFile {
-    /// Never waits, and never fails: what there is no room for is counted.
+    /// Never blocks or fails: a record that does not fit is dropped and counted.
     fn write(&mut self, record: &[u8]) -> io::Result<usize> {
         if self.records.try_send(record.to_vec()).is_err() {
-            self.left_out.fetch_add(1, Ordering::Relaxed);
+            self.dropped.fetch_add(1, Ordering::Relaxed);
         }
         Ok(record.len())
     }
@@ -97,19 +94,19 @@ impl Write for &LogFile {
 
 impl Drop for LogFileGuard {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Release);
-        // It wakes the thread. If there is no room, the thread is awake.
+        self.is_stopping.store(true, Ordering::Release);
+        // Wake the thread. If the queue is full, it is awake already.
         _ = self.records.try_send(Vec::new());
-        _ = self.ended.recv_timeout(LAST);
+        _ = self.ended.recv_timeout(FLUSH_TIMEOUT);
     }
 }
 
 /// The thread that writes.
 struct Writer {
     files: Files,
-    waiting: Receiver<Vec<u8>>,
-    is_over: Arc<AtomicBool>,
-    left_out: Arc<AtomicU64>,
+    queue: Receiver<Vec<u8>>,
+    is_stopping: Arc<AtomicBool>,
+    dropped: Arc<AtomicU64>,
     /// Whether the last records could not be written.
     is_failing: bool,
 }
@@ -119,16 +116,16 @@ impl Writer {
         while let Some(first) = self.next() {
             let (mut text, mut count) = (first, 1);
             while text.len() < WRITE_BYTES
-                && let Ok(more) = self.waiting.try_recv()
+                && let Ok(more) = self.queue.try_recv()
             {
                 text.extend_from_slice(&more);
                 count += 1;
             }
             let written = self.files.append(&text);
             if written.is_err() {
-                self.left_out.fetch_add(count, Ordering::Relaxed);
+                self.dropped.fetch_add(count, Ordering::Relaxed);
             }
-            // Once, not for each record: this one comes here, too.
+            // Warn only once, because the warning itself passes through this queue.
             if let Err(error) = &written
                 && !self.is_failing
             {
@@ -139,14 +136,14 @@ impl Writer {
         }
     }
 
-    /// The next record; `None` if the process ends and there is none.
+    /// The next record; `None` once the queue is drained at shutdown.
     fn next(&self) -> Option<Vec<u8>> {
-        match self.waiting.try_recv() {
+        match self.queue.try_recv() {
             Ok(record) => return Some(record),
-            Err(TryRecvError::Empty) if !self.is_over.load(Ordering::Acquire) => {}
+            Err(TryRecvError::Empty) if !self.is_stopping.load(Ordering::Acquire) => {}
             Err(TryRecvError::Empty | TryRecvError::Disconnected) => return None,
         }
-        self.waiting.recv().ok()
+        self.queue.recv().ok()
     }
 }
 
@@ -160,18 +157,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_records_are_there_when_the_process_ends() {
-        let folder = tempfile::tempdir().expect("there is a place");
+    fn dropping_the_guard_flushes_all_records() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let config = LogFileConfig {
             enable: true,
             path: String::new(),
             rotation_size: Limit::Infinity,
             rotation_count: 1,
         };
-        let files = Files::open(&config, folder.path()).expect("there is room");
+        let files = Files::open(&config, folder.path()).expect("the write succeeds");
         let path = files.path().to_owned();
-        let left_out = Arc::new(AtomicU64::new(0));
-        let (log, guard) = LogFile::start(files, Arc::clone(&left_out)).expect("a thread");
+        let dropped = Arc::new(AtomicU64::new(0));
+        let (log, guard) = LogFile::start(files, Arc::clone(&dropped)).expect("a thread");
         let lines = (0..1000).map(|number| format!("{number}\n"));
         let lines: Vec<_> = lines.collect();
         for line in &lines {
@@ -180,23 +177,20 @@ mod tests {
         }
         drop(guard);
         let text = fs::read_to_string(path).expect("text");
-        assert_eq!(
-            (text, left_out.load(Ordering::Relaxed)),
-            (lines.concat(), 0)
-        );
+        assert_eq!((text, dropped.load(Ordering::Relaxed)), (lines.concat(), 0));
     }
 
     #[test]
-    fn what_does_not_fit_is_counted_and_nobody_waits() {
+    fn queue_overflow_is_counted_without_blocking() {
         let (records, _waiting) = sync_channel(2);
-        let left_out = Arc::new(AtomicU64::new(0));
+        let dropped = Arc::new(AtomicU64::new(0));
         let log = LogFile {
             records,
-            left_out: Arc::clone(&left_out),
+            dropped: Arc::clone(&dropped),
         };
         for _ in 0..5 {
             log.make_writer().write_all(b"x").expect("never fails");
         }
-        assert_eq!(left_out.load(Ordering::Relaxed), 3);
+        assert_eq!(dropped.load(Ordering::Relaxed), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! Files of bounded size and number, of which the oldest goes when the newest is full.
+//! Size-based log rotation.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -7,30 +7,30 @@ use std::path::{Path, PathBuf};
 
 use broker_config::LogFileConfig;
 
-/// Numbers that files may have: see `log.file.rotation_count`.
+/// The highest rotation suffix: see `log.file.rotation_count`.
 const NUMBERS_MAX: u16 = 128;
 
-/// `skein.log`, and behind it `skein.log.1` and so on, which are older.
+/// The active `skein.log` and its rotations, `skein.log.1` and up.
 #[derive(Debug)]
 pub(super) struct Files {
     path: PathBuf,
-    /// Bytes of each; `None`: somebody else sees to that.
+    /// The size at which to rotate; `None` leaves rotation to an external tool.
     bytes_max: Option<u64>,
-    /// How many there may be, the newest included.
+    /// Maximum number of files, including the active one.
     count: u16,
-    newest: File,
+    active: File,
 }
 
 impl Files {
-    /// Opens the newest, and removes those that are too many.
+    /// Opens the active file and deletes surplus rotations.
     ///
     /// # Errors
     ///
     /// If it can't be written.
     pub(super) fn open(config: &LogFileConfig, data_dir: &Path) -> io::Result<Self> {
-        let path = place(config, data_dir);
+        let path = log_path(config, data_dir);
         let files = Self {
-            newest: open(&path)?,
+            active: open(&path)?,
             path,
             bytes_max: config.rotation_size.finite().map(|size| size.0),
             count: config.rotation_count,
@@ -43,18 +43,18 @@ impl Files {
         Ok(files)
     }
 
-    /// Looks whether the newest could be written, and leaves none behind that was not there.
+    /// Checks that the active file is writable, and removes what the check created.
     ///
     /// # Errors
     ///
     /// If it can't.
     pub(super) fn check(config: &LogFileConfig, data_dir: &Path) -> io::Result<()> {
-        let path = place(config, data_dir);
-        let was_there = path.exists();
+        let path = log_path(config, data_dir);
+        let existed = path.exists();
         let folders = path.ancestors().skip(1);
         let missing: Vec<_> = folders.take_while(|folder| !folder.exists()).collect();
         let opened = open(&path).map(drop);
-        if opened.is_ok() && !was_there {
+        if opened.is_ok() && !existed {
             remove(&path)?;
         }
         for folder in missing {
@@ -64,10 +64,10 @@ impl Files {
         opened
     }
 
-    /// Refuses a new place where writing or rotating would damage files that are not a log of the broker.
+    /// Refuses a path at which writing or rotating would damage files that are not Skein logs.
     pub(super) fn check_unused(config: &LogFileConfig, data_dir: &Path) -> io::Result<()> {
-        let newest = place(config, data_dir);
-        for path in (0..=NUMBERS_MAX).map(|number| numbered(&newest, number)) {
+        let active = log_path(config, data_dir);
+        for path in (0..=NUMBERS_MAX).map(|number| numbered(&active, number)) {
             check_regular(&path)?;
             let mut start = Vec::new();
             match File::open(&path) {
@@ -83,28 +83,28 @@ impl Files {
         Ok(())
     }
 
-    /// The newest.
+    /// The path of the active file.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Appends whole records. A newest file that has gone, or has another name, is made anew: others may rotate, too.
+    /// Appends complete records. Reopens the path if an external tool moved or deleted the file.
     pub(super) fn append(&mut self, records: &[u8]) -> io::Result<()> {
-        let mut found = self.newest.metadata()?;
-        let here = (found.dev(), found.ino());
-        if !fs::metadata(&self.path).is_ok_and(|it| (it.dev(), it.ino()) == here) {
-            self.newest = open(&self.path)?;
-            found = self.newest.metadata()?;
+        let mut found = self.active.metadata()?;
+        let inode = (found.dev(), found.ino());
+        if !fs::metadata(&self.path).is_ok_and(|it| (it.dev(), it.ino()) == inode) {
+            self.active = open(&self.path)?;
+            found = self.active.metadata()?;
         }
         let length = found.len();
         let is_full = |max| length > 0 && length + records.len() as u64 > max;
         if self.bytes_max.is_some_and(is_full) {
             self.rotate()?;
         }
-        self.newest.write_all(records)
+        self.active.write_all(records)
     }
 
-    /// Gives each the next number, and begins a new one.
+    /// Increments each file's suffix and starts a new active file.
     fn rotate(&mut self) -> io::Result<()> {
         for number in (1..self.count).rev() {
             match fs::rename(self.numbered(number - 1), self.numbered(number)) {
@@ -112,20 +112,20 @@ impl Files {
                 _ => {}
             }
         }
-        // There may be only one.
+        // With a count of 1, nothing was renamed.
         remove(&self.path)?;
-        self.newest = open(&self.path)?;
+        self.active = open(&self.path)?;
         Ok(())
     }
 
-    /// The file of a number; 0: the newest.
+    /// The path of a rotation; 0 is the active file.
     fn numbered(&self, number: u16) -> PathBuf {
         numbered(&self.path, number)
     }
 }
 
-fn numbered(newest: &Path, number: u16) -> PathBuf {
-    let mut name = newest.as_os_str().to_owned();
+fn numbered(active: &Path, number: u16) -> PathBuf {
+    let mut name = active.as_os_str().to_owned();
     if number > 0 {
         name.push(format!(".{number}"));
     }
@@ -152,15 +152,15 @@ pub(crate) fn check_regular(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Where the newest is.
-fn place(config: &LogFileConfig, data_dir: &Path) -> PathBuf {
+/// The configured or default path of the active file.
+fn log_path(config: &LogFileConfig, data_dir: &Path) -> PathBuf {
     match &*config.path {
         "" => data_dir.join("log").join("skein.log"),
         path => PathBuf::from(path),
     }
 }
 
-/// Others than the broker's user and group may not read it.
+/// Opens a file for appending, readable only by the broker's user and group.
 fn open(path: &Path) -> io::Result<File> {
     check_regular(path)?;
     if let Some(folder) = path.parent() {
@@ -193,7 +193,7 @@ mod tests {
         }
     }
 
-    /// All that there is, the oldest first, and the number of files.
+    /// The contents of all log files, oldest first, and their number.
     fn all(folder: &Path) -> (String, usize) {
         let entries = fs::read_dir(folder.join("log")).expect("it is there");
         let mut paths: Vec<_> = entries.map(|it| it.expect("readable").path()).collect();
@@ -207,39 +207,39 @@ mod tests {
 
     #[test]
     fn the_newest_records_stay_within_bounds() {
-        let folder = tempfile::tempdir().expect("there is a place");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let limits = config(Limit::At(ByteCount(100)), 3);
-        let mut files = Files::open(&limits, folder.path()).expect("there is room");
+        let mut files = Files::open(&limits, folder.path()).expect("the write succeeds");
         for number in 0..100 {
             let line = format!("line {number:04}\n");
-            files.append(line.as_bytes()).expect("there is room");
+            files.append(line.as_bytes()).expect("the write succeeds");
         }
         let (text, count) = all(folder.path());
         assert_eq!(count, 3);
         // Ten lines fill a file.
-        let wanted: Vec<_> = (70..100)
+        let expected: Vec<_> = (70..100)
             .map(|number| format!("line {number:04}\n"))
             .collect();
-        assert_eq!(text, wanted.concat());
+        assert_eq!(text, expected.concat());
         let fewer = config(Limit::At(ByteCount(100)), 1);
-        let mut files = Files::open(&fewer, folder.path()).expect("there is room");
-        files.append(b"last\n").expect("there is room");
+        let mut files = Files::open(&fewer, folder.path()).expect("the write succeeds");
+        files.append(b"last\n").expect("the write succeeds");
         assert_eq!(all(folder.path()), ("last\n".to_owned(), 1));
     }
 
     #[test]
-    fn a_file_that_others_move_is_made_anew() {
-        let folder = tempfile::tempdir().expect("there is a place");
+    fn an_externally_rotated_file_is_recreated() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let unlimited = config(Limit::Infinity, 1);
-        let mut files = Files::open(&unlimited, folder.path()).expect("there is room");
-        files.append(b"a\n").expect("there is room");
+        let mut files = Files::open(&unlimited, folder.path()).expect("the write succeeds");
+        files.append(b"a\n").expect("the write succeeds");
         let moved = folder.path().join("log").join("moved");
-        fs::rename(files.path(), &moved).expect("it can be");
-        files.append(b"b\n").expect("there is room");
+        fs::rename(files.path(), &moved).expect("the file exists");
+        files.append(b"b\n").expect("the write succeeds");
         let read = |path: &Path| fs::read_to_string(path).expect("text");
         assert_eq!((&*read(&moved), &*read(files.path())), ("a\n", "b\n"));
-        fs::remove_file(files.path()).expect("it can be");
-        files.append(b"c\n").expect("there is room");
+        fs::remove_file(files.path()).expect("the file exists");
+        files.append(b"c\n").expect("the write succeeds");
         assert_eq!(read(files.path()), "c\n");
     }
 }

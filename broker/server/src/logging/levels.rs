@@ -1,4 +1,4 @@
-//! Which records are written: one level for all, and others for parts of the broker.
+//! The log filter: a default level and per-module overrides.
 
 use core::fmt;
 use core::str::FromStr;
@@ -9,38 +9,39 @@ use tracing_subscriber::filter::Targets;
 
 use super::moved;
 
-/// How the names of our crates start; `log.level` is about them.
-const OURS: [&str; 5] = ["broker", "shard", "skein", "store", "wire"];
+/// Prefixes of the crate names to which `log.level` applies.
+const CRATE_PREFIXES: [&str; 5] = ["broker", "shard", "skein", "store", "wire"];
 
-/// Parts with a level of their own at the most. More: refused.
-const PARTS_MAX: usize = 32;
+/// Maximum number of module overrides. More: refused.
+const MODULES_MAX: usize = 32;
 
-/// A level, and levels of parts by their paths in the code: `info,shard_engine::connect=debug`.
+/// A filter such as `info,shard_engine::connect=debug`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Levels {
     all: LogLevel,
-    parts: Vec<(String, LogLevel)>,
+    modules: Vec<(String, LogLevel)>,
 }
 
 impl Levels {
     /// One level for everything.
     pub(super) const fn of(all: LogLevel) -> Self {
-        let parts = Vec::new();
-        Self { all, parts }
+        let modules = Vec::new();
+        Self { all, modules }
     }
 
-    /// Our records from their levels on; of other people's crates warnings at the most, errors of the one for TLS, which warns
-    /// of every stranger that speaks something else, and none of those for LDAP and Raft, whose errors are told where they end.
+    /// Builds the `tracing` filter. Dependencies are limited to warnings, and rustls, which warns
+    /// about every non-TLS client, to errors. The LDAP and Raft crates are silenced, because their
+    /// callers log their errors.
     pub(super) fn targets(&self) -> Targets {
         let level = level_filter(self.all);
-        let parts = moved::present(&self.parts).chain(self.parts.iter().cloned());
+        let modules = moved::present(&self.modules).chain(self.modules.iter().cloned());
         Targets::new()
             .with_default(level.min(LevelFilter::WARN))
             .with_target("rustls", level.min(LevelFilter::ERROR))
             .with_target("ldap3_proto", LevelFilter::OFF)
             .with_target("openraft", LevelFilter::OFF)
-            .with_targets(OURS.map(|name| (name, level)))
-            .with_targets(parts.map(|(path, level)| (path, level_filter(level))))
+            .with_targets(CRATE_PREFIXES.map(|name| (name, level)))
+            .with_targets(modules.map(|(path, level)| (path, level_filter(level))))
     }
 }
 
@@ -54,31 +55,31 @@ impl FromStr for Levels {
         };
         let mut items = text.split(',');
         let all = level(items.next().unwrap_or_default())?;
-        let parts = items.map(|item| {
+        let modules = items.map(|item| {
             let (path, part) = item.split_once('=').ok_or_else(|| {
                 format!("`{item}` is not a module with a level, such as `shard_engine=debug`")
             })?;
             Ok((path.trim().to_owned(), level(part)?))
         });
-        let parts = parts.collect::<Result<Vec<_>, String>>()?;
-        if parts.len() > PARTS_MAX {
+        let modules = modules.collect::<Result<Vec<_>, String>>()?;
+        if modules.len() > MODULES_MAX {
             return Err(format!(
-                "more than {PARTS_MAX} modules have their own level"
+                "more than {MODULES_MAX} modules have their own level"
             ));
         }
-        Ok(Self { all, parts })
+        Ok(Self { all, modules })
     }
 }
 
 impl fmt::Display for Levels {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.all)?;
-        let mut parts = self.parts.iter();
-        parts.try_for_each(|(path, level)| write!(f, ",{path}={level}"))
+        let mut modules = self.modules.iter();
+        modules.try_for_each(|(path, level)| write!(f, ",{path}={level}"))
     }
 }
 
-/// The same level as others name it.
+/// Converts a configured level to its `tracing` equivalent.
 pub(crate) const fn level_filter(level: LogLevel) -> LevelFilter {
     match level {
         LogLevel::Off => LevelFilter::OFF,
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_have_levels_of_their_own() {
+    fn modules_can_override_the_level() {
         let text = "warning,shard_engine::connect=debug,broker_api=off";
         let levels: Levels = text.parse().expect("it is right");
         assert_eq!(levels.to_string(), text);

@@ -46,13 +46,15 @@ const MOVED: [(&str, &str, &str); 22] = [
     ("store/rocks", "writer::keep_up", "writer::collect_garbage"),
 ];
 
-/// The present paths of the modules that `parts` select only by a released path, with their levels. As in any filter, the longest
+/// The present paths of the modules that `modules` select only by a released path, with their levels. As in any filter, the longest
 /// matching prefix decides.
-pub(super) fn present<L: Copy>(parts: &[(String, L)]) -> impl Iterator<Item = (String, L)> {
+pub(super) fn present<L: Copy>(modules: &[(String, L)]) -> impl Iterator<Item = (String, L)> {
     MOVED.iter().filter_map(|(name, released, present)| {
         let name = name.replace('/', "_");
         let [released, present] = [released, present].map(|path| format!("{name}::{path}"));
-        let matching = parts.iter().filter(|(path, _)| released.starts_with(path));
+        let matching = modules
+            .iter()
+            .filter(|(path, _)| released.starts_with(path));
         let (path, level) = matching.max_by_key(|(path, _)| path.len())?;
         (!present.starts_with(path)).then_some((present, *level))
     })

@@ -1,4 +1,4 @@
-//! Users and API keys, which are put in force on their own: no other setting may delay a revocation.
+//! Users and API keys are applied separately, so that no other setting can delay a revocation.
 
 use anyhow::anyhow;
 use broker_api::Accounts;
@@ -16,7 +16,7 @@ pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Changes {
     Changes(all.map(|it| (it.0.clone(), it.1.clone())).collect())
 }
 
-/// Whether all keys that are not the same in both are about users or API keys.
+/// Whether the two differ only in users and API keys.
 pub(super) fn differ_only_in_accounts(one: &Changes, other: &Changes) -> bool {
     let is_within = |one: &Changes, other: &Changes| {
         let mut changes = one.0.iter();
@@ -30,26 +30,26 @@ impl Reload {
     pub(super) fn read_accounts(
         &self,
         changes: &Changes,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
     ) -> anyhow::Result<(Accounts, Loaded)> {
         let loaded = broker_config::load_written(&self.written, changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
-        changes::hold(wanted, &loaded.values)?;
+        changes::check_not_overridden(request, &loaded.values)?;
         Ok((Accounts::read(&loaded.config)?, loaded))
     }
 
-    /// Stores such changes and puts them in force.
-    pub(super) fn put_accounts_in_force(
+    /// Applies and stores changes that affect only accounts.
+    pub(super) fn apply_accounts(
         &mut self,
         changes: &Changes,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<()> {
-        let (accounts, Loaded { config, values, .. }) = self.read_accounts(changes, wanted)?;
+        let (accounts, Loaded { config, values, .. }) = self.read_accounts(changes, request)?;
         self.api_keys.live.set_accounts(accounts);
         self.config.api.keys = config.api.keys;
         self.config.dashboard.users = config.dashboard.users;
-        control.set_config(changes::in_force(&self.started, values));
+        control.set_config(changes::effective_values(&self.started, values));
         // Last, so that a full disk does not keep a revoked key alive.
         write_private(&self.changes_file(), changes.to_string().as_bytes())?;
         Ok(())

@@ -1,4 +1,4 @@
-//! What operators change while the broker runs, and what of it holds at once.
+//! Compares configuration values, and separates reloadable ones from those that need a restart.
 
 use std::collections::BTreeSet;
 
@@ -6,32 +6,35 @@ use anyhow::{anyhow, bail};
 use broker_config::{Changes, Effective, LoadError, Origin, is_part, is_reloadable};
 use broker_control::ConfigChange;
 
-/// Keys that are named in a sentence. More: their number is.
+/// Keys listed in a message. More: only counted.
 const NAMED_MAX: usize = 5;
 
-/// The former changes, from what was written of them.
+/// Parses the content of `changes.json`, if there is any.
 ///
 /// # Errors
 ///
-/// If it is something else.
-pub(super) fn former(written: Option<&str>) -> anyhow::Result<Changes> {
+/// If it is malformed.
+pub(super) fn parse_stored(written: Option<&str>) -> anyhow::Result<Changes> {
     let changes = written.map_or_else(|| Some(Changes::default()), Changes::parse);
     changes.ok_or_else(|| anyhow!("earlier run-time changes can't be read"))
 }
 
-/// Whether the value of this key is among what is wanted.
-pub(super) fn names(wanted: &ConfigChange, key: &str) -> bool {
-    let mut names = wanted.values.keys().filter_map(|name| Changes::key(name));
+/// Whether the request changes `key` or one of its ancestors.
+pub(super) fn affects(request: &ConfigChange, key: &str) -> bool {
+    let mut names = request.values.keys().filter_map(|name| Changes::key(name));
     names.any(|name| is_part(key, &name))
 }
 
-/// Whether all that is wanted would hold.
+/// Checks that no environment variable overrides a requested value.
 ///
 /// # Errors
 ///
-/// In one sentence what holds instead of a value.
-pub(super) fn hold(wanted: &ConfigChange, values: &[Effective]) -> anyhow::Result<()> {
-    for (key, value) in &wanted.values {
+/// Names the overriding variable.
+pub(super) fn check_not_overridden(
+    request: &ConfigChange,
+    values: &[Effective],
+) -> anyhow::Result<()> {
+    for (key, value) in &request.values {
         let name = Changes::key(key).unwrap_or_default();
         let below = |value: &&Effective| {
             let rest = value.path.strip_prefix(&name);
@@ -50,24 +53,24 @@ pub(super) fn hold(wanted: &ConfigChange, values: &[Effective]) -> anyhow::Resul
     Ok(())
 }
 
-/// What holds of values that were just read: those that wait for the next start are as they were at the last.
-pub(super) fn in_force(started: &[Effective], read: Vec<Effective>) -> Vec<Effective> {
+/// The effective values: reloadable ones from `read`, and the others from startup.
+pub(super) fn effective_values(started: &[Effective], read: Vec<Effective>) -> Vec<Effective> {
     let waits = |value: &&Effective| !is_reloadable(&value.path);
     let mut values: Vec<_> = started.iter().filter(waits).cloned().collect();
     values.extend(read.into_iter().filter(|value| is_reloadable(&value.path)));
     values
 }
 
-/// Keys that have other values now than at the start, and wait for the next one.
-pub(super) fn waiting(before: &[Effective], after: &[Effective]) -> Vec<String> {
+/// The changed keys that need a restart.
+pub(super) fn needs_restart(before: &[Effective], after: &[Effective]) -> Vec<String> {
     let mut keys = differing(before, after);
     keys.retain(|key| !is_reloadable(key));
     keys
 }
 
-/// What a file says by now that does not hold, in words.
-pub(super) fn unread(holds: &[Effective], says: &[Effective]) -> Option<String> {
-    let keys = differing(holds, says);
+/// Describes the edits to the file that have not been reloaded.
+pub(super) fn pending_edits(applied: &[Effective], on_disk: &[Effective]) -> Option<String> {
+    let keys = differing(applied, on_disk);
     let more = match keys.len().saturating_sub(NAMED_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
@@ -76,14 +79,14 @@ pub(super) fn unread(holds: &[Effective], says: &[Effective]) -> Option<String> 
     (!keys.is_empty()).then(|| format!("the file has changes that need a reload: {named}{more}"))
 }
 
-/// What keeps a file from being read, in words.
-pub(super) fn mistaken(error: &LoadError) -> String {
+/// Describes the first error in the file.
+pub(super) fn describe_file_error(error: &LoadError) -> String {
     let first = error.findings.first().map(ToString::to_string);
     let first = first.unwrap_or_default();
     format!("the file has errors that would prevent a restart: {first}")
 }
 
-/// Keys that have other values in one than in the other, or none.
+/// The keys that were added, removed or changed.
 fn differing(before: &[Effective], after: &[Effective]) -> Vec<String> {
     let [before, after] = [before, after].map(|values| {
         values
@@ -108,16 +111,16 @@ mod tests {
     use super::*;
     use crate::reload::layers::{Layers, STANDALONE};
 
-    fn changed(own: Changes, wanted: &ConfigChange) -> anyhow::Result<Changes> {
+    fn changed(own: Changes, request: &ConfigChange) -> anyhow::Result<Changes> {
         let mut layers = Layers {
             own,
             ..Layers::default()
         };
-        layers.change_own(wanted, STANDALONE, &broker_config::Written::default())?;
+        layers.change_own(request, STANDALONE, &broker_config::Written::default())?;
         Ok(layers.merged())
     }
 
-    fn wish(key: &str, value: Option<&str>) -> ConfigChange {
+    fn change_of(key: &str, value: Option<&str>) -> ConfigChange {
         ConfigChange {
             values: BTreeMap::from([(key.to_owned(), value.map(str::to_owned))]),
             by: "ada".to_owned(),
@@ -127,10 +130,10 @@ mod tests {
     }
 
     #[test]
-    fn a_change_holds_until_it_is_taken_back() {
+    fn a_change_applies_until_it_is_reset() {
         let key = "mqtt.max_inflight";
         let none = Changes::default;
-        let changes = changed(none(), &wish(key, Some("7"))).expect("it can be changed");
+        let changes = changed(none(), &change_of(key, Some("7"))).expect("it can be changed");
         let values = load_changed(None, &changes, [])
             .expect("it is valid")
             .values;
@@ -140,12 +143,12 @@ mod tests {
             (&*value.text, value.origin.to_string()),
             ("7", "changed by ada at now".to_owned())
         );
-        assert!(hold(&wish(key, Some("7")), &values).is_ok());
+        assert!(check_not_overridden(&change_of(key, Some("7")), &values).is_ok());
         let text = changes.to_string();
-        // What stands below a key goes with it.
+        // Resetting a key also resets its children.
         for key in [key, "mqtt"] {
-            let written = former(Some(&text)).expect("it was written so");
-            let changes = changed(written, &wish(key, None)).expect("it can be taken back");
+            let written = parse_stored(Some(&text)).expect("it was written so");
+            let changes = changed(written, &change_of(key, None)).expect("it can be taken back");
             assert_eq!(changes, none());
         }
         for (key, value) in [
@@ -154,17 +157,17 @@ mod tests {
             ("a[0]", Some("x")),
             ("", Some("x")),
         ] {
-            assert!(changed(none(), &wish(key, value)).is_err(), "{key}");
+            assert!(changed(none(), &change_of(key, value)).is_err(), "{key}");
         }
     }
 
     #[test]
-    fn nothing_holds_over_the_environment() {
+    fn the_environment_overrides_changes() {
         let variable = ("SKEIN__MQTT__MAX_INFLIGHT".to_owned(), "9".to_owned());
-        let wanted = wish("mqtt", Some("{max_inflight = 7}"));
-        let changes = changed(Changes::default(), &wanted).expect("it can be changed");
+        let request = change_of("mqtt", Some("{max_inflight = 7}"));
+        let changes = changed(Changes::default(), &request).expect("it can be changed");
         let loaded = load_changed(None, &changes, [variable]).expect("it is valid");
-        let why = hold(&wanted, &loaded.values).expect_err("it does not hold");
+        let why = check_not_overridden(&request, &loaded.values).expect_err("it does not hold");
         assert!(
             why.to_string().contains("SKEIN__MQTT__MAX_INFLIGHT"),
             "{why}"
@@ -172,19 +175,23 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_named_by_itself_and_by_what_it_belongs_to() {
+    fn a_request_affects_its_key_and_descendants() {
         for (key, expected) in [
             ("log.level", true),
             ("log", true),
             ("lo", false),
             ("log.level.x", false),
         ] {
-            assert_eq!(names(&wish(key, None), "log.level"), expected, "{key}");
+            assert_eq!(
+                affects(&change_of(key, None), "log.level"),
+                expected,
+                "{key}"
+            );
         }
     }
 
     #[test]
-    fn what_waits_for_the_next_start_is_as_it_was() {
+    fn values_that_need_a_restart_stay_unchanged() {
         let value = |path: &str, text: &str| Effective {
             path: path.to_owned(),
             text: text.to_owned(),
@@ -193,6 +200,6 @@ mod tests {
         let started = [value("mqtt.max_inflight", "1"), value("log.level", "info")];
         let read = vec![value("mqtt.max_inflight", "2"), value("log.level", "debug")];
         let expected = [value("mqtt.max_inflight", "1"), value("log.level", "debug")];
-        assert_eq!(in_force(&started, read), expected);
+        assert_eq!(effective_values(&started, read), expected);
     }
 }

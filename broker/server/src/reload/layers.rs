@@ -11,7 +11,7 @@ use broker_control::{ConfigChange, SharedConfig, changes_of};
 pub(super) const STANDALONE: Scope = Scope::Cluster(0);
 
 /// Where changes are stored, which they can't move.
-const FIXED: &str = "node.data_dir";
+const DATA_DIR_KEY: &str = "node.data_dir";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Layers {
@@ -41,20 +41,20 @@ impl Layers {
             mut own,
         } = Self::of_node(file, None);
         let shared = changes_of(config.values.clone(), scope);
-        let mut brought = Vec::new();
+        let mut inherited = Vec::new();
         for (key, change) in stored.0 {
             let is_superseded =
                 change.scope == scope || Some(change.scope) == config.origin.map(Scope::Cluster);
             if !is_superseded && shared.0.get(&key).is_none_or(|it| it.value != change.value) {
                 let scope = Scope::Inherited;
                 own.0.insert(key.clone(), Change { scope, ..change });
-                brought.push(key);
+                inherited.push(key);
             }
         }
-        (Self { shared, own }, brought)
+        (Self { shared, own }, inherited)
     }
 
-    /// What is stored and put in force.
+    /// The effective changes: the node's own over the cluster's.
     pub(super) fn merged(&self) -> Changes {
         if self.shared.0.is_empty() {
             return self.own.clone();
@@ -69,11 +69,11 @@ impl Layers {
     /// Applies a change to the node's own values. Those that could be a cluster's get `scope`.
     pub(super) fn change_own(
         &mut self,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
         scope: Scope,
         file: &Written,
     ) -> anyhow::Result<()> {
-        for (key, change) in entries(wanted, scope)? {
+        for (key, change) in entries(request, scope)? {
             match change {
                 Some(change) => self.own.set(key, change),
                 None if self.own.take_back(&key) => {}
@@ -96,11 +96,11 @@ impl Layers {
     /// Applies a change to the cluster's values.
     pub(super) fn change_shared(
         &mut self,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
         scope: Scope,
         file: &Written,
     ) -> anyhow::Result<()> {
-        for (key, change) in entries(wanted, scope)? {
+        for (key, change) in entries(request, scope)? {
             match change {
                 Some(change) if change.scope == scope => self.shared.set(key, change),
                 Some(_) => {}
@@ -113,10 +113,11 @@ impl Layers {
         Ok(())
     }
 
-    /// On the node that was asked for a change of the cluster: sets its keys that are about one node, and lets the others take
-    /// the place of inherited values. So the request has the effect here that it had before there was a shared configuration.
-    pub(super) fn give_way(&mut self, wanted: &ConfigChange) -> anyhow::Result<()> {
-        for (key, change) in entries(wanted, Scope::Inherited)? {
+    /// Runs on the node that received a cluster-wide change. Sets the node-specific keys, and
+    /// removes or updates inherited values that would hide the others, so that the request takes
+    /// effect here.
+    pub(super) fn override_inherited(&mut self, request: &ConfigChange) -> anyhow::Result<()> {
+        for (key, change) in entries(request, Scope::Inherited)? {
             let Some(change) = change else {
                 self.own.take_back(&key);
                 continue;
@@ -150,20 +151,20 @@ impl Layers {
     }
 }
 
-/// The keys of a request with their changes; `None` takes a change back.
-fn entries(wanted: &ConfigChange, scope: Scope) -> anyhow::Result<Vec<(String, Option<Change>)>> {
-    if wanted.values.len() > KEYS_MAX {
+/// The keys of a request with their changes; `None` resets a key.
+fn entries(request: &ConfigChange, scope: Scope) -> anyhow::Result<Vec<(String, Option<Change>)>> {
+    if request.values.len() > KEYS_MAX {
         bail!("more than {KEYS_MAX} keys are changed at once");
     }
     let entry = |(key, value): (&String, &Option<String>)| {
         let key = Changes::key(key).ok_or_else(|| anyhow!("`{key}` is not a valid key"))?;
-        if key == FIXED {
-            bail!("`{FIXED}` can't be changed while the broker runs");
+        if key == DATA_DIR_KEY {
+            bail!("`{DATA_DIR_KEY}` can't be changed while the broker runs");
         }
         let change = value.clone().map(|value| Change {
             value,
-            by: wanted.by.clone(),
-            at: wanted.at.clone(),
+            by: request.by.clone(),
+            at: request.at.clone(),
             scope: if is_node_key(&key) {
                 Scope::Node
             } else {
@@ -172,7 +173,7 @@ fn entries(wanted: &ConfigChange, scope: Scope) -> anyhow::Result<Vec<(String, O
         });
         Ok((key, change))
     };
-    wanted.values.iter().map(entry).collect()
+    request.values.iter().map(entry).collect()
 }
 
 #[cfg(test)]
@@ -183,7 +184,7 @@ mod tests {
 
     const CLUSTER: Scope = Scope::Cluster(7);
 
-    fn request(pairs: &[(&str, Option<&str>)]) -> ConfigChange {
+    fn change_of(pairs: &[(&str, Option<&str>)]) -> ConfigChange {
         let values = pairs
             .iter()
             .map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned)));
@@ -223,7 +224,7 @@ mod tests {
             ("released", "2", CLUSTER),
             ("same", "1", CLUSTER),
         ]));
-        let (layers, brought) = Layers::adopt(
+        let (layers, inherited) = Layers::adopt(
             file,
             &SharedConfig {
                 lineage: 7,
@@ -238,7 +239,7 @@ mod tests {
             ("same", "1", CLUSTER),
         ]);
         assert_eq!(
-            (layers.merged(), brought),
+            (layers.merged(), inherited),
             (expected.clone(), vec!["brought".to_owned()])
         );
         assert_eq!(Changes::parse(&expected.to_string()), Some(expected));
@@ -253,7 +254,7 @@ mod tests {
             ("d", "{x = 1}", Scope::Inherited),
         ]);
         let mut layers = Layers::of_node(own, None);
-        let wanted = request(&[
+        let request = change_of(&[
             ("a", Some("2")),
             ("b", Some("2")),
             ("c", None),
@@ -261,9 +262,9 @@ mod tests {
             ("node.weight", Some("2")),
         ]);
         layers
-            .change_shared(&wanted, CLUSTER, &Written::default())
+            .change_shared(&request, CLUSTER, &Written::default())
             .unwrap();
-        layers.give_way(&wanted).unwrap();
+        layers.override_inherited(&request).unwrap();
         assert_eq!(
             layers.shared.0.keys().collect::<Vec<_>>(),
             ["a", "b", "d.x"]
@@ -281,23 +282,23 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_changed_or_is_no_key_is_refused() {
+    fn invalid_keys_and_resets_without_a_change_are_refused() {
         for (key, value) in [
             ("log.level", None),
-            (FIXED, Some("x")),
+            (DATA_DIR_KEY, Some("x")),
             ("a[0]", Some("x")),
             ("", Some("x")),
         ] {
-            let (mut layers, wanted) = (Layers::default(), request(&[(key, value)]));
+            let (mut layers, request) = (Layers::default(), change_of(&[(key, value)]));
             assert!(
                 layers
-                    .change_own(&wanted, STANDALONE, &Written::default())
+                    .change_own(&request, STANDALONE, &Written::default())
                     .is_err(),
                 "{key}"
             );
             assert!(
                 layers
-                    .change_shared(&wanted, CLUSTER, &Written::default())
+                    .change_shared(&request, CLUSTER, &Written::default())
                     .is_err(),
                 "{key}"
             );

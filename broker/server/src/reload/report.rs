@@ -2,16 +2,16 @@
 
 use broker_config::{Config, Listener};
 
-/// What a reading has changed.
+/// The result of a reload or change.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    /// Listeners that are not as before.
+    /// Listeners that were added, removed or changed.
     pub(super) changed: Vec<String>,
-    /// Keys whose values wait for the next start.
-    pub(super) waiting: Vec<String>,
-    /// What waits in the file until it is read again, in words.
-    pub(super) unread: Option<String>,
-    /// It has changed nothing: that is what it would do.
+    /// Keys that need a restart.
+    pub(super) needs_restart: Vec<String>,
+    /// A note about edits to the file that have not been reloaded.
+    pub(super) pending_edits: Option<String>,
+    /// Whether this only describes what would happen.
     pub(super) is_dry_run: bool,
 }
 
@@ -35,15 +35,15 @@ impl core::fmt::Display for Report {
             [] => f.write_str("configuration accepted, listeners unchanged")?,
             names => write!(f, "changed: {}", names.join(", "))?,
         }
-        if !self.waiting.is_empty() {
+        if !self.needs_restart.is_empty() {
             write!(
                 f,
                 "; takes effect at the next start: {}",
-                self.waiting.join(", ")
+                self.needs_restart.join(", ")
             )?;
         }
-        if let Some(unread) = &self.unread {
-            write!(f, "; {unread}")?;
+        if let Some(pending_edits) = &self.pending_edits {
+            write!(f, "; {pending_edits}")?;
         }
         Ok(())
     }

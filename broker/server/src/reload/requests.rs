@@ -1,4 +1,4 @@
-//! Serving a request about the configuration, and logging what came of it.
+//! Dispatches configuration requests and logs their results.
 
 use broker_control::{ConfigAction, Control};
 use tracing::{info, warn};
@@ -13,16 +13,16 @@ fn text(report: anyhow::Result<Report>) -> Result<String, String> {
 }
 
 impl Reload {
-    /// What has changed, or why nothing has.
+    /// Handles one request, and returns its report or error as text.
     pub(super) async fn serve(
         &mut self,
-        wish: ConfigAction,
+        action: ConfigAction,
         control: &Control,
     ) -> Result<String, String> {
-        let report = match wish {
+        let report = match action {
             ConfigAction::Apply(config) => return text(self.apply_shared(&config, control).await),
             ConfigAction::Change(change) if change.is_dry_run => {
-                return text(self.try_out(&change).await);
+                return text(self.dry_run(&change).await);
             }
             ConfigAction::LoadAccess(change, loaded) => {
                 let chain = self.candidate_access(&change).await;

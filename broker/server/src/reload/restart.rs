@@ -1,4 +1,4 @@
-//! A listener is closed and opened again, while the configuration stays as it is.
+//! Restarts a listener without changing the configuration.
 
 use anyhow::Context as _;
 use broker_config::Config;
@@ -11,8 +11,7 @@ use crate::startup_log;
 use crate::transports::transports;
 
 impl Reload {
-    /// The listener goes on with the certificates that it has. What can be known to keep it from opening is found before
-    /// it is closed.
+    /// Restarts a listener with its current certificates. Settings are validated before it stops.
     pub(super) async fn restart(
         &mut self,
         name: &str,
@@ -21,10 +20,10 @@ impl Reload {
         let closed = without(&self.config, name);
         let closed = closed.with_context(|| format!("listener {name} is not running"))?;
         let (rest, all) = (self.planned(&closed)?, self.planned(&self.config)?);
-        let left = self.change(rest).await?;
-        let opened = self.change(all).await;
+        let left = self.change_listeners(rest).await?;
+        let opened = self.change_listeners(all).await;
         if opened.is_err() {
-            // Whoever opens it, or has the configuration read again, tries anew.
+            // Record it as stopped, so that a start or a reload tries again.
             self.config = closed;
             control.set_listeners(left);
         }
@@ -45,7 +44,7 @@ impl Reload {
     }
 }
 
-/// The configuration with an open listener closed.
+/// A copy of `config` with the listener disabled; `None` if it is not enabled.
 fn without(config: &Config, name: &str) -> Option<Config> {
     let mut config = config.clone();
     let mut listeners = config.listeners.0.iter_mut();

@@ -1,4 +1,4 @@
-//! Changes while somebody is writing the file.
+//! Tests of run-time changes while the configuration file is being edited.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,13 +9,13 @@ use tempfile::TempDir;
 use super::*;
 use crate::api_keys::ApiKeys;
 
-/// A broker's folder with its configuration, and what would read that again.
-struct Place {
+/// A temporary data directory and the reloader for its configuration.
+struct Fixture {
     folder: TempDir,
     reload: Reload,
 }
 
-impl Place {
+impl Fixture {
     fn new(text: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let users = folder.path().join("accounts");
@@ -49,9 +49,8 @@ impl Place {
         fs::write(&file, change(text)).unwrap();
     }
 
-    /// What a change would do.
-    fn would(&self, key: &str, value: &str) -> Result<String, String> {
-        let wanted = ConfigChange {
+    fn preview(&self, key: &str, value: &str) -> Result<String, String> {
+        let request = ConfigChange {
             values: BTreeMap::from([(key.to_owned(), Some(value.to_owned()))]),
             by: "ada".to_owned(),
             at: "now".to_owned(),
@@ -59,53 +58,53 @@ impl Place {
             ..ConfigChange::default()
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build();
-        let report = runtime.unwrap().block_on(self.reload.try_out(&wanted));
+        let report = runtime.unwrap().block_on(self.reload.dry_run(&request));
         let report = report.map(|report| report.to_string());
         report.map_err(|error| format!("{error:#}"))
     }
 }
 
 #[test]
-fn a_change_leaves_alone_what_the_file_says_by_now() {
-    let place = Place::new("listeners.tcp.more.bind = \"127.0.0.1:0\"\n");
-    let said = place.would("log.level", "debug").unwrap();
+fn a_change_does_not_apply_pending_file_edits() {
+    let fixture = Fixture::new("listeners.tcp.more.bind = \"127.0.0.1:0\"\n");
+    let report = fixture.preview("log.level", "debug").unwrap();
     assert!(
-        said.ends_with("configuration accepted, listeners unchanged"),
-        "{said}"
+        report.ends_with("configuration accepted, listeners unchanged"),
+        "{report}"
     );
-    place.write("skein.conf", |text| {
+    fixture.write("skein.conf", |text| {
         text.replace("tcp.more.bind", "tcp.default.bind")
     });
-    let said = place.would("log.level", "debug").unwrap();
+    let report = fixture.preview("log.level", "debug").unwrap();
     assert!(
-        said.contains("configuration accepted, listeners unchanged"),
-        "{said}"
+        report.contains("configuration accepted, listeners unchanged"),
+        "{report}"
     );
     let waits = "changes that need a reload: listeners.tcp.default.bind, listeners.tcp.more.";
-    assert!(said.contains(waits), "{said}");
-    let said = place.would("listeners.tcp.more.max_connections", "7");
-    assert!(said.unwrap().contains("changed: tcp:more"));
+    assert!(report.contains(waits), "{report}");
+    let report = fixture.preview("listeners.tcp.more.max_connections", "7");
+    assert!(report.unwrap().contains("changed: tcp:more"));
 }
 
 #[test]
-fn mistakes_in_files_refuse_only_changes_that_have_to_do_with_them() {
-    let place = Place::new("");
-    place.write("skein.conf", |text| text + "mqtt.max_paket_size = 1MB\n");
-    place.write("accounts", |text| text + "nonsense\n");
-    let said = place.would("log.level", "debug").unwrap();
+fn file_errors_block_only_related_changes() {
+    let fixture = Fixture::new("");
+    fixture.write("skein.conf", |text| text + "mqtt.max_paket_size = 1MB\n");
+    fixture.write("accounts", |text| text + "nonsense\n");
+    let report = fixture.preview("log.level", "debug").unwrap();
     assert!(
-        said.contains("has errors") && said.contains("max_paket_size"),
-        "{said}"
+        report.contains("has errors") && report.contains("max_paket_size"),
+        "{report}"
     );
-    let said = place.would("listeners.tcp.default.enable", "false");
-    assert!(said.unwrap().contains("changed: tcp:default"));
-    let refused = place.would("node.cpus", "4095").unwrap_err();
+    let report = fixture.preview("listeners.tcp.default.enable", "false");
+    assert!(report.unwrap().contains("changed: tcp:default"));
+    let refused = fixture.preview("node.cpus", "4095").unwrap_err();
     assert!(refused.contains("could not start again"), "{refused}");
-    let users = place.folder.path().join("accounts");
+    let users = fixture.folder.path().join("accounts");
     let users = format!(
         "[{{file = \"{}\", user_id_type = clientid}}]",
         users.display()
     );
-    let refused = place.would("authentication", &users).unwrap_err();
+    let refused = fixture.preview("authentication", &users).unwrap_err();
     assert!(refused.contains("accounts"), "{refused}");
 }

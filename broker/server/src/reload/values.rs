@@ -1,5 +1,5 @@
-//! Values that operators change while the broker runs. They are built on the file as it was read last, so that a change
-//! changes what it names, and nothing that somebody is writing there.
+//! Run-time changes of single values. They build on the file as of the last reload, so that a
+//! change never applies unrelated edits.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,23 +12,23 @@ use tracing::warn;
 
 use super::accounts::{differ_only_in_accounts, with_accounts};
 use super::layers::{Layers, STANDALONE};
-use super::{Named, Reload, Report, changes, let_go};
+use super::{Reload, Report, Reread, changes, drop_in_background};
 use crate::listeners::plans;
 use crate::transports::transports;
 use crate::{environment, logging, start_check};
 
-/// Changes that can be made.
-struct Possible {
-    /// All there are then.
+/// A validated change.
+struct Validated {
+    /// All run-time changes, including the new one.
     changes: Changes,
-    /// What they make of the configuration.
+    /// The resulting configuration.
     loaded: Loaded,
-    /// What waits in the file.
-    unread: Option<String>,
+    /// A note about edits to the file that have not been reloaded.
+    pending_edits: Option<String>,
 }
 
 impl Reload {
-    /// Refuses streams and queues that the running shards can't follow.
+    /// Refuses changes to streams and queues that the running shards cannot apply.
     pub(super) fn check_streams(&self, next: &Config) -> anyhow::Result<()> {
         let is_disabled = |it: &Effective| it.path == "store.enabled" && it.text == "false";
         if self.started.iter().any(is_disabled) && !next.stream_definitions().is_empty() {
@@ -39,98 +39,103 @@ impl Reload {
             .map_err(anyhow::Error::msg)
     }
 
-    /// Changes the node's own values and puts them in force, all of them or none.
+    /// Changes the node's own values atomically.
     pub(super) async fn change_values(
         &mut self,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<Report> {
-        let (layers, history) = self.own_changed(self.read_changes()?, wanted)?;
-        let report = self.put_in_force(layers.merged(), wanted, control).await?;
-        if let Err(error) = history.record(wanted, &self.config.node.name, &layers.own) {
+        let (layers, history) = self.own_changed(self.read_changes()?, request)?;
+        let report = self
+            .store_and_apply(layers.merged(), request, control)
+            .await?;
+        if let Err(error) = history.record(request, &self.config.node.name, &layers.own) {
             warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
         }
-        self.note_brought(&layers, control);
+        self.update_inherited_alarm(&layers, control);
         Ok(report)
     }
 
-    /// What such a change would do, if it can be made.
-    pub(super) async fn try_out(&self, wanted: &ConfigChange) -> anyhow::Result<Report> {
+    /// Validates a change of the node's own values without applying it.
+    pub(super) async fn dry_run(&self, request: &ConfigChange) -> anyhow::Result<Report> {
         let former = self.read_changes()?;
-        let (layers, _) = self.own_changed(former.clone(), wanted)?;
-        self.try_changes(&former, layers.merged(), wanted).await
+        let (layers, _) = self.own_changed(former.clone(), request)?;
+        self.try_changes(&former, layers.merged(), request).await
     }
 
     /// Builds the access chain that a change would lead to, without putting it in force.
     pub(super) async fn candidate_access(
         &self,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
     ) -> anyhow::Result<AccessChain> {
         let former = self.read_changes()?;
-        let (layers, _) = self.own_changed(former, wanted)?;
+        let (layers, _) = self.own_changed(former, request)?;
         let loaded = broker_config::load_written(&self.written, &layers.merged(), environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
-        changes::hold(wanted, &loaded.values)?;
-        let (config, _) = self.compared(loaded.config, &loaded.values)?;
-        Ok(self.read_access(&config, Named::Stay).await?.access_chain)
+        changes::check_not_overridden(request, &loaded.values)?;
+        let (config, _) = self.reconcile(loaded.config, &loaded.values)?;
+        Ok(self
+            .read_access(&config, Reread::IfChanged)
+            .await?
+            .access_chain)
     }
 
     /// The layers after a change of the node's own values, and the history before it.
     fn own_changed(
         &self,
         former: Changes,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
     ) -> anyhow::Result<(Layers, NodeHistory)> {
         let mut layers = Layers::default();
-        if self.is_alone {
+        if self.is_standalone {
             layers.own = former;
         } else {
             layers = Layers::of_node(former, self.shared.as_ref());
         }
-        let scope = if wanted.is_node_only {
+        let scope = if request.is_node_only {
             Scope::Node
         } else {
             STANDALONE
         };
         let history = NodeHistory::read(self.config.node.data_dir.as_ref(), &layers.own);
-        if let Some(version) = wanted.restores {
+        if let Some(version) = request.restores {
             let values = history
                 .state
                 .values_at(version)
                 .map_err(anyhow::Error::msg)?;
             layers.restore_own(changes_of(values, scope));
         }
-        layers.change_own(wanted, scope, &self.written)?;
+        layers.change_own(request, scope, &self.written)?;
         Ok((layers, history))
     }
 
-    /// Stores `changes`, which `wanted` has led to, and puts them in force.
-    pub(super) async fn put_in_force(
+    /// Stores and applies `changes`, which are the result of `request`.
+    pub(super) async fn store_and_apply(
         &mut self,
         changes: Changes,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<Report> {
-        let (file, former) = (self.changes_file(), self.former_changes()?);
+        let (file, former) = (self.changes_file(), self.read_changes_text()?);
         let before = self.parse_changes(former.as_deref())?;
         if before != changes && differ_only_in_accounts(&before, &changes) {
-            self.put_accounts_in_force(&changes, wanted, control)?;
+            self.apply_accounts(&changes, request, control)?;
             return Ok(Report::default());
         }
-        let possible = self.validate(&before, changes, wanted)?;
-        // Before it is written: the broker could not start again with a mistake in it.
-        let catalog = self.integration.prepare(&possible.loaded.config).await;
+        let validated = self.validate(&before, changes, request)?;
+        // Validate before writing, because an invalid file would prevent the next start.
+        let catalog = self.integration.prepare(&validated.loaded.config).await;
         let catalog = Some(catalog.map_err(anyhow::Error::msg)?);
-        let text = possible.changes.to_string();
+        let text = validated.changes.to_string();
         write_private(&file, text.as_bytes())?;
-        self.stored = Some((text, possible.changes));
+        self.stored = Some((text, validated.changes));
         let log_level = self.log_level.clone();
-        if changes::names(wanted, "log.level") {
-            // Somebody may have changed it until the next start: this change holds over that.
+        if changes::affects(request, "log.level") {
+            // An explicit change replaces a temporary override of the level.
             self.log_level = control.broker().log_level();
         }
         let outcome = self
-            .follow(possible.loaded, catalog, Named::Stay, control)
+            .apply(validated.loaded, catalog, Reread::IfChanged, control)
             .await;
         if outcome.is_err() {
             self.log_level = log_level;
@@ -141,7 +146,7 @@ impl Reload {
             restored.with_context(|| format!("restore {}", file.display()))?;
         }
         Ok(Report {
-            unread: possible.unread,
+            pending_edits: validated.pending_edits,
             ..outcome?
         })
     }
@@ -151,19 +156,23 @@ impl Reload {
         &self,
         former: &Changes,
         changes: Changes,
-        wanted: &ConfigChange,
+        request: &ConfigChange,
     ) -> anyhow::Result<Report> {
-        if wanted.is_about_accounts() {
-            self.read_accounts(&with_accounts(former, &changes), wanted)?;
+        if request.is_about_accounts() {
+            self.read_accounts(&with_accounts(former, &changes), request)?;
             return Ok(Report {
                 is_dry_run: true,
                 ..Report::default()
             });
         }
-        let Possible { loaded, unread, .. } = self.validate(former, changes, wanted)?;
-        let (config, report) = self.compared(loaded.config, &loaded.values)?;
-        let_go(self.read_access(&config, Named::Stay).await?);
-        self.read_keys(&config, Named::Stay)?;
+        let Validated {
+            loaded,
+            pending_edits,
+            ..
+        } = self.validate(former, changes, request)?;
+        let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
+        drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
+        self.read_keys(&config, Reread::IfChanged)?;
         self.integration
             .prepare(&config)
             .await
@@ -174,32 +183,32 @@ impl Reload {
             plans(&config, transports)?;
         }
         Ok(Report {
-            unread,
+            pending_edits,
             is_dry_run: true,
             ..report
         })
     }
 
-    /// Where changes are kept.
+    /// The path of `changes.json`.
     pub(super) fn changes_file(&self) -> PathBuf {
         Path::new(&self.config.node.data_dir).join(CHANGES_FILE)
     }
 
     /// Reads the stored changes.
     pub(super) fn read_changes(&self) -> anyhow::Result<Changes> {
-        self.parse_changes(self.former_changes()?.as_deref())
+        self.parse_changes(self.read_changes_text()?.as_deref())
     }
 
     /// Parses the text of the stored changes, unless the result is cached.
     fn parse_changes(&self, text: Option<&str>) -> anyhow::Result<Changes> {
         match &self.stored {
             Some((stored, parsed)) if text == Some(stored.as_str()) => Ok(parsed.clone()),
-            Some(_) | None => changes::former(text),
+            Some(_) | None => changes::parse_stored(text),
         }
     }
 
-    /// Changes that were made before, as they were written; none if there is no such file.
-    fn former_changes(&self) -> anyhow::Result<Option<String>> {
+    /// The text of `changes.json`, if it exists.
+    fn read_changes_text(&self) -> anyhow::Result<Option<String>> {
         let file = self.changes_file();
         match fs::read_to_string(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -210,34 +219,34 @@ impl Reload {
         }
     }
 
-    /// What follows from changes, if they can be made.
+    /// Validates `changes` for the running broker and for its next start.
     fn validate(
         &self,
         former: &Changes,
         changes: Changes,
-        wanted: &ConfigChange,
-    ) -> anyhow::Result<Possible> {
+        request: &ConfigChange,
+    ) -> anyhow::Result<Validated> {
         let loaded =
             broker_config::load_incremental(&self.written, &changes, environment(), &self.config);
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
-        changes::hold(wanted, &loaded.values)?;
+        changes::check_not_overridden(request, &loaded.values)?;
         // A node that catches up with its cluster may have missed the deletion between two declarations.
-        if !wanted.values.is_empty() {
+        if !request.values.is_empty() {
             self.check_streams(&loaded.config)?;
         }
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
-        let unread = self.foresee(former, &changes, &loaded)?;
-        Ok(Possible {
+        let pending_edits = self.check_next_start(former, &changes, &loaded)?;
+        Ok(Validated {
             changes,
             loaded,
-            unread,
+            pending_edits,
         })
     }
 
-    /// Refuses changes that would keep the broker from its next start, unless the same does so without them. That start
-    /// reads the file as it is then: what it says by now that does not hold yet.
-    fn foresee(
+    /// Refuses changes that add a startup problem, judged by the file as it is on disk now. Returns
+    /// a note if that file has edits or errors.
+    fn check_next_start(
         &self,
         former: &Changes,
         changes: &Changes,
@@ -245,19 +254,19 @@ impl Reload {
     ) -> anyhow::Result<Option<String>> {
         let load = |written, changes| broker_config::load_written(written, changes, environment());
         let file = Written::of(self.file.as_deref(), environment());
-        let (mut written, mut edited, mut unread) = (&self.written, None, None);
-        // Usually the file says what it said, and nothing needs to be loaded again.
+        let (mut written, mut edited, mut pending_edits) = (&self.written, None, None);
+        // Usually the file is unchanged, and nothing needs to be loaded again.
         if file.as_ref().ok() != Some(written) {
             let before = file.as_ref().map_err(LoadError::clone);
             match before.and_then(|file| load(file, former).map(|_| file)) {
                 Ok(file) => {
                     let after = load(file, changes)
                         .map_err(|error| anyhow!("the broker could not start again: {error}"))?;
-                    unread = changes::unread(&loaded.values, &after.values);
+                    pending_edits = changes::pending_edits(&loaded.values, &after.values);
                     (written, edited) = (file, Some(after));
                 }
-                // Whoever corrects it is not to find mistakes of others in its place.
-                Err(error) => unread = Some(changes::mistaken(&error)),
+                // The file is broken, so check against its last loaded version.
+                Err(error) => pending_edits = Some(changes::describe_file_error(&error)),
             }
         }
         let after = edited.as_ref().unwrap_or(loaded);
@@ -270,7 +279,7 @@ impl Reload {
         }
         match found.first() {
             Some(new) => bail!("the broker could not start again: {new}"),
-            None => Ok(unread),
+            None => Ok(pending_edits),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Lists that come, that do not, and that are too many.
+//! Tests of CRL refresh, fetch failures and the cache limit.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -11,7 +11,7 @@ use rcgen::{
 
 use super::*;
 
-/// An authority, and where it publishes its list.
+/// A test CA.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     key: String,
@@ -29,7 +29,7 @@ impl Authority {
         }
     }
 
-    /// A list of the year `since` that is good until the year `until`.
+    /// A CRL that is valid from the year `since` to the year `until`.
     fn list(&self, since: i32, until: i32) -> String {
         let list = CertificateRevocationListParams {
             this_update: date_time_ymd(since, 1, 1),
@@ -43,7 +43,7 @@ impl Authority {
     }
 
     /// Puts a list into `folder` as if it had been fetched from `address`.
-    fn keep(&self, folder: &Path, address: SocketAddr, list: &str) -> PathBuf {
+    fn cache_crl(&self, folder: &Path, address: SocketAddr, list: &str) -> PathBuf {
         let text = format!("http://{address}/ca.crl\n{}{list}", self.key);
         let first = folder.join("first.crl");
         fs::create_dir_all(folder).unwrap();
@@ -55,18 +55,18 @@ impl Authority {
     }
 }
 
-/// Answers one question for each of `lists`, and then nobody.
+/// Serves each of `lists` once, then closes the port.
 fn serve(lists: Vec<String>) -> (SocketAddr, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let answer = move || {
         for list in lists {
             let (mut stream, _) = listener.accept().unwrap();
-            let mut question = Vec::new();
-            while !question.ends_with(b"\r\n\r\n") {
+            let mut request = Vec::new();
+            while !request.ends_with(b"\r\n\r\n") {
                 let mut byte = [0];
                 stream.read_exact(&mut byte).unwrap();
-                question.push(byte[0]);
+                request.push(byte[0]);
             }
             let length = list.len();
             let head =
@@ -77,8 +77,8 @@ fn serve(lists: Vec<String>) -> (SocketAddr, thread::JoinHandle<()>) {
     (address, thread::spawn(answer))
 }
 
-fn lists(folder: &Path) -> Lists {
-    Lists {
+fn lists(folder: &Path) -> CrlCache {
+    CrlCache {
         listener: "ssl:default".to_owned(),
         folder: folder.to_owned(),
         interval: Duration::from_hours(1),
@@ -87,61 +87,61 @@ fn lists(folder: &Path) -> Lists {
     }
 }
 
-fn renew(lists: &Lists, attempts: &mut Attempts) {
-    lists.renew(attempts, Instant::now() + ROUND);
+fn refresh(lists: &CrlCache, attempts: &mut Attempts) {
+    lists.refresh(attempts, Instant::now() + ROUND);
 }
 
 #[test]
-fn a_list_is_fetched_when_its_time_has_come_and_an_older_one_changes_nothing() {
+fn a_crl_is_refreshed_when_due_and_never_downgraded() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new();
     let (old, new) = (authority.list(2021, 2100), authority.list(2022, 2100));
     let (address, server) = serve(vec![new.clone(), old.clone()]);
-    let file = authority.keep(folder.path(), address, &old);
+    let file = authority.cache_crl(folder.path(), address, &old);
     let (lists, mut attempts) = (lists(folder.path()), Attempts::new());
-    renew(&lists, &mut attempts);
+    refresh(&lists, &mut attempts);
     let holds = |list: &str| {
         let text = fs::read_to_string(&file).unwrap().replace(['\r', '\n'], "");
         text.ends_with(&list.replace(['\r', '\n'], ""))
     };
     assert!(holds(&new));
-    // Nobody is asked: there is one more answer, which is for the next question.
-    renew(&lists, &mut attempts);
+    // No refresh is due, so the server still has one response left.
+    refresh(&lists, &mut attempts);
     assert!(!server.is_finished());
     attempts.get_mut(&file).unwrap().at -= lists.interval;
-    renew(&lists, &mut attempts);
+    refresh(&lists, &mut attempts);
     server.join().unwrap();
-    assert!(holds(&new) && attempts[&file].went_well);
+    assert!(holds(&new) && attempts[&file].succeeded);
 }
 
 #[test]
-fn a_list_whose_authority_is_gone_counts_until_it_ends() {
+fn a_cached_crl_is_used_until_it_expires_if_the_ca_is_down() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new();
-    let (nobody, server) = serve(Vec::new());
+    let (closed_port, server) = serve(Vec::new());
     server.join().unwrap();
     for (until, stays) in [(2100, true), (2023, false)] {
-        let file = authority.keep(folder.path(), nobody, &authority.list(2022, until));
+        let file = authority.cache_crl(folder.path(), closed_port, &authority.list(2022, until));
         let mut attempts = Attempts::new();
-        renew(&lists(folder.path()), &mut attempts);
-        assert!(!attempts[&file].went_well);
+        refresh(&lists(folder.path()), &mut attempts);
+        assert!(!attempts[&file].succeeded);
         assert_eq!(file.exists(), stays);
     }
 }
 
 #[test]
-fn no_more_lists_are_fetched_than_are_kept() {
+fn a_full_cache_fetches_no_new_crls() {
     let folder = tempfile::tempdir().unwrap();
-    let (nobody, server) = serve(Vec::new());
+    let (closed_port, server) = serve(Vec::new());
     server.join().unwrap();
     let other = tempfile::tempdir().unwrap();
-    Authority::new().keep(other.path(), nobody, "-----BEGIN X509 CRL-----\n");
+    Authority::new().cache_crl(other.path(), closed_port, "-----BEGIN X509 CRL-----\n");
     let authority = Authority::new();
-    let file = authority.keep(folder.path(), nobody, &authority.list(2022, 2100));
+    let file = authority.cache_crl(folder.path(), closed_port, &authority.list(2022, 2100));
     let mut lists = lists(folder.path());
     lists.missing = CrlSource::cached(other.path());
     let mut attempts = Attempts::new();
-    renew(&lists, &mut attempts);
+    refresh(&lists, &mut attempts);
     let known: BTreeSet<_> = attempts.into_keys().collect();
     assert_eq!(known, BTreeSet::from([file, folder.path().to_owned()]));
 }

@@ -6,17 +6,17 @@ use anyhow::anyhow;
 use broker_config::value::is_pem;
 use broker_config::{Config, open_regular};
 
-use super::{Certificates, check_own, tls_settings};
+use super::{Certificates, check_api_and_cluster, tls_settings};
 
 /// What a start would refuse. Unlike a start, this goes on after the first unusable file.
 pub(crate) fn problems(config: &Config) -> Vec<anyhow::Error> {
-    let mut problems = Vec::from_iter(check_own(config).err());
+    let mut problems = Vec::from_iter(check_api_and_cluster(config).err());
     let data_dir = Path::new(&config.node.data_dir);
     for listener in config.listening() {
         let Err(first) = Certificates(Vec::new()).transport(listener, None, data_dir) else {
             continue;
         };
-        let (place, reported) = (listener.tls_path(), format!("{first:#}"));
+        let (key, reported) = (listener.tls_path(), format!("{first:#}"));
         problems.push(first);
         let Some(options) = &listener.ssl_options else {
             continue;
@@ -27,7 +27,7 @@ pub(crate) fn problems(config: &Config) -> Vec<anyhow::Error> {
                 && let Err(error) = open_regular(file)
                 && !reported.contains(&format!(" {name}"))
             {
-                problems.push(anyhow!("`{place}`: can't read {name}: {error}"));
+                problems.push(anyhow!("`{key}`: can't read {name}: {error}"));
             }
         }
     }

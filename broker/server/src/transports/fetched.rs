@@ -1,4 +1,4 @@
-//! What authorities say of certificates, and is fetched from them.
+//! Connects listeners to the CRL and OCSP fetchers.
 
 use std::path::Path;
 
@@ -6,15 +6,15 @@ use broker_config::SslOptionsConfig;
 use shard_tls::{Staple, TlsSettings};
 
 use super::{Certificates, Watched};
-use crate::ocsp::Wanted;
-use crate::revocation_lists::Lists;
+use crate::ocsp::OcspTarget;
+use crate::revocation_lists::CrlCache;
 
 impl Certificates {
-    /// The revocation lists that are to be fetched, of each listener that wants any.
-    pub(crate) fn lists(&self) -> Vec<Lists> {
+    /// The CRL cache of each listener that has one.
+    pub(crate) fn crl_caches(&self) -> Vec<CrlCache> {
         let lists = |watched: &Watched| {
             let cache = &watched.options.as_ref()?.crl_cache;
-            Some(Lists {
+            Some(CrlCache {
                 listener: watched.listener.clone(),
                 folder: watched.settings.crl_cache.clone()?,
                 interval: cache.refresh_interval.0,
@@ -26,21 +26,21 @@ impl Certificates {
     }
 }
 
-/// Has certificates whose OCSP responses are fetched take them from where they will be.
+/// Points certificates with an OCSP responder at their cache files, and returns the fetch targets.
 pub(super) fn fetched_staples(
     options: &SslOptionsConfig,
     settings: &mut TlsSettings,
     data_dir: &Path,
-) -> anyhow::Result<Vec<Wanted>> {
+) -> anyhow::Result<Vec<OcspTarget>> {
     let responders = options.sni.iter().map(|sni| &sni.ocsp_responder);
     let responders = [&options.ocsp_responder].into_iter().chain(responders);
-    let mut wanted = Vec::new();
+    let mut ocsp_targets = Vec::new();
     for (certificate, responder) in settings.certificates.iter_mut().zip(responders) {
         if !responder.is_empty() {
-            let response = Wanted::new(&certificate.chain, responder, data_dir)?;
+            let response = OcspTarget::new(&certificate.chain, responder, data_dir)?;
             certificate.staple = Staple::Fetched(response.file.clone());
-            wanted.push(response);
+            ocsp_targets.push(response);
         }
     }
-    Ok(wanted)
+    Ok(ocsp_targets)
 }

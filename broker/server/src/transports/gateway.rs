@@ -21,14 +21,14 @@ impl Certificates {
 }
 
 impl Watched {
-    /// Makes DTLS of the same files.
+    /// Builds a DTLS acceptor from the same files.
     pub(super) fn read_dtls(&self) -> Result<SharedDtls, TlsSettingsError> {
         let tls = TlsAcceptor::clone(&self.tls.current());
         let acceptor = Arc::new(DtlsAcceptor::new(&self.settings, tls)?);
         Ok(Arc::new(acceptor.into()))
     }
 
-    /// Has new DTLS sessions, if there are such, use the files from which `tls` was just made.
+    /// Rebuilds the DTLS acceptor, if any, to match `tls`.
     pub(super) fn renew_dtls(&self, tls: TlsAcceptor) -> Result<TlsAcceptor, TlsSettingsError> {
         if let Some(dtls) = &self.dtls {
             dtls.store(Arc::new(DtlsAcceptor::new(&self.settings, tls.clone())?));

@@ -1,4 +1,4 @@
-//! Secrets of connections, written to a file for an operator who wants to read recorded traffic.
+//! TLS key logging, for decrypting packet captures.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -11,20 +11,20 @@ use super::{Certificates, Watched};
 use crate::logging::check_regular;
 
 impl Certificates {
-    /// Appends what has come since the last time.
+    /// Appends new session secrets to the key log files.
     pub(crate) fn write_secrets(&self) {
         self.0.iter().for_each(Watched::write_secrets);
     }
 }
 
 impl Watched {
-    /// The file for secrets, if there is to be one.
+    /// The key log file, if one is configured.
     fn secrets_file(&self) -> Option<&str> {
         let file = &self.options.as_ref()?.sslkeylogfile;
         (!file.is_empty()).then_some(file)
     }
 
-    /// Nobody should have it on without knowing.
+    /// Warns if key logging is enabled.
     pub(super) fn warn_of_secrets(&self) {
         if let Some(file) = self.secrets_file() {
             let listener = &self.listener;

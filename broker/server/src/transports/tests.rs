@@ -1,4 +1,4 @@
-//! Certificates that expire, and those that take their place.
+//! Tests of expired certificates.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
 use super::*;
 
-/// Puts a certificate that ends with the year before `until`, and its key, into `folder`.
+/// Writes a key and a certificate that expires at the start of the year `until`.
 fn certify(folder: &Path, until: i32) {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
@@ -17,7 +17,7 @@ fn certify(folder: &Path, until: i32) {
 }
 
 #[test]
-fn an_expired_certificate_keeps_no_broker_from_starting_and_replaces_no_good_one() {
+fn an_expired_certificate_allows_startup_but_never_replaces_a_valid_one() {
     let folder = tempfile::tempdir().unwrap();
     certify(folder.path(), 2021);
     let file = |key: &str, name: &str| {
@@ -30,7 +30,7 @@ fn an_expired_certificate_keeps_no_broker_from_starting_and_replaces_no_good_one
     ];
     let config = broker_config::load(None, files).unwrap().config;
     let (_, mut certificates) = transports(&config, None).unwrap();
-    let end = |certificates: &Certificates| certificates.ends()[0].1;
+    let end = |certificates: &Certificates| certificates.expiry_times()[0].1;
     assert!(end(&certificates) < SystemTime::now());
     certify(folder.path(), 2100);
     certificates.renew(true);

@@ -9,10 +9,10 @@ use shard_tls::{
     TlsSettings,
 };
 
-/// Certificates at the most between a node's own and an authority.
+/// Maximum intermediate certificates in a peer's chain.
 const NODE_CHAIN_DEPTH_MAX: u8 = 10;
 
-/// Where the passwords of keys are, if they have any.
+/// The file with private key passphrases, if any.
 pub(super) fn password_file(path: &str) -> Option<PathBuf> {
     (!path.is_empty()).then(|| path.into())
 }
@@ -41,7 +41,7 @@ pub(super) fn tls_settings(options: &SslOptionsConfig, protocol: &str) -> TlsSet
     let lifetime = options.ticket_lifetime.0;
     TlsSettings {
         listener: String::new(),
-        // Its clients refuse it. Without it, nobody would be served after a start.
+        // One expired certificate must not prevent startup. Clients reject it themselves.
         outdated_allowed: true,
         certificates: own.into_iter().chain(others).collect(),
         key_passwords: password_file(&options.password_file),
@@ -89,8 +89,8 @@ fn sm_settings(sm: &SmConfig) -> SmSettings {
     }
 }
 
-/// The TLS between nodes; none if they have no certificates. One that has expired keeps nobody from starting: other nodes refuse it, and
-/// clients are served all the same.
+/// The TLS settings for peer connections, if configured. An expired certificate does not prevent
+/// startup: peers reject it, but clients are still served.
 pub(super) fn peer_settings(config: &ClusterConfig) -> Option<TlsSettings> {
     let files = &config.tls;
     if config.key_file.is_empty() || files.certfile.is_empty() {

@@ -1,4 +1,4 @@
-//! Log records as a request of OTLP.
+//! Encodes log records for OTLP.
 
 use core::fmt;
 use std::time::SystemTime;
@@ -9,7 +9,7 @@ use tracing::{Event, Level};
 
 use super::{attribute, nanoseconds};
 
-/// What was logged.
+/// A log record.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) time: SystemTime,
@@ -21,13 +21,13 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// What an event says.
+    /// Captures a `tracing` event.
     pub(super) fn of(event: &Event<'_>, time: SystemTime) -> Self {
-        let about = event.metadata();
+        let metadata = event.metadata();
         let mut record = Self {
             time,
-            level: *about.level(),
-            target: about.target().to_owned(),
+            level: *metadata.level(),
+            target: metadata.target().to_owned(),
             message: String::new(),
             fields: Vec::new(),
         };
@@ -35,8 +35,8 @@ impl Record {
         record
     }
 
-    /// What the log itself has to say: so many records were left out.
-    pub(super) fn left_out(count: u64, time: SystemTime) -> Self {
+    /// A warning that `count` records were dropped.
+    pub(super) fn dropped(count: u64, time: SystemTime) -> Self {
         Self {
             time,
             level: Level::WARN,
@@ -53,8 +53,8 @@ impl Record {
         }
     }
 
-    fn said(&self) -> Value {
-        // The first of the numbers that OTLP has for each level.
+    fn to_json(&self) -> Value {
+        // The lowest OTLP severity number of each level.
         let severity = match self.level {
             Level::TRACE => 1,
             Level::DEBUG => 5,
@@ -103,9 +103,9 @@ impl Visit for Record {
     }
 }
 
-/// Records in one request.
+/// Builds the export request.
 pub(super) fn request(records: &[Record], resource: &Value) -> Value {
-    let records: Vec<_> = records.iter().map(Record::said).collect();
+    let records: Vec<_> = records.iter().map(Record::to_json).collect();
     let scope = json!({ "scope": { "name": "skein" }, "logRecords": records });
     json!({ "resourceLogs": [{ "resource": resource, "scopeLogs": [scope] }] })
 }

@@ -13,7 +13,7 @@ const RETRIES_MAX: u32 = 14;
 /// Longest pause of the exponential backoff, which starts at one second.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
-/// Longest `Retry-After` that is honoured. Longer: this one counts.
+/// Longest `Retry-After` that is honoured. Longer: capped.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(5);
 
 /// Bytes of a response body that are read. More: the body is ignored.

@@ -1,8 +1,7 @@
-//! Publishes on their way through the broker, as spans of traces that their publishers began.
+//! Builds spans for messages that carry a W3C trace context.
 //!
-//! A publisher that takes part in a trace says so in a user property, `traceparent`, as W3C's Trace Context has it. For
-//! topics that are followed, each such message makes a span when it comes, and one for each subscriber, which lasts from
-//! then until it is sent. Subscribers get the property as it came.
+//! A message with a `traceparent` user property yields one receive span, and one send span per
+//! subscriber that lasts from receipt to delivery. The property is forwarded unchanged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -17,11 +16,11 @@ use super::attribute;
 /// The user property.
 const PROPERTY: &str = "traceparent";
 
-/// Messages whose coming is remembered for their subscribers. Full: the oldest are forgotten, and spans of theirs last no
-/// time.
+/// Receive spans kept as parents for send spans. Full: the oldest is evicted, and its send spans
+/// have zero duration.
 const KNOWN_MAX: usize = 4096;
 
-/// A span of a publisher's.
+/// The publisher's span context.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Parent {
     trace: String,
@@ -29,7 +28,7 @@ struct Parent {
 }
 
 impl Parent {
-    /// Reads `00-<trace>-<span>-<flags>`; `None` if it is something else, or nobody wants to see the trace.
+    /// Parses `00-<trace>-<span>-<flags>`; `None` if it is invalid or not sampled.
     fn parse(text: &str) -> Option<Self> {
         let is_hex = |part: &str, length| {
             let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
@@ -42,32 +41,32 @@ impl Parent {
         let is_whole = version != "00" || parts.next().is_none();
         let is_valid =
             is_hex(version, 2) && version != "ff" && is_hex(trace, 32) && is_hex(span, 16);
-        let is_named = trace.contains(|c: char| c != '0') && span.contains(|c: char| c != '0');
+        let is_nonzero = trace.contains(|c: char| c != '0') && span.contains(|c: char| c != '0');
         let is_sampled = is_hex(flags, 2) && u8::from_str_radix(flags, 16).ok()? & 1 == 1;
-        (is_whole && is_valid && is_named && is_sampled).then(|| Self {
+        (is_whole && is_valid && is_nonzero && is_sampled).then(|| Self {
             trace: trace.to_owned(),
             span: span.to_owned(),
         })
     }
 
-    /// That of a PUBLISH.
-    fn of(sight: &TraceEvent) -> Option<Self> {
-        let reader = if sight.is_from_client {
+    /// Extracts the context from a PUBLISH.
+    fn of(event: &TraceEvent) -> Option<Self> {
+        let reader = if event.is_from_client {
             Side::Server
         } else {
             Side::Client
         };
-        let publish = Publish::decode(&sight.packets, sight.version, reader).ok()?;
+        let publish = Publish::decode(&event.packets, event.version, reader).ok()?;
         let mut properties = publish.properties.user_properties.iter();
         let (_, text) = properties.find(|(name, _)| name.eq_ignore_ascii_case(PROPERTY))?;
         Self::parse(text)
     }
 }
 
-/// Makes spans of what is seen.
+/// Converts packet trace events to spans.
 #[derive(Debug, Default)]
 pub(super) struct Spans {
-    /// When messages came, and the spans that were made of that.
+    /// The time and ID of recent receive spans.
     known: BTreeMap<Parent, (UnixMillis, String)>,
     oldest: VecDeque<Parent>,
     random: RandomState,
@@ -75,42 +74,42 @@ pub(super) struct Spans {
 }
 
 impl Spans {
-    /// The span of what is seen, if it is part of a trace.
-    pub(super) fn see(&mut self, sight: &TraceEvent) -> Option<Value> {
-        let parent = Parent::of(sight)?;
-        let topic = sight.topic.as_ref()?.as_str();
+    /// The span for an event, if its message is part of a sampled trace.
+    pub(super) fn span_for(&mut self, event: &TraceEvent) -> Option<Value> {
+        let parent = Parent::of(event)?;
+        let topic = event.topic.as_ref()?.as_str();
         self.made += 1;
-        // Zero would be none.
+        // Zero is not a valid span ID.
         let id = format!("{:016x}", self.random.hash_one(self.made).max(1));
-        let (name, kind, start, above) = if sight.is_from_client {
-            self.remember(&parent, (sight.at, id.clone()));
-            // As OTLP numbers one that takes a message, and one that sends one.
-            ("receive", 5, sight.at, parent.span)
+        let (name, kind, start, parent_id) = if event.is_from_client {
+            self.remember(&parent, (event.at, id.clone()));
+            // OTLP span kinds: 5 is consumer, 4 is producer.
+            ("receive", 5, event.at, parent.span)
         } else {
-            let came = self.known.get(&parent).cloned();
-            let (start, above) = came.unwrap_or((sight.at, parent.span));
-            ("send", 4, start, above)
+            let received = self.known.get(&parent).cloned();
+            let (start, parent_id) = received.unwrap_or((event.at, parent.span));
+            ("send", 4, start, parent_id)
         };
         let attributes = [
             ("messaging.system", "mqtt"),
             ("messaging.destination.name", topic),
-            ("messaging.client.id", &*sight.client),
+            ("messaging.client.id", &*event.client),
         ];
         let nanoseconds = |time: UnixMillis| (u128::from(time.0) * 1_000_000).to_string();
         Some(json!({
             "traceId": parent.trace,
             "spanId": id,
-            "parentSpanId": above,
+            "parentSpanId": parent_id,
             "name": format!("{name} {topic}"),
             "kind": kind,
             "startTimeUnixNano": nanoseconds(start),
-            "endTimeUnixNano": nanoseconds(sight.at),
+            "endTimeUnixNano": nanoseconds(event.at),
             "attributes": attributes.map(|(key, text)| attribute(key, &text.into())),
         }))
     }
 
-    fn remember(&mut self, parent: &Parent, came: (UnixMillis, String)) {
-        if self.known.insert(parent.clone(), came).is_none() {
+    fn remember(&mut self, parent: &Parent, received: (UnixMillis, String)) {
+        if self.known.insert(parent.clone(), received).is_none() {
             self.oldest.push_back(parent.clone());
         }
         if self.oldest.len() > KNOWN_MAX
@@ -121,7 +120,7 @@ impl Spans {
     }
 }
 
-/// Spans in one request.
+/// Builds the export request.
 pub(super) fn request(spans: &[Value], resource: &Value) -> Value {
     let scope = json!({ "scope": { "name": "skein" }, "spans": spans });
     json!({ "resourceSpans": [{ "resource": resource, "scopeSpans": [scope] }] })
@@ -137,7 +136,7 @@ mod tests {
     const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
     const SPAN: &str = "b7ad6b7169203331";
 
-    fn sight(traceparent: &str, is_from_client: bool, at: u64) -> TraceEvent {
+    fn event(traceparent: &str, is_from_client: bool, at: u64) -> TraceEvent {
         let topic = TopicRef::new("a/b").expect("it is a topic");
         let pairs = [("other", "x"), ("traceparent", traceparent)];
         let publish = Publish {
@@ -164,22 +163,26 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_followed_from_its_publisher_to_its_subscriber() {
+    fn the_send_span_is_a_child_of_the_receive_span() {
         let mut spans = Spans::default();
         let text = format!("00-{TRACE}-{SPAN}-01");
-        let came = spans.see(&sight(&text, true, 5)).expect("it is followed");
-        assert_eq!(came["traceId"], TRACE);
-        assert_eq!(came["parentSpanId"], SPAN);
-        assert_eq!(came["name"], "receive a/b");
-        let sent = spans.see(&sight(&text, false, 9)).expect("it is followed");
-        assert_eq!(sent["parentSpanId"], came["spanId"]);
-        assert_ne!(sent["spanId"], came["spanId"]);
+        let received = spans
+            .span_for(&event(&text, true, 5))
+            .expect("it is followed");
+        assert_eq!(received["traceId"], TRACE);
+        assert_eq!(received["parentSpanId"], SPAN);
+        assert_eq!(received["name"], "receive a/b");
+        let sent = spans
+            .span_for(&event(&text, false, 9))
+            .expect("it is followed");
+        assert_eq!(sent["parentSpanId"], received["spanId"]);
+        assert_ne!(sent["spanId"], received["spanId"]);
         assert_eq!(sent["startTimeUnixNano"], "5000000");
         assert_eq!(sent["endTimeUnixNano"], "9000000");
     }
 
     #[test]
-    fn what_is_no_trace_or_not_wanted_is_passed_over() {
+    fn invalid_and_unsampled_contexts_are_ignored() {
         for text in [
             String::new(),
             format!("00-{TRACE}-{SPAN}-00"),
@@ -188,18 +191,22 @@ mod tests {
             format!("00-{}-{SPAN}-01", "0".repeat(32)),
             format!("00-{}-{SPAN}-01", TRACE.to_uppercase()),
         ] {
-            assert_eq!(Spans::default().see(&sight(&text, true, 1)), None, "{text}");
+            assert_eq!(
+                Spans::default().span_for(&event(&text, true, 1)),
+                None,
+                "{text}"
+            );
         }
         let later = format!("01-{TRACE}-{SPAN}-03-more");
-        assert!(Spans::default().see(&sight(&later, true, 1)).is_some());
+        assert!(Spans::default().span_for(&event(&later, true, 1)).is_some());
     }
 
     #[test]
-    fn little_is_remembered() {
+    fn the_span_cache_is_bounded() {
         let mut spans = Spans::default();
         for number in 1..2 * KNOWN_MAX {
             let text = format!("00-{TRACE}-{number:016x}-01");
-            spans.see(&sight(&text, true, 1));
+            spans.span_for(&event(&text, true, 1));
         }
         assert_eq!(
             (spans.known.len(), spans.oldest.len()),

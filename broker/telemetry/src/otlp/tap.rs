@@ -1,5 +1,4 @@
-//! Log records taken where they are made, and sent by a thread of their own, so that the log works whatever the rest of
-//! the broker does.
+//! Exports log records from a dedicated thread, independently of the broker's runtimes.
 
 use core::time::Duration;
 use std::io;
@@ -16,119 +15,122 @@ use tracing_subscriber::layer::Context;
 
 use super::records::{Record, request};
 use super::response::ExportError;
-use super::{Collector, FILLING, REQUEST_MAX};
-use crate::reach::Reach;
+use super::{BATCH_MAX, BATCH_TIMEOUT, Collector};
+use crate::health::Health;
 
-/// Records that wait to be sent. Full: more are left out, and counted.
-const WAITING_MAX: usize = 4096;
+/// Queued records. Full: new ones are dropped and counted.
+const QUEUE_MAX: usize = 4096;
 
-/// Time that the end of the process waits for the last records.
-const LAST: Duration = Duration::from_secs(2);
+/// How long shutdown waits for queued records.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The thread that sends records can't be started.
 #[derive(Debug, thiserror::Error)]
 #[error("start a thread that sends log records")]
 pub struct StartError(#[from] io::Error);
 
-/// What goes to the thread.
-enum Parcel {
+/// Input to the export thread.
+enum Command {
     Record(Record),
-    /// Somebody waits until all before this has been sent.
-    Last(SyncSender<()>),
+    /// Send the pending records, then signal completion.
+    Flush(SyncSender<()>),
 }
 
-/// A layer of the log that gives records to a collector, too.
+/// A `tracing` layer that queues records for export.
 #[derive(Debug)]
 pub struct LogTap {
     level: LevelFilter,
-    parcels: SyncSender<Parcel>,
-    left_out: Arc<AtomicU64>,
+    commands: SyncSender<Command>,
+    dropped: Arc<AtomicU64>,
 }
 
-/// When this goes, the last records are sent, if that takes no longer than two seconds.
+/// Flushes queued records on drop, for at most two seconds.
 #[derive(Debug)]
-pub struct LogTapGuard(SyncSender<Parcel>);
+pub struct LogTapGuard(SyncSender<Command>);
 
 impl Collector {
-    /// Sends records from `level` on that come to the layer.
+    /// Starts the export thread, and returns a layer that feeds it records of `level` and above.
     ///
     /// # Errors
     ///
     /// [`StartError`].
     pub fn tap(self, level: LevelFilter) -> Result<(LogTap, LogTapGuard), StartError> {
-        let (parcels, waiting) = sync_channel(WAITING_MAX);
-        let left_out = Arc::new(AtomicU64::new(0));
-        let missed = Arc::clone(&left_out);
+        let (commands, queue) = sync_channel(QUEUE_MAX);
+        let dropped = Arc::new(AtomicU64::new(0));
+        let missed = Arc::clone(&dropped);
         thread::Builder::new()
             .name("log-records".to_owned())
-            .spawn(move || self.send(&waiting, &missed))?;
-        let guard = LogTapGuard(parcels.clone());
+            .spawn(move || self.send(&queue, &missed))?;
+        let guard = LogTapGuard(commands.clone());
         let tap = LogTap {
             level,
-            parcels,
-            left_out,
+            commands,
+            dropped,
         };
         Ok((tap, guard))
     }
 
-    /// Sends what comes, until nothing can come any more.
-    fn send(&self, waiting: &Receiver<Parcel>, left_out: &AtomicU64) {
-        let mut reach = Reach::new(self.endpoint.clone());
-        while let Ok(first) = waiting.recv() {
-            let (mut records, last) = fill(first, waiting);
-            let missed = left_out.swap(0, Ordering::Relaxed);
+    /// Exports batches until all senders are dropped.
+    fn send(&self, queue: &Receiver<Command>, dropped: &AtomicU64) {
+        let mut health = Health::new(self.endpoint.clone());
+        while let Ok(first) = queue.recv() {
+            let (mut records, flush) = collect_batch(first, queue);
+            let missed = dropped.swap(0, Ordering::Relaxed);
             let count = missed + records.len() as u64;
             if missed > 0 {
-                records.push(Record::left_out(missed, SystemTime::now()));
+                records.push(Record::dropped(missed, SystemTime::now()));
             }
             if !records.is_empty() {
                 // The next request reports how many records were lost.
-                let dropped = match self.export(&records, &mut reach) {
+                let lost = match self.export(&records, &mut health) {
                     Ok(()) => 0,
                     Err(ExportError::Rejected { count: some, .. }) => some.min(count),
                     Err(_) => count,
                 };
-                left_out.fetch_add(dropped, Ordering::Relaxed);
+                dropped.fetch_add(lost, Ordering::Relaxed);
             }
-            if let Some(last) = last {
-                // Whoever waits no longer need not know.
-                _ = last.try_send(());
+            if let Some(flush) = flush {
+                // The guard may have timed out already.
+                _ = flush.try_send(());
             }
         }
     }
 
-    /// Sends one request, and again for as long as its errors allow.
-    fn export(&self, records: &[Record], reach: &mut Reach) -> Result<(), ExportError> {
+    /// Sends one batch, with retries.
+    fn export(&self, records: &[Record], health: &mut Health) -> Result<(), ExportError> {
         let request = request(records, &self.resource);
         let mut retries = 0;
         loop {
-            let told = self.post("/v1/logs", &request);
-            reach.note(&told);
-            match told.as_ref().err().and_then(|it| it.retry_delay(retries)) {
+            let result = self.post("/v1/logs", &request);
+            health.record(&result);
+            match result.as_ref().err().and_then(|it| it.retry_delay(retries)) {
                 Some(delay) => thread::sleep(delay),
-                None => return told,
+                None => return result,
             }
             retries += 1;
         }
     }
 }
 
-/// More records for a request, until it is full, time is up, or somebody waits for the last of them.
-fn fill(first: Parcel, waiting: &Receiver<Parcel>) -> (Vec<Record>, Option<SyncSender<()>>) {
-    let until = Instant::now() + FILLING;
+/// Collects records until the batch is full, times out, or a flush is requested.
+fn collect_batch(
+    first: Command,
+    queue: &Receiver<Command>,
+) -> (Vec<Record>, Option<SyncSender<()>>) {
+    let until = Instant::now() + BATCH_TIMEOUT;
     let (mut records, mut next) = (Vec::new(), Ok(first));
     loop {
         match next {
-            Ok(Parcel::Record(record)) => records.push(record),
-            Ok(Parcel::Last(last)) => return (records, Some(last)),
+            Ok(Command::Record(record)) => records.push(record),
+            Ok(Command::Flush(flush)) => return (records, Some(flush)),
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
                 return (records, None);
             }
         }
-        if records.len() >= REQUEST_MAX {
+        if records.len() >= BATCH_MAX {
             return (records, None);
         }
-        next = waiting.recv_timeout(until.saturating_duration_since(Instant::now()));
+        next = queue.recv_timeout(until.saturating_duration_since(Instant::now()));
     }
 }
 
@@ -138,18 +140,18 @@ impl<S: Subscriber> Layer<S> for LogTap {
             return;
         }
         let record = Record::of(event, SystemTime::now());
-        if self.parcels.try_send(Parcel::Record(record)).is_err() {
-            self.left_out.fetch_add(1, Ordering::Relaxed);
+        if self.commands.try_send(Command::Record(record)).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
 impl Drop for LogTapGuard {
     fn drop(&mut self) {
-        let (last, sent) = sync_channel(1);
-        // If there is no room, nobody has taken anything for long.
-        if self.0.try_send(Parcel::Last(last)).is_ok() {
-            _ = sent.recv_timeout(LAST);
+        let (flush, sent) = sync_channel(1);
+        // A full queue means that export is stalled, so do not wait.
+        if self.0.try_send(Command::Flush(flush)).is_ok() {
+            _ = sent.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }

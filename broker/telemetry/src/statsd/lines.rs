@@ -1,93 +1,92 @@
-//! Figures as lines that `StatsD` reads, many in a datagram.
+//! Encodes metrics as `StatsD` lines and packs them into datagrams.
 
 use core::fmt::Write as _;
 use std::collections::BTreeMap;
 
 use broker_control::metrics::{Family, Kind, Sample, SampleValue};
 
-/// Bytes of a datagram that every network passes on whole. A line that is longer goes alone.
+/// Datagram size that avoids IP fragmentation on common networks. A longer line is sent alone.
 const DATAGRAM_BYTES_MAX: usize = 1432;
 
-/// How figures are written.
+/// The format of `StatsD` lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StatsdForm {
-    /// What stands before each name.
+pub struct StatsdFormat {
+    /// The prefix of every metric name.
     pub prefix: String,
-    /// Tags of all figures besides their own labels. None: labels become parts of the names.
+    /// Tags added to every metric. With `None`, labels become part of the name instead of tags.
     pub tags: Option<BTreeMap<String, String>>,
 }
 
-/// Where counters stand, by what stands before the value in their lines.
-pub(super) type Stand = BTreeMap<String, f64>;
+/// Counter values, keyed by name and tags.
+pub(super) type Totals = BTreeMap<String, f64>;
 
-/// Tells counters as what has come since the last time.
+/// Encodes gauges as values, and counters as increments since the last commit.
 #[derive(Debug)]
-pub(super) struct Teller {
-    form: StatsdForm,
-    before: Stand,
+pub(super) struct Encoder {
+    form: StatsdFormat,
+    before: Totals,
 }
 
-impl Teller {
-    pub(super) const fn new(form: StatsdForm) -> Self {
+impl Encoder {
+    pub(super) const fn new(form: StatsdFormat) -> Self {
         Self {
             form,
-            before: Stand::new(),
+            before: Totals::new(),
         }
     }
 
-    /// All figures as datagrams, and what to give to [`Self::told`] once they are sent.
-    pub(super) fn tell(&self, families: &[Family]) -> (Vec<String>, Stand) {
-        let (mut datagrams, mut stand) = (Vec::new(), Stand::new());
+    /// Returns the datagrams, and the totals to pass to [`Self::commit`] once they are sent.
+    pub(super) fn encode(&self, families: &[Family]) -> (Vec<String>, Totals) {
+        let (mut datagrams, mut totals) = (Vec::new(), Totals::new());
         for family in families {
             for sample in &family.samples {
-                self.sample(family, sample, &mut datagrams, &mut stand);
+                self.sample(family, sample, &mut datagrams, &mut totals);
             }
         }
-        (datagrams, stand)
+        (datagrams, totals)
     }
 
-    /// Counters are told from here on the next time.
-    pub(super) fn told(&mut self, stand: Stand) {
-        self.before = stand;
+    /// Sets the baseline for the next increments.
+    pub(super) fn commit(&mut self, totals: Totals) {
+        self.before = totals;
     }
 
-    fn sample(&self, family: &Family, sample: &Sample, to: &mut Vec<String>, stand: &mut Stand) {
+    fn sample(&self, family: &Family, sample: &Sample, to: &mut Vec<String>, totals: &mut Totals) {
         let name = family.name.strip_suffix("_total").unwrap_or(&family.name);
         let mut count = |part: &str, value: f64| {
-            let (name, tags) = self.named(&format!("{name}{part}"), sample);
+            let (name, tags) = self.name_and_tags(&format!("{name}{part}"), sample);
             let key = format!("{name}{tags}");
-            // It begins at zero with each process.
-            let more = value - self.before.get(&key).unwrap_or(&0.0);
-            stand.insert(key, value);
-            if more > 0.0 {
-                add(to, &format!("{name}:{more}|c{tags}"));
+            let increment = value - self.before.get(&key).unwrap_or(&0.0);
+            totals.insert(key, value);
+            if increment > 0.0 {
+                add(to, &format!("{name}:{increment}|c{tags}"));
             }
         };
         match (&sample.value, family.kind) {
-            (SampleValue::Distribution(spread), _) => {
-                count("_count", real(spread.count));
-                count("_sum", spread.sum);
+            (SampleValue::Distribution(histogram), _) => {
+                count("_count", real(histogram.count));
+                count("_sum", histogram.sum);
             }
             (SampleValue::Integer(value), Kind::Counter) => count("", real(*value)),
             (SampleValue::Real(value), Kind::Counter) => count("", *value),
             (SampleValue::Integer(value), _) => {
-                let (name, tags) = self.named(name, sample);
+                let (name, tags) = self.name_and_tags(name, sample);
                 add(to, &format!("{name}:{value}|g{tags}"));
             }
             (SampleValue::Real(value), _) => {
-                let (name, tags) = self.named(name, sample);
+                let (name, tags) = self.name_and_tags(name, sample);
                 add(to, &format!("{name}:{value}|g{tags}"));
             }
         }
     }
 
-    /// What stands before a value and behind it.
-    fn named(&self, name: &str, sample: &Sample) -> (String, String) {
+    /// The full metric name and the tag suffix of a sample.
+    fn name_and_tags(&self, name: &str, sample: &Sample) -> (String, String) {
         let mut name = format!("{}{name}", self.form.prefix);
         let Some(tags) = &self.form.tags else {
             for (_, value) in &sample.labels {
                 name.push('.');
-                name += &plain(value, "_-");
+                name += &sanitize(value, "_-");
             }
             return (name, String::new());
         };
@@ -96,17 +95,17 @@ impl Teller {
         let mut text = String::new();
         for (name, value) in common.chain(own) {
             let before = if text.is_empty() { "|#" } else { "," };
-            // A tag may have more characters than a name, and none that ends it.
-            let (name, value) = (plain(name, "_-./"), plain(value, "_-./:@"));
-            // A String takes everything.
+            // Tags allow more characters than names, but no separators.
+            let (name, value) = (sanitize(name, "_-./"), sanitize(value, "_-./:@"));
+            // Writing to a `String` cannot fail.
             _ = write!(text, "{before}{name}:{value}");
         }
         (name, text)
     }
 }
 
-/// Text with nothing in it but letters, digits and these.
-fn plain(text: &str, others: &str) -> String {
+/// Replaces everything except ASCII letters, digits and `others` with `_`.
+fn sanitize(text: &str, others: &str) -> String {
     let fits = |c: char| c.is_ascii_alphanumeric() || others.contains(c);
     text.chars()
         .map(|c| if fits(c) { c } else { '_' })
@@ -160,7 +159,7 @@ mod tests {
     }
 
     fn families(received: u64) -> [Family; 3] {
-        let spread = Distribution {
+        let histogram = Distribution {
             up_to: vec![(0.5, received)],
             count: received,
             sum: 0.25,
@@ -183,37 +182,37 @@ mod tests {
                 "took_seconds",
                 Kind::Histogram,
                 &[],
-                SampleValue::Distribution(spread),
+                SampleValue::Distribution(histogram),
             ),
         ]
     }
 
     #[test]
-    fn counters_are_told_as_what_has_come_since_they_were_taken() {
+    fn counters_are_sent_as_increments_since_the_last_commit() {
         let tags = BTreeMap::from([("env".to_owned(), "a,b".to_owned())]);
-        let mut teller = Teller::new(StatsdForm {
+        let mut encoder = Encoder::new(StatsdFormat {
             prefix: "x.".to_owned(),
             tags: Some(tags),
         });
-        let (datagrams, _) = teller.tell(&families(5));
+        let (datagrams, _) = encoder.encode(&families(5));
         let first = "x.mqtt_messages_received:5|c|#env:a_b\n\
                      x.skein_listener_connections:7|g|#env:a_b,listener:tcp:a_b\n\
                      x.took_seconds_count:5|c|#env:a_b\n\
                      x.took_seconds_sum:0.25|c|#env:a_b";
         assert_eq!(datagrams, [first]);
-        // Nobody took them.
-        let (datagrams, stand) = teller.tell(&families(5));
+        // Without a commit, the same increments are sent again.
+        let (datagrams, totals) = encoder.encode(&families(5));
         assert_eq!(datagrams, [first]);
-        teller.told(stand);
-        let (datagrams, _) = teller.tell(&families(8));
+        encoder.commit(totals);
+        let (datagrams, _) = encoder.encode(&families(8));
         assert!(datagrams[0].starts_with("x.mqtt_messages_received:3|c|"));
         assert!(!datagrams[0].contains("_sum"), "{datagrams:?}");
     }
 
     #[test]
     fn without_tags_labels_are_parts_of_names() {
-        let teller = Teller::new(StatsdForm::default());
-        let (datagrams, _) = teller.tell(&families(0));
+        let encoder = Encoder::new(StatsdFormat::default());
+        let (datagrams, _) = encoder.encode(&families(0));
         assert_eq!(
             datagrams,
             ["skein_listener_connections.tcp_a_b:7|g\ntook_seconds_sum:0.25|c"]
@@ -221,10 +220,10 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_pass_every_network() {
-        let teller = Teller::new(StatsdForm::default());
+    fn datagrams_respect_the_size_limit() {
+        let encoder = Encoder::new(StatsdFormat::default());
         let many: Vec<_> = (0..500).flat_map(|_| families(1)).collect();
-        let (datagrams, _) = teller.tell(&many);
+        let (datagrams, _) = encoder.encode(&many);
         assert!(datagrams.len() > 20);
         assert!(datagrams.iter().all(|it| it.len() <= DATAGRAM_BYTES_MAX));
         let lines = datagrams.iter().flat_map(|it| it.lines());

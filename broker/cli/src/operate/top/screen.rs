@@ -1,16 +1,16 @@
-//! What is shown, as words and numbers.
+//! Formats the statistics as text and tables.
 
 use core::fmt;
 
-use super::Look;
-use super::busy::{Busy, Load};
-use super::figures::Between;
+use super::Snapshot;
+use super::scrape::Delta;
+use super::traffic::{Load, Traffic};
 
-/// All of it.
+/// The content of one screen.
 pub(super) struct Screen {
-    /// About the broker as a whole.
+    /// Summary lines.
     pub(super) lines: Vec<String>,
-    /// Shards, times, slow subscribers, busy clients and topics.
+    /// Shards, latencies, slow subscribers, top clients and top topics.
     pub(super) panels: [Panel; 5],
 }
 
@@ -21,7 +21,7 @@ pub(super) struct Panel {
 }
 
 /// Histograms that are about the whole broker.
-const TIMES: [(&str, &str); 4] = [
+const LATENCIES: [(&str, &str); 4] = [
     ("message to subscriber", "skein_delivery_seconds"),
     ("message to other shard", "skein_ring_seconds"),
     ("client connect", "skein_connect_seconds"),
@@ -29,9 +29,9 @@ const TIMES: [(&str, &str); 4] = [
 ];
 
 impl Screen {
-    /// What happened between two looks, and how it is now.
-    pub(super) fn of(before: &Look, now: &Look, busy: Option<&Busy>) -> Self {
-        let between = Between(&before.figures, &now.figures);
+    /// Builds the screen from two consecutive snapshots.
+    pub(super) fn of(before: &Snapshot, now: &Snapshot, traffic: Option<&Traffic>) -> Self {
+        let delta = Delta(&before.scrape, &now.scrape);
         let slow = now.slow.iter().map(|row| {
             let text = |name: &str| row[name].as_str().unwrap_or_default().to_owned();
             let waits = format!("{} ms", row["timespan"]);
@@ -39,12 +39,14 @@ impl Screen {
         });
         let loads = |all: Vec<(&str, Load)>| all.into_iter().map(load).collect();
         Self {
-            lines: lines(between),
+            lines: lines(delta),
             panels: [
-                shards(between),
+                shards(delta),
                 Panel {
-                    head: &["HALF, AND 99 OF 100, WITHIN", "50%", "99%"],
-                    rows: TIMES.map(|(what, name)| times(between, what, name)).into(),
+                    head: &["LATENCY", "50%", "99%"],
+                    rows: LATENCIES
+                        .map(|(what, name)| latency_row(delta, what, name))
+                        .into(),
                 },
                 Panel {
                     head: &["SLOW SUBSCRIBER", "WAITS", "TOPIC"],
@@ -52,29 +54,29 @@ impl Screen {
                 },
                 Panel {
                     head: &["BUSIEST CLIENT", "MESSAGES/S", "BYTES/S"],
-                    rows: busy.map_or_else(Vec::new, |busy| loads(busy.clients())),
+                    rows: traffic.map_or_else(Vec::new, |traffic| loads(traffic.clients())),
                 },
                 Panel {
                     head: &["BUSIEST TOPIC", "MESSAGES/S", "BYTES/S"],
-                    rows: busy.map_or_else(Vec::new, |busy| loads(busy.topics())),
+                    rows: traffic.map_or_else(Vec::new, |traffic| loads(traffic.topics())),
                 },
             ],
         }
     }
 }
 
-fn lines(between: Between<'_>) -> Vec<String> {
-    let now = between.1;
+fn lines(delta: Delta<'_>) -> Vec<String> {
+    let now = delta.1;
     let whole = |name: &str| format!("{:.0}", now.value(name));
-    let rate = |name: &str| format!("{:.0}", between.rate(name));
+    let rate = |name: &str| format!("{:.0}", delta.rate(name));
     let label = |label: &str| now.label("skein_info", label).unwrap_or_default();
     vec![
         format!(
             "{} {}, up {}, {:.0} % of a processor, {} of memory",
             label("node"),
             label("version"),
-            span(now.value("skein_uptime_seconds")),
-            between.rate("process_cpu_seconds_total") * 100.0,
+            format_uptime(now.value("skein_uptime_seconds")),
+            delta.rate("process_cpu_seconds_total") * 100.0,
             bytes(now.value("process_resident_memory_bytes")),
         ),
         format!(
@@ -90,23 +92,23 @@ fn lines(between: Between<'_>) -> Vec<String> {
             rate("mqtt_messages_received_total"),
             rate("mqtt_messages_sent_total"),
             rate("mqtt_delivery_dropped_total"),
-            bytes(between.rate("mqtt_bytes_received_total")),
-            bytes(between.rate("mqtt_bytes_sent_total")),
+            bytes(delta.rate("mqtt_bytes_received_total")),
+            bytes(delta.rate("mqtt_bytes_sent_total")),
         ),
     ]
 }
 
-fn shards(between: Between<'_>) -> Panel {
+fn shards(delta: Delta<'_>) -> Panel {
     let row = |shard: usize| {
         let name = |name: &str| format!("skein_shard_{name}{{shard=\"{shard}\"}}");
-        let rate = |what: &str| format!("{:.0}", between.rate(&name(what)));
-        let turn = |part| {
+        let rate = |what: &str| format!("{:.0}", delta.rate(&name(what)));
+        let turn = |fraction| {
             let labels = format!("shard=\"{shard}\",");
-            time(between.within("skein_shard_turn_seconds", &labels, part))
+            format_latency(delta.quantile("skein_shard_turn_seconds", &labels, fraction))
         };
         vec![
             shard.to_string(),
-            format!("{:.0}", between.1.value(&name("connections"))),
+            format!("{:.0}", delta.1.value(&name("connections"))),
             rate("messages_received_total"),
             rate("messages_sent_total"),
             rate("messages_forward_total"),
@@ -124,13 +126,13 @@ fn shards(between: Between<'_>) -> Panel {
             "TURN 50%",
             "99%",
         ],
-        rows: (0..between.1.shards()).map(row).collect(),
+        rows: (0..delta.1.shards()).map(row).collect(),
     }
 }
 
-fn times(between: Between<'_>, what: &str, name: &str) -> Vec<String> {
-    let within = |part| time(between.within(name, "", part));
-    vec![what.to_owned(), within(0.5), within(0.99)]
+fn latency_row(delta: Delta<'_>, what: &str, name: &str) -> Vec<String> {
+    let quantile = |fraction| format_latency(delta.quantile(name, "", fraction));
+    vec![what.to_owned(), quantile(0.5), quantile(0.99)]
 }
 
 fn load((name, load): (&str, Load)) -> Vec<String> {
@@ -139,7 +141,7 @@ fn load((name, load): (&str, Load)) -> Vec<String> {
     vec![name.to_owned(), load.messages.to_string(), size]
 }
 
-fn time(seconds: Option<f64>) -> String {
+fn format_latency(seconds: Option<f64>) -> String {
     match seconds {
         None => "-".to_owned(),
         Some(seconds) if seconds.is_infinite() => "longer".to_owned(),
@@ -149,7 +151,7 @@ fn time(seconds: Option<f64>) -> String {
     }
 }
 
-fn span(seconds: f64) -> String {
+fn format_uptime(seconds: f64) -> String {
     let minutes = seconds / 60.0;
     if minutes < 60.0 {
         format!("{minutes:.0} minutes")
@@ -172,7 +174,7 @@ fn bytes(count: f64) -> String {
     format!("{left:.1} TB")
 }
 
-/// As text, for those who have no terminal.
+/// Plain text output for `--once`.
 impl fmt::Display for Screen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in &self.lines {
@@ -196,8 +198,8 @@ impl fmt::Display for Screen {
 impl Panel {
     /// How wide each column has to be.
     pub(super) fn widths(&self) -> Vec<usize> {
-        let column = |(place, word): (usize, &&str)| {
-            let cells = self.rows.iter().filter_map(|row| row.get(place));
+        let column = |(index, word): (usize, &&str)| {
+            let cells = self.rows.iter().filter_map(|row| row.get(index));
             let widest = cells.map(|cell| cell.chars().count()).max();
             widest.unwrap_or_default().max(word.len())
         };
@@ -207,19 +209,19 @@ impl Panel {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::Figures;
+    use super::super::scrape::Scrape;
     use super::*;
 
     #[test]
-    fn a_look_is_text() {
-        let look = |uptime: u64, received: u64| Look {
-            figures: Figures::parse(&format!(
+    fn a_screen_renders_as_plain_text() {
+        let snapshot = |uptime: u64, received: u64| Snapshot {
+            scrape: Scrape::parse(&format!(
                 "skein_info{{version=\"0.1.0\",node=\"n\"}} 1\nskein_uptime_seconds {uptime}\nskein_shard_up{{shard=\"0\"}} 1\n\
                  skein_shard_messages_received_total{{shard=\"0\"}} {received}\nmqtt_messages_received_total {received}\n"
             )),
             slow: vec![serde_json::json!({"clientid": "c", "timespan": 700, "topic": "a/b"})],
         };
-        let text = Screen::of(&look(60, 0), &look(62, 20), None).to_string();
+        let text = Screen::of(&snapshot(60, 0), &snapshot(62, 20), None).to_string();
         assert!(text.starts_with("n 0.1.0, up 1 minutes"), "{text}");
         assert!(text.contains("\n10 messages/s in, 0 out"), "{text}");
         assert!(text.contains("\n0      0        10    0"), "{text}");
@@ -230,13 +232,13 @@ mod tests {
     #[test]
     fn numbers_are_short() {
         assert_eq!(
-            [0.00025, 0.0025, 5.0].map(|it| time(Some(it))),
+            [0.00025, 0.0025, 5.0].map(|it| format_latency(Some(it))),
             ["250 us", "2.5 ms", "5 s"]
         );
-        assert_eq!(time(Some(f64::INFINITY)), "longer");
+        assert_eq!(format_latency(Some(f64::INFINITY)), "longer");
         assert_eq!([0.0, 2048.0, 3e9].map(bytes), ["0 B", "2 KB", "3 GB"]);
         assert_eq!(
-            [59.0, 7200.0, 864_000.0].map(span),
+            [59.0, 7200.0, 864_000.0].map(format_uptime),
             ["1 minutes", "2 hours", "10 days"]
         );
     }

@@ -1,4 +1,4 @@
-//! The terminal on which it is shown.
+//! Full-screen rendering and keyboard input.
 
 use core::time::Duration;
 use std::io::{self, Write};
@@ -17,19 +17,19 @@ use ratatui::style::{Modifier, Style};
 use ratatui::widgets::{Paragraph, Row, Table};
 
 use super::screen::{Panel, Screen};
-use crate::broker::Undone;
+use crate::broker::CliError;
 
-/// Columns wider than this are cut, but for the first.
+/// Maximum width of every column except the first.
 const COLUMN_MAX: u16 = 32;
 
-/// A terminal that shows nothing else until it is closed.
+/// A terminal in raw mode on the alternate screen.
 pub(super) struct Terminal<'a>(ratatui::Terminal<CrosstermBackend<&'a mut dyn Write>>);
 
 impl<'a> Terminal<'a> {
-    /// Takes the terminal over.
-    pub(super) fn open(out: &'a mut dyn Write) -> Result<Self, Undone> {
+    /// Enters raw mode and the alternate screen.
+    pub(super) fn open(out: &'a mut dyn Write) -> Result<Self, CliError> {
         enable_raw_mode()
-            .map_err(|_| Undone::Unable("there is no terminal: use --once".to_owned()))?;
+            .map_err(|_| CliError::Failed("there is no terminal: use --once".to_owned()))?;
         let mut backend = CrosstermBackend::new(out);
         let opened = execute!(backend, EnterAlternateScreen, Hide)
             .and_then(|()| ratatui::Terminal::new(backend));
@@ -39,26 +39,26 @@ impl<'a> Terminal<'a> {
         Ok(Self(opened?))
     }
 
-    /// Gives it back as it was.
+    /// Restores the terminal.
     pub(super) fn close(&mut self) -> io::Result<()> {
         execute!(self.0.backend_mut(), LeaveAlternateScreen, Show)?;
         disable_raw_mode()
     }
 
-    /// Shows something in place of what was there.
+    /// Redraws the screen.
     pub(super) fn draw(&mut self, screen: &Screen) -> io::Result<()> {
         self.0.draw(|frame| draw(frame, screen)).map(drop)
     }
 
-    /// Waits for so long, or until somebody wants to end: then it is true.
+    /// Waits up to `time` for a quit key. Returns whether one was pressed.
     #[expect(
         clippy::disallowed_methods,
         reason = "other keys don't shorten the wait"
     )]
-    pub(super) fn is_over(time: Duration) -> io::Result<bool> {
+    pub(super) fn wait_for_quit(time: Duration) -> io::Result<bool> {
         let end = Instant::now() + time;
         while event::poll(end.saturating_duration_since(Instant::now()))? {
-            if is_farewell(&event::read()?) {
+            if is_quit_key(&event::read()?) {
                 return Ok(true);
             }
         }
@@ -66,8 +66,7 @@ impl<'a> Terminal<'a> {
     }
 }
 
-/// Whether somebody pressed a key that ends it.
-fn is_farewell(event: &Event) -> bool {
+fn is_quit_key(event: &Event) -> bool {
     let Event::Key(key) = event else { return false };
     let is_interrupt =
         key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
@@ -99,9 +98,9 @@ fn show(frame: &mut Frame<'_>, panel: &Panel, area: Rect) {
         .widths()
         .into_iter()
         .enumerate()
-        .map(|(place, width)| {
+        .map(|(index, width)| {
             let width = u16::try_from(width).unwrap_or(COLUMN_MAX).min(COLUMN_MAX);
-            if place == 0 {
+            if index == 0 {
                 Constraint::Fill(1)
             } else {
                 Constraint::Length(width)
@@ -118,13 +117,13 @@ mod tests {
     use ratatui::backend::TestBackend;
     use ratatui::buffer::Cell;
 
-    use super::super::Look;
+    use super::super::Snapshot;
     use super::*;
 
     #[test]
-    fn everything_has_its_place() {
-        let look = Look::default();
-        let screen = Screen::of(&look, &look, None);
+    fn all_panels_are_drawn() {
+        let snapshot = Snapshot::default();
+        let screen = Screen::of(&snapshot, &snapshot, None);
         let mut terminal =
             ratatui::Terminal::new(TestBackend::new(100, 24)).expect("it is in memory");
         let drawn = terminal.draw(|frame| draw(frame, &screen));

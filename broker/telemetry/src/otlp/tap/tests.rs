@@ -1,4 +1,4 @@
-//! Records on their way to a collector that listens on loopback.
+//! Tests of log export against a collector on loopback.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -30,13 +30,13 @@ fn serve(stream: &mut BufReader<TcpStream>, status: &str) -> (String, Value) {
     stream.read_exact(&mut body).expect("as long as it says");
     let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
     let sent = stream.get_mut().write_all(answer.as_bytes());
-    sent.expect("somebody waits for it");
+    sent.expect("the exporter reads");
     let json = serde_json::from_slice(&body).expect("it is JSON");
     (head, json)
 }
 
 #[test]
-fn records_are_sent_with_their_fields_and_the_last_before_the_end() {
+fn records_keep_their_fields_and_are_flushed_on_drop() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a port");
     let address = listener.local_addr().expect("it is bound");
     let collector = Collector::new(
@@ -55,14 +55,14 @@ fn records_are_sent_with_their_fields_and_the_last_before_the_end() {
         tracing::debug!("Nobody wants to know");
     });
     let served = thread::spawn(move || {
-        let (stream, _) = listener.accept().expect("somebody comes");
+        let (stream, _) = listener.accept().expect("the exporter connects");
         serve(&mut BufReader::new(stream), "200 OK")
     });
     drop(guard);
-    let (head, said) = served.join().expect("it was served");
+    let (head, body) = served.join().expect("it was served");
     assert!(head.starts_with("POST /v1/logs HTTP/1.1\r\n"), "{head}");
     assert!(head.contains("x-key: secret\r\n"), "{head}");
-    let resource = &said["resourceLogs"][0];
+    let resource = &body["resourceLogs"][0];
     let node = &resource["resource"]["attributes"][1]["value"]["stringValue"];
     assert_eq!(node, "here");
     let records = resource["scopeLogs"][0]["logRecords"].as_array();
@@ -85,49 +85,49 @@ fn records_that_the_collector_refuses_are_counted_and_do_not_hold_up_others() {
         version: "1.2.3",
     };
     let collector = Collector::new(&endpoint, [], &Trust::default(), &resource);
-    let (parcels, waiting) = sync_channel(9);
-    let (last, _sent) = sync_channel(2);
+    let (commands, queue) = sync_channel(9);
+    let (flush, _sent) = sync_channel(2);
     for count in [1, 1, 1, 2] {
         for _ in 0..count {
-            let record = Record::left_out(0, SystemTime::now());
-            parcels
-                .try_send(Parcel::Record(record))
-                .expect("there is room");
+            let record = Record::dropped(0, SystemTime::now());
+            commands
+                .try_send(Command::Record(record))
+                .expect("the write succeeds");
         }
-        let end = Parcel::Last(last.clone());
-        parcels.try_send(end).expect("there is room");
+        let end = Command::Flush(flush.clone());
+        commands.try_send(end).expect("the write succeeds");
     }
-    drop(parcels);
-    let sender = thread::spawn(move || collector.send(&waiting, &AtomicU64::new(0)));
+    drop(commands);
+    let sender = thread::spawn(move || collector.send(&queue, &AtomicU64::new(0)));
     let statuses = [
         "413 Payload Too Large",
         "400 Bad Request",
         "500 Internal Server Error",
         "200 OK",
     ];
-    let mut said = statuses.map(|status| {
-        let (stream, _) = listener.accept().expect("somebody comes");
+    let mut body = statuses.map(|status| {
+        let (stream, _) = listener.accept().expect("the exporter connects");
         let status = format!("{status}\r\nconnection: close");
-        let (_, said) = serve(&mut BufReader::new(stream), &status);
-        said["resourceLogs"][0]["scopeLogs"][0]["logRecords"].clone()
+        let (_, body) = serve(&mut BufReader::new(stream), &status);
+        body["resourceLogs"][0]["scopeLogs"][0]["logRecords"].clone()
     });
     sender.join().expect("it has sent all");
-    let counts = said
+    let counts = body
         .each_ref()
         .map(|records| records.as_array().map(Vec::len));
     assert_eq!(counts, [Some(1), Some(2), Some(2), Some(3)]);
-    let told = said[3][2].take().to_string();
-    assert!(told.contains("\"3\""), "{told}");
+    let result = body[3][2].take().to_string();
+    assert!(result.contains("\"3\""), "{result}");
 }
 
 #[test]
-fn what_does_not_fit_is_counted() {
-    let (parcels, _waiting) = sync_channel(2);
-    let left_out = Arc::new(AtomicU64::new(0));
+fn queue_overflow_is_counted() {
+    let (commands, _waiting) = sync_channel(2);
+    let dropped = Arc::new(AtomicU64::new(0));
     let tap = LogTap {
         level: LevelFilter::INFO,
-        parcels,
-        left_out: Arc::clone(&left_out),
+        commands,
+        dropped: Arc::clone(&dropped),
     };
     let log = tracing_subscriber::registry().with(tap);
     tracing::subscriber::with_default(log, || {
@@ -135,5 +135,5 @@ fn what_does_not_fit_is_counted() {
             tracing::info!("Something happens");
         }
     });
-    assert_eq!(left_out.load(Ordering::Relaxed), 3);
+    assert_eq!(dropped.load(Ordering::Relaxed), 3);
 }

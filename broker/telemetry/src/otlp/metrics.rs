@@ -1,4 +1,4 @@
-//! Figures as a request of OTLP.
+//! Encodes metrics for OTLP.
 
 use std::time::SystemTime;
 
@@ -7,19 +7,18 @@ use serde_json::{Value, json};
 
 use super::{attribute, nanoseconds};
 
-/// Counts from the start of the process on, as OTLP numbers that.
+/// OTLP's cumulative aggregation temporality.
 const CUMULATIVE: u8 = 2;
 
-/// All figures in one request. `span` is from the start of the process to now.
+/// Builds the export request. `span` runs from process start to now.
 pub(super) fn request(
     families: &[Family],
     resource: &Value,
     span: (SystemTime, SystemTime),
 ) -> Value {
     let span = (nanoseconds(span.0), nanoseconds(span.1));
-    // A family without a sample says nothing.
-    let said = families.iter().filter(|family| !family.samples.is_empty());
-    let metrics: Vec<_> = said.map(|family| metric(family, &span)).collect();
+    let nonempty = families.iter().filter(|family| !family.samples.is_empty());
+    let metrics: Vec<_> = nonempty.map(|family| metric(family, &span)).collect();
     let scope = json!({ "scope": { "name": "skein" }, "metrics": metrics });
     json!({ "resourceMetrics": [{ "resource": resource, "scopeMetrics": [scope] }] })
 }
@@ -38,7 +37,7 @@ fn metric(family: &Family, span: &(String, String)) -> Value {
             json!({ "aggregationTemporality": CUMULATIVE, "dataPoints": points }),
         ),
     };
-    // Whoever hands counters on to Prometheus puts that back.
+    // Prometheus exporters add the suffix again.
     let name = family.name.strip_suffix("_total").unwrap_or(&family.name);
     let unit = match name.rsplit('_').next() {
         Some("bytes") => "By",
@@ -58,19 +57,19 @@ fn point(sample: &Sample, (start, now): &(String, String)) -> Value {
     match &sample.value {
         SampleValue::Integer(value) => point["asInt"] = value.to_string().into(),
         SampleValue::Real(value) => point["asDouble"] = (*value).into(),
-        SampleValue::Distribution(spread) => {
-            // Prometheus counts all up to a bound, OTLP those between two.
+        SampleValue::Distribution(histogram) => {
+            // Prometheus buckets are cumulative; OTLP buckets are not.
             let (mut counts, mut before) = (Vec::new(), 0);
-            let bounds = spread.up_to.iter().map(|(_, count)| *count);
-            for count in bounds.chain([spread.count]) {
+            let bounds = histogram.up_to.iter().map(|(_, count)| *count);
+            for count in bounds.chain([histogram.count]) {
                 counts.push(count.saturating_sub(before).to_string());
                 before = count;
             }
-            let bounds: Vec<_> = spread.up_to.iter().map(|(bound, _)| *bound).collect();
+            let bounds: Vec<_> = histogram.up_to.iter().map(|(bound, _)| *bound).collect();
             point["bucketCounts"] = counts.into();
             point["explicitBounds"] = bounds.into();
-            point["count"] = spread.count.to_string().into();
-            point["sum"] = spread.sum.into();
+            point["count"] = histogram.count.to_string().into();
+            point["sum"] = histogram.sum.into();
         }
     }
     point
@@ -86,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_have_the_form_of_the_protocol() {
+    fn metrics_are_encoded_as_otlp_json() {
         let sample = |value| Sample {
             labels: vec![("shard", "0".to_owned())],
             value,
@@ -97,7 +96,7 @@ mod tests {
             help: "What it is".to_owned(),
             samples: vec![sample(value)],
         };
-        let spread = Distribution {
+        let histogram = Distribution {
             up_to: vec![(0.1, 2), (0.5, 5)],
             count: 6,
             sum: 1.5,
@@ -117,13 +116,13 @@ mod tests {
             family(
                 "took_seconds",
                 Kind::Histogram,
-                SampleValue::Distribution(spread),
+                SampleValue::Distribution(histogram),
             ),
             empty,
         ];
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let said = request(&families, &json!({}), (at(1), at(2)));
-        let metrics = &said["resourceMetrics"][0]["scopeMetrics"][0]["metrics"];
+        let body = request(&families, &json!({}), (at(1), at(2)));
+        let metrics = &body["resourceMetrics"][0]["scopeMetrics"][0]["metrics"];
         let labels = json!([{ "key": "shard", "value": { "stringValue": "0" } }]);
         let (start, now) = ("1000000000", "2000000000");
         let expected = json!([

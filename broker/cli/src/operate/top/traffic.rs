@@ -1,4 +1,4 @@
-//! Who sends and gets most, and on which topics.
+//! Traffic per client and per topic.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use std::io::BufRead as _;
 use serde_json::Value;
 
 use super::ROWS_MAX;
-use crate::broker::{Broker, Query, Undone};
+use crate::broker::{Broker, CliError, Query};
 
 /// Messages and their bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,29 +16,29 @@ pub(super) struct Load {
     pub(super) bytes: u64,
 }
 
-/// What went between the broker and its clients in a second.
+/// One second of PUBLISH traffic.
 #[derive(Debug, Default)]
-pub(super) struct Busy {
+pub(super) struct Traffic {
     clients: BTreeMap<String, Load>,
     topics: BTreeMap<String, Load>,
 }
 
-impl Busy {
-    /// Looks at the messages of a second.
-    pub(super) fn watch(broker: &Broker) -> Result<Self, Undone> {
+impl Traffic {
+    /// Samples traffic for one second.
+    pub(super) fn watch(broker: &Broker) -> Result<Self, CliError> {
         let mut query = Query::default();
         query.add("topic", Some("#"));
         query.add("duration", Some("1"));
-        let mut busy = Self::default();
-        for line in broker.follow("/api/v5/watch", &query)?.lines() {
+        let mut traffic = Self::default();
+        for line in broker.stream("/api/v5/watch", &query)?.lines() {
             if let Ok(packet) = serde_json::from_str(&line?) {
-                busy.see(&packet);
+                traffic.record(&packet);
             }
         }
-        Ok(busy)
+        Ok(traffic)
     }
 
-    fn see(&mut self, packet: &Value) {
+    fn record(&mut self, packet: &Value) {
         if packet["packet"] != "PUBLISH" {
             return;
         }
@@ -50,24 +50,24 @@ impl Busy {
             load.bytes += bytes;
         };
         add(&mut self.clients, "clientid");
-        // A message is one however many get it.
+        // Count a message once per topic, regardless of fan-out.
         if packet["from"] == "client" {
             add(&mut self.topics, "topic");
         }
     }
 
-    /// Clients with most bytes, sent and got.
+    /// The top clients by bytes sent and received.
     pub(super) fn clients(&self) -> Vec<(&str, Load)> {
-        most(&self.clients)
+        top_by_bytes(&self.clients)
     }
 
-    /// Topics with most bytes, as they were published.
+    /// The top topics by bytes published.
     pub(super) fn topics(&self) -> Vec<(&str, Load)> {
-        most(&self.topics)
+        top_by_bytes(&self.topics)
     }
 }
 
-fn most(loads: &BTreeMap<String, Load>) -> Vec<(&str, Load)> {
+fn top_by_bytes(loads: &BTreeMap<String, Load>) -> Vec<(&str, Load)> {
     let mut all: Vec<_> = loads
         .iter()
         .map(|(name, load)| (name.as_str(), *load))
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_busiest_come_first_and_a_message_is_counted_once() {
-        let mut busy = Busy::default();
+        let mut traffic = Traffic::default();
         let packet = |kind: &str, from: &str, client: &str, topic: &str, size: u64| json!({"packet": kind, "from": from, "clientid": client, "topic": topic, "size": size});
         for packet in [
             packet("PUBLISH", "client", "p", "a", 100),
@@ -93,10 +93,13 @@ mod tests {
             packet("PUBLISH", "client", "p", "b", 300),
             packet("PUBACK", "client", "s", "", 4),
         ] {
-            busy.see(&packet);
+            traffic.record(&packet);
         }
         let load = |messages, bytes| Load { messages, bytes };
-        assert_eq!(busy.clients(), [("p", load(2, 400)), ("s", load(1, 100))]);
-        assert_eq!(busy.topics(), [("b", load(1, 300)), ("a", load(1, 100))]);
+        assert_eq!(
+            traffic.clients(),
+            [("p", load(2, 400)), ("s", load(1, 100))]
+        );
+        assert_eq!(traffic.topics(), [("b", load(1, 300)), ("a", load(1, 100))]);
     }
 }

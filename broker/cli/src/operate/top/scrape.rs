@@ -1,23 +1,23 @@
-//! Figures as Prometheus reads them, and what has happened between two readings.
+//! Parses Prometheus metrics, and computes rates and quantiles between two scrapes.
 
 use std::collections::BTreeMap;
 
-/// Figures by their names, with their labels as they stand there.
+/// Sample values, keyed by metric name including labels.
 #[derive(Debug, Default)]
-pub(super) struct Figures(BTreeMap<String, f64>);
+pub(super) struct Scrape(BTreeMap<String, f64>);
 
-impl Figures {
+impl Scrape {
     /// Reads the text format.
     pub(super) fn parse(text: &str) -> Self {
         let lines = text.lines().filter(|line| !line.starts_with('#'));
-        let figure = |line: &str| {
+        let sample = |line: &str| {
             let (name, value) = line.rsplit_once(' ')?;
             Some((name.to_owned(), value.parse().ok()?))
         };
-        Self(lines.filter_map(figure).collect())
+        Self(lines.filter_map(sample).collect())
     }
 
-    /// Where a figure stands; 0 if it is missing.
+    /// The value of a series; 0 if it is missing.
     pub(super) fn value(&self, name: &str) -> f64 {
         self.0.get(name).copied().unwrap_or_default()
     }
@@ -37,44 +37,44 @@ impl Figures {
     }
 }
 
-/// Two readings, the later one last.
+/// The change from the first scrape to the second.
 #[derive(Clone, Copy)]
-pub(super) struct Between<'a>(pub(super) &'a Figures, pub(super) &'a Figures);
+pub(super) struct Delta<'a>(pub(super) &'a Scrape, pub(super) &'a Scrape);
 
-impl Between<'_> {
-    /// By how much a counter has risen.
-    fn rise(self, name: &str) -> f64 {
+impl Delta<'_> {
+    /// The increase of a counter.
+    fn increase(self, name: &str) -> f64 {
         (self.1.value(name) - self.0.value(name)).max(0.0)
     }
 
-    /// The same in a second.
+    /// The increase of a counter per second.
     pub(super) fn rate(self, name: &str) -> f64 {
-        let seconds = self.rise("skein_uptime_seconds");
+        let seconds = self.increase("skein_uptime_seconds");
         if seconds > 0.0 {
-            self.rise(name) / seconds
+            self.increase(name) / seconds
         } else {
             0.0
         }
     }
 
-    /// Seconds within which this part of what a histogram has counted was over, by the upper bound of its step; `None`: nothing
-    /// was counted. `labels` are those of the histogram, with a comma behind them.
-    pub(super) fn within(self, name: &str, labels: &str, part: f64) -> Option<f64> {
+    /// The upper bound of the histogram bucket that contains a quantile; `None` without
+    /// observations. `labels` is empty or ends with a comma.
+    pub(super) fn quantile(self, name: &str, labels: &str, fraction: f64) -> Option<f64> {
         let start = format!("{name}_bucket{{{labels}le=\"");
-        let steps = self.1.0.range(start.clone()..);
-        let steps = steps.take_while(|(name, _)| name.starts_with(&start));
-        let mut steps: Vec<_> = steps
+        let buckets = self.1.0.range(start.clone()..);
+        let buckets = buckets.take_while(|(name, _)| name.starts_with(&start));
+        let mut buckets: Vec<_> = buckets
             .filter_map(|(name, _)| {
                 let bound = name.strip_prefix(&start)?.split('"').next()?;
-                Some((bound.parse::<f64>().ok()?, self.rise(name)))
+                Some((bound.parse::<f64>().ok()?, self.increase(name)))
             })
             .collect();
-        steps.sort_by(|one, other| one.0.total_cmp(&other.0));
-        let wanted = steps.last()?.1 * part;
-        let step = steps
+        buckets.sort_by(|one, other| one.0.total_cmp(&other.0));
+        let rank = buckets.last()?.1 * fraction;
+        let bucket = buckets
             .iter()
-            .find(|(_, count)| *count >= wanted && *count > 0.0);
-        step.map(|(bound, _)| *bound)
+            .find(|(_, count)| *count >= rank && *count > 0.0);
+        bucket.map(|(bound, _)| *bound)
     }
 }
 
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_and_times_are_those_between_two_readings() {
+    fn rates_and_quantiles_cover_the_time_between_scrapes() {
         let text = |uptime: f64, count: u64, [quick, slow]: [u64; 2]| {
             format!(
                 "# TYPE a_total counter\na_total {count}\nskein_uptime_seconds {uptime}\nskein_info{{node=\"n\"}} 1\n\
@@ -92,20 +92,20 @@ mod tests {
                  h_bucket{{shard=\"0\",le=\"+Inf\"}} {slow}\n"
             )
         };
-        let before = Figures::parse(&text(10.0, 5, [100, 100]));
-        let after = Figures::parse(&text(12.0, 25, [103, 104]));
-        let between = Between(&before, &after);
-        assert!((between.rate("a_total") - 10.0).abs() < 1e-9);
+        let before = Scrape::parse(&text(10.0, 5, [100, 100]));
+        let after = Scrape::parse(&text(12.0, 25, [103, 104]));
+        let delta = Delta(&before, &after);
+        assert!((delta.rate("a_total") - 10.0).abs() < 1e-9);
         assert_eq!(
             (after.shards(), after.label("skein_info", "node")),
             (2, Some("n"))
         );
-        let within = |part| between.within("h", "shard=\"0\",", part);
-        assert_eq!((within(0.5), within(0.99)), (Some(0.5), Some(10.0)));
+        let quantile = |fraction| delta.quantile("h", "shard=\"0\",", fraction);
+        assert_eq!((quantile(0.5), quantile(0.99)), (Some(0.5), Some(10.0)));
         assert_eq!(
-            Between(&after, &after).within("h", "shard=\"0\",", 0.5),
+            Delta(&after, &after).quantile("h", "shard=\"0\",", 0.5),
             None
         );
-        assert!(Between(&after, &after).rate("a_total").abs() < 1e-9);
+        assert!(Delta(&after, &after).rate("a_total").abs() < 1e-9);
     }
 }
