@@ -278,7 +278,7 @@ impl Engine {
             self.shed(key, Shedding::SlowConsumer, now, out);
         }
         // The outer call traces all of `out`.
-        if self.tracer.is_some() && !self.is_driven_by_proxy() {
+        if self.tracer.is_some() && !self.cluster.is_driven_by_proxy() {
             self.trace_handler().sent(now, out);
         }
     }

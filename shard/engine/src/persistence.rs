@@ -18,7 +18,7 @@ mod waiters;
 
 use std::collections::BTreeMap;
 
-use store_model::{Number, Operation, Sequence, WallClock, WatermarkMap};
+use store_model::{Home, Number, Operation, Sequence, WallClock, WatermarkMap};
 use wire_message::{ClientId, ShardId};
 
 use self::deferred::Deferred;
@@ -222,5 +222,17 @@ impl Persistence {
     /// Whether all writes are durable and nothing waits.
     pub(crate) fn is_settled(&self) -> bool {
         self.journal.is_settled() && self.deferred.is_empty() && self.waiters.is_empty()
+    }
+
+    pub(super) fn home_of(&self, shard: ShardId) -> Home {
+        Home::new(shard, self.rings.len()).expect("the shard index is in range")
+    }
+
+    /// The local shards in `waits`. Other nodes write no dedup records here.
+    pub(crate) fn homes_of(&self, waits: &Watermarks) -> Vec<Home> {
+        let shards = waits
+            .shards()
+            .filter(|shard| shard.index() < self.rings.len());
+        shards.map(|shard| self.home_of(shard)).collect()
     }
 }

@@ -1,9 +1,14 @@
 //! Deliveries to persistent sessions, and their records in the store.
 
 mod ack_queue;
+mod deferred;
 mod deliver;
 mod entries;
+mod load;
 mod overflow;
+mod paging;
+mod promote;
+mod qos2;
 mod queue;
 mod reads;
 mod records;

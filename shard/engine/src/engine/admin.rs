@@ -78,7 +78,7 @@ impl Engine {
                 };
                 self.event_handler().publish(Arc::new(message.to_message()));
             }
-            ControlInput::Release(releases) => self.release_entries(releases),
+            ControlInput::Release(releases) => self.action_buffers().release_entries(releases),
             ControlInput::RuleEffects(id, effects) => {
                 self.apply_effects(id, effects, now, out);
             }

@@ -7,16 +7,15 @@
 //!
 //! | Module | Subject |
 //! | --- | --- |
-//! | `members`, `rpc`, `tick` | membership, RPCs between shards, periodic work |
+//! | `members`, `rpc` | membership, RPCs between shards |
 //! | `link` | frames to and from a node |
 //! | `interest` | which filters each node subscribes to |
-//! | `barrier`, `after_barrier` | cluster-wide flush barriers |
+//! | `barrier` | cluster-wide flush barriers |
 //! | `retained`, `replication` | replication of retained messages |
 //! | `shared` | shared subscriptions across nodes |
 //! | `evacuation` | moving connections off a node |
 //! | `replicated` | replicated sessions |
 
-mod after_barrier;
 mod barrier;
 mod evacuation;
 mod interest;
@@ -27,24 +26,25 @@ mod replication;
 mod retained;
 mod rpc;
 mod shared;
-mod tick;
 
-use std::collections::{BTreeMap, BTreeSet};
+use core::time::Duration;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use cluster_link::{Peer, PeerSet};
 use shard_topics::node_shard;
-use wire_message::{ShardId, ShardSet};
+use wire_message::{Instant, ShardId, ShardSet};
 
-use self::barrier::Barriers;
+use self::barrier::{BarrierContext, Barriers};
 use self::evacuation::Evacuator;
 use self::interest::InterestScans;
-use self::link::InboundLink;
+use self::link::InboundLinks;
 use self::members::Members;
 use self::replicated::Replicated;
 use self::retained::Replicas;
 use super::Engine;
-
-use crate::key::InboundLinkKey;
+use crate::clients::TimerId;
+use crate::interface::Outputs;
 use crate::settings::ShardInfo;
 
 pub(crate) use self::barrier::AfterBarrier;
@@ -52,6 +52,9 @@ pub use self::link::{Origin, OutboundLink, Placed};
 pub use self::members::{MemberInfo, MemberSet};
 pub(crate) use self::replicated::OutboxRecord;
 pub(crate) use self::replicated::PROXY_OPEN_GRACE;
+
+/// The interval of the tick that drives all cluster work in progress.
+const TICK: Duration = Duration::from_millis(20);
 
 /// The cluster state of a shard.
 #[derive(Debug)]
@@ -61,7 +64,7 @@ pub(crate) struct Cluster {
     asked: BTreeSet<(Peer, ShardId)>,
     scans: InterestScans,
     barriers: Barriers,
-    inbound_links: BTreeMap<InboundLinkKey, InboundLink>,
+    pub(super) inbound_links: InboundLinks,
     /// Present while this node is being evacuated.
     evacuation: Option<Box<Evacuator>>,
     /// Nodes that this shard cannot reach. They exert no backpressure.
@@ -79,7 +82,7 @@ impl Cluster {
             asked: BTreeSet::new(),
             scans: InterestScans::default(),
             barriers: Barriers::default(),
-            inbound_links: BTreeMap::new(),
+            inbound_links: InboundLinks::new(info),
             evacuation: None,
             away: PeerSet::EMPTY,
             replicas: Replicas::new(info),
@@ -135,5 +138,64 @@ impl Engine {
                 self.clients.counters.messages_nodes_dropped += 1;
             }
         }
+    }
+
+    /// Holds back clients until [`Self::set_members`] is called, because their publishes would not
+    /// reach the other nodes.
+    pub fn await_members(&mut self) {
+        self.cluster.members.begin_joining();
+    }
+
+    /// Applies a membership change. The first call joins this shard to the cluster.
+    pub fn set_members(&mut self, members: Arc<MemberSet>, now: Instant, out: &mut Outputs) {
+        if !self.cluster.members.up().without(members.up).is_empty() {
+            // The failed node's last retained writes may have reached only some peers.
+            for peer in members.up.iter() {
+                self.compare_replicas(Some(peer));
+            }
+        }
+        if !self.cluster.members.is_joined() {
+            self.clients.schedule(now + TICK, TimerId::Cluster);
+        }
+        self.cluster.members.update(members, now);
+        let context = BarrierContext::new(&self.cluster.members, &self.info.epochs, now);
+        if self.cluster.barriers.skip_absent(context) {
+            self.end_barrier(now, out);
+        }
+    }
+
+    /// Records the convergence time once the interest of all live nodes has arrived.
+    pub(super) fn note_settled(&mut self, now: Instant) {
+        let members = &self.cluster.members;
+        let mut asked = self.cluster.asked.iter();
+        if !members.is_settled()
+            && !asked.any(|(peer, _)| members.up().contains(*peer))
+            && members.is_fully_linked()
+            && let Some(since) = self.cluster.members.settle()
+        {
+            self.clients.latencies.settled.count(now.since(since), 1);
+        }
+    }
+
+    /// Advances incremental work and retries unanswered requests.
+    pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
+        self.cluster.inbound_links.release_lazy_acks();
+        self.tick_replication(now, out);
+        self.replicate(now, |it| it.tick(out));
+        self.tick_barriers(now, out);
+        self.tick_evacuation(now, out);
+        let is_warming_up = self.is_warming_up(now);
+        if !is_warming_up && self.cluster.members.resume() {
+            self.unblock_internal();
+        }
+        self.note_settled(now);
+        self.clients.schedule(now + TICK, TimerId::Cluster);
+    }
+
+    /// Whether this node has just started and lacks the interest of live nodes. Client and internal
+    /// publishes wait meanwhile, because they would not be routed there.
+    pub(crate) fn is_warming_up(&self, now: Instant) -> bool {
+        let has_interest = self.cluster.asked.is_empty();
+        self.cluster.members.is_warming_up(has_interest, now)
     }
 }

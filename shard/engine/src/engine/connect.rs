@@ -211,7 +211,7 @@ impl Engine {
             return Err(ReasonCode::ServerUnavailable);
         }
         let elsewhere = self.clients.cluster.evacuation();
-        let elsewhere = elsewhere.filter(|_| !self.is_tunneled(key));
+        let elsewhere = elsewhere.filter(|_| !self.cluster.is_tunneled(key));
         elsewhere.map_or(Ok(()), |elsewhere| Err(elsewhere.reason))
     }
 
@@ -385,11 +385,11 @@ impl Engine {
             None => return Err(Step::Parked),
         };
         if self.clients.must_load(session) {
-            self.park_for_load(key, now);
+            self.clients.park_for_load(key, now);
             self.load(session, key, now, out);
             return Err(Step::Parked);
         }
-        if self.needs_promotion(key, connect, session)
+        if self.clients.needs_promotion(key, connect, session)
             && self.promote_session(key, session, now, out)
         {
             return Err(Step::Parked);

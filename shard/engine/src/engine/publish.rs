@@ -71,7 +71,7 @@ impl Engine {
         let arrival = self.admit_inbound(session, publish, now);
         // A crash may have come between storing the message and storing the outputs of its rules.
         let is_tapped_again =
-            |id| self.clients.rules.is_active() && self.is_recovered_exchange(session, id);
+            |id| self.clients.rules.is_active() && self.clients.is_recovered_exchange(session, id);
         let is_repeated =
             arrival == InboundOutcome::Duplicate && publish.packet_id.is_some_and(is_tapped_again);
         let step = match arrival {

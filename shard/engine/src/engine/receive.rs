@@ -118,7 +118,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
-        if !connected && self.is_proxied(key) {
+        if !connected && self.cluster.is_proxied(key) {
             return self.forward_packets(key, rest, now, out);
         }
         // Close on the first byte of another protocol, without waiting for a whole packet.

@@ -105,7 +105,7 @@ impl Engine {
                 query.answer(self.router.interest());
                 Self::answer(from, RingReply::Route(id, query), out);
             }
-            RingMessage::StoredBarrier(id) => self.begin_stored_barrier(from, id),
+            RingMessage::StoredBarrier(id) => self.cluster.begin_stored_barrier(from, id),
             RingMessage::StoredBarrierPassed(id) => self.end_stored_barrier(id, now, out),
             RingMessage::Stream(rpc) => self.route_stream_rpc(None, *rpc, out),
             RingMessage::StoreBehind(is_behind) => self.handle_store_lag(from, is_behind, out),

@@ -80,7 +80,7 @@ impl Engine {
             // [v5 4.13.2-1].
             if self.clients.is_connected(connection) {
                 self.disconnect(connection, ReasonCode::ServerShuttingDown, now, out);
-            } else if self.is_proxied(connection) {
+            } else if self.cluster.is_proxied(connection) {
                 self.end_proxied(connection, ReasonCode::ServerShuttingDown, now, out);
             } else {
                 self.close(connection, now, out);

@@ -2,12 +2,8 @@
 
 mod backpressure;
 mod commit;
-mod completion;
 mod load;
-mod paging;
-mod promote;
 mod qos2_internal;
-mod qos2_receipts;
 mod recovery;
 
 pub(crate) use self::qos2_internal::InternalDedup;

@@ -3,11 +3,12 @@
 mod leaders;
 mod readers;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shard_replication::Endpoint;
-use store_model::StreamPosition;
-use wire_message::Instant;
+use shard_replication::{Endpoint, MalformedFrame, PartitionId};
+use store_model::{StreamPosition, stream_client};
+use wire_message::{Instant, ShardId};
 
 use super::Engine;
 use crate::clients::TimerId;
@@ -202,7 +203,58 @@ impl Engine {
             }
             self.wake_streams();
         } else {
-            self.send_stream_frame(None, &rpc);
+            self.cluster.send_stream_frame(None, &rpc, &self.info);
         }
+    }
+
+    /// The shard of a stream on this node, and its partition in a cluster.
+    pub(crate) fn stream_home(&self, name: &str) -> (ShardId, Option<PartitionId>) {
+        let (client, info) = (stream_client(name), &self.info);
+        match self
+            .cluster
+            .replicated
+            .as_ref()
+            .map(|it| it.partition_of(client.as_str()))
+        {
+            Some(partition) => (partition.shard(info.shards), Some(partition)),
+            None => (
+                self.clients
+                    .settings
+                    .placement()
+                    .home(client.as_str(), info.shards, info.seed),
+                None,
+            ),
+        }
+    }
+
+    /// Whether this shard would have loaded the stream if it were stored.
+    pub(crate) fn leads_stream(&self, name: &str) -> bool {
+        let (shard, partition) = self.stream_home(name);
+        shard == self.info.shard && self.cluster.serves_partition(partition.map(|it| it.0))
+    }
+
+    pub(super) fn unload_streams(&mut self, lost: &BTreeSet<PartitionId>, out: &mut Outputs) {
+        for index in self.clients.streams.leaders.indices() {
+            let partition = self
+                .clients
+                .streams
+                .leaders
+                .at(index)
+                .and_then(|it| it.log.number.partition());
+            if partition.is_some_and(|it| lost.contains(&PartitionId(it))) {
+                self.unload_stream(index, out);
+            }
+        }
+    }
+
+    pub(super) fn stream_frame(
+        &mut self,
+        from: Endpoint,
+        frame: &[u8],
+        out: &mut Outputs,
+    ) -> Result<(), MalformedFrame> {
+        let rpc = StreamRpc::decode(frame, self.info.clock).ok_or(MalformedFrame)?;
+        self.route_stream_rpc(Some(from), rpc, out);
+        Ok(())
     }
 }

@@ -32,7 +32,7 @@ impl Engine {
                 TimerId::Delayed => self.publish_delayed(now),
                 TimerId::Dismiss => self.continue_listener_drain(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
-                TimerId::Internal(key) => self.read_dedup_records(key),
+                TimerId::Internal(key) => self.stored_publisher().read_dedup_records(key),
                 TimerId::InternalRetry(key) => self.internal.make_ready(key),
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
@@ -70,7 +70,7 @@ impl Engine {
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.keep_alive.bytes_received(now);
             if connection.session.is_none() {
-                self.forward_activity(key);
+                self.cluster.forward_activity(key);
             }
         }
     }
@@ -157,10 +157,10 @@ impl Engine {
                 return Some((until, Overdue::Load));
             }
             let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
-            if self.is_proxied(key) {
+            if self.cluster.is_proxied(key) {
                 // Once it has answered, the leader runs all timers.
                 let answer = (due + PROXY_OPEN_GRACE, Overdue::Proxy);
-                return self.is_proxy_opening(key).then_some(answer);
+                return self.cluster.is_proxy_opening(key).then_some(answer);
             }
             // The connect timeout does not apply while CONNECT is parked.
             return Some(if connection.is_waiting() {
@@ -251,7 +251,7 @@ impl Engine {
         let given_up = session.inbound.expire(&limits, now) as u64;
         self.clients.counters.messages_dropped_await_pubrel_timeout += given_up;
         if given_up > 0 {
-            self.close_expired_exchanges(key);
+            self.clients.close_expired_exchanges(key);
         }
     }
 

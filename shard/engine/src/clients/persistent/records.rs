@@ -8,7 +8,7 @@ use store_model::{
 use wire_message::{ClientId, Instant, Message, Qos};
 
 use crate::clients::Clients;
-use crate::key::SessionKey;
+use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
 impl Clients {
@@ -122,6 +122,14 @@ impl Clients {
             let operation = Operation::DropSubscription { session, filter };
             self.store.push(operation);
         }
+    }
+
+    /// Puts the number of a new stored session into the partition of its CONNECT, if it has one.
+    pub(crate) fn session_number(&self, key: ConnectionKey, number: Number) -> Number {
+        let partition = self.pending(key).and_then(|it| it.partition);
+        partition
+            .filter(|_| number != Number(0))
+            .map_or(number, |it| number.in_partition(it.0))
     }
 }
 

@@ -213,7 +213,8 @@ impl Engine {
                 .store
                 .push(Operation::DropDelayed { due, number });
             if number.partition().is_some() {
-                self.answer_when_durable(question, self.clients.waits_written(), out);
+                self.clients
+                    .answer_when_durable(question, self.clients.waits_written(), out);
                 return None;
             }
         }

@@ -3,7 +3,7 @@
 //!
 //! RPCs keep their order among messages and interest updates. So both hold once every other shard has
 //! answered an RPC that was sent now. A continuation that is added while a barrier is open waits for
-//! the next one, which all such continuations share. `after_barrier.rs` runs them.
+//! the next one, which all such continuations share. `rpc.rs` runs them.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -8,12 +8,14 @@ mod connection_count;
 use core::time::Duration;
 use std::sync::Arc;
 
+use cluster_link::link::{Count, CountReply, Rpc};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use self::connection_count::ConnectionCount;
+use super::rpc::Outbox;
 use crate::engine::Engine;
-use crate::interface::{Evacuation, Outputs};
+use crate::interface::{Address, Evacuation, Outputs};
 use crate::key::ConnectionKey;
 use crate::limits::{EVACUATION_SCAN_MAX, EVACUATIONS_PER_TICK_MAX};
 
@@ -87,28 +89,23 @@ impl Engine {
         })
     }
 
-    fn evacuation_progress(&mut self) -> Option<&mut Evacuator> {
-        self.cluster.evacuation.as_deref_mut()
-    }
-
     /// Advances the evacuation within its rate limit.
     pub(super) fn tick_evacuation(&mut self, now: Instant, out: &mut Outputs) {
         let random = self.rng.next();
-        let shards = self.info.shards;
-        let Some(progress) = self.evacuation_progress() else {
+        let (shards, own) = (self.info.shards, self.accepted_connections());
+        let Some(progress) = &mut self.cluster.evacuation else {
             return;
         };
         let due = progress.due(shards, random, now);
         let is_whole = progress.terms.is_whole;
         match progress.stage {
-            Stage::Counting(_) => self.count_again(now, out),
             Stage::Evicting {
                 next,
                 left,
                 has_sent,
             } => {
                 let stage = self.evict_batch((next, has_sent), left, due, now, out);
-                if let Some(progress) = self.evacuation_progress() {
+                if let Some(progress) = &mut self.cluster.evacuation {
                     progress.stage = stage;
                 }
             }
@@ -121,7 +118,11 @@ impl Engine {
                     has_sent: false,
                 };
             }
-            Stage::Paused(_) => self.begin_count(now, out),
+            Stage::Counting(_) | Stage::Paused(_) => {
+                let members = &self.cluster.members;
+                let outbox = &mut Outbox::new(members, &mut self.rings);
+                progress.advance_count(own, members, outbox, now, out);
+            }
         }
     }
 
@@ -167,9 +168,9 @@ impl Engine {
     fn evict_connection(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) -> bool {
         let terms = self.clients.cluster.evacuation();
         let reason = terms.map_or(ReasonCode::UseAnotherServer, |terms| terms.reason);
-        if self.is_proxied(key) {
+        if self.cluster.is_proxied(key) {
             self.end_proxied(key, reason, now, out);
-        } else if !self.is_tunneled(key) && self.clients.session_of(key).is_some() {
+        } else if !self.cluster.is_tunneled(key) && self.clients.session_of(key).is_some() {
             self.disconnect(key, reason, now, out);
         } else {
             return false;
@@ -183,7 +184,30 @@ impl Engine {
         self.clients
             .connections
             .len()
-            .saturating_sub(self.tunnel_count()) as u64
+            .saturating_sub(self.cluster.tunnel_count()) as u64
+    }
+
+    /// Replies with this shard's connection count.
+    pub(crate) fn handle_count(
+        &mut self,
+        from: Address,
+        count: &Count,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let reply = CountReply {
+            number: count.number,
+            connections: self.accepted_connections(),
+        };
+        self.send_rpc(from, Rpc::CountReply(reply), now, out);
+    }
+
+    /// Adds another shard's count.
+    pub(crate) fn handle_count_reply(&mut self, from: Address, reply: &CountReply) {
+        let own = self.accepted_connections();
+        if let Some(progress) = &mut self.cluster.evacuation {
+            progress.add_count(from, reply, own, &self.cluster.members);
+        }
     }
 }
 

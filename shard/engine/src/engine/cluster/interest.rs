@@ -4,12 +4,11 @@
 //! This file handles nodes that come and go, and what they send. `repair.rs` has the sending side.
 
 mod repair;
+mod sync;
 
 use cluster_link::Peer;
-use shard_replication::Stamp;
-
 use cluster_link::link::Content;
-
+use shard_replication::Stamp;
 use wire_message::{Instant, ShardId};
 
 use super::barrier::AfterBarrier;
@@ -18,6 +17,7 @@ use crate::engine::Engine;
 use crate::interface::{Address, InterestUpdate, Outputs, PeerIncarnation};
 
 pub(super) use self::repair::InterestScans;
+pub(super) use self::sync::InterestSync;
 
 impl Engine {
     /// Registers a new or restarted node, which gets all messages until it has announced its
@@ -35,7 +35,7 @@ impl Engine {
                 self.router.interest_mut().close_peer(peer);
             }
             // Flush pending changes to the existing nodes first.
-            self.announce_interest(out);
+            self.interest_sync().announce_interest(out);
             self.expect_node(peer);
             self.router.interest_mut().open_peer(peer, shards.into());
             self.cluster.scans.add_node(peer, shards.into());
@@ -43,7 +43,7 @@ impl Engine {
         self.cluster.members.link(incarnation);
         self.cluster.scans.cancel(peer);
         self.scan_interest(out);
-        self.request_node_interest(peer, out);
+        self.interest_sync().request_node_interest(peer, out);
         self.restart_replica_repair(peer);
     }
 
@@ -59,16 +59,17 @@ impl Engine {
     /// Resynchronizes with a node after a connection is established. Either side may have missed
     /// interest updates.
     pub fn reconnected(&mut self, peer: Peer, out: &mut Outputs) {
-        self.announce_interest(out);
+        self.interest_sync().announce_interest(out);
         let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
         self.cluster.scans.send_digests(peer, outbox, out);
-        self.request_node_interest(peer, out);
+        self.interest_sync().request_node_interest(peer, out);
         self.restart_replica_repair(peer);
     }
 
     /// Removes a node permanently and stops routing to it.
     pub fn forget(&mut self, peer: Peer) {
-        self.check_stamp(peer, ShardId(0), Stamp::default());
+        self.interest_sync()
+            .check_stamp(peer, ShardId(0), Stamp::default());
         if self.cluster.members.forget(peer) {
             self.router.interest_mut().close_peer(peer);
             self.cluster.asked.retain(|(other, _)| *other != peer);
@@ -80,7 +81,7 @@ impl Engine {
     /// periodically.
     pub fn compare_interest(&mut self, out: &mut Outputs) {
         for peer in self.cluster.members.linked().iter() {
-            self.request_node_interest(peer, out);
+            self.interest_sync().request_node_interest(peer, out);
         }
         self.cluster.scans.expire(self.clients.now);
         self.compare_replicas(None);
@@ -109,12 +110,12 @@ impl Engine {
         } else {
             (Stamp::default(), content)
         };
-        self.check_stamp(peer, shard, stamp);
+        self.interest_sync().check_stamp(peer, shard, stamp);
         let asks = match content {
-            Content::Confirm(tag) => return self.handle_confirmation(peer, stamp, tag),
+            Content::Confirm(tag) => return self.cluster.handle_confirmation(peer, stamp, tag),
             Content::Stamped(..) => false,
             Content::Status(status) => {
-                let is_behind = self.handle_status(
+                let is_behind = self.interest_sync().handle_status(
                     Address {
                         node: Some(peer),
                         shard,
@@ -144,16 +145,8 @@ impl Engine {
             }
         };
         if asks {
-            self.request_shard_interest(peer, shard, out);
-        }
-    }
-
-    /// Announces the filters added and removed since the last call to the other nodes.
-    pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
-        let changes = self.router.interest_mut().take_changes();
-        if !changes.is_empty() {
-            let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
-            self.cluster.scans.announce(&changes, outbox, out);
+            self.interest_sync()
+                .request_shard_interest(peer, shard, out);
         }
     }
 
@@ -164,7 +157,7 @@ impl Engine {
 
     /// Continues the scans that answer other nodes, for a bounded number of filters.
     pub(crate) fn scan_interest(&mut self, out: &mut Outputs) {
-        self.announce_interest(out);
+        self.interest_sync().announce_interest(out);
         let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
         let now = self.clients.now;
         self.cluster
@@ -172,23 +165,12 @@ impl Engine {
             .scan(self.router.interest(), outbox, now, out);
     }
 
-    /// Requests the interest of each shard of a node.
-    fn request_node_interest(&mut self, peer: Peer, out: &mut Outputs) {
-        for shard in self.cluster.members.shards_of(peer).map(|it| it.shard) {
-            self.cluster.asked.remove(&(peer, shard));
-            self.request_shard_interest(peer, shard, out);
-        }
-    }
-
-    fn request_shard_interest(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
-        let Some(repair_request) = self.router.interest().repair_request(peer, shard) else {
-            return;
-        };
-        // A digest comparison may get no reply, so it is not tracked. Unknown parts are requested
-        // once.
-        if repair_request.unknown == 0 || self.cluster.asked.insert((peer, shard)) {
-            let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
-            outbox.send_interest(peer, shard, Content::RepairRequest(repair_request), out);
+    #[inline]
+    pub(crate) const fn interest_sync(&mut self) -> InterestSync<'_> {
+        InterestSync {
+            cluster: &mut self.cluster,
+            router: &mut self.router,
+            rings: &mut self.rings,
         }
     }
 }

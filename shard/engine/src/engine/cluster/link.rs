@@ -5,5 +5,5 @@ mod inbound;
 mod outbound;
 mod receive;
 
-pub(crate) use self::inbound::InboundLink;
+pub(crate) use self::inbound::InboundLinks;
 pub use self::outbound::{Origin, OutboundLink, Placed};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer, PeerSet};
+use shard_topics::node_shard;
 use wire_message::{Instant, Seed, ShardId};
 
 use crate::interface::{Address, PeerIncarnation};
@@ -265,6 +266,20 @@ impl Members {
         let local = local.filter(|it| self.is_joined() && *it != self.own_address());
         let remote = self.up().iter().flat_map(|peer| self.shards_of(peer));
         local.chain(remote).collect()
+    }
+
+    pub(super) const fn own_shard(&self) -> ShardId {
+        ShardId(self.own.0)
+    }
+
+    /// The virtual shard ID that addresses a node.
+    pub(super) fn node_shard(&self, peer: Peer) -> ShardId {
+        node_shard(peer, self.own_shards())
+    }
+
+    /// Whether a shard ID addresses another node.
+    pub(super) const fn is_node(&self, shard: ShardId) -> bool {
+        shard.index() >= self.own_shards()
     }
 }
 

@@ -7,7 +7,7 @@
 //! | `outbox` | QoS 2 messages, wills and redispatched messages | `forwarding`, `groups` |
 //! | `producer`, `picks`, `confirmations` | unconfirmed messages | `routing`, `addressed` |
 //! | [`DelayedPartitions`] | loading and limits of delayed messages | `delayed` |
-//! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims` |
+//! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims`, `placement` |
 //! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
 //! | `buffers::Terms`, `buffers::Levels` | action buffers | `buffers` |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
@@ -44,9 +44,11 @@ use shard_replication::{
 };
 use wire_message::Instant;
 
+use self::buffers::ActionBuffers;
 use self::claimant::Claimant;
 use self::confirmations::Confirmations;
 use self::delayed::DelayedPartitions;
+use self::forwarding::OutboxWriter;
 use self::interest::Withdrawals;
 use self::outbox::Outbox;
 use self::producer::{CONFIRMED, Producer};
@@ -129,7 +131,7 @@ impl Cluster {
     }
 }
 
-/// These methods may be called only after [`Engine::enable_replication`].
+/// The driver may call these methods only after [`Engine::enable_replication`].
 impl Engine {
     /// Makes this engine a shard of a cluster node. Call it before anything else.
     ///
@@ -171,7 +173,7 @@ impl Engine {
         }));
         self.clients.store.waiters_mut().add_node(CONFIRMED);
         self.router.interest_mut().announce_marks();
-        self.update_rule_runner();
+        self.action_buffers().update_rule_runner();
         self.cluster
             .update_fallback(&mut self.router, self.info.shard);
     }
@@ -251,7 +253,11 @@ impl Engine {
                 }
                 Some((Service::Stream, frame)) => self.stream_frame(from, &frame, out)?,
                 Some((Service::Proxy, frame)) => self.proxy_frame(from, frame, now, out)?,
-                Some((Service::Retained, frame)) => self.retained_frame(from, &frame, now)?,
+                Some((Service::Retained, frame)) => {
+                    for replica in self.cluster.retained_frame(from, &frame)? {
+                        self.replicate(now, |it| it.apply(&replica));
+                    }
+                }
             }
         }
     }
@@ -276,7 +282,7 @@ impl Engine {
     #[inline(never)]
     pub(crate) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.settle(now, out);
-        let is_busy = !self.cluster.replication().is_idle() || self.has_proxy_work();
+        let is_busy = !self.cluster.replication().is_idle() || self.cluster.has_proxy_work();
         if is_busy {
             self.advance_replication(now, out);
         }
@@ -294,7 +300,7 @@ impl Engine {
         self.run_proxy(now, out);
         self.advance_readiness(now, out);
         self.retransmit(now, out);
-        self.advance_outbox();
+        self.outbox_writer().advance_outbox();
         self.confirm_commits(now, out);
         self.settle(now, out);
         if self.cluster.replication().outbox.take_reopened() {
@@ -302,15 +308,15 @@ impl Engine {
         }
         self.withdraw_committed(out);
         self.answer_imports(out);
-        self.report_entries(out);
-        self.request_copies(now);
+        self.action_buffers().report_entries(out);
+        self.cluster.request_copies(now);
     }
 
     pub(crate) fn has_replication_work(&self) -> bool {
         self.cluster
             .replicated
             .as_ref()
-            .is_some_and(|it| it.store.has_events() || self.has_proxy_work())
+            .is_some_and(|it| it.store.has_events() || self.cluster.has_proxy_work())
     }
 
     pub(super) fn tick_replication(&mut self, now: Instant, out: &mut Outputs) {
@@ -328,9 +334,26 @@ impl Engine {
             self.resume_unplaced(out);
             self.retry_claims(now, out);
             self.announce_delayed_limit(now, out);
-            self.exchange_levels();
+            self.action_buffers().exchange_levels();
         }
         self.resume_deferred_claims(now, out);
         self.report_claims(out);
+    }
+
+    #[inline]
+    pub(crate) const fn outbox_writer(&mut self) -> OutboxWriter<'_> {
+        OutboxWriter {
+            cluster: &mut self.cluster,
+            clients: &mut self.clients,
+            internal: &mut self.internal,
+        }
+    }
+
+    #[inline]
+    pub(crate) const fn action_buffers(&mut self) -> ActionBuffers<'_> {
+        ActionBuffers {
+            cluster: &mut self.cluster,
+            clients: &mut self.clients,
+        }
     }
 }

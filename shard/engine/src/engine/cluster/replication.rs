@@ -3,12 +3,29 @@
 use std::sync::Arc;
 
 use cluster_link::{Peer, link};
-use wire_message::{Instant, Message, TopicFilter, TopicName};
+use wire_message::{Instant, Message, Qos, TopicFilter, TopicName};
 
+use super::Cluster;
 use super::retained::{Availability, Replicator};
 use super::rpc::Outbox;
 use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{DurableWaiter, Watermarks};
+
+impl Cluster {
+    /// Whether a topic has a replica, be it a tombstone or a message that was refused here.
+    pub(crate) fn has_replica(&self, topic: &TopicName) -> bool {
+        let replicas = self.replicas.as_deref();
+        replicas.is_some_and(|replicas| replicas.contains(topic.as_ref()))
+    }
+
+    /// Retained messages received after this time were written while this node was down, or since.
+    /// `None` without a cluster.
+    pub(crate) fn replicas_restored_until(&self) -> Option<Instant> {
+        Some(self.replicas.as_deref()?.restored_until())
+    }
+}
 
 impl Engine {
     /// Runs one step of the replication. Without a cluster it returns the default.
@@ -37,19 +54,8 @@ impl Engine {
     /// Replicates the write of a client or an operator. An empty payload removes the message.
     pub(crate) fn write_replica(&mut self, message: &Arc<Message>, now: Instant) {
         self.replicate(now, |it| it.write(message));
-        self.copy_retained(message);
-    }
-
-    /// Whether a topic has a replica, be it a tombstone or a message that was refused here.
-    pub(crate) fn has_replica(&self, topic: &TopicName) -> bool {
-        let replicas = self.cluster.replicas.as_deref();
-        replicas.is_some_and(|replicas| replicas.contains(topic.as_ref()))
-    }
-
-    /// Retained messages received after this time were written while this node was down, or since.
-    /// `None` without a cluster.
-    pub(crate) fn replicas_restored_until(&self) -> Option<Instant> {
-        Some(self.cluster.replicas.as_deref()?.restored_until())
+        self.cluster
+            .copy_retained(message, self.clients.store.journal());
     }
 
     /// Whether the retained messages that match a filter are here, as far as this shard owns them.
@@ -89,5 +95,27 @@ impl Engine {
         } else {
             self.replicate(now, |it| it.handle_replicas(from, replicas, out));
         }
+    }
+
+    /// Whether a retained PUBLISH must be parked before it enters the outbox: a later leader would acknowledge its repetition
+    /// without retaining it.
+    #[inline]
+    pub(crate) fn awaits_retained_copy(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        qos: Qos,
+        retained: &Watermarks,
+    ) -> bool {
+        if self.cluster.is_replicated()
+            && qos == Qos::ExactlyOnce
+            && self.clients.stored(session).is_some()
+            && self.clients.is_strict(key)
+            && let Some(unmet) = self.clients.store.unmet(retained)
+        {
+            self.clients.store.journal_mut().request_sync();
+            self.clients.store.register(unmet, DurableWaiter::Parked);
+            return true;
+        }
+        false
     }
 }

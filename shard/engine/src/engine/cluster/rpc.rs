@@ -1,14 +1,15 @@
-//! RPCs between shards, of one node or of two: sending and dispatch.
+//! RPCs between shards, of one node or of two: sending, dispatch, and driving the barriers of `barrier.rs`.
 
 use cluster_link::Peer;
-use cluster_link::link::{Content, Rpc};
+use cluster_link::link::{BarrierAck, Content, Rpc};
 use shard_replication::Stamp;
 use shard_topics::node_shard;
 use wire_message::{Instant, ShardId};
 
+use super::barrier::{AfterBarrier, BarrierContext};
 use super::members::Members;
 use crate::engine::Engine;
-use crate::interface::{Address, InterestUpdate, Outputs, RingMessage, RpcEnvelope};
+use crate::interface::{Address, InterestUpdate, Outputs, RingMessage, RingReply, RpcEnvelope};
 use crate::key::InboundLinkKey;
 use crate::routing::Rings;
 
@@ -104,7 +105,7 @@ impl Engine {
         match rpc {
             Rpc::Backlog(cursor) => self.backlog_handler().handle_cursor(from, cursor, now),
             Rpc::DelayedFull(full) => self.handle_delayed_full(&full, now),
-            Rpc::Picked(picked) => self.handle_picked(picked),
+            Rpc::Picked(picked) => self.cluster.handle_picked(picked),
             Rpc::Count(count) => self.handle_count(from, &count, now, out),
             Rpc::CountReply(reply) => self.handle_count_reply(from, &reply),
             Rpc::Differing(body) => {
@@ -121,9 +122,85 @@ impl Engine {
             Rpc::Missing(body) => self.replicate(now, |it| it.handle_missing(from, &body, out)),
             Rpc::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
             Rpc::Status(status) => {
-                self.handle_status(from, Stamp::default(), status, out);
+                self.interest_sync()
+                    .handle_status(from, Stamp::default(), status, out);
             }
             Rpc::Digests(body) => self.replicate(now, |it| it.handle_digests(from, body, out)),
+        }
+    }
+
+    /// Runs a continuation after a barrier that begins now, or after the next one.
+    pub(crate) fn barrier(&mut self, then: AfterBarrier, now: Instant, out: &mut Outputs) {
+        if !self.cluster.members.is_joined() {
+            return self.run_continuation(then, now, out);
+        }
+        self.cluster.barriers.enqueue(then, now);
+        if self.cluster.barriers.is_idle() {
+            self.begin_barrier(now, out);
+        }
+    }
+
+    /// Answers another shard's barrier, after flushing pending updates to it.
+    pub(super) fn answer_barrier(
+        &mut self,
+        to: Address,
+        number: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.replicate(now, |it| it.push(out));
+        self.cluster.barriers.count_answered();
+        self.send_rpc(to, Rpc::BarrierAck(BarrierAck { number }), now, out);
+    }
+
+    pub(super) fn tick_barriers(&mut self, now: Instant, out: &mut Outputs) {
+        let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
+        let context = BarrierContext::new(members, &self.info.epochs, now);
+        if barriers.is_idle() {
+            if barriers.has_next() {
+                self.begin_barrier(now, out);
+            }
+        } else if barriers.retry(context, &mut Outbox::new(members, &mut self.rings), out) {
+            self.end_barrier(now, out);
+        }
+    }
+
+    /// Runs the continuations of the open barrier, if no answer is missing.
+    pub(super) fn end_barrier(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(completed) = self.cluster.barriers.complete() else {
+            return;
+        };
+        if let Some(begun_at) = completed.begun_at {
+            self.clients.latencies.known.count(now.since(begun_at), 1);
+        }
+        if completed.has_next {
+            self.begin_barrier(now, out);
+        }
+        for continuation in completed.continuations {
+            self.run_continuation(continuation, now, out);
+        }
+    }
+
+    fn begin_barrier(&mut self, now: Instant, out: &mut Outputs) {
+        // Interest changes must precede the barrier.
+        self.interest_sync().announce_interest(out);
+        let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
+        let context = BarrierContext::new(members, &self.info.epochs, now);
+        let outbox = &mut Outbox::new(members, &mut self.rings);
+        let has_begun = barriers.begin(context, self.info.clock.at(now), outbox, out);
+        if has_begun {
+            self.end_barrier(now, out);
+        }
+    }
+
+    fn run_continuation(&mut self, continuation: AfterBarrier, now: Instant, out: &mut Outputs) {
+        match continuation {
+            AfterBarrier::Known(shard, id) if shard == self.info.shard => {
+                let request = self.rings.requests_mut().take(id);
+                self.complete_request(request, now, out);
+            }
+            AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),
+            AfterBarrier::Measured => {}
         }
     }
 }

@@ -1,54 +1,77 @@
 //! Shared subscriptions in a cluster: each message goes to one group member across all nodes.
 
-use std::sync::Arc;
-
 use cluster_link::Peer;
 use cluster_link::interest::Members;
-use shard_topics::{GroupRoute, GroupShard, Pick, Strategy, SubscriptionId};
-use wire_message::{Message, Qos, ShardId, ShardSet};
+use shard_topics::{Cursors, GroupRoute, GroupShard, Pick, Strategy, SubscriptionId};
+use wire_message::{ShardId, ShardSet};
 
+use super::Cluster;
 use super::members::OWN;
-use crate::engine::Engine;
+use crate::clients::Clients;
 use crate::key::SessionKey;
+use crate::settings::ShardInfo;
 
-impl Engine {
+impl Clients {
+    /// The shared subscriptions of a session.
+    pub(crate) fn groups_of(&self, key: SessionKey) -> Vec<SubscriptionId> {
+        let session = self.sessions.get(key).into_iter();
+        let ids = session.flat_map(|session| session.subscriptions.as_slice());
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        ids.filter(|id| id.group().is_some()).collect()
+    }
+}
+
+impl Cluster {
     /// Picks the shard or node for a group's message. Also returns whether an online member gets
     /// it.
     ///
     /// A node is picked first, weighted by its members, and then a shard. With a hash strategy,
     /// every node picks the same member.
+    #[inline]
     pub(crate) fn pick_shard(
-        &mut self,
+        &self,
         group: &GroupRoute,
         pick: &Pick,
+        cursors: &mut Cursors,
+        info: &ShardInfo,
     ) -> Option<(ShardId, bool)> {
-        let has_online = |group: &GroupRoute| group.shards.iter().any(|members| members.online > 0);
         // Nodes sort after local shards.
         let last = group.shards.last()?;
-        if !self.is_node(last.shard) {
-            let shard = self.router.cursors_mut().pick_shard(group, pick)?;
+        if !self.members.is_node(last.shard) {
+            let shard = cursors.pick_shard(group, pick)?;
             return Some((shard, has_online(group)));
         }
+        self.pick_across_nodes(group, pick, cursors, info)
+    }
+
+    #[inline(never)]
+    fn pick_across_nodes(
+        &self,
+        group: &GroupRoute,
+        pick: &Pick,
+        cursors: &mut Cursors,
+        info: &ShardInfo,
+    ) -> Option<(ShardId, bool)> {
         let live = self.live_members(group);
         let group = live.as_ref().unwrap_or(group);
-        let near = self.eligible_members(group, pick.strategy);
-        let members = near.as_ref().unwrap_or(group);
+        let eligible = self.eligible_members(group, pick.strategy);
+        let members = eligible.as_ref().unwrap_or(group);
         let online = has_online(members);
         let nodes = self.by_node(members);
-        let mix = |number: u64| self.info.seed.hash(&number.to_le_bytes());
+        let mix = |number: u64| info.seed.hash(&number.to_le_bytes());
         let node = Pick {
             client: mix(pick.client),
             topic: mix(pick.topic),
             random: mix(pick.random),
             ..*pick
         };
-        let picked = self.router.cursors_mut().pick_shard(&nodes, &node)?;
-        if self.is_node(picked) {
+        let picked = cursors.pick_shard(&nodes, &node)?;
+        if self.members.is_node(picked) {
             return Some((picked, online));
         }
-        let here = members.within(|shard| !self.is_node(shard));
+        let here = members.within(|shard| !self.members.is_node(shard));
         let here = here.as_ref().unwrap_or(members);
-        let shard = self.router.cursors_mut().pick_shard(here, pick)?;
+        let shard = cursors.pick_shard(here, pick)?;
         Some((shard, online))
     }
 
@@ -56,9 +79,9 @@ impl Engine {
     fn by_node(&self, group: &GroupRoute) -> GroupRoute {
         let mut own = Members::default();
         let mut nodes = Vec::with_capacity(group.shards.len());
-        let known = &self.cluster.members;
+        let known = &self.members;
         for members in &group.shards {
-            let peer = members.shard.index().checked_sub(self.info.shards);
+            let peer = members.shard.index().checked_sub(self.members.own_shards());
             let Some(peer) = peer.and_then(|peer| u8::try_from(peer).ok()) else {
                 own.online += members.online;
                 own.offline += members.offline;
@@ -69,7 +92,7 @@ impl Engine {
         }
         let Members { online, offline } = own.announced();
         if online + offline > 0 {
-            let shard = self.info.shard;
+            let shard = self.members.own_shard();
             let node = known.node(OWN);
             let own = GroupShard {
                 shard,
@@ -91,41 +114,25 @@ impl Engine {
     /// The eligible members, or `None` for all. Nodes that are down are skipped if there are
     /// others, and [`Strategy::Local`] prefers this node.
     fn eligible_members(&self, group: &GroupRoute, strategy: Strategy) -> Option<GroupRoute> {
-        let is_here = |shard: ShardId| !self.is_node(shard);
+        let is_here = |shard: ShardId| !self.members.is_node(shard);
         if strategy == Strategy::Local
             && let Some(here) = group.within(is_here)
             && here.shards.iter().any(|members| members.online > 0)
         {
             return Some(here);
         }
-        self.cluster.members.set()?;
+        self.members.set()?;
         let live = self.live_nodes();
         group.within(|shard| is_here(shard) || live.contains(shard))
     }
 
     /// The virtual shard IDs of the reachable nodes.
     fn live_nodes(&self) -> ShardSet {
-        let reached = self.cluster.reached_nodes().iter();
-        reached.map(|peer| self.node_shard(peer)).collect()
+        let reached = self.reached_nodes().iter();
+        reached.map(|peer| self.members.node_shard(peer)).collect()
     }
+}
 
-    /// Redispatches a message whose picked member has left. Returns whether it is stored meanwhile.
-    pub(crate) fn redispatch_stored(&mut self, message: Arc<Message>, group: u64) -> bool {
-        if message.qos() != Qos::AtMostOnce
-            && self.cluster.is_replicated()
-            && self.clients.store.journal().can_write()
-        {
-            return self.redispatch_replicated(message, group);
-        }
-        self.redispatch(message, group, Vec::new());
-        false
-    }
-
-    /// The shared subscriptions of a session.
-    pub(crate) fn groups_of(&self, key: SessionKey) -> Vec<SubscriptionId> {
-        let session = self.clients.sessions.get(key).into_iter();
-        let ids = session.flat_map(|session| session.subscriptions.as_slice());
-        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
-        ids.filter(|id| id.group().is_some()).collect()
-    }
+fn has_online(group: &GroupRoute) -> bool {
+    group.shards.iter().any(|members| members.online > 0)
 }

@@ -154,7 +154,7 @@ impl Engine {
         } else {
             Number(0)
         };
-        let number = self.session_number(connection, number);
+        let number = self.clients.session_number(connection, number);
         self.clients.insert(Session {
             client,
             connection: None,

@@ -156,13 +156,13 @@ impl Engine {
         let Some(connection) = self.clients.connections.remove(key) else {
             return;
         };
-        if !self.is_tunneled(key) {
+        if !self.cluster.is_tunneled(key) {
             let listener = self.clients.listeners.of(connection.listener);
             listener.limiter.leave();
         }
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
-            self.forget_proxied(key);
+            self.cluster.forget_proxied(key);
             if let Some(session) = connection.pending.and_then(|it| it.returns_to) {
                 self.abort_resume(session, out);
             }
@@ -233,7 +233,7 @@ impl Engine {
     /// Removes a session and its subscriptions. Returns the number of undelivered messages.
     pub(crate) fn remove_session(&mut self, key: SessionKey, out: &mut Outputs) -> u64 {
         if self.cluster.is_replicated() {
-            self.offers_to_outbox(key);
+            self.outbox_writer().offers_to_outbox(key);
         }
         self.clients.write_end(key);
         self.stop_loading(key, out);

@@ -81,6 +81,7 @@ impl Engine {
         let Some(session) = self.clients.find(client) else {
             // Only the leader knows the tenant of a proxied client.
             return self
+                .cluster
                 .proxied_devices(client)
                 .pop()
                 .filter(|_| self.placement() == Placement::ById);
@@ -93,7 +94,7 @@ impl Engine {
         let sessions = self.clients.find_in_tenants(client);
         sessions
             .filter_map(|session| session.connection)
-            .chain(self.proxied_devices(client))
+            .chain(self.cluster.proxied_devices(client))
     }
 
     /// The shard that has the session of a client ID.

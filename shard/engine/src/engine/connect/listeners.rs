@@ -91,7 +91,7 @@ impl Engine {
             let connection = self.clients.connections.get(key);
             let connection = connection.filter(|c| usize::from(c.listener.0) == listener);
             // A tunneled connection belongs to the listener of another node.
-            if connection.is_none() || self.is_tunneled(key) {
+            if connection.is_none() || self.cluster.is_tunneled(key) {
                 continue;
             }
             if self.clients.is_connected(key) {
@@ -143,7 +143,7 @@ impl Engine {
         };
         let before = core::mem::replace(&mut connection.peer, peer.into());
         let session = connection.session;
-        if self.forward_move(key, peer) {
+        if self.cluster.forward_move(key, peer) {
             return;
         }
         self.clients.counters.client_moved += 1;

@@ -33,7 +33,7 @@ impl Engine {
         if self.clients.connections.get(connection)?.silent {
             return None;
         }
-        let proxied = self.proxied_stream_info(connection);
+        let proxied = self.cluster.proxied_stream_info(connection);
         proxied.or_else(|| self.switch_to_multi_stream(connection))
     }
 
@@ -73,7 +73,7 @@ impl Engine {
     /// Whether a message that the client has sent under `id` waits for its PUBREL.
     #[must_use]
     pub fn awaits(&self, connection: ConnectionKey, id: PacketId) -> bool {
-        if self.proxied_awaits(connection, id) {
+        if self.cluster.proxied_awaits(connection, id) {
             return true;
         }
         let connection = self.clients.connections.get(connection);
@@ -87,7 +87,7 @@ impl Engine {
     pub fn recall(&mut self, key: ConnectionKey, id: PacketId, now: Instant) -> bool {
         self.clients.now = now;
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return self.forward_recall(key, id);
+            return self.cluster.forward_recall(key, id);
         };
         let delivery = session.outbound.delivery(id);
         if delivery.is_some_and(|delivery| delivery.message().expiry().is_past(now)) {
@@ -109,7 +109,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return self.forward_aside(key, aside);
+            return self.cluster.forward_aside(key, aside);
         };
         let blocked = aside.blocked.iter().copied();
         let lost: Vec<_> = blocked
@@ -143,7 +143,7 @@ impl Engine {
     ) {
         for id in deliveries {
             let Some((_, session)) = self.clients.session_of(key) else {
-                return self.forward_stream_lost(key, deliveries);
+                return self.cluster.forward_stream_lost(key, deliveries);
             };
             let released = session.outbound.is_released(*id);
             if let Some(delivery) = session.outbound.delivery(*id).cloned() {

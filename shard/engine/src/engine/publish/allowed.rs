@@ -53,7 +53,7 @@ impl Engine {
                 };
             }
         }
-        let step = if self.is_refused_by_store(key) {
+        let step = if self.clients.is_refused_by_store(key) {
             self.refuse_unstored(key, publish, now, out)
         } else if self.clients.rules.is_active()
             && !self.is_delayed_topic(message.topic)

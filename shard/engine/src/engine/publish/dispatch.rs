@@ -28,9 +28,9 @@ impl Engine {
             return step;
         }
         if is_kept && self.clients.store.journal().is_congested()
-            || self.waits_for_outbox(session, &message)
+            || self.outbox_writer().waits_for_outbox(session, &message)
         {
-            return self.park_for_store(key, now);
+            return self.clients.park_for_store(key, now);
         }
         if let Some(step) = self.delay_publish(key, session, publish, &message, now, out) {
             return step;
@@ -44,7 +44,7 @@ impl Engine {
             }
         }
         if publish.retain && self.awaits_retained_copy((key, session), publish.qos, &retained) {
-            return self.park_for_store(key, now);
+            return self.clients.park_for_store(key, now);
         }
         let silent = self.clients.settings.retained.clear_is_silent;
         if publish.retain && publish.payload.is_empty() && silent {
@@ -52,7 +52,9 @@ impl Engine {
             return self.finish_publish((key, session), publish, &message, outcome, now, out);
         }
         if self.cluster.is_replicated()
-            && let Some(waits) = self.publish_to_outbox(session, publish.packet_id, &mut envelope)
+            && let Some(waits) =
+                self.outbox_writer()
+                    .publish_to_outbox(session, publish.packet_id, &mut envelope)
         {
             retained.join(&waits);
             let outcome = (ReasonCode::Success, retained);
@@ -78,7 +80,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         let message = *envelope.message();
-        envelope.dedup = self.dedup_tag_for(session, publish, now);
+        envelope.dedup = self.clients.dedup_tag_for(session, publish, now);
         envelope.is_urgent = self.clients.is_strict(key);
         let held = self.take_pinned_route(key);
         match self.route(envelope, held.as_deref(), Scope::All, now, out) {
@@ -86,7 +88,7 @@ impl Engine {
                 self.clients.count_published(&message, any);
                 waits.join(retained);
                 if let Some(dedup_tag) = &envelope.dedup {
-                    self.note_exchange(session, dedup_tag, &waits);
+                    self.clients.note_exchange(session, dedup_tag, &waits);
                 }
                 // [v5 3.4.2.1]: tell an MQTT 5 publisher if there are no subscribers.
                 let none = ReasonCode::NoMatchingSubscribers;
@@ -97,7 +99,7 @@ impl Engine {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
                     connection.pending_mut().route = held;
                 }
-                self.park_for_store(key, now)
+                self.clients.park_for_store(key, now)
             }
             Routed::NoRoom(shard) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {

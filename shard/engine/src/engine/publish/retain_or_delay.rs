@@ -39,7 +39,7 @@ impl Engine {
         }
         let waits = match self.delay(message, (Some(session), None), now, out) {
             Ok(waits) => waits,
-            Err(DelayError::Unavailable) => return Some(self.park_for_store(key, now)),
+            Err(DelayError::Unavailable) => return Some(self.clients.park_for_store(key, now)),
             Err(DelayError::Full) => {
                 let limit = limit::DELAYED_MESSAGES;
                 return Some(self.refuse_over_limit(key, publish, limit, now, out));
@@ -53,9 +53,9 @@ impl Engine {
                 return Some(self.refuse_publish(key, publish, reason, out));
             }
         };
-        if let Some(dedup_tag) = &self.dedup_tag_for(session, publish, now) {
-            self.write_dedup_record(dedup_tag, 0);
-            self.note_exchange(session, dedup_tag, &waits);
+        if let Some(dedup_tag) = &self.clients.dedup_tag_for(session, publish, now) {
+            self.clients.write_dedup_record(dedup_tag, 0);
+            self.clients.note_exchange(session, dedup_tag, &waits);
         }
         self.acknowledge(key, publish, ReasonCode::Success, waits, out);
         Some(Step::Done)
@@ -77,7 +77,7 @@ impl Engine {
         if self.retain_outcome(key).is_none() {
             let topic = TopicKey::new(envelope.message().topic, self.info.seed);
             if self.rings.is_behind(topic.owner(self.info.shards)) {
-                return Err(self.park_for_store(key, now));
+                return Err(self.clients.park_for_store(key, now));
             }
             let message = (envelope.owned().clone(), publish.qos);
             self.begin_retaining(key, message, Run::SINGLE, now, out);

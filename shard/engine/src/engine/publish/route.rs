@@ -224,7 +224,7 @@ impl Engine {
         self.clients.end_skipping();
         let groups = self.deliver_to_groups(envelope, picked, now, out);
         if let Some(dedup_tag) = dedup_tag.as_ref().filter(|_| stored) {
-            self.write_dedup_record(dedup_tag, groups);
+            self.clients.write_dedup_record(dedup_tag, groups);
         }
         envelope.dedup = dedup_tag;
     }
@@ -255,7 +255,10 @@ impl Engine {
             }
             let strategy = self.clients.settings.shared.strategy_of(&group.group);
             let pick = self.pick(envelope.message(), strategy);
-            if let Some((shard, online)) = self.pick_shard(group, &pick) {
+            if let Some((shard, online)) =
+                self.cluster
+                    .pick_shard(group, &pick, self.router.cursors_mut(), &self.info)
+            {
                 let hash = group.hash;
                 self.picks.push((shard, GroupPick { hash, online }));
             }
@@ -321,7 +324,7 @@ impl Engine {
     /// `after` is written once the new delivery is durable.
     pub(crate) fn redispatch(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
         self.clients.counters.delivery_redispatched += 1;
-        if !self.move_to_outbox(&message, group, &after) {
+        if !self.outbox_writer().move_to_outbox(&message, group, &after) {
             self.internal.push_group(message, group, after);
         }
     }

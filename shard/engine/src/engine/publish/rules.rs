@@ -80,7 +80,7 @@ impl Engine {
             return None;
         }
         if !self.internal.has_room() {
-            return Some(self.park_for_store(key, now));
+            return Some(self.clients.park_for_store(key, now));
         }
         if publish.qos == Qos::AtMostOnce {
             return None;
@@ -92,8 +92,9 @@ impl Engine {
             let buffer = rules.refusing_buffer(input, Lineage::root(true), (journal, now));
             buffer.is_some()
         };
-        if is_congested || self.cluster.is_replicated() && self.waits_for_leaders() {
-            return Some(self.park_for_store(key, now));
+        if is_congested || self.cluster.is_replicated() && self.action_buffers().waits_for_leaders()
+        {
+            return Some(self.clients.park_for_store(key, now));
         }
         is_refused.then(|| self.refuse_over_limit(key, publish, limit::ACTION_BUFFER, now, out))
     }
@@ -105,7 +106,7 @@ impl Engine {
         origin: Option<&Origin>,
         now: Instant,
     ) -> Option<Arc<str>> {
-        if let Some(buffer) = self.backlogged_buffer(message) {
+        if let Some(buffer) = self.action_buffers().backlogged_buffer(message) {
             return Some(buffer);
         }
         let clients = &mut self.clients;
@@ -333,12 +334,14 @@ impl Engine {
                 self.send_acknowledgement(key, ack, job.waits, out);
                 self.clients.resume(key, Wait::Rules, out);
             }
-            Requester::Control(question) => self.answer_when_durable(question, job.waits, out),
+            Requester::Control(question) => {
+                self.clients.answer_when_durable(question, job.waits, out)
+            }
             Requester::Events => {
                 self.clients.rules.state.has_event_job = false;
                 self.clients.rules.is_dirty = true;
             }
-            Requester::Internal(after) => self.write_after(job.waits, after),
+            Requester::Internal(after) => self.clients.write_after(job.waits, after),
         }
     }
 }

@@ -28,7 +28,9 @@ impl Engine {
             received_at: now,
             ..recorded
         };
-        let item = self.publish_stored(Arc::new(message.to_message()), stored.key);
+        let item = self
+            .stored_publisher()
+            .publish_stored(Arc::new(message.to_message()), stored.key);
         self.internal.mark_will(item, Retaining::RecoveredWill);
     }
 
@@ -67,12 +69,13 @@ impl Engine {
     ) -> InternalKey {
         // Wills bypass the queue limit: their number is bounded by the sessions.
         let message = Arc::new(will.message_at(now).to_message());
-        if let Some(item) = session.and_then(|it| self.will_to_outbox(it, &message)) {
+        if let Some(item) = session.and_then(|it| self.outbox_writer().will_to_outbox(it, &message))
+        {
             return item;
         }
         let record = self.will_handler().write_due(session, will, &message, now);
         let item = match record {
-            Some(record) => self.publish_stored(message, record),
+            Some(record) => self.stored_publisher().publish_stored(message, record),
             None => self.internal.push(message, Vec::new()),
         };
         self.internal.mark_will(item, retaining);
@@ -136,10 +139,12 @@ impl Engine {
 
     fn publish_due(&mut self, waiting: DelayedMessage) {
         let key = match waiting.record {
-            Some(record) if record.number.partition().is_some() => {
-                self.delayed_to_outbox(record, &waiting.message)
-            }
-            Some(record) => self.publish_stored(waiting.message, record),
+            Some(record) if record.number.partition().is_some() => self
+                .outbox_writer()
+                .delayed_to_outbox(record, &waiting.message),
+            Some(record) => self
+                .stored_publisher()
+                .publish_stored(waiting.message, record),
             None => self.internal.push(waiting.message, Vec::new()),
         };
         if let Some(origin) = waiting.origin {
@@ -197,7 +202,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if let Some((reply, waits)) = self.internal.api.routed(id, waits) {
-            self.reply_when_durable(id, reply, waits, out);
+            self.clients.reply_when_durable(id, reply, waits, out);
         }
     }
 }

@@ -1,114 +1,14 @@
 //! Publishes that wait for the store to catch up.
 
 use wire_message::Instant;
-use wire_mqtt::{Packet, ReasonCode};
+use wire_mqtt::Packet;
 
 use crate::clients::{Clients, Connection, Wait};
-use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
-use crate::persistence::{QueuedPacket as Waiting, Watermarks};
+use crate::persistence::{QueuedPacket, Watermarks};
 use crate::routing::index;
-
-impl Engine {
-    /// Parks a packet until the store catches up, for at most `store.wait_max`.
-    pub(crate) fn park_for_store(&mut self, key: ConnectionKey, now: Instant) -> Step {
-        self.clients.counters.store_waits += 1;
-        self.clients.park(key, Wait::Store);
-        self.clients.store.park(key);
-        let wait_max = self.clients.settings.store_wait_max;
-        if let Some(connection) = self.clients.connections.get_mut(key) {
-            let until = *connection.pending_mut().until.get_or_insert(now + wait_max);
-            self.clients.arm_connection(key, until);
-        }
-        Step::Parked
-    }
-
-    /// Holds a CONNECT until its session is read. Reads queue behind writes, so a full store bounds this wait too.
-    pub(crate) fn park_for_load(&mut self, key: ConnectionKey, now: Instant) {
-        self.clients.park(key, Wait::Loaded);
-        let until = now + self.clients.settings.store_wait_max;
-        if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.pending_mut().until = Some(until);
-            self.clients.arm_connection(key, until);
-        }
-    }
-
-    /// When a CONNECT that waits for its session is refused. A store that keeps up is waited for longer.
-    pub(crate) fn load_deadline(&self, connection: &Connection, now: Instant) -> Option<Instant> {
-        let pending = connection.pending.as_deref()?;
-        let until = pending
-            .until
-            .filter(|_| pending.waiting == Some(Wait::Loaded))?;
-        (now < until || self.clients.store.journal().is_congested() || self.cluster.is_replicated())
-            .then_some(until)
-    }
-
-    /// Refuses a CONNECT whose session could not be read in time.
-    pub(crate) fn refuse_unloaded(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
-        self.clients.counters.store_refused += 1;
-        let reason = if self.cluster.is_replicated() {
-            ReasonCode::ServerUnavailable
-        } else {
-            ReasonCode::QuotaExceeded
-        };
-        self.refuse_connect(key, reason, None, now, out);
-    }
-
-    /// Whether the parked packet has timed out waiting for the store.
-    pub(crate) fn is_refused_by_store(&self, key: ConnectionKey) -> bool {
-        let pending = self.clients.pending(key);
-        pending.is_some_and(|it| it.refused)
-    }
-
-    /// Sends a reply. For a stored session with strict durability, it waits for all writes so far.
-    pub(crate) fn send_when_durable(
-        &mut self,
-        key: ConnectionKey,
-        packet: &Packet<'_>,
-        out: &mut Outputs,
-    ) {
-        let Some(connection) = self.clients.connections.get(key) else {
-            return;
-        };
-        let is_stored = connection
-            .session
-            .is_some_and(|session| self.clients.stored(session).is_some());
-        if !is_stored {
-            self.clients.send(key, packet, out);
-            return;
-        }
-        let start = out.bytes.len();
-        let (version, limit) = (connection.version, connection.packet_bytes_max);
-        if packet.encode_within(version, limit, &mut out.bytes).is_ok() {
-            let written = self.clients.waits_written();
-            let waits = self.clients.if_strict(key, written);
-            let ack = Waiting::SubscriptionAck(index(out.bytes.len() - start));
-            self.clients.enqueue_packet(key, waits, ack, start, out);
-        }
-    }
-
-    /// Parks any packet of a stored session while the journal is overfull, and disconnects the
-    /// client on timeout.
-    pub(crate) fn waits_for_store(
-        &mut self,
-        key: ConnectionKey,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Option<Step> {
-        if !self.clients.store.journal().is_overfull() {
-            return None;
-        }
-        let (session, _) = self.clients.session_of(key)?;
-        self.clients.stored(session)?;
-        if self.is_refused_by_store(key) {
-            self.clients.counters.store_refused += 1;
-            return Some(self.disconnect(key, ReasonCode::QuotaExceeded, now, out));
-        }
-        Some(self.park_for_store(key, now))
-    }
-}
 
 impl Connection {
     /// Marks the parked packet as refused if its wait for the store has timed out, and returns
@@ -144,5 +44,61 @@ impl Clients {
             self.store.journal_mut().request_sync();
         }
         waits
+    }
+
+    /// Parks a packet until the store catches up, for at most `store.wait_max`.
+    pub(crate) fn park_for_store(&mut self, key: ConnectionKey, now: Instant) -> Step {
+        self.counters.store_waits += 1;
+        self.park(key, Wait::Store);
+        self.store.park(key);
+        let wait_max = self.settings.store_wait_max;
+        if let Some(connection) = self.connections.get_mut(key) {
+            let until = *connection.pending_mut().until.get_or_insert(now + wait_max);
+            self.arm_connection(key, until);
+        }
+        Step::Parked
+    }
+
+    /// Holds a CONNECT until its session is read. Reads queue behind writes, so a full store bounds this wait too.
+    pub(crate) fn park_for_load(&mut self, key: ConnectionKey, now: Instant) {
+        self.park(key, Wait::Loaded);
+        let until = now + self.settings.store_wait_max;
+        if let Some(connection) = self.connections.get_mut(key) {
+            connection.pending_mut().until = Some(until);
+            self.arm_connection(key, until);
+        }
+    }
+
+    /// Whether the parked packet has timed out waiting for the store.
+    pub(crate) fn is_refused_by_store(&self, key: ConnectionKey) -> bool {
+        let pending = self.pending(key);
+        pending.is_some_and(|it| it.refused)
+    }
+
+    /// Sends a reply. For a stored session with strict durability, it waits for all writes so far.
+    pub(crate) fn send_when_durable(
+        &mut self,
+        key: ConnectionKey,
+        packet: &Packet<'_>,
+        out: &mut Outputs,
+    ) {
+        let Some(connection) = self.connections.get(key) else {
+            return;
+        };
+        let is_stored = connection
+            .session
+            .is_some_and(|session| self.stored(session).is_some());
+        if !is_stored {
+            self.send(key, packet, out);
+            return;
+        }
+        let start = out.bytes.len();
+        let (version, limit) = (connection.version, connection.packet_bytes_max);
+        if packet.encode_within(version, limit, &mut out.bytes).is_ok() {
+            let written = self.waits_written();
+            let waits = self.if_strict(key, written);
+            let ack = QueuedPacket::SubscriptionAck(index(out.bytes.len() - start));
+            self.enqueue_packet(key, waits, ack, start, out);
+        }
     }
 }

@@ -2,11 +2,15 @@
 
 use store_model::{Event, StoreState};
 use wire_message::{Instant, ShardId};
+use wire_mqtt::{PacketId, ReasonCode};
 
-use crate::clients::Wait;
+use super::qos2_internal::StoredPublisher;
+use crate::clients::{Connection, Wait};
 use crate::engine::Engine;
+use crate::engine::receive::Step;
 use crate::interface::Outputs;
-use crate::persistence::DurableWaiter;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{DurableWaiter, QueuedPacket, Watermarks};
 
 impl Engine {
     /// Submits the turn's writes to the store and reports durability to the other shards. Call it
@@ -22,7 +26,7 @@ impl Engine {
 
     #[inline]
     pub(crate) fn commit_turn(&mut self, out: &mut Outputs) {
-        self.announce_interest(out);
+        self.interest_sync().announce_interest(out);
         if let Some(is_behind) = self.clients.store.poll_behind() {
             let place = (self.info.shard, self.info.shards);
             self.rings.notify_behind(place, is_behind, out);
@@ -65,7 +69,7 @@ impl Engine {
             Event::State(state) => {
                 self.clients.store.journal_mut().set_state(state);
                 match state {
-                    StoreState::Failed => self.publish_undurable(),
+                    StoreState::Failed => self.stored_publisher().publish_undurable(),
                     StoreState::Full => {}
                     StoreState::Healthy => self.resume_store_waiters(out),
                 }
@@ -88,8 +92,11 @@ impl Engine {
                     self.advance_ack_queue(key, now, out);
                     self.resume_after_acks(key, out);
                 }
-                DurableWaiter::Deferred(key) => self.write_deferred(key, out),
-                DurableWaiter::InboundLink(key) => self.settle_frames(key),
+                DurableWaiter::Deferred(key) => self.clients.write_deferred(key, out),
+                DurableWaiter::InboundLink(key) => self
+                    .cluster
+                    .inbound_links
+                    .settle_frames(key, &mut self.clients),
                 DurableWaiter::Internal(key) => self.internal.make_ready(key),
                 DurableWaiter::Stream(index) => self.wake_stream(index),
                 DurableWaiter::Parked => self.resume_store_waiters(out),
@@ -114,5 +121,147 @@ impl Engine {
             self.clients.resume(key, Wait::Store, out);
         }
         self.unblock_internal();
+    }
+
+    /// What the PUBREC of a repeated message waits for.
+    pub(crate) fn duplicate_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
+        let mut waits = self.clients.exchange_watermarks(key, id);
+        if let Some(state) = &self.cluster.replicated {
+            waits.join(&state.unconfirmed());
+        }
+        waits
+    }
+
+    /// Sends the packets at the front of the ack queue whose watermarks are durable.
+    pub(super) fn advance_ack_queue(
+        &mut self,
+        key: ConnectionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let clients = &mut self.clients;
+        loop {
+            let Some(connection) = clients.connections.get_mut(key) else {
+                return;
+            };
+            let Some(acks) = connection.acks.as_mut() else {
+                return;
+            };
+            let Some(waits) = acks.front() else {
+                connection.acks = None;
+                return;
+            };
+            if let Some(unmet) = clients.store.unmet(waits) {
+                acks.restart(now);
+                let waiter = DurableWaiter::Connection(key);
+                clients.store.register(unmet, waiter);
+                clients.arm_connection(key, now + clients.settings.store_wait_max);
+                return;
+            }
+            let start = out.bytes.len();
+            let Some(packet) = acks.pop(&mut out.bytes) else {
+                return;
+            };
+            // Other packets were counted as sent when they were queued.
+            let received_at = match packet {
+                QueuedPacket::Publish(id) => clients.received_at(key, id),
+                QueuedPacket::Bytes(_)
+                | QueuedPacket::Connack(_)
+                | QueuedPacket::Qos0(_)
+                | QueuedPacket::SubscriptionAck(_)
+                | QueuedPacket::Puback(..)
+                | QueuedPacket::Pubacks(_) => None,
+            };
+            let received_at = received_at.unwrap_or(now);
+            clients.send_waited(key, received_at, now, |clients| {
+                clients.send_queued(key, packet, start, out);
+            });
+            match packet {
+                QueuedPacket::Connack(_) => {
+                    self.start_deliveries(key, now, out);
+                    return self.advance_ack_queue(key, now, out);
+                }
+                QueuedPacket::SubscriptionAck(_) => {
+                    if let Some(session) = self.clients.connections.get(key).and_then(|c| c.session)
+                    {
+                        self.pump(session, now, out);
+                    }
+                    return self.advance_ack_queue(key, now, out);
+                }
+                QueuedPacket::Puback(..) => clients.count_acknowledged(key, 1),
+                QueuedPacket::Pubacks(count) => clients.count_acknowledged(key, count),
+                QueuedPacket::Bytes(_) | QueuedPacket::Qos0(_) | QueuedPacket::Publish(_) => {}
+            }
+        }
+    }
+
+    /// Resumes reading a connection once its ack queue has room.
+    pub(crate) fn resume_after_acks(&mut self, key: ConnectionKey, out: &mut Outputs) {
+        let connection = self.clients.connections.get(key);
+        let acks = connection.and_then(|connection| connection.acks.as_ref());
+        if !acks.is_some_and(|acks| acks.is_full()) {
+            self.clients.resume(key, Wait::Sent, out);
+        }
+    }
+
+    /// Starts deliveries after CONNACK has been sent.
+    fn start_deliveries(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        connection.silent = false;
+        connection.congested = connection.unsent > connection.unsent_max;
+        if let Some(session) = connection.session {
+            self.pump(session, now, out);
+        }
+    }
+
+    /// Parks any packet of a stored session while the journal is overfull, and disconnects the
+    /// client on timeout.
+    pub(crate) fn waits_for_store(
+        &mut self,
+        key: ConnectionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        if !self.clients.store.journal().is_overfull() {
+            return None;
+        }
+        let (session, _) = self.clients.session_of(key)?;
+        self.clients.stored(session)?;
+        if self.clients.is_refused_by_store(key) {
+            self.clients.counters.store_refused += 1;
+            return Some(self.disconnect(key, ReasonCode::QuotaExceeded, now, out));
+        }
+        Some(self.clients.park_for_store(key, now))
+    }
+
+    /// When a CONNECT that waits for its session is refused. A store that keeps up is waited for longer.
+    pub(crate) fn load_deadline(&self, connection: &Connection, now: Instant) -> Option<Instant> {
+        let pending = connection.pending.as_deref()?;
+        let until = pending
+            .until
+            .filter(|_| pending.waiting == Some(Wait::Loaded))?;
+        (now < until || self.clients.store.journal().is_congested() || self.cluster.is_replicated())
+            .then_some(until)
+    }
+
+    /// Refuses a CONNECT whose session could not be read in time.
+    pub(crate) fn refuse_unloaded(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        self.clients.counters.store_refused += 1;
+        let reason = if self.cluster.is_replicated() {
+            ReasonCode::ServerUnavailable
+        } else {
+            ReasonCode::QuotaExceeded
+        };
+        self.refuse_connect(key, reason, None, now, out);
+    }
+
+    pub(crate) const fn stored_publisher(&mut self) -> StoredPublisher<'_> {
+        StoredPublisher {
+            info: &self.info,
+            clients: &mut self.clients,
+            internal: &mut self.internal,
+        }
     }
 }

@@ -1,21 +1,24 @@
-//! Loading a persistent session before CONNACK: its in-flight state and the first page of its queue.
+//! Handling the results of store reads, and preparing a persistent session for CONNACK: loading it, or promoting it from memory.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
 
-use store_model::{FlightStage, Number, QueueChunk, Read, StoredFlight, StoredReceipt};
+use store_model::{Answer, EntryKey, FlightStage, Number, QueueChunk, RequestId, StoredEntry};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
 
-use super::paging::key_of;
-use crate::clients::{Clients, Wait};
+use crate::clients::Wait;
 use crate::engine::Engine;
-use crate::interface::Outputs;
+use crate::interface::{AdminReply, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::persistence::{Inflight, InflightKind, Loading, ReadKind, split};
+use crate::persistence::{Inflight, InflightKind, Loading, ReadKind, Reader, split};
 
 /// The minimum distance, in both directions, by which packet IDs jump after a restart. Clients may
 /// still acknowledge IDs that were never stored.
 const IDS_AHEAD_MIN: u16 = 16_384;
+
+/// Retry delay after a failed read.
+pub(super) const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Engine {
     /// Starts loading a session for a parked CONNECT. If a load is in progress, this connection
@@ -27,91 +30,13 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        let unread = session.unread;
-        let disk = session.disk_mut();
-        if let Some(loading) = disk.loading_mut() {
-            let earlier = core::mem::replace(&mut loading.connection, connection);
-            if earlier != connection && self.clients.connections.contains(earlier) {
-                self.close(earlier, now, out);
-            }
-            return;
-        }
-        disk.turn = disk.turn.wrapping_add(1);
-        disk.stop_reading();
-        disk.asked = true;
-        let turn = disk.turn;
-        disk.reading_mut().loading = Some(Box::new(Loading {
-            connection,
-            flights: None,
-            receipts: (!unread).then(Vec::new),
-            entries: Vec::new(),
-            after: None,
-            awaits_page: true,
-            behind: None,
-            apart: Vec::new(),
-        }));
-        let clients = &mut self.clients;
-        clients.ask(key, ReadKind::Flights(turn), |session| Read::Flights {
-            session,
-        });
-        if unread {
-            clients.ask(key, ReadKind::Receipts(turn), |origin| Read::Receipts {
-                origin,
-            });
-        }
-        clients.ask(key, ReadKind::Page(turn), |session| Read::Queue {
-            session,
-            after: None,
-        });
-    }
-
-    pub(super) fn inflight_loaded(
-        &mut self,
-        key: SessionKey,
-        turn: u16,
-        flights: Vec<StoredFlight>,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        if let Some(loading) = self.clients.loading(key, turn) {
-            loading.flights = Some(flights);
-            self.continue_load(key, now, out);
-        }
-    }
-
-    pub(super) fn dedup_records_loaded(
-        &mut self,
-        key: SessionKey,
-        turn: u16,
-        receipts: Vec<StoredReceipt>,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        if let Some(loading) = self.clients.loading(key, turn) {
-            loading.receipts = Some(receipts);
-            self.continue_load(key, now, out);
-        }
-    }
-
-    pub(super) fn entries_loaded(
-        &mut self,
-        key: SessionKey,
-        turn: u16,
-        chunk: QueueChunk,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        if let Some(loading) = self.clients.loading(key, turn) {
-            loading.add_inflight_chunk(chunk);
-            self.continue_load(key, now, out);
+        if let Some(earlier) = self.clients.begin_load(key, connection) {
+            self.close(earlier, now, out);
         }
     }
 
     /// Handles a failed read: refuses a waiting CONNECT, or retries later for a connected client.
-    pub(super) fn handle_read_failure(
+    fn handle_read_failure(
         &mut self,
         key: SessionKey,
         asked: ReadKind,
@@ -154,72 +79,33 @@ impl Engine {
         if after.is_some() {
             // Entries that arrived during the read and sort before the cursor will not be read
             // again.
-            self.take_page(key, &[], &mut BTreeSet::new(), after, None);
+            self.add_page(key, &[], &mut BTreeSet::new(), after, None);
         }
-        let again = now + super::paging::READ_RETRY_DELAY;
+        let again = now + READ_RETRY_DELAY;
         self.clients.arm_session(key, again);
     }
 
     /// Cancels the load of a session that has ended. The waiting CONNECT gets a new session.
     pub(crate) fn stop_loading(&mut self, key: SessionKey, out: &mut Outputs) {
-        if let Some(connection) = self.take_loading(key) {
+        if let Some(connection) = self.clients.take_loading(key) {
             self.clients.resume(connection, Wait::Loaded, out);
         }
     }
 
     /// Cancels the load of a session discarded by a takeover, and closes the waiting connection.
     pub(crate) fn replace_loading(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        if let Some(connection) = self.take_loading(key)
+        if let Some(connection) = self.clients.take_loading(key)
             && self.clients.connections.contains(connection)
         {
             self.close(connection, now, out);
         }
     }
 
-    fn take_loading(&mut self, key: SessionKey) -> Option<ConnectionKey> {
-        let disk = self.clients.disk_of(key)?;
-        Some(disk.take_loading()?.connection)
-    }
-
     /// Continues a load after one of its reads has completed.
-    pub(super) fn continue_load(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        let Some(disk) = self.clients.disk_of(key) else {
-            return;
-        };
-        let (turn, Some(loading)) = (disk.turn, disk.loading_mut()) else {
-            return;
-        };
-        let (Some(flights), Some(_)) = (&loading.flights, &loading.receipts) else {
-            return;
-        };
-        if loading.awaits_page {
-            return;
+    fn continue_load(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        if self.clients.advance_load(key) {
+            self.finish_load(key, now, out);
         }
-        // With a single priority, in-flight entries are at the front of the queue.
-        if let Some(after) = loading.after
-            && loading.behind.is_none()
-            && loading.ends_in_flight(flights)
-        {
-            loading.awaits_page = true;
-            self.clients
-                .ask(key, ReadKind::Page(turn), |session| Read::Queue {
-                    session,
-                    after: Some(after),
-                });
-            return;
-        }
-        if loading.behind.is_none() {
-            loading.behind = Some(loading.unseen(flights));
-        }
-        // Read the remaining in-flight entries by key, since the queue may be long.
-        if let Some(behind) = loading.behind.as_ref().filter(|behind| !behind.is_empty()) {
-            let places = behind.clone();
-            loading.awaits_page = true;
-            self.clients
-                .ask(key, ReadKind::Apart(turn), |_| Read::Entries { places });
-            return;
-        }
-        self.finish_load(key, now, out);
     }
 
     fn finish_load(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
@@ -250,7 +136,7 @@ impl Engine {
         }
         disk.is_loaded = true;
         // Paging continues after the last entry read, in flight or not.
-        let last_shown = entries.last().map(key_of);
+        let last_shown = entries.last().map(|entry| entry.place().key());
         disk.reading_mut().apart = apart.iter().map(|entry| entry.number.0).collect();
         entries.extend(apart);
         // Skip entries that are being redispatched.
@@ -270,7 +156,10 @@ impl Engine {
             let delivery = match entry {
                 InflightKind::Entry(entry) => {
                     shown.insert(entry.number.0);
-                    Some(self.stored_delivery(key, &entry, true))
+                    Some(
+                        self.clients
+                            .stored_delivery(key, &entry, true, self.router.index()),
+                    )
                 }
                 InflightKind::Released => None,
             };
@@ -285,9 +174,162 @@ impl Engine {
         }
         self.clients
             .uncount_loaded_inflight(key, shown.len() as u64);
-        self.take_page(key, &waiting, &mut shown, after, last_shown);
-        self.restore_dedup_records(key, &receipts.unwrap_or_default());
+        self.add_page(key, &waiting, &mut shown, after, last_shown);
+        self.clients
+            .restore_dedup_records(key, &receipts.unwrap_or_default());
         self.clients.resume(connection, Wait::Loaded, out);
+    }
+
+    /// Handles a page read from a queue.
+    fn page_answered(
+        &mut self,
+        key: SessionKey,
+        turn: u16,
+        chunk: QueueChunk,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(disk) = self.clients.disk_of(key) else {
+            return;
+        };
+        if disk.turn != turn {
+            return;
+        }
+        let QueueChunk { entries, after, .. } = chunk;
+        if let Some(loading) = disk.loading_mut() {
+            loading.entries.extend(entries);
+            loading.after = after;
+            loading.awaits_page = false;
+            self.continue_load(key, now, out);
+            return;
+        }
+        let last = entries.last().map(|entry| entry.place().key());
+        self.add_page(key, &entries, &mut BTreeSet::new(), after, last);
+        self.pump(key, now, out);
+    }
+
+    /// Writes an in-memory session to the store. Returns true if CONNECT is parked until the
+    /// filters' owners have marked it as persistent.
+    pub(crate) fn promote_session(
+        &mut self,
+        connection: ConnectionKey,
+        key: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let number = self.clients.store.journal_mut().take_number();
+        let number = self.clients.session_number(connection, number);
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return false;
+        };
+        session.number = number;
+        // The whole queue is in memory already.
+        session.disk_mut().is_loaded = true;
+        // Mark it as incomplete, so that recovery drops a partial write. The client then gets no
+        // session and subscribes again.
+        self.clients.write_session_as(key, true);
+        self.clients.write_will(key, now);
+        self.clients.write_inflight(&self.router, key, number, now);
+        self.clients.write_queued(&self.router, key, number);
+        self.clients.write_inbound_qos2(key, number, now);
+        let waits = self.store_subscriptions(connection, key, now, out);
+        self.clients.write_session(key);
+        waits
+    }
+
+    /// Dispatches the result of a store read. Its session may have ended meanwhile.
+    pub(super) fn store_answered(
+        &mut self,
+        id: RequestId,
+        mut answer: Answer,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let (key, asked) = match self.clients.store.reads_mut().answered(id) {
+            Some(Reader::Session(key, asked)) => (key, asked),
+            Some(Reader::Admin(question)) => {
+                let finding = AdminReply::Stored(Box::new(answer), self.info.clock);
+                return out.control(ControlOutput::Reply {
+                    id: question,
+                    reply: finding,
+                });
+            }
+            Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
+            Some(Reader::Stream(index, number, is_request)) => {
+                return self.stream_read(index, number, is_request, answer);
+            }
+            Some(Reader::Item(key)) => {
+                return self
+                    .stored_publisher()
+                    .handle_dedup_records(key, answer, now);
+            }
+            None => return,
+        };
+        if let Answer::Queue(chunk) = &mut answer {
+            self.clients.store.reads_mut().share(chunk);
+        }
+        match (asked, answer) {
+            (ReadKind::Flights(turn), Answer::Flights(flights)) => {
+                self.update_load(key, turn, |it| it.flights = Some(flights), now, out);
+            }
+            (
+                ReadKind::Measure,
+                Answer::Measured {
+                    entries,
+                    bytes,
+                    flying,
+                    flying_bytes,
+                },
+            ) => {
+                let (waiting, flying) = ((entries, bytes), (flying, flying_bytes));
+                self.clients.measured(key, waiting, flying);
+            }
+            (ReadKind::Apart(turn), Answer::Queue(chunk)) => {
+                self.update_load(key, turn, |it| it.add_inflight_chunk(chunk), now, out);
+            }
+            (ReadKind::Oldest { only_qos0 }, Answer::Oldest(oldest)) => {
+                self.clients.oldest_answered(key, only_qos0, oldest);
+            }
+            (ReadKind::Page(turn), Answer::Queue(chunk)) => {
+                self.page_answered(key, turn, chunk, now, out);
+            }
+            (ReadKind::Receipts(turn), Answer::Receipts(receipts)) => {
+                self.update_load(key, turn, |it| it.receipts = Some(receipts), now, out);
+            }
+            (asked, Answer::Unreadable) => self.handle_read_failure(key, asked, now, out),
+            (asked, answer) => unreachable!("{answer:?} is no answer to {asked:?}"),
+        }
+    }
+
+    fn add_page(
+        &mut self,
+        key: SessionKey,
+        entries: &[StoredEntry],
+        seen: &mut BTreeSet<u64>,
+        after: Option<EntryKey>,
+        last: Option<EntryKey>,
+    ) {
+        if self
+            .clients
+            .merge_page(key, entries, seen, after, last, self.router.index())
+        {
+            self.purge_handler().purge(key);
+        }
+    }
+
+    /// Adds the result of a read to a load, unless the read is stale.
+    fn update_load(
+        &mut self,
+        key: SessionKey,
+        turn: u16,
+        update: impl FnOnce(&mut Loading),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some(loading) = self.clients.loading(key, turn) {
+            update(loading);
+            self.continue_load(key, now, out);
+        }
     }
 }
 
@@ -309,23 +351,4 @@ fn ahead(id: PacketId, random: u64) -> PacketId {
         .ok()
         .and_then(PacketId::new)
         .expect("between 1 and 65,535")
-}
-
-impl Clients {
-    fn loading(&mut self, key: SessionKey, turn: u16) -> Option<&mut Loading> {
-        let disk = self.disk_of(key)?;
-        if disk.turn == turn {
-            disk.loading_mut()
-        } else {
-            None
-        }
-    }
-
-    /// Removes loaded in-flight entries from the on-disk counts.
-    fn uncount_loaded_inflight(&mut self, key: SessionKey, count: u64) {
-        let quota = self.store.quota_mut();
-        if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {
-            disk.loaded_inflight(count, quota);
-        }
-    }
 }

@@ -12,12 +12,13 @@ use store_model::{
 };
 use wire_message::{Instant, Message, Qos};
 
-use super::paging::READ_RETRY_DELAY;
-use crate::clients::TimerId;
-use crate::engine::Engine;
+use super::load::READ_RETRY_DELAY;
+use crate::clients::{Clients, TimerId};
+use crate::engine::publish::InternalPublishes;
 use crate::interface::DedupTag;
 use crate::key::InternalKey;
-use crate::persistence::{DurableWaiter, Reader, Watermarks};
+use crate::persistence::{DurableWaiter, Persistence, Reader, Watermarks};
+use crate::settings::ShardInfo;
 
 /// The deduplication state of an internal QoS 2 publish.
 #[derive(Clone, Debug)]
@@ -27,7 +28,14 @@ pub(crate) struct InternalDedup {
     receipts: Vec<StoredReceipt>,
 }
 
-impl Engine {
+/// Publishes stored wills and delayed messages.
+pub(crate) struct StoredPublisher<'a> {
+    pub(super) info: &'a ShardInfo,
+    pub(super) clients: &'a mut Clients,
+    pub(super) internal: &'a mut InternalPublishes,
+}
+
+impl StoredPublisher<'_> {
     /// Publishes a stored message, and removes `record` once all deliveries are durable.
     pub(crate) fn publish_stored(
         &mut self,
@@ -101,8 +109,8 @@ impl Engine {
         once.receipts = own;
         match has_all.then(|| self.internal.give_up(key)).flatten() {
             Some((once, gone)) => {
-                let gone = once.with_dedup_cleanup(gone, &Watermarks::NONE, self);
-                self.write_after(Watermarks::NONE, gone);
+                let gone = once.with_dedup_cleanup(gone, &Watermarks::NONE, &self.clients.store);
+                self.clients.write_after(Watermarks::NONE, gone);
             }
             None => self.internal.make_ready(key),
         }
@@ -111,10 +119,10 @@ impl Engine {
 
 impl InternalDedup {
     /// The dedup tag that accompanies the message.
-    pub(crate) fn dedup(&self, engine: &Engine, now: Instant) -> DedupTag {
+    pub(crate) fn dedup(&self, store: &Persistence, now: Instant) -> DedupTag {
         DedupTag {
             origin: self.origin(),
-            receipt: Receipt::only(engine.clients.store.clock().at(now)),
+            receipt: Receipt::only(store.clock().at(now)),
             earlier_records: self.receipts.clone(),
         }
     }
@@ -125,11 +133,11 @@ impl InternalDedup {
         self,
         mut gone: Vec<Operation>,
         waits: &Watermarks,
-        engine: &Engine,
+        store: &Persistence,
     ) -> Vec<Operation> {
         let origin = self.origin();
         let mut parts: Vec<Home> = self.receipts.iter().map(|one| one.key.part).collect();
-        parts.extend(engine.homes_of(waits));
+        parts.extend(store.homes_of(waits));
         parts.sort_unstable();
         parts.dedup();
         let receipts = parts.into_iter();

@@ -171,7 +171,7 @@ impl Engine {
                 self.clients.streams.unconfirmed += 1;
                 let id = self.rings.register(Request::Stream);
                 if owner == self.info.shard {
-                    self.begin_stored_barrier(owner, id);
+                    self.cluster.begin_stored_barrier(owner, id);
                 } else {
                     self.rings.push(owner, RingMessage::StoredBarrier(id), out);
                 }
@@ -270,7 +270,7 @@ impl Engine {
         for message in leader.take_dead_letters(now, &mut self.clients.store) {
             self.publish_dead_letter(partition, message);
         }
-        if self.clients.streams.unconfirmed > 0 || !self.serves_partition(partition) {
+        if self.clients.streams.unconfirmed > 0 || !self.cluster.serves_partition(partition) {
             return None;
         }
         let has_room = self.internal.has_room() && !self.clients.store.journal().is_overfull();
@@ -284,7 +284,7 @@ impl Engine {
                 body,
             };
             if to.channel.is_some() {
-                self.send_stream_frame(to.channel, &rpc);
+                self.cluster.send_stream_frame(to.channel, &rpc, &self.info);
             } else {
                 self.route_stream_rpc(None, rpc, out);
             }
@@ -295,7 +295,9 @@ impl Engine {
     /// Stores a message ahead of its deletion from the queue, until its subscribers have it.
     fn publish_dead_letter(&mut self, partition: Option<u16>, message: Arc<Message>) {
         if let Some(partition) = partition {
-            return self.dead_letter_to_outbox(partition, &message);
+            return self
+                .outbox_writer()
+                .dead_letter_to_outbox(partition, &message);
         }
         let key = self.clients.write_delayed(self.clients.now, &message);
         let removal = key.map(|it| Operation::DropDelayed {

@@ -78,7 +78,7 @@ impl Engine {
 
     /// Stops the readers of a session whose connection has ended.
     pub(crate) fn stop_readers(&mut self, key: SessionKey) {
-        for id in self.groups_of(key) {
+        for id in self.clients.groups_of(key) {
             self.stop_reader(key, id);
         }
     }

@@ -260,7 +260,8 @@ impl Engine {
             codes,
         };
         self.clients.counters.packets_suback_sent += 1;
-        self.send_when_durable(progress.connection, &Packet::Suback(suback), out);
+        self.clients
+            .send_when_durable(progress.connection, &Packet::Suback(suback), out);
     }
 
     fn after_subscribing(&mut self, session: SessionKey, item: &Item, properties: &[(&str, &str)]) {
@@ -304,7 +305,7 @@ impl Engine {
             let id = self.rings.register(Request::Interest(key));
             match (owner == self.info.shard, is_stored) {
                 (true, false) => self.barrier(AfterBarrier::Known(owner, id), now, out),
-                (true, true) => self.begin_stored_barrier(owner, id),
+                (true, true) => self.cluster.begin_stored_barrier(owner, id),
                 (false, false) => self.rings.push(owner, RingMessage::Barrier(id), out),
                 (false, true) => self.rings.push(owner, RingMessage::StoredBarrier(id), out),
             }

@@ -190,7 +190,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<(), NotRetained> {
-        let Some(restored_until) = self.replicas_restored_until() else {
+        let Some(restored_until) = self.cluster.replicas_restored_until() else {
             return Ok(());
         };
         if let Ok(filter) = TopicFilter::try_from(will.topic().as_str())
@@ -241,7 +241,7 @@ impl Engine {
     /// existed here.
     pub(crate) fn forget_retained(&mut self, topic: &TopicName, now: Instant) -> bool {
         let was_here = self.retained.messages.clear(topic.as_ref()).is_some();
-        if was_here || self.has_replica(topic) {
+        if was_here || self.cluster.has_replica(topic) {
             let nothing = MessageRef {
                 topic: topic.as_ref(),
                 payload: &[],

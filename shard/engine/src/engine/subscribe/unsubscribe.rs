@@ -61,7 +61,8 @@ impl Engine {
             properties,
             codes,
         };
-        self.send_when_durable(key, &Packet::Unsuback(unsuback), out);
+        self.clients
+            .send_when_durable(key, &Packet::Unsuback(unsuback), out);
         Step::Done
     }
 
@@ -164,7 +165,7 @@ impl Engine {
         };
         let (mark, index) = (session.mark, SessionIndex(key.index()));
         let presence = super::presence(online);
-        for id in self.groups_of(key) {
+        for id in self.clients.groups_of(key) {
             let group = id.group().expect("only shared subscriptions were taken");
             let members = self.router.index_mut().group_mut(group);
             let has_changed = members.set_online(index, online);

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use cluster_link::link::{Count, CountReply, Rpc};
 use wire_message::Instant;
 
-use super::{RETRY_INTERVAL, Stage};
-use crate::engine::Engine;
+use super::{Evacuator, RETRY_INTERVAL, Stage};
+use crate::engine::cluster::members::Members;
+use crate::engine::cluster::rpc::Outbox;
 use crate::interface::{Address, Outputs};
 
 /// How long to wait for replies. Without all of them this node's share is unknown, and rebalancing ends.
@@ -27,117 +28,72 @@ pub(super) struct ConnectionCount {
     there: u64,
 }
 
-impl Engine {
-    /// Requests the counts of all shards of this node, and of the nodes that accept clients.
-    pub(super) fn begin_count(&mut self, now: Instant, out: &mut Outputs) {
-        let connection_count = ConnectionCount {
-            number: now.as_nanos(),
-            since: now,
-            missing: self.count_peers(),
-            asked_at: now,
-            here: self.accepted_connections(),
-            there: 0,
-        };
-        if let Some(progress) = self.evacuation_progress() {
-            progress.stage = Stage::Counting(connection_count);
-        }
-        self.ask_counts(now, out);
-        self.end_count();
-    }
-
-    fn evacuation_stage(&mut self) -> Option<&mut Stage> {
-        Some(&mut self.evacuation_progress()?.stage)
-    }
-
-    fn count_peers(&self) -> BTreeSet<Address> {
-        let Some(members) = self.cluster.members.set() else {
-            return BTreeSet::new();
-        };
-        let others = self.cluster.members.others().into_iter();
-        let accepts_clients =
-            |to: &Address| to.node.is_none_or(|peer| members.accepts_clients(peer));
-        others.filter(accepts_clients).collect()
-    }
-
-    fn ask_counts(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(Stage::Counting(connection_count)) = self.evacuation_stage() else {
-            return;
-        };
-        connection_count.asked_at = now;
-        let number = connection_count.number;
-        for to in connection_count.missing.clone() {
-            self.send_rpc(to, Rpc::Count(Count { number }), now, out);
-        }
-    }
-
-    /// Repeats unanswered requests, except to nodes that no longer accept clients.
-    pub(super) fn count_again(&mut self, now: Instant, out: &mut Outputs) {
-        let accepting = self.count_peers();
-        let Some(progress) = self.evacuation_progress() else {
-            return;
-        };
-        let Stage::Counting(connection_count) = &mut progress.stage else {
-            return;
-        };
-        connection_count
-            .missing
-            .retain(|one| accepting.contains(one));
-        if !connection_count.missing.is_empty() && now.since(connection_count.since) >= TIMEOUT {
-            progress.stage = Stage::Done;
-            return;
-        }
-        if now.since(connection_count.asked_at) >= RETRY_INTERVAL {
-            self.ask_counts(now, out);
-        }
-        self.end_count();
-    }
-
-    /// Replies with this shard's connection count.
-    pub(crate) fn handle_count(
+impl Evacuator {
+    /// Starts a count, or repeats the unanswered requests of the running one. `own` is this shard's connection count.
+    pub(super) fn advance_count(
         &mut self,
-        from: Address,
-        count: &Count,
+        own: u64,
+        members: &Members,
+        outbox: &mut Outbox<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let reply = CountReply {
-            number: count.number,
-            connections: self.accepted_connections(),
-        };
-        self.send_rpc(from, Rpc::CountReply(reply), now, out);
+        let participants = participants(members);
+        if let Stage::Counting(count) = &mut self.stage {
+            count.missing.retain(|one| participants.contains(one));
+            if !count.missing.is_empty() && now.since(count.since) >= TIMEOUT {
+                self.stage = Stage::Done;
+                return;
+            }
+            if now.since(count.asked_at) >= RETRY_INTERVAL {
+                count.asked_at = now;
+                count.send_requests(outbox, out);
+            }
+        } else {
+            let count = ConnectionCount {
+                number: now.as_nanos(),
+                since: now,
+                missing: participants,
+                asked_at: now,
+                here: own,
+                there: 0,
+            };
+            count.send_requests(outbox, out);
+            self.stage = Stage::Counting(count);
+        }
+        self.finish_count(own, members);
     }
 
     /// Adds another shard's count.
-    pub(crate) fn handle_count_reply(&mut self, from: Address, reply: &CountReply) {
-        if let Some(Stage::Counting(connection_count)) = self.evacuation_stage()
-            && connection_count.number == reply.number
-            && connection_count.missing.remove(&from)
+    pub(super) fn add_count(
+        &mut self,
+        from: Address,
+        reply: &CountReply,
+        own: u64,
+        members: &Members,
+    ) {
+        if let Stage::Counting(count) = &mut self.stage
+            && count.number == reply.number
+            && count.missing.remove(&from)
         {
-            let side = if from.node.is_some() {
-                &mut connection_count.there
+            let sum = if from.node.is_some() {
+                &mut count.there
             } else {
-                &mut connection_count.here
+                &mut count.here
             };
-            *side = side.saturating_add(reply.connections);
-            self.end_count();
+            *sum = sum.saturating_add(reply.connections);
+            self.finish_count(own, members);
         }
     }
 
     /// Starts evicting this shard's part of the surplus, once all shards have replied.
-    fn end_count(&mut self) {
-        let mine = self.accepted_connections();
-        let Some(members) = self.cluster.members.set() else {
-            return;
-        };
-        let weights = members.weights();
-        let Some(progress) = self.cluster.evacuation.as_deref_mut() else {
-            return;
-        };
-        if let Stage::Counting(connection_count) = &progress.stage
-            && connection_count.missing.is_empty()
+    fn finish_count(&mut self, own: u64, members: &Members) {
+        if let Some(set) = members.set()
+            && let Stage::Counting(count) = &self.stage
+            && count.missing.is_empty()
         {
-            let surplus = surplus(connection_count.here, connection_count.there, weights);
-            progress.stage = match surplus * mine / connection_count.here.max(1) {
+            let surplus = surplus(count.here, count.there, set.weights());
+            self.stage = match surplus * own / count.here.max(1) {
                 0 => Stage::Done,
                 left => Stage::Evicting {
                     next: 0,
@@ -147,6 +103,28 @@ impl Engine {
             };
         }
     }
+}
+
+impl ConnectionCount {
+    fn send_requests(&self, outbox: &mut Outbox<'_>, out: &mut Outputs) {
+        let number = self.number;
+        for to in &self.missing {
+            outbox.send(*to, Rpc::Count(Count { number }), out);
+        }
+    }
+}
+
+/// The other shards of this node, and those of the nodes that accept clients.
+fn participants(members: &Members) -> BTreeSet<Address> {
+    let Some(set) = members.set() else {
+        return BTreeSet::new();
+    };
+    let accepts_clients = |to: &Address| to.node.is_none_or(|peer| set.accepts_clients(peer));
+    members
+        .others()
+        .into_iter()
+        .filter(accepts_clients)
+        .collect()
 }
 
 /// The connections above a node's share. A surplus below 2% is ignored, because the counts fluctuate.

@@ -2,19 +2,29 @@
 
 mod ack;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::link::Hello;
-use shard_topics::Pending;
+use shard_topics::{Epochs, Pending};
 use wire_message::{Instant, ShardId};
 
 use self::ack::Progress;
 use super::codec::DecodedPayload;
-use crate::engine::Engine;
-use crate::interface::{Outputs, PeerIncarnation, RingMessage};
+use crate::clients::Clients;
+use crate::interface::PeerIncarnation;
 use crate::key::InboundLinkKey;
 use crate::persistence::{DurableWaiter, Watermarks};
+use crate::settings::ShardInfo;
+
+/// The links on which this shard receives.
+#[derive(Debug)]
+pub(crate) struct InboundLinks {
+    links: BTreeMap<InboundLinkKey, InboundLink>,
+    shard: ShardId,
+    epochs: Arc<Epochs>,
+}
 
 /// The receiving end of a link: its frames in order. Bounded by the link's window.
 #[derive(Debug)]
@@ -28,7 +38,7 @@ pub(crate) struct InboundLink {
     pub(super) progress: Progress,
     /// The route of the first message, if it was asked for.
     pub(super) route: Option<Box<Pending>>,
-    /// Whether a call to [`Engine::run_inbound_link`] is pending.
+    /// Whether a call to `Engine::run_inbound_link` is pending.
     pub(super) is_busy: bool,
 }
 
@@ -40,88 +50,70 @@ pub(super) struct ReceivedFrame {
     pub(super) waits: Watermarks,
 }
 
-impl Engine {
-    /// Opens a link, or resets it for a new incarnation of its node. Frames that are already queued
-    /// are still delivered.
-    pub fn open_inbound_link(
-        &mut self,
-        partner: PeerIncarnation,
-        hello: &Hello,
-        out: &mut Outputs,
-    ) -> InboundLinkKey {
-        let key = InboundLinkKey {
-            peer: partner.peer,
-            shard: ShardId(hello.shard),
-        };
-        let inbound_link = self
-            .cluster
-            .inbound_links
-            .entry(key)
-            .or_insert_with(|| InboundLink {
-                partner,
-                arrivals: VecDeque::new(),
-                unsettled: VecDeque::new(),
-                settled: 0,
-                progress: Progress::new(0),
-                route: None,
-                is_busy: false,
-            });
-        inbound_link.partner = partner;
+impl InboundLinks {
+    pub(crate) fn new(info: &ShardInfo) -> Self {
+        Self {
+            links: BTreeMap::new(),
+            shard: info.shard,
+            epochs: Arc::clone(&info.epochs),
+        }
+    }
 
-        inbound_link.settled = hello.first.saturating_sub(1);
-        inbound_link.progress = Progress::new(inbound_link.settled);
-        inbound_link.unsettled.clear();
-        for arrival in &mut inbound_link.arrivals {
+    /// Adds a link, or resets its frame numbers for a new incarnation of its node.
+    pub(super) fn open(&mut self, key: InboundLinkKey, partner: PeerIncarnation, hello: &Hello) {
+        let link = self.links.entry(key).or_insert_with(|| InboundLink {
+            partner,
+            arrivals: VecDeque::new(),
+            unsettled: VecDeque::new(),
+            settled: 0,
+            progress: Progress::new(0),
+            route: None,
+            is_busy: false,
+        });
+        link.partner = partner;
+
+        link.settled = hello.first.saturating_sub(1);
+        link.progress = Progress::new(link.settled);
+        link.unsettled.clear();
+        for arrival in &mut link.arrivals {
             arrival.number = 0;
         }
-        self.register_node(partner, out);
-        // The node may have been asked before it had a link to answer on.
-        self.reopen_inbound_link(key, out);
-        key
     }
 
-    /// Continues a link on a new connection. Notifies all local shards, because the node could not
-    /// answer their requests in the meantime.
-    pub fn reopen_inbound_link(&mut self, key: InboundLinkKey, out: &mut Outputs) {
-        self.restart_replica_repair(key.peer);
-        let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
-        for shard in shards.filter(|shard| *shard != self.info.shard) {
-            self.rings.push(shard, RingMessage::NodeBack(key.peer), out);
-        }
+    #[inline]
+    pub(super) fn get_mut(&mut self, key: InboundLinkKey) -> Option<&mut InboundLink> {
+        self.links.get_mut(&key)
     }
 
-    /// The frame number to acknowledge: all messages up to it are delivered, and durable if
-    /// required. Frames with a lazy acknowledgement are included a few milliseconds later.
-    #[must_use]
-    pub fn settled_frames(&self, key: InboundLinkKey) -> u64 {
-        let inbound_link = self.cluster.inbound_links.get(&key);
-        inbound_link.map_or(0, |inbound_link| {
-            inbound_link.settled.min(inbound_link.progress.due)
-        })
+    /// The frame number to acknowledge on a link.
+    #[inline]
+    pub(super) fn acknowledged(&self, key: InboundLinkKey) -> u64 {
+        let link = self.links.get(&key);
+        link.map_or(0, |link| link.settled.min(link.progress.due))
     }
 
     /// Releases the delayed acknowledgements of all links.
     pub(crate) fn release_lazy_acks(&mut self) {
-        let inbound_links = self.cluster.inbound_links.values_mut();
-        inbound_links.for_each(|inbound_link| inbound_link.progress.release());
+        let inbound_links = self.links.values_mut();
+        inbound_links.for_each(|link| link.progress.release());
     }
 
     /// Settles the frames of a link whose watermarks are durable.
-    pub(crate) fn settle_frames(&mut self, key: InboundLinkKey) {
-        let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+    pub(crate) fn settle_frames(&mut self, key: InboundLinkKey, clients: &mut Clients) {
+        let Some(link) = self.links.get_mut(&key) else {
             return;
         };
-        while let Some((number, waits)) = inbound_link.unsettled.front() {
-            if let Some(unmet) = self.clients.store.unmet(waits) {
-                self.clients
+        while let Some((number, waits)) = link.unsettled.front() {
+            if let Some(unmet) = clients.store.unmet(waits) {
+                clients
                     .store
                     .register(unmet, DurableWaiter::InboundLink(key));
                 return;
             }
-            inbound_link.settled = *number;
-            inbound_link.unsettled.pop_front();
+            link.settled = *number;
+            link.unsettled.pop_front();
         }
-        self.mark_peer_drained(key.peer, self.clients.now);
+        self.mark_peer_drained(key.peer, clients.now);
     }
 
     /// Signals to the other shards that all frames from a node are settled here, if they are.
@@ -130,11 +122,9 @@ impl Engine {
             peer,
             shard: ShardId(shard),
         });
-        let mut inbound_links = self.cluster.inbound_links.range(first..=last);
-        if inbound_links.all(|(_, inbound_link)| {
-            inbound_link.arrivals.is_empty() && inbound_link.unsettled.is_empty()
-        }) {
-            self.info.epochs.set_heard(self.info.shard, peer, now);
+        let mut inbound_links = self.links.range(first..=last);
+        if inbound_links.all(|(_, link)| link.arrivals.is_empty() && link.unsettled.is_empty()) {
+            self.epochs.set_heard(self.shard, peer, now);
         }
     }
 
@@ -144,24 +134,25 @@ impl Engine {
         key: InboundLinkKey,
         number: u64,
         waits: Watermarks,
+        clients: &mut Clients,
     ) {
-        if waits.shards().any(|shard| shard == self.info.shard) {
-            self.clients.store.journal_mut().request_sync();
+        if waits.shards().any(|shard| shard == self.shard) {
+            clients.store.journal_mut().request_sync();
         }
-        let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+        let Some(link) = self.links.get_mut(&key) else {
             return;
         };
         if number == 0 {
             return;
         }
-        let is_first = inbound_link.unsettled.is_empty();
-        if is_first && self.clients.store.unmet(&waits).is_none() {
-            inbound_link.settled = number;
+        let is_first = link.unsettled.is_empty();
+        if is_first && clients.store.unmet(&waits).is_none() {
+            link.settled = number;
             return;
         }
-        inbound_link.unsettled.push_back((number, waits));
+        link.unsettled.push_back((number, waits));
         if is_first {
-            self.settle_frames(key);
+            self.settle_frames(key, clients);
         }
     }
 }

@@ -218,7 +218,7 @@ impl Engine {
         link.pushed += 1;
         link.room_known = link.room_known.saturating_sub(1);
         let is_reliable = entry.is_reliable();
-        let is_kept = self.stamp_entry(&mut entry);
+        let is_kept = self.cluster.stamp_entry(&mut entry);
         let has_room = is_reliable && link.sender.bytes() < NODE_BYTES_MAX;
         if link.is_away() && !has_room && !is_kept {
             return Placed::Dropped;

@@ -1,15 +1,15 @@
 //! Delivery of frames from other nodes to the sessions of this one.
 
-use cluster_link::link::{DeliveryTag, LinkError, Payload, Target};
+use cluster_link::link::{DeliveryTag, Hello, LinkError, Payload, Target};
 use shard_topics::Pending;
-use wire_message::{Instant, Qos};
+use wire_message::{Instant, Qos, ShardId};
 
 use super::codec::DecodedPayload;
 use super::inbound::ReceivedFrame;
 use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::engine::publish::{LocalScope, Routed};
-use crate::interface::{InterestUpdate, Outputs, PublishBatchRef, RingMessage};
+use crate::interface::{InterestUpdate, Outputs, PeerIncarnation, PublishBatchRef, RingMessage};
 use crate::key::InboundLinkKey;
 use crate::limits::FRAMES_PER_RUN_MAX;
 use crate::persistence::Watermarks;
@@ -41,13 +41,13 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<(), LinkError> {
-        let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+        let Some(link) = self.cluster.inbound_links.get_mut(key) else {
             return Ok(());
         };
-        let (partner, payload) = (inbound_link.partner, Payload::read(content)?);
+        let (partner, payload) = (link.partner, Payload::read(content)?);
         let has_ticks = self.cluster.members.is_joined();
         let is_lazy_ack = has_ticks && payload.as_ref().is_some_and(Payload::is_lazy_ack);
-        let progress = &mut inbound_link.progress;
+        let progress = &mut link.progress;
         progress.record(number, content.len(), is_lazy_ack);
         let decoded = match payload {
             Some(Payload::Interest(to, _) | Payload::Rpc(to, _)) if self.is_node(to) => {
@@ -84,15 +84,15 @@ impl Engine {
             }
             None => DecodedPayload::Nothing,
         };
-        if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
-            inbound_link.arrivals.push_back(ReceivedFrame {
+        if let Some(link) = self.cluster.inbound_links.get_mut(key) {
+            link.arrivals.push_back(ReceivedFrame {
                 number,
                 decoded,
                 waits: Watermarks::NONE,
             });
             let (shard, end) = (self.info.shard, Instant::from_nanos(u64::MAX));
             self.info.epochs.set_heard(shard, key.peer, end);
-            if !core::mem::replace(&mut inbound_link.is_busy, true) {
+            if !core::mem::replace(&mut link.is_busy, true) {
                 self.internal.wake(key);
             }
         }
@@ -110,8 +110,8 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<usize> {
         let mut done = 0;
-        let inbound_link = self.cluster.inbound_links.get(&key);
-        if inbound_link.is_some_and(|inbound_link| !inbound_link.arrivals.is_empty()) {
+        let link = self.cluster.inbound_links.get_mut(key);
+        if link.is_some_and(|link| !link.arrivals.is_empty()) {
             return Some(done);
         }
         self.clients.now = now;
@@ -120,8 +120,13 @@ impl Engine {
         if packets.parse(done).is_some() {
             return Some(done);
         }
-        self.mark_frame_routed(key, number, Watermarks::NONE);
-        self.mark_peer_drained(key.peer, now);
+        self.cluster.inbound_links.mark_frame_routed(
+            key,
+            number,
+            Watermarks::NONE,
+            &mut self.clients,
+        );
+        self.cluster.inbound_links.mark_peer_drained(key.peer, now);
         self.settle(now, out);
         None
     }
@@ -134,24 +139,29 @@ impl Engine {
         out: &mut Outputs,
     ) {
         for _ in 0..FRAMES_PER_RUN_MAX {
-            let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+            let Some(link) = self.cluster.inbound_links.get_mut(key) else {
                 return;
             };
-            let Some(mut arrival) = inbound_link.arrivals.pop_front() else {
-                inbound_link.is_busy = false;
-                self.mark_peer_drained(key.peer, now);
+            let Some(mut arrival) = link.arrivals.pop_front() else {
+                link.is_busy = false;
+                self.cluster.inbound_links.mark_peer_drained(key.peer, now);
                 return;
             };
-            let mut route = inbound_link.route.take();
+            let mut route = link.route.take();
             if self.deliver_frame(key, &mut arrival, &mut route, now, out) {
-                self.mark_frame_routed(key, arrival.number, arrival.waits);
+                self.cluster.inbound_links.mark_frame_routed(
+                    key,
+                    arrival.number,
+                    arrival.waits,
+                    &mut self.clients,
+                );
                 if self.budget.is_spent() {
                     break;
                 }
                 continue;
             }
-            if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
-                inbound_link.arrivals.push_front(arrival);
+            if let Some(link) = self.cluster.inbound_links.get_mut(key) {
+                link.arrivals.push_front(arrival);
             }
             return;
         }
@@ -160,8 +170,8 @@ impl Engine {
 
     /// Completes the route query for a link's first queued message.
     pub(crate) fn inbound_routed(&mut self, key: InboundLinkKey, route: Box<Pending>) {
-        if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
-            inbound_link.route = Some(route);
+        if let Some(link) = self.cluster.inbound_links.get_mut(key) {
+            link.route = Some(route);
             self.internal.wake(key);
         }
     }
@@ -275,7 +285,7 @@ impl Engine {
             Routed::Sent(any, more) => {
                 self.clients.count_from_node(any, 1);
                 match envelope.tag {
-                    Some(tag) => self.confirm_after(key, tag, more),
+                    Some(tag) => self.cluster.confirm_after(key, tag, more),
                     None => inbound.waits.join(&more),
                 }
                 true
@@ -290,6 +300,42 @@ impl Engine {
                 false
             }
         }
+    }
+
+    /// Opens a link, or resets it for a new incarnation of its node. Frames that are already queued
+    /// are still delivered.
+    pub fn open_inbound_link(
+        &mut self,
+        partner: PeerIncarnation,
+        hello: &Hello,
+        out: &mut Outputs,
+    ) -> InboundLinkKey {
+        let key = InboundLinkKey {
+            peer: partner.peer,
+            shard: ShardId(hello.shard),
+        };
+        self.cluster.inbound_links.open(key, partner, hello);
+        self.register_node(partner, out);
+        // The node may have been asked before it had a link to answer on.
+        self.reopen_inbound_link(key, out);
+        key
+    }
+
+    /// Continues a link on a new connection. Notifies all local shards, because the node could not
+    /// answer their requests in the meantime.
+    pub fn reopen_inbound_link(&mut self, key: InboundLinkKey, out: &mut Outputs) {
+        self.restart_replica_repair(key.peer);
+        let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
+        for shard in shards.filter(|shard| *shard != self.info.shard) {
+            self.rings.push(shard, RingMessage::NodeBack(key.peer), out);
+        }
+    }
+
+    /// The frame number to acknowledge: all messages up to it are delivered, and durable if
+    /// required. Frames with a lazy acknowledgement are included a few milliseconds later.
+    #[must_use]
+    pub fn settled_frames(&self, key: InboundLinkKey) -> u64 {
+        self.cluster.inbound_links.acknowledged(key)
     }
 }
 

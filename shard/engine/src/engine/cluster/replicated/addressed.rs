@@ -1,23 +1,29 @@
-//! Messages that are addressed to a partition instead of a topic. Each is applied once, on the partition's leader, in its sender's order.
+//! Messages that are addressed to a partition instead of a topic: delayed messages, buffer entries, and assignments to members of
+//! shared subscriptions. Each is applied once, on the partition's leader, in its sender's order.
 
 use std::sync::Arc;
 
-use cluster_link::link::{DeliveryTag, Purpose, Target};
+use cluster_link::link::{DeliveryTag, Picked, Purpose, Rpc, Target};
 use shard_replication::PartitionId;
-use store_model::UnixMillis;
-use wire_message::{Instant, Message, ShardId};
+use store_model::{Append, UnixMillis};
+use wire_message::{Instant, Message, Qos, ShardId};
 
+use super::assignment::{Assignment, split_header};
+use super::buffers::encode_entry;
+use super::forwarding::OutboxRecord;
 use super::readiness::Stage;
 use crate::engine::Engine;
-use crate::interface::Outputs;
+use crate::engine::cluster::Cluster;
+use crate::interface::{Address, GroupPick, Outputs};
 use crate::key::InboundLinkKey;
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
+use crate::rules::partition_of_key;
 
-impl Engine {
+impl Cluster {
     /// Whether an input may be accepted that sends to a partition. If not, it is resumed with those that wait for the store.
     pub(crate) fn admits_addressed(&mut self) -> bool {
-        let state = self.cluster.replication();
+        let state = self.replication();
         state
             .producer
             .admit(state.readiness.stage() == Stage::Routing)
@@ -25,12 +31,23 @@ impl Engine {
 
     /// Whether the unconfirmed messages are below their bound, for inputs that cannot wait.
     pub(crate) fn has_room_for_addressed(&self) -> bool {
-        self.cluster
-            .replicated
+        self.replicated
             .as_ref()
             .is_none_or(|it| it.producer.has_room())
     }
 
+    /// The local shard, or the node, that leads the target.
+    fn leader_shard(&self, target: Target) -> Option<ShardId> {
+        let (state, partition) = (self.replicated.as_ref()?, partition_of(target));
+        let node = state.store.map()?.partition(partition)?.leader?.member.node;
+        if node == state.settings.member.node {
+            return Some(partition.shard(self.members.own_shards()));
+        }
+        Some(self.members.node_shard(self.members.peer(node)?))
+    }
+}
+
+impl Engine {
     /// Sends a message to a partition as soon as that has a leader, and returns the watermark of its commit.
     pub(crate) fn send_to_partition(
         &mut self,
@@ -74,7 +91,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let to = self.leader_shard(tag.target);
+        let to = self.cluster.leader_shard(tag.target);
         let waits = to.and_then(|to| {
             self.transmit_to(to, &mut Envelope::shared(message, now), tag, now, out)
         });
@@ -82,16 +99,6 @@ impl Engine {
             self.cluster.replication().producer.mark_sent(&[], waits);
         }
         waits.is_some()
-    }
-
-    /// The local shard, or the node, that leads the target.
-    fn leader_shard(&self, target: Target) -> Option<ShardId> {
-        let (state, partition) = (self.cluster.replicated.as_ref()?, partition_of(target));
-        let node = state.store.map()?.partition(partition)?.leader?.member.node;
-        if node == state.settings.member.node {
-            return Some(partition.shard(self.info.shards));
-        }
-        Some(self.node_shard(self.cluster.members.peer(node)?))
     }
 
     /// Passes another node's message to the shard of its partition. Returns false if the link is blocked.
@@ -108,7 +115,7 @@ impl Engine {
             self.internal.block(link);
             return false;
         };
-        self.confirm_after(link, tag, waits);
+        self.cluster.confirm_after(link, tag, waits);
         true
     }
 
@@ -122,12 +129,142 @@ impl Engine {
         out: &mut Outputs,
     ) {
         match purpose {
-            Purpose::Buffer(order_key) => self.receive_entry(partition, order_key, message),
+            Purpose::Buffer(order_key) => self
+                .action_buffers()
+                .receive_entry(partition, order_key, message),
             Purpose::Delay(due) => {
                 self.accept_delayed(partition, UnixMillis(due), Arc::clone(message), now, out);
             }
             Purpose::Group => self.apply_assignments(partition, message, now, out),
         }
+    }
+
+    /// Redispatches a message whose picked member has left. Returns whether it is stored meanwhile.
+    pub(crate) fn redispatch_stored(&mut self, message: Arc<Message>, group: u64) -> bool {
+        if message.qos() != Qos::AtMostOnce
+            && self.cluster.is_replicated()
+            && self.clients.store.journal().can_write()
+        {
+            return self.redispatch_replicated(message, group);
+        }
+        self.redispatch(message, group, Vec::new());
+        false
+    }
+
+    /// Picks a member for each group, and tells the producer. Only an unreplicated member gets the message now.
+    pub(super) fn answer_offer(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        picks: &[GroupPick],
+        (from, position, number): (Address, u64, u64),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let is_expired = !picks.is_empty() && self.is_expired(envelope.message(), now);
+        self.budget.charge(picks.len());
+        for pick in picks {
+            let mut answer = Picked {
+                position,
+                number,
+                group: pick.hash,
+                is_done: is_expired,
+                member: None,
+            };
+            if !is_expired && let Some((id, member)) = self.pick_member(envelope.message(), *pick) {
+                answer.member = self.clients.describe_member(&member);
+                answer.is_done = answer.member.is_none()
+                    && self.deliver_to_member(envelope, pick.hash, (id, member), now, out);
+            }
+            self.send_rpc(from, Rpc::Picked(answer), now, out);
+        }
+    }
+
+    /// Delivers to the assigned members of this partition. All other assignments go to its outbox.
+    pub(super) fn apply_assignments(
+        &mut self,
+        partition: PartitionId,
+        message: &Message,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some((assignments, message)) = split_header(message) else {
+            return;
+        };
+        let mut envelope = Envelope::shared(&message, now);
+        if self.is_expired(envelope.message(), now) {
+            return;
+        }
+        for Assignment { group, member } in assignments {
+            if member.is_some_and(|it| it.partition != partition.0) {
+                self.outbox_writer()
+                    .write_for_group(partition.0, group, member, &message);
+            } else if let Some(found) =
+                member.and_then(|it| self.clients.find_member(self.router.index(), group, it))
+            {
+                self.deliver_to_member(&mut envelope, group, found, now, out);
+            } else {
+                self.clients.counters.delivery_redispatched += 1;
+                self.outbox_writer()
+                    .write_for_group(partition.0, group, None, &message);
+            }
+        }
+    }
+
+    /// Forwards an outbox record to the partition of its member.
+    pub(crate) fn send_assigned(
+        &mut self,
+        record: OutboxRecord,
+        message: Arc<Message>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Watermarks {
+        let identity = self.cluster.replication().identity_of(record.key.number);
+        let target = Target::Partition(record.target.unwrap_or_default(), Purpose::Group);
+        self.send_addressed(message, target, Some(identity), now, out)
+    }
+
+    /// Redispatches a pick that has found no member, and returns whether it is in an outbox.
+    ///
+    /// If this shard leads nothing, the member was clean, or else the node's stamp has changed and the producer picks again.
+    pub(crate) fn redispatch_replicated(&mut self, message: Arc<Message>, group: u64) -> bool {
+        let Some(partition) = self.cluster.replication().own_partition() else {
+            self.redispatch(message, group, Vec::new());
+            return false;
+        };
+        self.clients.counters.delivery_redispatched += 1;
+        self.outbox_writer()
+            .write_for_group(partition.0, group, None, &message);
+        true
+    }
+
+    /// Sends entries to their partitions, and returns what stands for their commits.
+    #[inline(never)]
+    pub(crate) fn send_entries(&mut self, appends: Vec<Append>, out: &mut Outputs) -> Watermarks {
+        let (mut waits, now) = (Watermarks::NONE, self.clients.now);
+        for append in appends {
+            if let Some(level) = self
+                .clients
+                .rules
+                .state
+                .set
+                .options
+                .levels
+                .get(&append.action)
+            {
+                level.refresh();
+            }
+            let partition = partition_of_key(
+                append.order_key,
+                self.cluster.replication().settings.partitions,
+            );
+            let (purpose, message) = (
+                Purpose::Buffer(append.order_key),
+                encode_entry(&append, now),
+            );
+            waits.join(&self.send_to_partition(partition, purpose, message, now, out));
+        }
+        self.action_buffers().update_rule_runner();
+        waits
     }
 }
 

@@ -7,32 +7,36 @@ mod terms;
 
 use std::sync::Arc;
 
-use cluster_link::link::Purpose;
 use shard_replication::PartitionId;
 use store_model::{Append, Number, Operation, Release, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
 
+use crate::clients::Clients;
+use crate::engine::cluster::Cluster;
+use crate::interface::Outputs;
+
 pub(super) use self::levels::Levels;
 pub(super) use self::terms::Terms;
-use crate::engine::Engine;
-use crate::interface::Outputs;
-use crate::persistence::Watermarks;
-use crate::rules::partition_of_key;
-
 /// The topic of a message that carries a buffer entry. It is never routed.
 const TOPIC: &str = "$buffer";
 
-impl Engine {
+/// Stores and removes the buffer entries of the partitions that this shard leads, and applies backpressure to rules.
+pub(crate) struct ActionBuffers<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) clients: &'a mut Clients,
+}
+
+impl ActionBuffers<'_> {
     /// Whether a client's message must be parked, because the outputs of the selected rules could not be sent on.
     pub(crate) fn waits_for_leaders(&mut self) -> bool {
         // A republished message may reach a buffer too.
-        (self.clients.rules.selects_buffer() || !self.has_room_for_addressed())
-            && !self.admits_addressed()
+        (self.clients.rules.selects_buffer() || !self.cluster.has_room_for_addressed())
+            && !self.cluster.admits_addressed()
     }
 
     /// A buffer that a message of the API or a delayed one may write to, while too much awaits the leaders.
     pub(crate) fn backlogged_buffer(&mut self, message: &MessageRef<'_>) -> Option<Arc<str>> {
-        let is_behind = self.cluster.is_replicated() && !self.has_room_for_addressed();
+        let is_behind = self.cluster.is_replicated() && !self.cluster.has_room_for_addressed();
         let rules = &mut self.clients.rules;
         if !is_behind || message.qos == Qos::AtMostOnce || !rules.select(message.topic) {
             return None;
@@ -42,33 +46,6 @@ impl Engine {
             .find_map(|it| Some(Arc::clone(&it.buffers().next()?.name)))
     }
 
-    /// Sends entries to their partitions, and returns what stands for their commits.
-    #[inline(never)]
-    pub(crate) fn send_entries(&mut self, appends: Vec<Append>, out: &mut Outputs) -> Watermarks {
-        let (mut waits, now) = (Watermarks::NONE, self.clients.now);
-        for append in appends {
-            if let Some(level) = self
-                .clients
-                .rules
-                .state
-                .set
-                .options
-                .levels
-                .get(&append.action)
-            {
-                level.refresh();
-            }
-            let partition = partition_of_key(
-                append.order_key,
-                self.cluster.replication().settings.partitions,
-            );
-            let (purpose, message) = (Purpose::Buffer(append.order_key), encode(&append, now));
-            waits.join(&self.send_to_partition(partition, purpose, message, now, out));
-        }
-        self.update_rule_runner();
-        waits
-    }
-
     /// Stores an entry that was sent to a loaded partition.
     pub(super) fn receive_entry(
         &mut self,
@@ -76,7 +53,7 @@ impl Engine {
         order_key: u64,
         message: &Message,
     ) {
-        match decode(order_key, message.payload()) {
+        match decode_entry(order_key, message.payload()) {
             Some(append) => self.store_entry(partition, append),
             None => self.clients.counters.messages_dropped += 1,
         }
@@ -113,7 +90,7 @@ impl Engine {
     }
 
     pub(super) fn update_rule_runner(&mut self) {
-        let is_behind = !self.has_room_for_addressed();
+        let is_behind = !self.cluster.has_room_for_addressed();
         let partitions = self.cluster.replication().settings.partitions;
         self.clients
             .rules
@@ -124,7 +101,7 @@ impl Engine {
 
     pub(super) fn exchange_levels(&mut self) {
         let (state, rules) = (self.cluster.replication(), &self.clients.rules.state.set);
-        if self.info.shard == ShardId(0)
+        if self.clients.here == ShardId(0)
             && let Some(map) = state.store.map()
         {
             state
@@ -134,7 +111,8 @@ impl Engine {
     }
 }
 
-fn encode(append: &Append, now: Instant) -> Arc<Message> {
+/// Wraps an entry in a message for its partition.
+pub(super) fn encode_entry(append: &Append, now: Instant) -> Arc<Message> {
     let parts = [
         &append.created.0.to_be_bytes()[..],
         append.action.as_bytes(),
@@ -156,7 +134,7 @@ fn encode(append: &Append, now: Instant) -> Arc<Message> {
     Arc::new(message.to_message())
 }
 
-fn decode(order_key: u64, payload: &[u8]) -> Option<Append> {
+fn decode_entry(order_key: u64, payload: &[u8]) -> Option<Append> {
     let (created, rest) = payload.split_first_chunk()?;
     let mut parts = rest.splitn(3, |byte| *byte == 0);
     Some(Append {

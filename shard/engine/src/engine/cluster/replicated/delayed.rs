@@ -74,9 +74,9 @@ impl Engine {
         let is_exempt = if is_acknowledged {
             !has_client
         } else {
-            self.has_room_for_addressed()
+            self.cluster.has_room_for_addressed()
         };
-        if !is_exempt && !self.admits_addressed() {
+        if !is_exempt && !self.cluster.admits_addressed() {
             return Err(DelayError::Unavailable);
         }
         Ok(self.send_to_partition(partition, Purpose::Delay(due.0), message, now, out))

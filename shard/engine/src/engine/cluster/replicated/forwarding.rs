@@ -1,4 +1,4 @@
-//! Writing QoS 2 messages and wills to the outbox, and forwarding them: the engine's side of `outbox.rs`.
+//! Writing QoS 2 messages and wills to the outbox, and forwarding them in the order that `outbox.rs` keeps.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,8 +13,9 @@ use wire_mqtt::PacketId;
 use super::Replicated;
 use super::assignment::split_header;
 use super::producer::outbox_id;
-use crate::engine::Engine;
-use crate::engine::publish::Scope;
+use crate::clients::Clients;
+use crate::engine::cluster::Cluster;
+use crate::engine::publish::{InternalPublishes, Scope};
 use crate::interface::Retaining;
 use crate::key::{InternalKey, SessionKey};
 use crate::persistence::{InboundQos2, Watermarks};
@@ -62,7 +63,14 @@ impl Replicated {
     }
 }
 
-impl Engine {
+/// Writes outbox records, and releases them as internal publishes once they are committed.
+pub(crate) struct OutboxWriter<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) clients: &'a mut Clients,
+    pub(super) internal: &'a mut InternalPublishes,
+}
+
+impl OutboxWriter<'_> {
     /// Whether a client's message must wait for the outbox.
     #[inline]
     pub(crate) fn waits_for_outbox(
@@ -92,7 +100,7 @@ impl Engine {
         let receipt = Operation::PutReceipt {
             origin: Origin { number, packet_id },
             part: Home::ALL,
-            receipt: Receipt::only(self.info.clock.at(self.clients.now)),
+            receipt: Receipt::only(self.clients.store.clock().at(self.clients.now)),
         };
         self.write_outbox(
             number.partition()?,
@@ -181,7 +189,6 @@ impl Engine {
     }
 
     pub(super) fn unload_outbox(&mut self, lost: &BTreeSet<PartitionId>) {
-        self.unload_delayed(lost);
         for item in self.cluster.replication().outbox.unload(lost) {
             self.internal.cancel(item);
         }

@@ -4,20 +4,19 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::{Picked, PickedMember, Purpose, Rpc, Target};
+use cluster_link::link::{Picked, PickedMember};
 use shard_replication::{PartitionId, PartitionMap};
-use shard_topics::{GroupId, GroupRoute, GroupShard, Member, Route};
+use shard_topics::{GroupId, GroupRoute, GroupShard, Index, Member, Route};
 use store_model::{Number, Operation};
-use wire_message::{Instant, Message};
+use wire_message::Message;
 
 use super::Replicated;
-use super::assignment::{Assignment, add_header, split_header};
-use super::forwarding::{GROUP_DUE, OutboxRecord};
-use crate::engine::Engine;
-use crate::interface::{Address, GroupPick, Outputs};
+use super::assignment::{Assignment, add_header};
+use super::forwarding::{GROUP_DUE, OutboxWriter};
+use crate::clients::Clients;
+use crate::engine::cluster::Cluster;
 use crate::key::SessionKey;
 use crate::persistence::Watermarks;
-use crate::routing::Envelope;
 
 impl Replicated {
     /// A partition that this shard leads and has loaded.
@@ -40,11 +39,11 @@ impl Replicated {
     }
 }
 
-impl Engine {
+impl Cluster {
     /// The members on nodes that are live in the producer's view, or `None` if that selects all or none.
     #[inline]
     pub(crate) fn live_members(&self, group: &GroupRoute) -> Option<GroupRoute> {
-        let view = self.cluster.replicated.as_ref()?.producer.view();
+        let view = self.replicated.as_ref()?.producer.view();
         group.within(|id| view.destination(id).is_some())
     }
 
@@ -52,8 +51,10 @@ impl Engine {
     pub(crate) fn add_missing_groups(&mut self, picked: &[u64], route: &mut Route) {
         for &hash in picked {
             if route.groups.iter().all(|it| it.hash != hash) {
-                let partition = self.cluster.replication().oldest_partition(|_| true);
-                let shard = partition.map_or(self.info.shard, |it| it.shard(self.info.shards));
+                let partition = self.replication().oldest_partition(|_| true);
+                let shard = partition.map_or(self.members.own_shard(), |it| {
+                    it.shard(self.members.own_shards())
+                });
                 route.groups.extend([GroupRoute {
                     group: Box::default(),
                     filter: Box::default(),
@@ -68,101 +69,12 @@ impl Engine {
         }
     }
 
-    /// Picks a member for each group, and tells the producer. Only an unreplicated member gets the message now.
-    pub(super) fn answer_offer(
-        &mut self,
-        envelope: &mut Envelope<'_>,
-        picks: &[GroupPick],
-        (from, position, number): (Address, u64, u64),
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let is_expired = !picks.is_empty() && self.is_expired(envelope.message(), now);
-        self.budget.charge(picks.len());
-        for pick in picks {
-            let mut answer = Picked {
-                position,
-                number,
-                group: pick.hash,
-                is_done: is_expired,
-                member: None,
-            };
-            if !is_expired && let Some((id, member)) = self.pick_member(envelope.message(), *pick) {
-                answer.member = self.describe_member(&member);
-                answer.is_done = answer.member.is_none()
-                    && self.deliver_to_member(envelope, pick.hash, (id, member), now, out);
-            }
-            self.send_rpc(from, Rpc::Picked(answer), now, out);
-        }
-    }
-
-    /// Returns `None` for an unreplicated member.
-    fn describe_member(&self, member: &Member) -> Option<PickedMember> {
-        let (_, session) = self.clients.sessions.at(member.session.0)?;
-        Some(PickedMember {
-            partition: session.number.partition()?,
-            session: member.session.0,
-            is_online: member.online,
-        })
-    }
-
     pub(crate) fn handle_picked(&mut self, answer: Picked) {
-        self.cluster.replication().producer.handle_picked(answer);
+        self.replication().producer.handle_picked(answer);
     }
+}
 
-    /// Delivers to the assigned members of this partition. All other assignments go to its outbox.
-    pub(super) fn apply_assignments(
-        &mut self,
-        partition: PartitionId,
-        message: &Message,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let Some((assignments, message)) = split_header(message) else {
-            return;
-        };
-        let mut envelope = Envelope::shared(&message, now);
-        if self.is_expired(envelope.message(), now) {
-            return;
-        }
-        for Assignment { group, member } in assignments {
-            if member.is_some_and(|it| it.partition != partition.0) {
-                self.write_for_group(partition.0, group, member, &message);
-            } else if let Some(found) = member.and_then(|it| self.find_member(group, it)) {
-                self.deliver_to_member(&mut envelope, group, found, now, out);
-            } else {
-                self.clients.counters.delivery_redispatched += 1;
-                self.write_for_group(partition.0, group, None, &message);
-            }
-        }
-    }
-
-    /// The picked member, unless it has left or disconnected. After a failover this may be another one of its partition.
-    fn find_member(&self, group: u64, picked: PickedMember) -> Option<(GroupId, Member)> {
-        let id = self.router.index().group_by_hash(group)?;
-        let group = self.router.index().group(id);
-        let member = group
-            .members()
-            .iter()
-            .find(|it| it.session.0 == picked.session)?;
-        let is_eligible = member.online || !picked.is_online && group.online() == 0;
-        (is_eligible && self.describe_member(member)?.partition == picked.partition)
-            .then_some((id, *member))
-    }
-
-    /// Forwards an outbox record to the partition of its member.
-    pub(crate) fn send_assigned(
-        &mut self,
-        record: OutboxRecord,
-        message: Arc<Message>,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Watermarks {
-        let identity = self.cluster.replication().identity_of(record.key.number);
-        let target = Target::Partition(record.target.unwrap_or_default(), Purpose::Group);
-        self.send_addressed(message, target, Some(identity), now, out)
-    }
-
+impl OutboxWriter<'_> {
     pub(super) fn write_for_group(
         &mut self,
         partition: u16,
@@ -172,19 +84,6 @@ impl Engine {
     ) {
         let message = add_header(&[Assignment { group, member }], message);
         self.write_outbox(partition, GROUP_DUE, &message, None);
-    }
-
-    /// Redispatches a pick that has found no member, and returns whether it is in an outbox.
-    ///
-    /// If this shard leads nothing, the member was clean, or else the node's stamp has changed and the producer picks again.
-    pub(crate) fn redispatch_replicated(&mut self, message: Arc<Message>, group: u64) -> bool {
-        let Some(partition) = self.cluster.replication().own_partition() else {
-            self.redispatch(message, group, Vec::new());
-            return false;
-        };
-        self.clients.counters.delivery_redispatched += 1;
-        self.write_for_group(partition.0, group, None, &message);
-        true
     }
 
     /// Moves the queue entry that `removal` deletes to its partition's outbox. Returns false if it is not replicated.
@@ -202,7 +101,7 @@ impl Engine {
         };
         self.clients.store.journal_mut().begin_atomic();
         self.write_for_group(partition, group, None, message);
-        self.write_after(Watermarks::NONE, removal.to_vec());
+        self.clients.write_after(Watermarks::NONE, removal.to_vec());
         self.clients.store.journal_mut().end_atomic();
         true
     }
@@ -210,12 +109,42 @@ impl Engine {
     /// Moves the deliveries that are offered to other members to the outbox, before their session is deleted.
     pub(crate) fn offers_to_outbox(&mut self, session: SessionKey) {
         if let Some(partition) = self.clients.stored(session).and_then(Number::partition)
-            && !self.groups_of(session).is_empty()
+            && !self.clients.groups_of(session).is_empty()
         {
             for (message, group) in self.internal.take_offers(session) {
                 self.clients.counters.delivery_redispatched += 1;
                 self.write_for_group(partition, group, None, &message);
             }
         }
+    }
+}
+
+impl Clients {
+    /// Returns `None` for an unreplicated member.
+    pub(super) fn describe_member(&self, member: &Member) -> Option<PickedMember> {
+        let (_, session) = self.sessions.at(member.session.0)?;
+        Some(PickedMember {
+            partition: session.number.partition()?,
+            session: member.session.0,
+            is_online: member.online,
+        })
+    }
+
+    /// The picked member, unless it has left or disconnected. After a failover this may be another one of its partition.
+    pub(super) fn find_member(
+        &self,
+        index: &Index,
+        group: u64,
+        picked: PickedMember,
+    ) -> Option<(GroupId, Member)> {
+        let id = index.group_by_hash(group)?;
+        let group = index.group(id);
+        let member = group
+            .members()
+            .iter()
+            .find(|it| it.session.0 == picked.session)?;
+        let is_eligible = member.online || !picked.is_online && group.online() == 0;
+        (is_eligible && self.describe_member(member)?.partition == picked.partition)
+            .then_some((id, *member))
     }
 }

@@ -6,14 +6,22 @@ mod spool;
 use std::collections::{BTreeMap, BTreeSet};
 
 use shard_replication::PartitionId;
-use store_model::{ImportItem, ImportRecord, Number, Operation, PutSequence, stream_name};
-use wire_message::{Instant, PublisherId};
+use shard_session::SessionExpiry;
+use shard_topics::SubscriptionId;
+use store_model::{
+    ImportItem, ImportRecord, ImportedSession, Number, Operation, PutSequence, PutSession,
+    PutSubscription, StoredSession, stream_name,
+};
+use wire_message::{FilterTarget, Instant, PublisherId};
+use wire_mqtt::UserProperties;
 
 use super::assignment::split_header;
 use super::forwarding::{FIRST_DUE, GROUP_DUE, PUBLISH_DUE};
 use super::limits::IMPORT_CHUNKS_MAX;
 use crate::engine::Engine;
+use crate::engine::events::text_of;
 use crate::interface::{AdminReply, ControlOutput, ControlRequestId, Outputs};
+use crate::key::SessionKey;
 
 /// The chunks that await the commit of a journal batch.
 #[derive(Debug, Default)]
@@ -146,23 +154,32 @@ impl Engine {
         out: &mut Outputs,
     ) {
         match record {
-            ImportRecord::Buffered(append) => self.store_entry(partition, *append),
+            ImportRecord::Buffered(append) => self.action_buffers().store_entry(partition, *append),
             ImportRecord::Entry(client, entry) => {
-                self.import_entry(&client, entry, *created, now, out);
+                self.clients
+                    .import_entry(&client, entry, *created, now, out);
             }
             ImportRecord::Group(group, message) => {
-                self.write_for_group(partition.0, group, None, &message);
+                self.outbox_writer()
+                    .write_for_group(partition.0, group, None, &message);
             }
             ImportRecord::Outbox(GROUP_DUE, message) => {
                 // Its member was picked under another map.
                 if let Some((assignments, message)) = split_header(&message) {
                     for one in assignments {
-                        self.write_for_group(partition.0, one.group, None, &message);
+                        self.outbox_writer().write_for_group(
+                            partition.0,
+                            one.group,
+                            None,
+                            &message,
+                        );
                     }
                 }
             }
             ImportRecord::Outbox(due, message) if due < FIRST_DUE => {
-                _ = self.write_outbox(partition.0, due, &message, None);
+                _ = self
+                    .outbox_writer()
+                    .write_outbox(partition.0, due, &message, None);
             }
             ImportRecord::Outbox(due, message) => self.store_delayed(partition, due, message, now),
             ImportRecord::Session(imported) => {
@@ -171,8 +188,18 @@ impl Engine {
             ImportRecord::Spooled(frame) => {
                 for (message, group) in spool::messages(&frame) {
                     match group {
-                        Some(group) => self.write_for_group(partition.0, group, None, &message),
-                        None => _ = self.write_outbox(partition.0, PUBLISH_DUE, &message, None),
+                        Some(group) => {
+                            self.outbox_writer()
+                                .write_for_group(partition.0, group, None, &message)
+                        }
+                        None => {
+                            _ = self.outbox_writer().write_outbox(
+                                partition.0,
+                                PUBLISH_DUE,
+                                &message,
+                                None,
+                            )
+                        }
                     }
                 }
             }
@@ -182,6 +209,128 @@ impl Engine {
                 if let Some(leader) = index.and_then(|index| leaders.at(index)) {
                     leader.import(id, record, &mut self.clients.store);
                 }
+            }
+        }
+    }
+
+    /// Returns the session's number if it is new.
+    pub(super) fn import_session(
+        &mut self,
+        partition: PartitionId,
+        imported: ImportedSession,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Number> {
+        if let Some((key, number)) = self.clients.find_stored(&imported.session.client) {
+            self.merge_session(key, number, &imported.session, now, out);
+            return None;
+        }
+        let leaders = &mut self.clients.streams.leaders;
+        if let Some(index) =
+            stream_name(imported.session.client.as_str()).and_then(|name| leaders.find(name))
+        {
+            // A stream that has never had a message gives way, so that the positions of imported readers stay valid.
+            let id = imported.session.stream.as_ref()?.id;
+            let session = leaders
+                .at(index)
+                .filter(|it| it.log.head.next == 0 && it.log.head.id != id)?
+                .log
+                .number;
+            self.clients.store.push(Operation::DropSession { session });
+            self.unload_stream(index, out);
+        }
+        self.revoke_claim(&imported.session.client, out);
+        let journal = self.clients.store.journal_mut();
+        let number = journal.take_number().in_partition(partition.0);
+        for operation in imported.operations(number, journal.numbers_mut(), self.info.clock.at(now))
+        {
+            journal.push(operation);
+        }
+        self.load_session(
+            &StoredSession {
+                number,
+                ..imported.session
+            },
+            now,
+            out,
+        );
+        Some(number)
+    }
+
+    /// Adds the subscriptions that another replica's older copy of a session has lacked.
+    pub(super) fn import_later_copy(
+        &mut self,
+        other: &StoredSession,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if other.number.partition().is_some()
+            && let Some((key, number)) = self.clients.find_stored(&other.client)
+            && self.clients.sessions.get(key).is_some_and(|it| it.unread)
+        {
+            self.merge_session(
+                key,
+                number,
+                &StoredSession {
+                    detached_at: None,
+                    ..other.clone()
+                },
+                now,
+                out,
+            );
+        }
+    }
+
+    /// The session whose client was connected last keeps its subscriptions. If the imported one was connected when its
+    /// node stopped, that is unknown, and both do.
+    fn merge_session(
+        &mut self,
+        key: SessionKey,
+        number: Number,
+        other: &StoredSession,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let detached_at = other.detached_at.map(|at| self.info.clock.instant(at));
+        let session = self.clients.sessions.get_mut(key);
+        let Some(session) = session.filter(|it| {
+            it.connection.is_none() && detached_at.is_none_or(|at| at > it.detached_at)
+        }) else {
+            return;
+        };
+        let (index, ids) = (self.router.index(), session.subscriptions.as_slice());
+        let mut obsolete: BTreeSet<_> = ids
+            .iter()
+            .map(|id| text_of(index.target(SubscriptionId::from_bits(*id))))
+            .collect();
+        if let Some(at) = detached_at {
+            (session.detached_at, session.expiry) = (at, SessionExpiry::of(other.expiry_s));
+            self.clients
+                .store
+                .push(Operation::PutSession(Box::new(PutSession {
+                    session: number,
+                    ..other.head()
+                })));
+            self.clients.arm_session(key, now);
+        }
+        let mut updates = Vec::new();
+        for one in &other.subscriptions {
+            if !obsolete.remove(&*one.filter) || detached_at.is_some() {
+                let put = PutSubscription {
+                    session: number,
+                    filter: one.filter.clone(),
+                    subscription: one.subscription,
+                };
+                self.clients
+                    .store
+                    .push(Operation::PutSubscription(Box::new(put)));
+                self.restore_subscription(key, one, &mut updates);
+            }
+        }
+        self.notify_owners(updates, out);
+        for filter in obsolete.iter().filter(|_| detached_at.is_some()) {
+            if let Ok(target) = FilterTarget::parse(filter) {
+                self.unsubscribe(key, target, UserProperties::default(), out);
             }
         }
     }

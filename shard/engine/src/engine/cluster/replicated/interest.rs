@@ -1,20 +1,18 @@
-//! Keeping the filters of stored sessions in force on all nodes: the engine's side of `readiness.rs`.
+//! Keeping the filters of stored sessions in force on all nodes: the status exchange for `readiness.rs`.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use cluster_link::Peer;
 use cluster_link::link::{Content, Rpc, Status};
 use shard_replication::{PartitionId, Stamp};
-use store_model::Number;
-use wire_message::{Instant, ShardId};
+use wire_message::ShardId;
 
-use super::readiness::Stage;
 use super::view::View;
-use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
+use crate::engine::cluster::interest::InterestSync;
 use crate::engine::cluster::rpc::Outbox;
 use crate::interface::{Address, Interested, Outputs, RequestId, RingMessage};
-use crate::key::SessionKey;
+use crate::persistence::Journal;
 use crate::routing::Router;
 
 /// Ended subscriptions whose removal is not committed, so that they may live on under another leader. Bounded by the journal.
@@ -27,6 +25,32 @@ pub(super) struct Withdrawals {
 impl Withdrawals {
     pub(super) fn is_idle(&self) -> bool {
         self.of_turn.is_empty() && self.by_batch.is_empty()
+    }
+
+    pub(super) fn push(&mut self, partition: PartitionId, interested: Interested) {
+        self.of_turn.push((partition, interested));
+    }
+
+    /// Takes the withdrawals of lost partitions.
+    pub(super) fn take_lost(&mut self, lost: &BTreeSet<PartitionId>) -> Vec<Interested> {
+        let of_turn = self.of_turn.extract_if(.., |(id, _)| lost.contains(id));
+        let mut ended: Vec<_> = of_turn.map(|(_, it)| it).collect();
+        for (batch, one) in core::mem::take(&mut self.by_batch) {
+            if lost.contains(&one.0) {
+                ended.push(one.1);
+            } else {
+                self.by_batch.push_back((batch, one));
+            }
+        }
+        ended
+    }
+
+    /// Assigns this turn's withdrawals to the last batch, and takes those that are committed.
+    pub(super) fn take_committed(&mut self, journal: &Journal) -> Vec<Interested> {
+        let Self { of_turn, by_batch } = self;
+        by_batch.extend(of_turn.drain(..).map(|it| (journal.written().0, it)));
+        let count = by_batch.partition_point(|(batch, _)| *batch <= journal.durable_through());
+        by_batch.drain(..count).map(|(_, (_, it))| it).collect()
     }
 }
 
@@ -42,71 +66,6 @@ impl Cluster {
                 .set_fallback(state.readiness.fallback());
         }
     }
-}
-
-impl Engine {
-    /// Withdraws the interest of an ended subscription, after the commit if it is replicated.
-    pub(crate) fn withdraw_ended(
-        &mut self,
-        session: SessionKey,
-        interested: Interested,
-        out: &mut Outputs,
-    ) {
-        if let Some(state) = &mut self.cluster.replicated
-            && let Some(partition) = self.clients.stored(session).and_then(Number::partition)
-        {
-            state
-                .withdrawals
-                .of_turn
-                .push((PartitionId(partition), interested));
-        } else {
-            self.interest_handler().withdraw(&interested, out);
-        }
-    }
-
-    /// Withdraws the interest of lost partitions at once, so that no member of theirs is picked here in the new epoch.
-    pub(super) fn withdraw_lost(&mut self, lost: &BTreeSet<PartitionId>, out: &mut Outputs) {
-        let Withdrawals { of_turn, by_batch } = &mut self.cluster.replication().withdrawals;
-        let mut ended: Vec<_> = of_turn
-            .extract_if(.., |(id, _)| lost.contains(id))
-            .collect();
-        for (batch, one) in core::mem::take(by_batch) {
-            if lost.contains(&one.0) {
-                ended.push(one);
-            } else {
-                by_batch.push_back((batch, one));
-            }
-        }
-        for (_, interested) in ended {
-            self.interest_handler().withdraw(&interested, out);
-        }
-    }
-
-    pub(super) fn withdraw_committed(&mut self, out: &mut Outputs) {
-        let Withdrawals { of_turn, by_batch } = &mut self.cluster.replication().withdrawals;
-        let journal = self.clients.store.journal();
-        by_batch.extend(of_turn.drain(..).map(|it| (journal.written().0, it)));
-        let count = by_batch.partition_point(|(batch, _)| *batch <= journal.durable_through());
-        for (_, (_, interested)) in by_batch.drain(..count).collect::<Vec<_>>() {
-            self.interest_handler().withdraw(&interested, out);
-        }
-    }
-
-    /// Notes the stamp of a node whose filters are about to change. A forgotten node has the default.
-    pub(crate) fn check_stamp(&mut self, peer: Peer, shard: ShardId, stamp: Stamp) {
-        let (node, from) = (
-            self.node_shard(peer),
-            Address {
-                node: Some(peer),
-                shard,
-            },
-        );
-        if let Some(state) = &mut self.cluster.replicated {
-            state.readiness.check_stamp(from, node, stamp);
-            self.cluster
-                .update_fallback(&mut self.router, self.info.shard);
-        }
-    }
 
     /// Stamps an interest update for another node. Returns whether the entry must be kept even if the link is full.
     pub(crate) fn stamp_entry(&mut self, entry: &mut RingMessage) -> bool {
@@ -116,11 +75,53 @@ impl Engine {
         let RingMessage::NodeInterest(update) = entry else {
             return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some_and(|it| it.sequence > 0));
         };
-        let stamp = self.cluster.replication().settings.generation.stamp();
+        let stamp = self.replication().settings.generation.stamp();
         let content = core::mem::replace(&mut update.content, Content::Status(Status::default()));
         let is_confirmation = matches!(content, Content::Confirm(_));
         update.content = Content::Stamped(stamp.0, Box::new(content));
         is_confirmation
+    }
+
+    /// Completes a local shard's request once all live nodes have the filters that this shard owns.
+    pub(crate) fn begin_stored_barrier(&mut self, from: ShardId, id: RequestId) {
+        self.replication().readiness.enqueue(from, id);
+    }
+
+    /// The current view, if there is work to do and this shard has loaded the partitions that it leads.
+    pub(super) fn view_to_advance(&self) -> Option<View> {
+        let state = self
+            .replicated
+            .as_ref()
+            .filter(|it| it.readiness.is_busy())?;
+        let (map, own) = (state.store.map()?, state.settings.member);
+        let mut here = map
+            .partitions()
+            .skip(self.members.own_shard().index())
+            .step_by(self.members.own_shards());
+        if here.any(|(id, it)| {
+            it.leader.is_some_and(|it| it.member == own) && !state.store.is_loaded(id)
+        }) {
+            return None;
+        }
+        View::new(map, own, &self.members)
+    }
+}
+
+impl InterestSync<'_> {
+    /// Notes the stamp of a node whose filters are about to change. A forgotten node has the default.
+    pub(crate) fn check_stamp(&mut self, peer: Peer, shard: ShardId, stamp: Stamp) {
+        let (node, from) = (
+            self.cluster.members.node_shard(peer),
+            Address {
+                node: Some(peer),
+                shard,
+            },
+        );
+        if let Some(state) = &mut self.cluster.replicated {
+            state.readiness.check_stamp(from, node, stamp);
+            let own = self.cluster.members.own_shard();
+            self.cluster.update_fallback(self.router, own);
+        }
     }
 
     /// Handles the status of another shard. Returns true if filters that it has announced are missing here.
@@ -150,7 +151,7 @@ impl Engine {
         false
     }
 
-    fn send_status(&mut self, to: Address, is_request: bool, out: &mut Outputs) {
+    pub(super) fn send_status(&mut self, to: Address, is_request: bool, out: &mut Outputs) {
         self.announce_interest(out);
         let position = to
             .node
@@ -168,69 +169,5 @@ impl Engine {
             Some(peer) => outbox.send_interest(peer, to.shard, Content::Status(status), out),
             None => outbox.send(to, Rpc::Status(status), out),
         }
-    }
-
-    /// Completes a local shard's request once all live nodes have the filters that this shard owns.
-    pub(crate) fn begin_stored_barrier(&mut self, from: ShardId, id: RequestId) {
-        self.cluster.replication().readiness.enqueue(from, id);
-    }
-
-    pub(crate) fn end_stored_barrier(&mut self, id: RequestId, now: Instant, out: &mut Outputs) {
-        let request = self.rings.requests_mut().take(id);
-        self.complete_request(request, now, out);
-    }
-
-    pub(super) fn advance_readiness(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(view) = self.view_to_advance() else {
-            return;
-        };
-        let readiness = &mut self.cluster.replication().readiness;
-        let before = readiness.stage();
-        readiness.advance(&view);
-        let begins_routing = before != Stage::Routing && readiness.stage() == Stage::Routing;
-        let (passed, recipients) = (readiness.take_passed(&view), readiness.recipients(&view));
-        self.cluster
-            .update_fallback(&mut self.router, self.info.shard);
-        for to in recipients {
-            self.send_status(to, true, out);
-        }
-        if begins_routing {
-            // Invalidates the routes of parked messages.
-            self.cluster.barriers.count_answered();
-            let state = self.cluster.replication();
-            state.producer.set_view(view);
-            state.claimant.restart_report();
-            self.reconcile_streams(out);
-            self.resume_unplaced(out);
-            self.backlog_handler().pull_all();
-        }
-        for (shard, id) in passed {
-            if shard == self.info.shard {
-                self.end_stored_barrier(id, now, out);
-            } else {
-                self.rings
-                    .push(shard, RingMessage::StoredBarrierPassed(id), out);
-            }
-        }
-    }
-
-    /// The current view, if there is work to do and this shard has loaded the partitions that it leads.
-    fn view_to_advance(&self) -> Option<View> {
-        let state = self
-            .cluster
-            .replicated
-            .as_ref()
-            .filter(|it| it.readiness.is_busy())?;
-        let (map, own) = (state.store.map()?, state.settings.member);
-        let mut here = map
-            .partitions()
-            .skip(self.info.shard.index())
-            .step_by(self.info.shards);
-        if here.any(|(id, it)| {
-            it.leader.is_some_and(|it| it.member == own) && !state.store.is_loaded(id)
-        }) {
-            return None;
-        }
-        View::new(map, own, &self.cluster.members)
     }
 }

@@ -1,16 +1,17 @@
-//! Following the partition map: loading and unloading sessions, and passing the journal through the replicas.
+//! Following the partition map: loading and unloading sessions with their interest, and passing the journal through the replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shard_replication::{ClaimTable, PartitionId, PartitionMap, StoreEvent, StoreRequest};
-use store_model::{Event, StoredSession};
+use store_model::{Event, Number, StoredSession};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
+use super::readiness::Stage;
 use crate::engine::Engine;
-use crate::interface::{Output, Outputs};
+use crate::interface::{Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
 
 impl Engine {
@@ -56,7 +57,8 @@ impl Engine {
             self.cluster.replication().claims = ClaimTable::default();
             self.unload_sessions(&lost, now, out);
             // After the sessions, whose redispatches this cancels too.
-            self.unload_outbox(&lost);
+            self.unload_delayed(&lost);
+            self.outbox_writer().unload_outbox(&lost);
             self.cluster.replication().imports.abandon(&lost, out);
             self.cluster.replication().buffer_terms.end(&lost, out);
             self.withdraw_lost(&lost, out);
@@ -123,7 +125,7 @@ impl Engine {
                         .begin(partition, number, out);
                     self.clients.cluster.filter_mut().load(partition.0, numbers);
                 }
-                StoreEvent::Outbox(records) => self.load_outbox(&records),
+                StoreEvent::Outbox(records) => self.outbox_writer().load_outbox(&records),
                 StoreEvent::Sessions(sessions) => {
                     for stored in &sessions {
                         self.load_session(stored, now, out);
@@ -206,7 +208,7 @@ impl Engine {
                 .clients
                 .cluster
                 .evacuation()
-                .filter(|_| !self.is_tunneled(connection));
+                .filter(|_| !self.cluster.is_tunneled(connection));
             let reason = terms.map_or(ReasonCode::UseAnotherServer, |terms| terms.reason);
             self.disconnect(connection, reason, now, out);
         }
@@ -234,6 +236,75 @@ impl Engine {
             state.isolated_since = Some(now);
             for key in self.hosted_sessions() {
                 self.disconnect_hosted(key, now, out);
+            }
+        }
+    }
+
+    /// Withdraws the interest of an ended subscription, after the commit if it is replicated.
+    pub(crate) fn withdraw_ended(
+        &mut self,
+        session: SessionKey,
+        interested: Interested,
+        out: &mut Outputs,
+    ) {
+        if let Some(state) = &mut self.cluster.replicated
+            && let Some(partition) = self.clients.stored(session).and_then(Number::partition)
+        {
+            state.withdrawals.push(PartitionId(partition), interested);
+        } else {
+            self.interest_handler().withdraw(&interested, out);
+        }
+    }
+
+    /// Withdraws the interest of lost partitions at once, so that no member of theirs is picked here in the new epoch.
+    pub(super) fn withdraw_lost(&mut self, lost: &BTreeSet<PartitionId>, out: &mut Outputs) {
+        for interested in self.cluster.replication().withdrawals.take_lost(lost) {
+            self.interest_handler().withdraw(&interested, out);
+        }
+    }
+
+    pub(super) fn withdraw_committed(&mut self, out: &mut Outputs) {
+        let withdrawals = &mut self.cluster.replication().withdrawals;
+        for interested in withdrawals.take_committed(self.clients.store.journal()) {
+            self.interest_handler().withdraw(&interested, out);
+        }
+    }
+
+    pub(crate) fn end_stored_barrier(&mut self, id: RequestId, now: Instant, out: &mut Outputs) {
+        let request = self.rings.requests_mut().take(id);
+        self.complete_request(request, now, out);
+    }
+
+    pub(super) fn advance_readiness(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(view) = self.cluster.view_to_advance() else {
+            return;
+        };
+        let readiness = &mut self.cluster.replication().readiness;
+        let before = readiness.stage();
+        readiness.advance(&view);
+        let begins_routing = before != Stage::Routing && readiness.stage() == Stage::Routing;
+        let (passed, recipients) = (readiness.take_passed(&view), readiness.recipients(&view));
+        self.cluster
+            .update_fallback(&mut self.router, self.info.shard);
+        for to in recipients {
+            self.interest_sync().send_status(to, true, out);
+        }
+        if begins_routing {
+            // Invalidates the routes of parked messages.
+            self.cluster.barriers.count_answered();
+            let state = self.cluster.replication();
+            state.producer.set_view(view);
+            state.claimant.restart_report();
+            self.reconcile_streams(out);
+            self.resume_unplaced(out);
+            self.backlog_handler().pull_all();
+        }
+        for (shard, id) in passed {
+            if shard == self.info.shard {
+                self.end_stored_barrier(id, now, out);
+            } else {
+                self.rings
+                    .push(shard, RingMessage::StoredBarrierPassed(id), out);
             }
         }
     }

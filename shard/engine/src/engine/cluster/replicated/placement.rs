@@ -1,11 +1,17 @@
-//! Decides where a CONNECT runs: on the accepting node if the session is clean, and otherwise on its partition's leader.
+//! Decides where a CONNECT runs, and acquires its client ID.
+//!
+//! A clean session runs on the accepting node, which claims the ID from its partition's leader. Any other runs on that leader.
 
-use shard_replication::{Endpoint, PartitionId};
+use core::ops::ControlFlow;
+
+use shard_replication::{Claim, ClaimMessage, Endpoint, PartitionId, Service};
 use store_model::{Number, Operation};
-use wire_message::{ClientId, ShardId};
+use wire_message::{ClientId, Instant, ShardId};
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
+use super::claimant::ClaimRequest;
+use super::limits::CLAIM_REPORTS_PER_TICK_MAX;
 use super::readiness::Stage;
 use crate::clients::Wait;
 use crate::engine::Engine;
@@ -47,7 +53,7 @@ impl Engine {
     ) -> Option<Step> {
         let (now, here) = (self.clients.now, self.info.shard);
         let (is_tunneled, is_authenticated) = (
-            self.is_tunneled(key),
+            self.cluster.is_tunneled(key),
             self.clients.granted_at(key).is_some(),
         );
         let state = self.cluster.replication();
@@ -123,7 +129,11 @@ impl Engine {
         client: &ClientId,
     ) {
         match self.clients.pending(key).and_then(|it| it.partition) {
-            None => self.attach_claim(session, client),
+            None => {
+                self.cluster
+                    .replication()
+                    .attach_claim(session, client, &mut self.clients);
+            }
             Some(partition) if self.clients.stored(session).is_none() => {
                 // A write without effect. CONNACK waits for its commit, so a deposed leader cannot deny that there is a session.
                 let session = Number(0).in_partition(partition.0);
@@ -133,11 +143,198 @@ impl Engine {
         }
     }
 
-    /// Puts the number of a new stored session into the partition of its CONNECT, if it has one.
-    pub(crate) fn session_number(&self, key: ConnectionKey, number: Number) -> Number {
-        let partition = self.clients.pending(key).and_then(|it| it.partition);
-        partition
-            .filter(|_| number != Number(0))
-            .map_or(number, |it| number.in_partition(it.0))
+    /// Returns true once the claim is granted or has timed out, and otherwise parks the CONNECT.
+    fn claim_client_id(
+        &mut self,
+        key: ConnectionKey,
+        client: &ClientId,
+        out: &mut Outputs,
+    ) -> bool {
+        let (now, hash) = (self.clients.now, self.clients.hash_of(client.as_str()));
+        let state = self.cluster.replication();
+        if state
+            .claimant
+            .request(hash)
+            .is_some_and(|it| it.connection == key)
+        {
+            return true;
+        }
+        let claim = state.claimant.new_claim(hash, self.info.clock.at(now));
+        let request = ClaimRequest {
+            claim,
+            client: client.clone(),
+            connection: key,
+            deadline: now + state.settings.session_wait,
+            is_granted: false,
+        };
+        if let Some(earlier) = state.claimant.insert(request) {
+            self.close_claimant(earlier.connection, out);
+        }
+        self.clients.park(key, Wait::Claimed);
+        self.send_to_leader(client, (claim, ClaimMessage::Request(client.clone())), out);
+        false
+    }
+
+    pub(crate) fn release_client_id(&mut self, client: &ClientId, number: u64, out: &mut Outputs) {
+        let claim = Claim {
+            client: self.clients.hash_of(client.as_str()),
+            number,
+        };
+        self.send_to_leader(client, (claim, ClaimMessage::Release), out);
+    }
+
+    /// Evicts a clean connection whose client connects to the leader.
+    pub(super) fn revoke_claim(&mut self, client: &ClientId, out: &mut Outputs) {
+        let hash = self.clients.hash_of(client.as_str());
+        if let Some((holder, claim)) = self.cluster.replication().claims.revoke(hash) {
+            self.send_claim_message(holder, (claim, ClaimMessage::Evicted), out);
+        }
+    }
+
+    pub(super) fn resume_deferred_claims(&mut self, now: Instant, out: &mut Outputs) {
+        while let Some(key) = self.cluster.replication().claimant.pop_due(now) {
+            self.clients.resume(key, Wait::Claimed, out);
+        }
+    }
+
+    pub(super) fn retry_claims(&mut self, now: Instant, out: &mut Outputs) {
+        for request in self.cluster.replication().claimant.requests() {
+            let ClaimRequest {
+                claim,
+                client,
+                connection,
+                ..
+            } = request;
+            if !self.clients.connections.contains(connection) {
+                self.cluster.replication().claimant.remove(claim.client);
+                self.release_client_id(&client, claim.number, out);
+            } else if now >= request.deadline {
+                self.clients.resume(connection, Wait::Claimed, out);
+            } else if !request.is_granted {
+                self.send_to_leader(&client, (claim, ClaimMessage::Request(client.clone())), out);
+            }
+        }
+    }
+
+    /// Continues to report the claims of this shard's sessions.
+    pub(super) fn report_claims(&mut self, out: &mut Outputs) {
+        for _ in 0..CLAIM_REPORTS_PER_TICK_MAX {
+            match self.cluster.replication().next_claim_report(&self.clients) {
+                ControlFlow::Break(()) => return,
+                ControlFlow::Continue(None) => {}
+                ControlFlow::Continue(Some((to, report))) => {
+                    self.send_claim_message(to, report, out)
+                }
+            }
+        }
+    }
+
+    fn send_to_leader(
+        &mut self,
+        client: &ClientId,
+        message: (Claim, ClaimMessage),
+        out: &mut Outputs,
+    ) {
+        let state = self.cluster.replication();
+        if let Some(leader) = state.leader(state.partition_of(client.as_str()), self.info.shard) {
+            self.send_claim_message(leader, message, out);
+        }
+    }
+
+    fn send_claim_message(
+        &mut self,
+        to: Endpoint,
+        (claim, message): (Claim, ClaimMessage),
+        out: &mut Outputs,
+    ) {
+        let state = self.cluster.replication();
+        if to == state.endpoint(self.info.shard) {
+            self.handle_claim_message(to, (claim, message), out);
+        } else {
+            state
+                .channels
+                .send(to, Service::Claim, |frame| message.encode(claim, frame));
+        }
+    }
+
+    pub(super) fn handle_claim_message(
+        &mut self,
+        from: Endpoint,
+        (claim, message): (Claim, ClaimMessage),
+        out: &mut Outputs,
+    ) {
+        let state = self.cluster.replication();
+        let (client, is_request) = match &message {
+            ClaimMessage::Request(client) => (client, true),
+            ClaimMessage::Report(client) => (client, false),
+            ClaimMessage::Release => return state.claims.release(from, claim),
+            ClaimMessage::Granted
+            | ClaimMessage::GrantedAfterEviction
+            | ClaimMessage::Hosted
+            | ClaimMessage::Evicted => {
+                return self.handle_claim_answer(from, claim, &message, out);
+            }
+        };
+        let messages = state.decide_claim(from, claim, client, is_request, &self.clients);
+        for (to, message) in messages.into_iter().flatten() {
+            self.send_claim_message(to, message, out);
+        }
+    }
+
+    fn handle_claim_answer(
+        &mut self,
+        from: Endpoint,
+        claim: Claim,
+        answer: &ClaimMessage,
+        out: &mut Outputs,
+    ) {
+        let state = self.cluster.replication();
+        let is_deferred = *answer == ClaimMessage::GrantedAfterEviction;
+        let is_granted = is_deferred || *answer == ClaimMessage::Granted;
+        let Some(request) = state
+            .claimant
+            .request(claim.client)
+            .filter(|it| it.claim == claim)
+        else {
+            let session = self.clients.find_hashed(claim.client);
+            let session =
+                session.filter(|key| self.clients.cluster.epoch(*key) == claim.number.max(1));
+            if !is_granted
+                && let Some(session) = session.and_then(|key| self.clients.sessions.get(key))
+            {
+                self.take_over(session.client.clone().as_str(), true, self.clients.now, out);
+            }
+            return;
+        };
+        let key = request.connection;
+        let partition = PartitionId::of(request.client.as_str(), state.settings.partitions);
+        let leader = state
+            .store
+            .map()
+            .and_then(|map| map.partition(partition)?.leader);
+        if leader.is_none_or(|it| it.member.node != from.node) {
+            // The request is repeated to the current leader.
+            return;
+        }
+        request.is_granted = is_granted;
+        if is_deferred {
+            return state.claimant.defer(claim, self.clients.now);
+        }
+        if !is_granted {
+            state.claimant.remove(claim.client);
+            if *answer == ClaimMessage::Evicted {
+                return self.close_claimant(key, out);
+            }
+            if let Some(connection) = self.clients.connections.get_mut(key) {
+                connection.pending_mut().partition = Some(partition);
+            }
+        }
+        self.clients.resume(key, Wait::Claimed, out);
+    }
+
+    fn close_claimant(&mut self, key: ConnectionKey, out: &mut Outputs) {
+        if self.clients.connections.contains(key) {
+            self.close(key, self.clients.now, out);
+        }
     }
 }

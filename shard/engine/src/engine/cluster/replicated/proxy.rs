@@ -14,20 +14,20 @@ mod leader;
 mod proxied;
 mod tunnels;
 
-use std::collections::{BTreeMap, BTreeSet};
+use core::net::SocketAddr;
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use shard_replication::{Channels, Endpoint, MalformedFrame, PartitionId};
-use wire_message::Instant;
-use wire_mqtt::ReasonCode;
+use shard_replication::Channels;
+use shard_session::StreamReport;
+use wire_mqtt::PacketId;
 
-use self::codec::{Frame, ListenerIdentity, Request, Response, Stream};
+use self::codec::{ListenerIdentity, Request};
 use self::devices::Devices;
-use self::proxied::Proxied;
-use self::tunnels::Tunnels;
+use self::proxied::{ClientState, Proxied, Stage};
+use self::tunnels::{Tunnel, Tunnels};
 use crate::clients::Clients;
-use crate::engine::Engine;
-use crate::interface::Outputs;
+use crate::engine::StreamInfo;
+use crate::engine::cluster::Cluster;
 use crate::key::ConnectionKey;
 use crate::settings::ListenerId;
 
@@ -41,55 +41,7 @@ pub(crate) struct Proxy {
     is_driving: bool,
 }
 
-impl Engine {
-    /// Turns the actions for tunneled connections into channel frames, and removes them from `out`.
-    /// Call it before performing any outputs.
-    #[inline]
-    pub fn divert_proxied(&mut self, out: &mut Outputs) {
-        if let Some((proxy, channels)) = self.proxy_mut() {
-            proxy.tunnels.divert(channels, out);
-        }
-    }
-
-    /// Handles a frame. One for a stream that has ended is ignored.
-    pub(crate) fn proxy_frame(
-        &mut self,
-        from: Endpoint,
-        mut frame: Bytes,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Result<(), MalformedFrame> {
-        let stream = Stream::decode(from, &mut frame)?;
-        let partitions = self.cluster.replication().settings.partitions;
-        match Frame::decode(&frame)? {
-            Frame::Request(Request::Open(open)) if open.partition.0 >= partitions => {
-                Err(MalformedFrame)
-            }
-            Frame::Response(Response::Redirect(to)) if to.0 >= partitions => Err(MalformedFrame),
-            Frame::Request(request) => self.handle_proxy_request(stream, request, now, out),
-            Frame::Response(response) => self.handle_proxy_response(stream, response, now, out),
-        }
-    }
-
-    /// Ends all streams of a channel, in both directions.
-    pub(crate) fn proxy_channel_closed(&mut self, to: Endpoint, now: Instant, out: &mut Outputs) {
-        self.end_proxied_to(|it| it.leader == to, now, out);
-        let tunneled = self.proxy().map(|proxy| proxy.tunnels.of_channel(to));
-        for key in tunneled.unwrap_or_default() {
-            self.end_tunneled(key, now, out);
-        }
-    }
-
-    /// Ends the connections that this shard proxies to the former leaders of partitions.
-    pub(crate) fn proxy_leaders_deposed(
-        &mut self,
-        moved: &BTreeSet<PartitionId>,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        self.end_proxied_to(|it| moved.contains(&it.partition), now, out);
-    }
-
+impl Cluster {
     /// Reports the end of a connection to its leader, if it was proxied.
     #[inline]
     pub(crate) fn forget_proxied(&mut self, key: ConnectionKey) {
@@ -111,30 +63,111 @@ impl Engine {
         self.proxy().map_or(0, |proxy| proxy.tunnels.len())
     }
 
-    fn end_proxied_to(
-        &mut self,
-        is_lost: impl Fn(&Proxied) -> bool,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let Some(proxy) = self.proxy() else { return };
-        let lost = proxy.proxied.iter().filter(|(_, it)| is_lost(it));
-        let lost: Vec<_> = lost.map(|(key, _)| *key).collect();
-        for key in lost {
-            // Server unavailable is not valid in DISCONNECT.
-            self.end_proxied(key, ReasonCode::ServerBusy, now, out);
-        }
-    }
-
     #[inline]
     fn proxy(&self) -> Option<&Proxy> {
-        Some(&self.cluster.replicated.as_deref()?.proxy)
+        Some(&self.replicated.as_deref()?.proxy)
     }
 
     #[inline]
     fn proxy_mut(&mut self) -> Option<(&mut Proxy, &mut Channels)> {
-        let replicated = self.cluster.replicated.as_deref_mut()?;
+        let replicated = self.replicated.as_deref_mut()?;
         Some((&mut replicated.proxy, &mut replicated.channels))
+    }
+
+    /// Whether the connection's session runs on another node.
+    #[inline]
+    pub(crate) fn is_proxied(&self, key: ConnectionKey) -> bool {
+        self.proxied(key).is_some()
+    }
+
+    /// The proxied gateway connections whose leader has accepted this client ID.
+    pub(crate) fn proxied_devices(&self, client: &str) -> Vec<ConnectionKey> {
+        let keys = self
+            .proxy()
+            .into_iter()
+            .flat_map(|it| it.devices.find(client))
+            .copied();
+        keys.filter(|key| {
+            self.proxied(*key)
+                .is_some_and(|it| it.client == ClientState::Connected)
+        })
+        .collect()
+    }
+
+    /// Whether a proxied connection waits for the leader to consume its CONNECT.
+    pub(crate) fn is_proxy_opening(&self, key: ConnectionKey) -> bool {
+        self.proxied(key)
+            .is_some_and(|it| it.stage == Stage::Opening)
+    }
+
+    pub(crate) fn forward_activity(&mut self, key: ConnectionKey) {
+        self.tell_leader(key, &Request::Activity);
+    }
+
+    pub(crate) fn forward_move(&mut self, key: ConnectionKey, peer: SocketAddr) -> bool {
+        self.tell_leader(key, &Request::Moved(peer))
+    }
+
+    pub(crate) fn forward_aside(&mut self, key: ConnectionKey, aside: &StreamReport) {
+        self.tell_leader(key, &Request::StreamReport(Box::new(aside.clone())));
+    }
+
+    pub(crate) fn forward_recall(&mut self, key: ConnectionKey, id: PacketId) -> bool {
+        self.tell_leader(key, &Request::Recall(id))
+    }
+
+    pub(crate) fn forward_stream_lost(&mut self, key: ConnectionKey, deliveries: &[PacketId]) {
+        self.tell_leader(key, &Request::StreamLost(deliveries.to_vec()));
+    }
+
+    /// `Engine::enable_multi_stream` for a proxied connection.
+    pub(crate) fn proxied_stream_info(&self, key: ConnectionKey) -> Option<StreamInfo> {
+        let proxied = self.proxied(key)?;
+        let info = proxied.multi_stream.as_ref()?.info;
+        (proxied.client == ClientState::Connected).then_some(info)
+    }
+
+    /// `Engine::awaits` for a proxied connection.
+    pub(crate) fn proxied_awaits(&self, key: ConnectionKey, id: PacketId) -> bool {
+        let multi_stream = self.proxied(key).and_then(|it| it.multi_stream.as_ref());
+        multi_stream.is_some_and(|it| it.awaited.contains(&id))
+    }
+
+    /// Sends a request on the connection's stream. False if it is not proxied.
+    fn tell_leader(&mut self, key: ConnectionKey, request: &Request<'_>) -> bool {
+        let Some((proxied, channels)) = self.proxied_mut(key) else {
+            return false;
+        };
+        proxied.stream(key).request(request, channels);
+        true
+    }
+
+    #[inline]
+    fn proxied(&self, key: ConnectionKey) -> Option<&Proxied> {
+        self.proxy()?.proxied.get(&key)
+    }
+
+    fn proxied_mut(&mut self, key: ConnectionKey) -> Option<(&mut Proxied, &mut Channels)> {
+        let (proxy, channels) = self.proxy_mut()?;
+        Some((proxy.proxied.get_mut(&key)?, channels))
+    }
+
+    /// Whether the connection came through a channel.
+    #[inline]
+    pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
+        self.proxy()
+            .is_some_and(|proxy| proxy.tunnels.contains(key))
+    }
+
+    /// Whether `Engine::run_proxy` has something to do.
+    pub(crate) fn has_proxy_work(&self) -> bool {
+        self.proxy()
+            .is_some_and(|proxy| !proxy.tunnels.ready.is_empty())
+    }
+
+    fn tunnel_mut(&mut self, key: ConnectionKey) -> Option<(&mut Tunnel, &mut Channels)> {
+        let (proxy, channels) = self.proxy_mut()?;
+        Some((proxy.tunnels.get_mut(key)?, channels))
     }
 }
 

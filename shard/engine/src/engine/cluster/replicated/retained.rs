@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use cluster_link::link::{self, BarrierAck, Rpc};
+use cluster_link::link;
+use cluster_link::link::{BarrierAck, Rpc};
 use shard_replication::{
     Channels, Endpoint, MalformedFrame, Member, PartitionId, PartitionMap, ReplicatedStore, Service,
 };
@@ -13,10 +14,9 @@ use store_model::Sequence;
 use wire_message::{Instant, Message, Qos};
 
 use super::limits::{RETAINED_UNSYNCED_BYTES_MAX, RETAINED_UNSYNCED_MAX};
-use crate::engine::Engine;
+use crate::engine::cluster::Cluster;
 use crate::engine::cluster::retained::Replicas;
-use crate::key::{ConnectionKey, SessionKey};
-use crate::persistence::{DurableWaiter, Journal, Watermarks};
+use crate::persistence::Journal;
 
 /// This shard's writes without a second copy. Bounded by the journal, whose batches they hold.
 #[derive(Debug, Default)]
@@ -144,14 +144,14 @@ impl CopyAnswers {
     }
 }
 
-impl Engine {
+impl Cluster {
     /// Requests a second copy of a retained message that has just been written, if it needs one.
     #[inline]
-    pub(crate) fn copy_retained(&mut self, message: &Arc<Message>) {
-        if let Some(state) = &mut self.cluster.replicated
+    pub(crate) fn copy_retained(&mut self, message: &Arc<Message>, journal: &Journal) {
+        if let Some(state) = &mut self.replicated
             && message.qos() != Qos::AtMostOnce
         {
-            let (requests, journal) = (&mut state.copy_requests, self.clients.store.journal());
+            let requests = &mut state.copy_requests;
             requests.last += 1;
             requests
                 .by_number
@@ -159,35 +159,13 @@ impl Engine {
         }
     }
 
-    /// Whether a retained PUBLISH must be parked before it enters the outbox: a later leader would acknowledge its repetition
-    /// without retaining it.
-    #[inline]
-    pub(crate) fn awaits_retained_copy(
-        &mut self,
-        (key, session): (ConnectionKey, SessionKey),
-        qos: Qos,
-        retained: &Watermarks,
-    ) -> bool {
-        if self.cluster.is_replicated()
-            && qos == Qos::ExactlyOnce
-            && self.clients.stored(session).is_some()
-            && self.clients.is_strict(key)
-            && let Some(unmet) = self.clients.store.unmet(retained)
-        {
-            self.clients.store.journal_mut().request_sync();
-            self.clients.store.register(unmet, DurableWaiter::Parked);
-            return true;
-        }
-        false
-    }
-
+    /// Handles a request or its answer. Returns the replicas to apply.
     pub(super) fn retained_frame(
         &mut self,
         from: Endpoint,
         frame: &[u8],
-        now: Instant,
-    ) -> Result<(), MalformedFrame> {
-        let state = self.cluster.replication();
+    ) -> Result<Vec<link::Replica>, MalformedFrame> {
+        let state = self.replication();
         match Rpc::read(frame) {
             Ok(Some(Rpc::BarrierAck(answer))) => {
                 state.copy_requests.by_number.remove(&answer.number);
@@ -203,22 +181,20 @@ impl Engine {
                         bytes: frame.len(),
                         batch: None,
                     });
-                    for replica in &request.replicas {
-                        self.replicate(now, |it| it.apply(replica));
-                    }
+                    return Ok(request.replicas);
                 }
             }
             Ok(_) | Err(_) => return Err(MalformedFrame),
         }
-        Ok(())
+        Ok(Vec::new())
     }
 
     /// Sends the turn's requests, and holds their batches. Call it before the store gets those.
     pub(super) fn request_copies(&mut self, now: Instant) {
-        let Some(state) = self.cluster.replicated.as_deref_mut() else {
+        let Some(state) = self.replicated.as_deref_mut() else {
             return;
         };
-        if let Some((map, replicas)) = state.store.map().zip(self.cluster.replicas.as_deref()) {
+        if let Some((map, replicas)) = state.store.map().zip(self.replicas.as_deref()) {
             state.copy_requests.send(
                 (map, state.settings.member),
                 replicas,

@@ -12,6 +12,7 @@ use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
 use super::producer::CONFIRMED;
 use super::readiness::Stage;
 use crate::engine::Engine;
+use crate::engine::cluster::Cluster;
 use crate::engine::cluster::rpc::Outbox;
 use crate::engine::publish::{Routed, Scope};
 use crate::interface::{Address, GroupPick, Outputs};
@@ -43,6 +44,33 @@ impl<'a> Targets<'a> {
             plain,
             storing,
             picks,
+        }
+    }
+}
+
+impl Cluster {
+    pub(crate) fn retransmission_routed(&mut self, route: PinnedRoute) {
+        self.replication().producer.set_route(Some(route));
+    }
+
+    /// Confirms a transmission from another node once `waits` is committed.
+    pub(crate) fn confirm_after(
+        &mut self,
+        link: InboundLinkKey,
+        tag: DeliveryTag,
+        waits: Watermarks,
+    ) {
+        if let Some(state) = &mut self.replicated
+            && tag.sequence > 0
+        {
+            state.confirmations.push(link, tag, waits);
+        }
+    }
+
+    pub(crate) fn handle_confirmation(&mut self, from: Peer, stamp: Stamp, tag: DeliveryTag) {
+        let node = self.members.node_shard(from);
+        if let Some(state) = &mut self.replicated {
+            state.producer.handle_confirmation(node, stamp, tag);
         }
     }
 }
@@ -269,31 +297,6 @@ impl Engine {
         self.cluster.replication().producer.set_route(None);
         self.query_route(&topic.to_owned(), RouteWaiter::Retransmission, true, out);
         None
-    }
-
-    pub(crate) fn retransmission_routed(&mut self, route: PinnedRoute) {
-        self.cluster.replication().producer.set_route(Some(route));
-    }
-
-    /// Confirms a transmission from another node once `waits` is committed.
-    pub(crate) fn confirm_after(
-        &mut self,
-        link: InboundLinkKey,
-        tag: DeliveryTag,
-        waits: Watermarks,
-    ) {
-        if let Some(state) = &mut self.cluster.replicated
-            && tag.sequence > 0
-        {
-            state.confirmations.push(link, tag, waits);
-        }
-    }
-
-    pub(crate) fn handle_confirmation(&mut self, from: Peer, stamp: Stamp, tag: DeliveryTag) {
-        let node = self.node_shard(from);
-        if let Some(state) = &mut self.cluster.replicated {
-            state.producer.handle_confirmation(node, stamp, tag);
-        }
     }
 
     /// Reports this turn's commits to other nodes, and acknowledges the messages that are committed everywhere.

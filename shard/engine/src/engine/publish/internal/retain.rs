@@ -81,10 +81,14 @@ impl Engine {
             Err(NotRetained::Superseded) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match item.once {
-                        Some(once) => once.with_dedup_cleanup(item.after, &Watermarks::NONE, self),
+                        Some(once) => once.with_dedup_cleanup(
+                            item.after,
+                            &Watermarks::NONE,
+                            &self.clients.store,
+                        ),
                         None => item.after,
                     };
-                    self.write_after(Watermarks::NONE, after);
+                    self.clients.write_after(Watermarks::NONE, after);
                 }
                 return false;
             }

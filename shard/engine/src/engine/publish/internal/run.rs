@@ -35,7 +35,7 @@ impl Engine {
                 Ready::Item(key) => {
                     self.run_item(key, now, out);
                     if self.clients.cluster.has_outbox() {
-                        self.advance_outbox();
+                        self.outbox_writer().advance_outbox();
                     }
                 }
             }
@@ -89,14 +89,18 @@ impl Engine {
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
         let once = self.internal.once(key).cloned();
-        envelope.dedup = once.as_ref().map(|once| Box::new(once.dedup(self, now)));
+        envelope.dedup = once
+            .as_ref()
+            .map(|once| Box::new(once.dedup(&self.clients.store, now)));
         // The removal of the old copy must be in the same batch as the new one.
         self.clients.store.journal_mut().begin();
         match self.route(&mut envelope, route.as_deref(), scope, now, out) {
             Routed::Sent(any, mut waits) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match once {
-                        Some(once) => once.with_dedup_cleanup(item.after, &waits, self),
+                        Some(once) => {
+                            once.with_dedup_cleanup(item.after, &waits, &self.clients.store)
+                        }
                         None => item.after,
                     };
                     waits.join(&item.waits);
@@ -111,7 +115,7 @@ impl Engine {
                             ((envelope.message(), item.author), (item.job, after));
                         self.tap_internal(message, (any, waits), sequel, now, out);
                     } else {
-                        self.write_after(waits, after);
+                        self.clients.write_after(waits, after);
                     }
                 }
                 self.note_published(envelope.message(), any);
@@ -139,11 +143,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if !self.admits_addressed() {
+        if !self.cluster.admits_addressed() {
             self.internal.blocked.push(Ready::Item(key));
         } else if let Some(item) = self.internal.finish(key) {
             let waits = self.send_assigned(record, message, now, out);
-            self.write_after(waits, item.after);
+            self.clients.write_after(waits, item.after);
         }
     }
 
@@ -192,7 +196,7 @@ impl Engine {
         let after = is_wanted.then(|| self.clients.take_for_redispatch(&offer, &message));
         if let Some(after) = after.flatten() {
             self.clients.counters.delivery_redispatched += 1;
-            if !self.move_to_outbox(&message, group, &after)
+            if !self.outbox_writer().move_to_outbox(&message, group, &after)
                 && let Some(item) = self.internal.items.get_mut(key)
             {
                 item.after = after;

@@ -46,7 +46,7 @@ impl Engine {
             }
         };
         let routed = route.map_or(Routed::Unknown, |mut route| {
-            self.add_missing_groups(near.groups, &mut route);
+            self.cluster.add_missing_groups(near.groups, &mut route);
             self.send_on_route(envelope, &route, &matches, Scope::All, now, out)
         });
         self.router.return_matches(matches);

@@ -126,7 +126,7 @@ impl Engine {
                 self.inbound_routed(key, Box::new(held.pending.clone()));
             }
             RouteWaiter::Internal(key) => self.item_routed(key, Box::new(held.clone())),
-            RouteWaiter::Retransmission => self.retransmission_routed(held.clone()),
+            RouteWaiter::Retransmission => self.cluster.retransmission_routed(held.clone()),
         }
     }
 }

@@ -1,20 +1,19 @@
 //! The engine's handling of proxied connections, on the shard that has their transport.
 
-use core::net::SocketAddr;
+use std::collections::BTreeSet;
 
-use shard_replication::{Channels, Endpoint, MalformedFrame, PartitionId};
-use shard_session::StreamReport;
+use shard_replication::{Endpoint, MalformedFrame, PartitionId};
 use wire_message::{ClientId, Instant};
-use wire_mqtt::{Frame, PacketId, PacketType, ReasonCode, frame};
+use wire_mqtt::{Frame, PacketType, ReasonCode, frame};
 
 use super::codec::{Open, Request, Response, Stream};
 use super::listener_identity;
 use super::proxied::{ClientState, MultiStream, Proxied, Stage};
 use crate::access::TransportInfo;
 use crate::clients::{Clients, Wait};
+use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::engine::shutdown::Stopping;
-use crate::engine::{Engine, StreamInfo};
 use crate::interface::{MemoryPressure, Next, Output, Outputs};
 use crate::key::ConnectionKey;
 use crate::limits::SHORT_PACKET_BYTES_MAX;
@@ -35,7 +34,7 @@ impl Engine {
         let connection = self.clients.connections.get(key);
         let is_device =
             connection.is_some_and(|it| self.clients.listeners.of(it.listener).is_gateway());
-        if let Some((proxy, _)) = self.proxy_mut() {
+        if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.proxied.insert(key, Proxied::new(to, partition));
             if is_device {
                 proxy.devices.insert(key, client);
@@ -69,32 +68,6 @@ impl Engine {
         Step::Parked
     }
 
-    /// Whether the connection's session runs on another node.
-    #[inline]
-    pub(crate) fn is_proxied(&self, key: ConnectionKey) -> bool {
-        self.proxied(key).is_some()
-    }
-
-    /// The proxied gateway connections whose leader has accepted this client ID.
-    pub(crate) fn proxied_devices(&self, client: &str) -> Vec<ConnectionKey> {
-        let keys = self
-            .proxy()
-            .into_iter()
-            .flat_map(|it| it.devices.find(client))
-            .copied();
-        keys.filter(|key| {
-            self.proxied(*key)
-                .is_some_and(|it| it.client == ClientState::Connected)
-        })
-        .collect()
-    }
-
-    /// Whether a proxied connection waits for the leader to consume its CONNECT.
-    pub(crate) fn is_proxy_opening(&self, key: ConnectionKey) -> bool {
-        self.proxied(key)
-            .is_some_and(|it| it.stage == Stage::Opening)
-    }
-
     /// Forwards packets from the start of `bytes` and gives their size, or what the driver does next.
     #[inline(never)]
     pub(crate) fn forward_packets(
@@ -104,7 +77,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
-        if self.stopping != Stopping::No || !self.proxied(key).is_some_and(Proxied::is_ready) {
+        if self.stopping != Stopping::No
+            || !self.cluster.proxied(key).is_some_and(Proxied::is_ready)
+        {
             self.clients.park(key, Wait::Proxy);
             return Err(Next::Paused);
         }
@@ -112,7 +87,7 @@ impl Engine {
             connection.pending = None;
         }
         let limit = self.clients.mqtt_at(key).connect.packet_bytes_max;
-        let (proxied, channels) = self.proxied_mut(key).ok_or(Next::Gone)?;
+        let (proxied, channels) = self.cluster.proxied_mut(key).ok_or(Next::Gone)?;
         let packets = match frame(bytes, limit) {
             Ok(Frame::Whole { size }) if proxied.stage == Stage::Accepted => {
                 proxied.stage = Stage::Established;
@@ -127,7 +102,7 @@ impl Engine {
                     self.end_proxied(key, ReasonCode::QuotaExceeded, now, out);
                     return Err(Next::Gone);
                 }
-                self.tell_leader(key, &Request::PartialPacket);
+                self.cluster.tell_leader(key, &Request::PartialPacket);
                 return Err(Next::More { wanted });
             }
             Err(_) => {
@@ -147,40 +122,7 @@ impl Engine {
     pub(crate) fn forward_sent(&mut self, key: ConnectionKey, bytes: u32) -> bool {
         let connection = self.clients.connections.get_mut(key);
         let own = connection.map_or(0, |it| core::mem::take(&mut it.unsent));
-        self.tell_leader(key, &Request::Sent(bytes - own))
-    }
-
-    pub(crate) fn forward_activity(&mut self, key: ConnectionKey) {
-        self.tell_leader(key, &Request::Activity);
-    }
-
-    pub(crate) fn forward_move(&mut self, key: ConnectionKey, peer: SocketAddr) -> bool {
-        self.tell_leader(key, &Request::Moved(peer))
-    }
-
-    pub(crate) fn forward_aside(&mut self, key: ConnectionKey, aside: &StreamReport) {
-        self.tell_leader(key, &Request::StreamReport(Box::new(aside.clone())));
-    }
-
-    pub(crate) fn forward_recall(&mut self, key: ConnectionKey, id: PacketId) -> bool {
-        self.tell_leader(key, &Request::Recall(id))
-    }
-
-    pub(crate) fn forward_stream_lost(&mut self, key: ConnectionKey, deliveries: &[PacketId]) {
-        self.tell_leader(key, &Request::StreamLost(deliveries.to_vec()));
-    }
-
-    /// [`Self::enable_multi_stream`] for a proxied connection.
-    pub(crate) fn proxied_stream_info(&self, key: ConnectionKey) -> Option<StreamInfo> {
-        let proxied = self.proxied(key)?;
-        let info = proxied.multi_stream.as_ref()?.info;
-        (proxied.client == ClientState::Connected).then_some(info)
-    }
-
-    /// [`Self::awaits`] for a proxied connection.
-    pub(crate) fn proxied_awaits(&self, key: ConnectionKey, id: PacketId) -> bool {
-        let multi_stream = self.proxied(key).and_then(|it| it.multi_stream.as_ref());
-        multi_stream.is_some_and(|it| it.awaited.contains(&id))
+        self.cluster.tell_leader(key, &Request::Sent(bytes - own))
     }
 
     /// Closes a connection if it is proxied: with 0x88 before CONNACK, and with `reason` after it.
@@ -191,7 +133,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(proxied) = self.proxied(key) else {
+        let Some(proxied) = self.cluster.proxied(key) else {
             return;
         };
         match proxied.client {
@@ -211,7 +153,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<(), MalformedFrame> {
         let key = ConnectionKey::from_bits(stream.id);
-        let found = self.proxied_mut(key);
+        let found = self.cluster.proxied_mut(key);
         let Some((proxied, _)) = found.filter(|(it, _)| it.leader == stream.peer) else {
             return Ok(());
         };
@@ -267,7 +209,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.forget_proxied(key);
+        self.cluster.forget_proxied(key);
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
@@ -291,23 +233,31 @@ impl Engine {
         self.refuse_connect(key, ReasonCode::ServerUnavailable, Some(why), now, out)
     }
 
-    /// Sends a request on the connection's stream. False if it is not proxied.
-    fn tell_leader(&mut self, key: ConnectionKey, request: &Request<'_>) -> bool {
-        let Some((proxied, channels)) = self.proxied_mut(key) else {
-            return false;
+    /// Ends the connections that this shard proxies to the former leaders of partitions.
+    pub(crate) fn proxy_leaders_deposed(
+        &mut self,
+        moved: &BTreeSet<PartitionId>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.end_proxied_to(|it| moved.contains(&it.partition), now, out);
+    }
+
+    pub(super) fn end_proxied_to(
+        &mut self,
+        is_lost: impl Fn(&Proxied) -> bool,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(proxy) = self.cluster.proxy() else {
+            return;
         };
-        proxied.stream(key).request(request, channels);
-        true
-    }
-
-    #[inline]
-    fn proxied(&self, key: ConnectionKey) -> Option<&Proxied> {
-        self.proxy()?.proxied.get(&key)
-    }
-
-    fn proxied_mut(&mut self, key: ConnectionKey) -> Option<(&mut Proxied, &mut Channels)> {
-        let (proxy, channels) = self.proxy_mut()?;
-        Some((proxy.proxied.get_mut(&key)?, channels))
+        let lost = proxy.proxied.iter().filter(|(_, it)| is_lost(it));
+        let lost: Vec<_> = lost.map(|(key, _)| *key).collect();
+        for key in lost {
+            // Server unavailable is not valid in DISCONNECT.
+            self.end_proxied(key, ReasonCode::ServerBusy, now, out);
+        }
     }
 }
 

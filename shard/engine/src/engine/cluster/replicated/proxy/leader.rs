@@ -1,15 +1,14 @@
-//! The engine's handling of tunneled connections, on the shard that has their session.
+//! Dispatching proxy frames, and handling tunneled connections on the shard that has their session.
 
 use core::mem;
 
-use bytes::Buf;
-use shard_replication::{Channels, MalformedFrame, PartitionId};
+use bytes::{Buf, Bytes};
+use shard_replication::{Endpoint, MalformedFrame, PartitionId};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
 
-use super::codec::{Open, Request, Response, Stream};
+use super::codec::{Frame, Open, Request, Response, Stream};
 use super::listener_identity;
-use super::tunnels::Tunnel;
 use crate::clients::Connection;
 use crate::engine::Engine;
 use crate::engine::cluster::replicated::limits::PROXY_WINDOW_BYTES;
@@ -20,13 +19,6 @@ use crate::key::ConnectionKey;
 use crate::routing::index;
 
 impl Engine {
-    /// Whether the connection came through a channel.
-    #[inline]
-    pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
-        self.proxy()
-            .is_some_and(|proxy| proxy.tunnels.contains(key))
-    }
-
     /// Returns a CONNECT to the accepting shard, because its session belongs to another partition.
     pub(crate) fn redirect_tunneled(
         &mut self,
@@ -35,7 +27,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        if let Some((tunnel, channels)) = self.tunnel_mut(key) {
+        if let Some((tunnel, channels)) = self.cluster.tunnel_mut(key) {
             if tunnel.is_accepted() {
                 let why = "enhanced authentication cannot continue in another partition";
                 return self.refuse_unavailable(key, why, now, out);
@@ -48,18 +40,12 @@ impl Engine {
 
     /// Feeds the tunneled connections that were resumed or had used up their budget.
     pub(crate) fn run_proxy(&mut self, now: Instant, out: &mut Outputs) {
-        let Some((proxy, _)) = self.proxy_mut() else {
+        let Some((proxy, _)) = self.cluster.proxy_mut() else {
             return;
         };
         for key in mem::take(&mut proxy.tunnels.ready) {
             self.feed_tunneled(key, now, out);
         }
-    }
-
-    /// Whether [`Self::run_proxy`] has something to do.
-    pub(crate) fn has_proxy_work(&self) -> bool {
-        self.proxy()
-            .is_some_and(|proxy| !proxy.tunnels.ready.is_empty())
     }
 
     pub(super) fn handle_proxy_request(
@@ -69,7 +55,10 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<(), MalformedFrame> {
-        let found = self.proxy_mut().and_then(|(it, _)| it.tunnels.find(stream));
+        let found = self
+            .cluster
+            .proxy_mut()
+            .and_then(|(it, _)| it.tunnels.find(stream));
         let Some((connection, tunnel)) = found else {
             if let Request::Open(open) = request {
                 self.open_tunneled(stream, *open, now, out);
@@ -105,7 +94,7 @@ impl Engine {
 
     /// Ends a tunneled connection as if its transport were lost, and sends nothing more on its stream.
     pub(super) fn end_tunneled(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
-        if let Some((proxy, _)) = self.proxy_mut() {
+        if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.tunnels.detach(key);
         }
         self.connection_lost(key, now, out);
@@ -116,7 +105,7 @@ impl Engine {
         let listener = self.clients.listeners.running(open.listener.name);
         let listener = listener.filter(|it| listener_identity(&self.clients, *it) == open.listener);
         let is_stopping = self.stopping != Stopping::No;
-        let Some((_, channels)) = self.proxy_mut() else {
+        let Some((_, channels)) = self.cluster.proxy_mut() else {
             return;
         };
         if is_stopping {
@@ -129,14 +118,14 @@ impl Engine {
         connection.pending_mut().partition = Some(open.partition);
         let key = self.insert_connection(connection, now);
         self.set_transport_info(key, open.transport);
-        if let Some((proxy, _)) = self.proxy_mut() {
+        if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.tunnels.insert(key, stream, open.connect);
         }
         self.feed_tunneled(key, now, out);
     }
 
     fn feed_tunneled(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
-        let Some((tunnel, _)) = self.tunnel_mut(key).filter(|(it, _)| !it.is_paused) else {
+        let Some((tunnel, _)) = self.cluster.tunnel_mut(key).filter(|(it, _)| !it.is_paused) else {
             return;
         };
         let mut unread = mem::take(&mut tunnel.unread);
@@ -145,7 +134,7 @@ impl Engine {
         if !was_connected {
             self.offer_multi_stream(key);
         }
-        let Some((proxy, channels)) = self.proxy_mut() else {
+        let Some((proxy, channels)) = self.cluster.proxy_mut() else {
             return;
         };
         let Some(tunnel) = proxy.tunnels.get_mut(key) else {
@@ -172,7 +161,7 @@ impl Engine {
             && let Some((_, session)) = self.clients.session_of(key)
         {
             let response = Response::MultiStream(info, session.inbound.ids().collect());
-            if let Some((tunnel, channels)) = self.tunnel_mut(key) {
+            if let Some((tunnel, channels)) = self.cluster.tunnel_mut(key) {
                 tunnel.respond(&response, channels);
             }
         }
@@ -198,18 +187,54 @@ impl Engine {
 
     /// Calls an entry point as a driver would.
     fn drive<R>(&mut self, call: impl FnOnce(&mut Self) -> R) -> R {
-        if let Some((proxy, _)) = self.proxy_mut() {
+        if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.is_driving = true;
         }
         let result = call(self);
-        if let Some((proxy, _)) = self.proxy_mut() {
+        if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.is_driving = false;
         }
         result
     }
 
-    fn tunnel_mut(&mut self, key: ConnectionKey) -> Option<(&mut Tunnel, &mut Channels)> {
-        let (proxy, channels) = self.proxy_mut()?;
-        Some((proxy.tunnels.get_mut(key)?, channels))
+    /// Turns the actions for tunneled connections into channel frames, and removes them from `out`.
+    /// Call it before performing any outputs.
+    #[inline]
+    pub fn divert_proxied(&mut self, out: &mut Outputs) {
+        if let Some((proxy, channels)) = self.cluster.proxy_mut() {
+            proxy.tunnels.divert(channels, out);
+        }
+    }
+
+    /// Handles a frame. One for a stream that has ended is ignored.
+    pub(crate) fn proxy_frame(
+        &mut self,
+        from: Endpoint,
+        mut frame: Bytes,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), MalformedFrame> {
+        let stream = Stream::decode(from, &mut frame)?;
+        let partitions = self.cluster.replication().settings.partitions;
+        match Frame::decode(&frame)? {
+            Frame::Request(Request::Open(open)) if open.partition.0 >= partitions => {
+                Err(MalformedFrame)
+            }
+            Frame::Response(Response::Redirect(to)) if to.0 >= partitions => Err(MalformedFrame),
+            Frame::Request(request) => self.handle_proxy_request(stream, request, now, out),
+            Frame::Response(response) => self.handle_proxy_response(stream, response, now, out),
+        }
+    }
+
+    /// Ends all streams of a channel, in both directions.
+    pub(crate) fn proxy_channel_closed(&mut self, to: Endpoint, now: Instant, out: &mut Outputs) {
+        self.end_proxied_to(|it| it.leader == to, now, out);
+        let tunneled = self
+            .cluster
+            .proxy()
+            .map(|proxy| proxy.tunnels.of_channel(to));
+        for key in tunneled.unwrap_or_default() {
+            self.end_tunneled(key, now, out);
+        }
     }
 }

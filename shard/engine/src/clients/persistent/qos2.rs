@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use store_model::{Home, Operation, Origin, Receipt, StoredReceipt, is_fully_stored};
-use wire_message::{Instant, Qos, ShardId};
+use store_model::{Operation, Origin, Receipt, StoredReceipt, is_fully_stored};
+use wire_message::{Instant, Qos};
 use wire_mqtt::{PacketId, Publish};
 
-use crate::engine::Engine;
+use crate::clients::Clients;
 use crate::interface::DedupTag;
 use crate::key::SessionKey;
 use crate::persistence::{InboundQos2, Watermarks};
 
-impl Engine {
+impl Clients {
     /// The dedup tag for a QoS 2 publish from a stored session.
     pub(crate) fn dedup_tag_for(
         &self,
@@ -25,11 +25,11 @@ impl Engine {
         if publish.qos != Qos::ExactlyOnce {
             return None;
         }
-        let (number, id) = (self.clients.stored(key)?, publish.packet_id?);
-        let session = self.clients.sessions.get(key)?;
+        let (number, id) = (self.stored(key)?, publish.packet_id?);
+        let session = self.sessions.get(key)?;
         let exchange = session.disk.as_ref();
         let exchange = exchange.and_then(|disk| disk.exchanges.get(&id));
-        let taken_at = self.clients.store.clock().at(now);
+        let taken_at = self.store.clock().at(now);
         let partial = exchange.iter().flat_map(|exchange| &exchange.partial);
         Some(Box::new(DedupTag {
             origin: Origin {
@@ -43,8 +43,8 @@ impl Engine {
 
     /// Writes this shard's dedup record, with the `groups` served here.
     pub(crate) fn write_dedup_record(&mut self, dedup_tag: &DedupTag, groups: u64) {
-        let here = self.home_of(self.info.shard);
-        self.clients.store.push(Operation::PutReceipt {
+        let here = self.store.home_of(self.here);
+        self.store.push(Operation::PutReceipt {
             origin: dedup_tag.origin,
             part: here,
             receipt: Receipt {
@@ -52,16 +52,6 @@ impl Engine {
                 ..dedup_tag.receipt
             },
         });
-    }
-
-    pub(super) fn home_of(&self, shard: ShardId) -> Home {
-        Home::new(shard, self.info.shards).expect("the shard index is in range")
-    }
-
-    /// The local shards in `waits`. Other nodes write no dedup records here.
-    pub(crate) fn homes_of(&self, waits: &Watermarks) -> Vec<Home> {
-        let shards = waits.shards().filter(|shard| !self.is_node(*shard));
-        shards.map(|shard| self.home_of(shard)).collect()
     }
 
     /// Records a routed QoS 2 publish of a stored session, if any destination stores it.
@@ -74,8 +64,8 @@ impl Engine {
         let Some(id) = dedup_tag.origin.packet_id.filter(|_| !waits.is_empty()) else {
             return;
         };
-        let parts = self.homes_of(waits);
-        let Some(session) = self.clients.sessions.get_mut(key) else {
+        let parts = self.store.homes_of(waits);
+        let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let exchange = session.disk_mut().exchanges.entry(id).or_default();
@@ -89,17 +79,8 @@ impl Engine {
         exchange.partial = Vec::new();
     }
 
-    /// What the PUBREC of a repeated message waits for.
-    pub(crate) fn duplicate_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
-        let mut waits = self.exchange_watermarks(key, id);
-        if let Some(state) = &self.cluster.replicated {
-            waits.join(&state.unconfirmed());
-        }
-        waits
-    }
-
-    fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
-        let session = self.clients.sessions.get(key);
+    pub(crate) fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
+        let session = self.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
         exchange.map_or(Watermarks::NONE, |exchange| exchange.waits.clone())
@@ -107,7 +88,7 @@ impl Engine {
 
     /// Whether an exchange was taken over from an earlier run or another node, which may not have run the rules.
     pub(crate) fn is_recovered_exchange(&self, key: SessionKey, id: PacketId) -> bool {
-        let session = self.clients.sessions.get(key);
+        let session = self.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
         let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
         exchange.is_some_and(|exchange| exchange.waits.is_empty())
@@ -116,16 +97,16 @@ impl Engine {
     /// Whether the message is not durable yet, so that its PUBREC cannot have been sent.
     pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
         let waits = self.exchange_watermarks(key, id);
-        self.clients.store.unmet(&waits).is_some()
+        self.store.unmet(&waits).is_some()
     }
 
     /// Completes a QoS 2 exchange and removes its dedup records. Returns whether that causes a
     /// write.
     pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
-        let Some(number) = self.clients.stored(key) else {
+        let Some(number) = self.stored(key) else {
             return false;
         };
-        let disk = self.clients.disk_of(key);
+        let disk = self.disk_of(key);
         let Some(exchange) = disk.and_then(|disk| disk.exchanges.remove(&id)) else {
             return false;
         };
@@ -136,13 +117,13 @@ impl Engine {
         let parts = exchange.parts.into_iter();
         let operations = parts.map(|part| Operation::DropReceipt { origin, part });
         self.write_after(exchange.waits, operations.collect());
-        self.clients.free_empty_stored_state(key);
+        self.free_empty_stored_state(key);
         true
     }
 
     /// Completes the exchanges whose PUBREL has timed out.
     pub(crate) fn close_expired_exchanges(&mut self, key: SessionKey) {
-        let Some(session) = self.clients.sessions.get(key) else {
+        let Some(session) = self.sessions.get(key) else {
             return;
         };
         let Some(disk) = session.disk.as_ref() else {
@@ -159,15 +140,15 @@ impl Engine {
 
     /// Restores inbound QoS 2 state from dedup records. A partly stored message is completed by its
     /// retransmission.
-    pub(super) fn restore_dedup_records(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
+    pub(crate) fn restore_dedup_records(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
         let mut by_id = BTreeMap::<_, Vec<_>>::new();
         for one in receipts {
             if let Some(id) = one.key.packet_id {
                 by_id.entry(id).or_default().push(*one);
             }
         }
-        let now = self.clients.now;
-        let Some(session) = self.clients.sessions.get_mut(key) else {
+        let now = self.now;
+        let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         for (id, receipts) in by_id {

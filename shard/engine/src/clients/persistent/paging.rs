@@ -1,23 +1,17 @@
 //! Paging a persistent session's queue: evicted from memory on disconnect, read back as the client consumes it.
 
-use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shard_session::{Delivery, DropReason, Queue, Record};
-use shard_topics::SubscriptionId;
-use store_model::{EntryKey, QueueChunk, Read, StoredEntry};
-use wire_message::{Instant, Qos};
+use shard_topics::{Index, SubscriptionId};
+use store_model::{EntryKey, Read, StoredEntry};
+use wire_message::Qos;
 
 use crate::clients::{Clients, order};
-use crate::engine::Engine;
-use crate::interface::Outputs;
 use crate::key::SessionKey;
 use crate::limits::{PAGE_LOW, PAGE_LOW_BYTES};
 use crate::persistence::{ENTRY_BYTES, ReadKind, StoredState, part_bytes};
-
-/// Retry delay after a failed read.
-pub(super) const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Clients {
     /// Evicts an offline stored session's messages from memory. They remain on disk.
@@ -92,7 +86,7 @@ impl Clients {
     }
 
     /// Frees a session's on-disk queue state if it is empty.
-    pub(super) fn free_empty_stored_state(&mut self, key: SessionKey) {
+    pub(crate) fn free_empty_stored_state(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key)
             && session.disk.as_ref().is_some_and(|disk| disk.is_empty())
         {
@@ -103,65 +97,72 @@ impl Clients {
             self.store.quota_mut().change(waiting, 0);
         }
     }
-}
 
-impl Engine {
-    /// Handles a page read from a queue.
-    pub(super) fn page_answered(
-        &mut self,
+    /// The delivery of an entry that was read.
+    pub(crate) fn stored_delivery(
+        &self,
         key: SessionKey,
-        turn: u16,
-        chunk: QueueChunk,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let Some(disk) = self.clients.disk_of(key) else {
-            return;
+        entry: &StoredEntry,
+        has_flight: bool,
+        index: &Index,
+    ) -> Delivery {
+        let queued = &entry.queued;
+        let record = Record {
+            number: entry.number.0,
+            priority: queued.priority,
+            is_shared: entry.is_shared,
+            has_flight,
         };
-        if disk.turn != turn {
-            return;
+        let delivery = Delivery::new(entry.message.clone(), queued.qos, queued.retain)
+            .with_subscription_ids(&queued.subscription_ids)
+            .with_record(record);
+        let group = queued
+            .group
+            .and_then(|hash| self.group_of(key, hash.get(), index));
+        match group {
+            Some(group) => delivery.with_group(group),
+            None => delivery,
         }
-        let QueueChunk { entries, after, .. } = chunk;
-        if let Some(loading) = disk.loading_mut() {
-            loading.entries.extend(entries);
-            loading.after = after;
-            loading.awaits_page = false;
-            self.continue_load(key, now, out);
-            return;
-        }
-        let last = entries.last().map(key_of);
-        self.take_page(key, &entries, &mut BTreeSet::new(), after, last);
-        self.pump(key, now, out);
+    }
+
+    /// The shared subscription of a session with this hash, if it is still subscribed.
+    fn group_of(&self, key: SessionKey, hash: u64, index: &Index) -> Option<u32> {
+        let session = self.sessions.get(key)?;
+        let group = index.group_by_hash(hash)?;
+        let id = SubscriptionId::from(group).to_bits();
+        session.subscriptions.contains(id).then(|| group.to_bits())
     }
 
     /// Adds a page to the in-memory queue, plus the entries in its range that were written after
     /// the read was issued.
-    pub(super) fn take_page(
+    /// Returns whether the queue must be purged of revoked messages.
+    pub(crate) fn merge_page(
         &mut self,
         key: SessionKey,
         entries: &[StoredEntry],
         shown: &mut BTreeSet<u64>,
         after: Option<EntryKey>,
         last: Option<EntryKey>,
-    ) {
-        let reading = self.clients.disk_of(key).map(StoredState::reading_mut);
+        index: &Index,
+    ) -> bool {
+        let reading = self.disk_of(key).map(StoredState::reading_mut);
         let apart = reading.map(|reading| core::mem::take(&mut reading.apart));
         let mut apart = apart.unwrap_or_default();
         let mut deliveries = Vec::new();
         for entry in entries {
             shown.insert(entry.number.0);
             let is_sent = apart.remove(&entry.number.0);
-            if !is_sent && !self.clients.is_moving(key, entry.number.0) {
-                deliveries.push(self.stored_delivery(key, entry, false));
+            if !is_sent && !self.is_moving(key, entry.number.0) {
+                deliveries.push(self.stored_delivery(key, entry, false, index));
             }
         }
-        let limits = self.clients.mqtt_of(key).queue.clone();
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
+        let limits = self.mqtt_of(key).queue.clone();
+        let Some(session) = self.sessions.get_mut(key) else {
+            return false;
         };
         let queue = &mut session.queue;
         let Some(disk) = session.disk.as_mut() else {
-            return;
+            return false;
         };
         let before = queue.len() as u64 + disk.entries();
         disk.asked = false;
@@ -179,9 +180,9 @@ impl Engine {
                 deliveries.push(delivery);
             }
         }
-        disk.took(deliveries.len() as u64, self.clients.store.quota_mut());
+        disk.took(deliveries.len() as u64, self.store.quota_mut());
         if !disk.more {
-            disk.took(u64::MAX, self.clients.store.quota_mut());
+            disk.took(u64::MAX, self.store.quota_mut());
             disk.bytes = 0;
         }
         for delivery in deliveries {
@@ -191,45 +192,12 @@ impl Engine {
             queue.put_back(delivery, priority, &limits);
         }
         let now = queue.len() as u64 + disk.entries();
-        self.clients.queued = (self.clients.queued + now).saturating_sub(before);
-        if session.connection.is_some() {
-            self.clients.free_empty_stored_state(key);
-            if self.clients.has_topic_restrictions(key) {
-                self.purge_handler().purge(key);
-            }
+        self.queued = (self.queued + now).saturating_sub(before);
+        if session.connection.is_none() {
+            return false;
         }
-    }
-
-    /// The delivery of an entry that was read.
-    pub(super) fn stored_delivery(
-        &self,
-        key: SessionKey,
-        entry: &StoredEntry,
-        has_flight: bool,
-    ) -> Delivery {
-        let queued = &entry.queued;
-        let record = Record {
-            number: entry.number.0,
-            priority: queued.priority,
-            is_shared: entry.is_shared,
-            has_flight,
-        };
-        let delivery = Delivery::new(entry.message.clone(), queued.qos, queued.retain)
-            .with_subscription_ids(&queued.subscription_ids)
-            .with_record(record);
-        let group = queued.group.and_then(|hash| self.group_of(key, hash.get()));
-        match group {
-            Some(group) => delivery.with_group(group),
-            None => delivery,
-        }
-    }
-
-    /// The shared subscription of a session with this hash, if it is still subscribed.
-    fn group_of(&self, key: SessionKey, hash: u64) -> Option<u32> {
-        let session = self.clients.sessions.get(key)?;
-        let group = self.router.index().group_by_hash(hash)?;
-        let id = SubscriptionId::from(group).to_bits();
-        session.subscriptions.contains(id).then(|| group.to_bits())
+        self.free_empty_stored_state(key);
+        self.has_topic_restrictions(key)
     }
 }
 
@@ -242,9 +210,4 @@ fn part_of(delivery: &Delivery) -> u64 {
         1
     };
     ENTRY_BYTES + part_bytes(delivery.message(), holders)
-}
-
-/// The key that orders an entry in its queue.
-pub(super) fn key_of(entry: &StoredEntry) -> EntryKey {
-    entry.place().key()
 }

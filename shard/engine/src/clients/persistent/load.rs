@@ -1,0 +1,113 @@
+//! The store reads that load a session before CONNACK.
+
+use store_model::Read;
+
+use crate::clients::Clients;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{Loading, ReadKind};
+
+impl Clients {
+    pub(crate) fn take_loading(&mut self, key: SessionKey) -> Option<ConnectionKey> {
+        let disk = self.disk_of(key)?;
+        Some(disk.take_loading()?.connection)
+    }
+
+    /// Starts a load, or transfers the running one to `connection`. Returns the connection that this displaces.
+    pub(crate) fn begin_load(
+        &mut self,
+        key: SessionKey,
+        connection: ConnectionKey,
+    ) -> Option<ConnectionKey> {
+        let session = self.sessions.get_mut(key)?;
+        let unread = session.unread;
+        let disk = session.disk_mut();
+        if let Some(loading) = disk.loading_mut() {
+            let earlier = core::mem::replace(&mut loading.connection, connection);
+            return (earlier != connection && self.connections.contains(earlier))
+                .then_some(earlier);
+        }
+        disk.turn = disk.turn.wrapping_add(1);
+        disk.stop_reading();
+        disk.asked = true;
+        let turn = disk.turn;
+        disk.reading_mut().loading = Some(Box::new(Loading {
+            connection,
+            flights: None,
+            receipts: (!unread).then(Vec::new),
+            entries: Vec::new(),
+            after: None,
+            awaits_page: true,
+            behind: None,
+            apart: Vec::new(),
+        }));
+        self.ask(key, ReadKind::Flights(turn), |session| Read::Flights {
+            session,
+        });
+        if unread {
+            self.ask(key, ReadKind::Receipts(turn), |origin| Read::Receipts {
+                origin,
+            });
+        }
+        self.ask(key, ReadKind::Page(turn), |session| Read::Queue {
+            session,
+            after: None,
+        });
+        None
+    }
+
+    /// Issues the next read of a load. Returns true once everything has been read.
+    pub(crate) fn advance_load(&mut self, key: SessionKey) -> bool {
+        let Some(disk) = self.disk_of(key) else {
+            return false;
+        };
+        let (turn, Some(loading)) = (disk.turn, disk.loading_mut()) else {
+            return false;
+        };
+        let (Some(flights), Some(_)) = (&loading.flights, &loading.receipts) else {
+            return false;
+        };
+        if loading.awaits_page {
+            return false;
+        }
+        // With a single priority, in-flight entries are at the front of the queue.
+        if let Some(after) = loading.after
+            && loading.behind.is_none()
+            && loading.ends_in_flight(flights)
+        {
+            loading.awaits_page = true;
+            self.ask(key, ReadKind::Page(turn), |session| Read::Queue {
+                session,
+                after: Some(after),
+            });
+            return false;
+        }
+        if loading.behind.is_none() {
+            loading.behind = Some(loading.unseen(flights));
+        }
+        // Read the remaining in-flight entries by key, since the queue may be long.
+        if let Some(behind) = loading.behind.as_ref().filter(|behind| !behind.is_empty()) {
+            let places = behind.clone();
+            loading.awaits_page = true;
+            self.ask(key, ReadKind::Apart(turn), |_| Read::Entries { places });
+            return false;
+        }
+        true
+    }
+
+    pub(crate) fn loading(&mut self, key: SessionKey, turn: u16) -> Option<&mut Loading> {
+        let disk = self.disk_of(key)?;
+        if disk.turn == turn {
+            disk.loading_mut()
+        } else {
+            None
+        }
+    }
+
+    /// Removes loaded in-flight entries from the on-disk counts.
+    pub(crate) fn uncount_loaded_inflight(&mut self, key: SessionKey, count: u64) {
+        let quota = self.store.quota_mut();
+        if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {
+            disk.loaded_inflight(count, quota);
+        }
+    }
+}
