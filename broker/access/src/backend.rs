@@ -138,7 +138,7 @@ impl BackendQuery {
         client: &OwnedPrincipal,
         acl_request: &AclRequest,
     ) -> Result<Request, Option<Effect>> {
-        let principal = client.who();
+        let principal = client.principal();
         let inputs = TemplateValues {
             client: principal.client,
             // An unverified user name must not select a user's rules.
@@ -167,7 +167,7 @@ impl BackendQuery {
         match answer {
             Some(Answer::Allow(_)) => Some(Effect::Allow),
             Some(Answer::Rules(rules)) => {
-                let decided = rules.decide(&client.who(), &acl_request.intent());
+                let decided = rules.decide(&client.principal(), &acl_request.intent());
                 decided.map(|(_, effect)| effect)
             }
             Some(

@@ -151,7 +151,7 @@ impl Policy {
         acl_request: &AclRequest,
         progress: &mut Progress,
     ) -> AuthzStep {
-        let (principal, action) = (client.who(), acl_request.intent());
+        let (principal, action) = (client.principal(), acl_request.intent());
         while let Some(source) = self.settings.sources.get(progress.position) {
             let effect = match source {
                 Source::Dynamic | Source::Rules(_) => {

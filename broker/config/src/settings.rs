@@ -62,7 +62,7 @@ impl Config {
                     let is_limited = limits != TenantSettings::default();
                     MqttSettings {
                         flapping: zone.flapping_detect.settings(),
-                        together: is_limited.then(|| Arc::new(Tenant::new(limits))),
+                        shared_limits: is_limited.then(|| Arc::new(Tenant::new(limits))),
                         ..mqtt(&zone.mqtt, self.retainer.enable)
                     }
                 })
@@ -203,7 +203,7 @@ fn mqtt(config: &MqttConfig, retain: bool) -> MqttSettings {
         ignore_loop_deliver: config.ignore_loop_deliver,
         subscribe_everywhere: config.subscribe_wait == SubscribeWait::Cluster,
         flapping: None,
-        together: None,
+        shared_limits: None,
     }
 }
 

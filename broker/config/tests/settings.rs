@@ -289,7 +289,7 @@ fn a_zone_has_what_it_says_and_otherwise_what_mqtt_says() {
     assert_eq!(zones, [Zone(2), Zone(1)]);
     assert_eq!((inflight(Zone(2)), inflight(Zone(1))), (9, 7));
     assert_eq!(settings.zone(Zone(1)).queue.messages_max, 3);
-    let is_limited = [1, 2].map(|zone| settings.zone(Zone(zone)).together.is_some());
+    let is_limited = [1, 2].map(|zone| settings.zone(Zone(zone)).shared_limits.is_some());
     assert_eq!(is_limited, [true, false]);
     assert_eq!(settings.zone(Zone(2)).connect.qos_max, Qos::AtLeastOnce);
 }

@@ -108,7 +108,7 @@ impl AccessHooks for Chain {
             };
             let request = Request {
                 client: Client {
-                    id: asker.who().client,
+                    id: asker.principal().client,
                     username: asker.username.as_deref(),
                     peer: Some(asker.peer),
                     attributes: &[],

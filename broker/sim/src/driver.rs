@@ -84,7 +84,7 @@ impl Driver {
             shards,
             seed,
             epochs,
-            chance: context.rng.number(),
+            rng_seed: context.rng.number(),
             clock: context.process.clock(),
             store: opened.map(|opened| opened.first),
         };

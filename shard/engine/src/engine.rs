@@ -102,7 +102,7 @@ impl Engine {
             delayed: Delayed::default(),
             group_backlog: GroupBacklog::default(),
             recheck: Recheck::default(),
-            rng: Rng::new(info.chance),
+            rng: Rng::new(info.rng_seed),
             grace_until: Instant::ZERO,
             stopping: Stopping::No,
             cluster: Cluster::new(&info),
@@ -214,8 +214,8 @@ impl Engine {
         self.clients.now = now;
         match input {
             Input::Answer { from, answer } => self.handle_ring_reply(from, answer, now, out),
-            Input::StreamReport { connection, aside } => {
-                self.handle_blocked_streams(connection, &aside, now, out);
+            Input::StreamReport { connection, report } => {
+                self.handle_blocked_streams(connection, &report, now, out);
             }
             Input::Closed { connection } => self.connection_lost(connection, now, out),
             Input::Control(input) => self.handle_control(*input, now, out),

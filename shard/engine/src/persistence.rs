@@ -48,7 +48,7 @@ pub(crate) struct Persistence {
     /// Clients whose stored sessions have ended, with the batches that record it, until those are durable.
     endings: BTreeMap<ClientId, u64>,
     /// The lowest index of a recovered session whose queue may not be measured yet.
-    uncounted: Option<u32>,
+    unmeasured: Option<u32>,
     /// By sending shard.
     rings: Vec<RingProgress>,
     /// Whether the journal was full in the last notification to other shards.
@@ -75,7 +75,7 @@ impl Persistence {
             quota: Quota::new(waiting_bytes_max),
             deferred: Deferred::new(),
             endings: BTreeMap::new(),
-            uncounted: None,
+            unmeasured: None,
             rings: (0..info.shards).map(|_| RingProgress::default()).collect(),
             reported_behind: false,
             parked: Vec::new(),
@@ -156,12 +156,12 @@ impl Persistence {
     }
 
     /// The session index at which measuring recovered queues resumes.
-    pub(crate) const fn uncounted(&self) -> Option<u32> {
-        self.uncounted
+    pub(crate) const fn unmeasured(&self) -> Option<u32> {
+        self.unmeasured
     }
 
-    pub(crate) const fn set_uncounted(&mut self, index: Option<u32>) {
-        self.uncounted = index;
+    pub(crate) const fn set_unmeasured(&mut self, index: Option<u32>) {
+        self.unmeasured = index;
     }
 
     /// Remembers a connection that waits for the store to catch up.
@@ -175,7 +175,7 @@ impl Persistence {
 
     /// Whether the journal is at its bound, if that has changed since the last call.
     pub(crate) fn poll_behind(&mut self) -> Option<bool> {
-        let is_behind = self.journal.is_heavy();
+        let is_behind = self.journal.is_full();
         (core::mem::replace(&mut self.reported_behind, is_behind) != is_behind).then_some(is_behind)
     }
 
@@ -229,7 +229,7 @@ impl Persistence {
     }
 
     /// The local shards in `waits`. Other nodes write no dedup records here.
-    pub(crate) fn homes_of(&self, waits: &Watermarks) -> Vec<Home> {
+    pub(crate) fn local_homes(&self, waits: &Watermarks) -> Vec<Home> {
         let shards = waits
             .shards()
             .filter(|shard| shard.index() < self.rings.len());

@@ -81,7 +81,7 @@ impl Settings {
     #[inline]
     pub fn zone(&self, Zone(zone): Zone) -> &MqttSettings {
         match usize::from(zone).checked_sub(1) {
-            Some(place) => &self.zones[place],
+            Some(position) => &self.zones[position],
             None => &self.mqtt,
         }
     }
@@ -152,7 +152,7 @@ pub struct ShardInfo {
     /// from it.
     pub store: Option<Number>,
     /// The seed of the random number generator, different on every shard.
-    pub chance: u64,
+    pub rng_seed: u64,
 }
 
 /// Which latency makes a subscriber slow.

@@ -293,7 +293,7 @@ fn engines(
             seed,
             epochs: Arc::clone(&epochs),
             clock: clock.wall(),
-            chance: entropy()?,
+            rng_seed: entropy()?,
             store: store.as_ref().map(OpenStore::first),
         };
         engines.push(Engine::new(Arc::clone(&settings.engine), info, clock.now()));

@@ -488,7 +488,7 @@ fn backends_and_rules_are_evaluated_in_order() {
             qos: Qos::AtMostOnce,
             retain: false,
         };
-        let on_shard = policy.permit(&client.who(), &acl_request.intent());
+        let on_shard = policy.permit(&client.principal(), &acl_request.intent());
         assert_eq!(on_shard, Permission::Undecided);
         let mut progress = Progress::default();
         let step = policy.advance(&client, &acl_request, &mut progress);
@@ -504,7 +504,7 @@ fn backends_and_rules_are_evaluated_in_order() {
     let policy = with_backend(OnTimeout::Deny, true);
     for (topic, expected) in [("first", allow), ("never", Permission::Disconnect)] {
         assert_eq!(
-            policy.permit(&client.who(), &publish(topic)),
+            policy.permit(&client.principal(), &publish(topic)),
             expected,
             "decided before the backend"
         );

@@ -37,7 +37,7 @@ impl Shards {
                 epochs: Arc::clone(&epochs),
                 clock: CLOCK,
                 store: None,
-                chance: u64::from(shard.0),
+                rng_seed: u64::from(shard.0),
             };
             Engine::new(Arc::new(Settings::default()), info, Instant::ZERO)
         };

@@ -129,8 +129,9 @@ async fn verdict(
     time_left: &mut Duration,
 ) -> (Permission, bool) {
     let (mut progress, policy) = (Progress::default(), &access.policy);
-    if access.hooks.is_some() && is_unmatched(policy, &principal.who(), &acl_request.intent()) {
-        let permission = policy.permit(&principal.who(), &acl_request.intent());
+    if access.hooks.is_some() && is_unmatched(policy, &principal.principal(), &acl_request.intent())
+    {
+        let permission = policy.permit(&principal.principal(), &acl_request.intent());
         return call_hooks(access, (principal, acl_request), (permission, true)).await;
     }
     loop {

@@ -99,7 +99,8 @@ impl AccessChain {
 
     /// How long the verdict on `request` may be cached.
     pub(crate) fn cache_ttl(&self, principal: &OwnedPrincipal, request: &AclRequest) -> Duration {
-        let is_excluded = |rule: &Arc<AclRule>| rule.matches(&principal.who(), &request.intent());
+        let is_excluded =
+            |rule: &Arc<AclRule>| rule.matches(&principal.principal(), &request.intent());
         if self.acl_cache_excludes.as_ref().is_some_and(is_excluded) {
             Duration::ZERO
         } else {

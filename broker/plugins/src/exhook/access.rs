@@ -58,12 +58,12 @@ pub(crate) fn authorization(
     wish: &AclRequest,
 ) -> AccessRequest {
     let client = Client {
-        id: asker.who().client,
+        id: asker.principal().client,
         username: asker.username.as_deref(),
         peer: Some(asker.peer),
         attributes: &[],
     };
-    let fields = first(info(node, &client, port, asker.who().certificate()))
+    let fields = first(info(node, &client, port, asker.principal().certificate()))
         .integer(2, matches!(wish, AclRequest::Subscribe { .. }))
         .bytes(3, wish.intent().topic());
     AccessRequest {

@@ -162,7 +162,7 @@ impl Driver {
             | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
             | RingMessage::Rpc(_)
-            | RingMessage::NodeBack(_)
+            | RingMessage::NodeReconnected(_)
             | RingMessage::NodeInterest(_)
             | RingMessage::Presence(_)
             | RingMessage::RetainedQuery(..)

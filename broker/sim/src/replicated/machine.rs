@@ -104,7 +104,7 @@ impl Machine {
                 epochs: Arc::clone(&epochs),
                 clock,
                 store: Some(opened.first),
-                chance: chance.wrapping_add(shard.index() as u64),
+                rng_seed: chance.wrapping_add(shard.index() as u64),
             };
             let mut engine = Engine::new(Arc::clone(&settings), place, now);
             engine.enable_replication(replication.clone());

@@ -161,7 +161,7 @@ impl Lane {
                 epochs,
                 clock: WallClock::new(UnixMillis(0)),
                 store: (settings.stored || settings.far).then_some(Number(0)),
-                chance: 1,
+                rng_seed: 1,
             };
             Engine::new(Arc::clone(&engine_settings), place, NOW)
         };

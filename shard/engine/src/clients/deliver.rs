@@ -56,7 +56,11 @@ impl Clients {
         let unbounded = connection.packet_bytes_max == u32::MAX;
         if options.qos == Qos::AtMostOnce {
             let (is_plain, version) = (connection.plain, connection.version);
-            if connection.acks.as_ref().is_some_and(|acks| acks.delivers()) {
+            if connection
+                .acks
+                .as_ref()
+                .is_some_and(|acks| acks.has_delivery())
+            {
                 if !self.is_too_large(connection_key, options, envelope) {
                     self.send_qos0_after(connection_key, options, envelope, Watermarks::NONE, out);
                 }
@@ -167,7 +171,7 @@ impl Clients {
                     self.write_removal(number, &delivery, None);
                 }
             }
-            self.read_on(key);
+            self.prefetch_page(key);
             let Some(next) = next else {
                 return next_qos.is_none() && has_room && is_drained;
             };

@@ -187,7 +187,7 @@ impl Cause {
         match wait {
             Wait::Rate(_) => Some(Self::Throttled),
             Wait::Room => Some(Self::RingFull),
-            Wait::Sent => Some(Self::AnswersNotTaken),
+            Wait::Sent => Some(Self::AcksNotRead),
             Wait::Subscriber => Some(Self::SubscriberSlow),
             Wait::Store => Some(Self::StoreBehind),
             Wait::Authenticated

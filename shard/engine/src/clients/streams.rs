@@ -42,7 +42,7 @@ impl Clients {
             || connection
                 .acks
                 .as_ref()
-                .is_some_and(|it| it.promises() || it.is_full())
+                .is_some_and(|it| it.has_subscription_ack() || it.is_full())
             || !session.is_drained()
             || session.is_stored() && self.store.journal().is_congested();
         let room = if qos == Qos::AtMostOnce {

@@ -56,7 +56,7 @@ pub(crate) struct TapState {
 
 impl Tap {
     pub(crate) fn new(set: &Arc<RuleSet>, info: &ShardInfo) -> Self {
-        let (mut random, mut seed) = (Rng::new(!info.chance), [0; 32]);
+        let (mut random, mut seed) = (Rng::new(!info.rng_seed), [0; 32]);
         for chunk in seed.chunks_mut(8) {
             chunk.copy_from_slice(&random.next().to_le_bytes());
         }

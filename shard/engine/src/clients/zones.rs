@@ -30,7 +30,7 @@ impl Clients {
         key: ConnectionKey,
         mut granted: Granted,
     ) -> Result<Granted, ReasonCode> {
-        let Some(together) = &self.mqtt_at(key).together else {
+        let Some(together) = &self.mqtt_at(key).shared_limits else {
             return Ok(granted);
         };
         let permit = together.admit(self.now).map_err(|refused| match refused {

@@ -239,7 +239,7 @@ impl AclHandler<'_> {
         for (action, _) in checked {
             if let Some(version) = clients.authorizer.cache_mut().earlier(cache_key, action)
                 && let Some(principal) = principal(clients)
-                && let who = principal.who()
+                && let who = principal.principal()
                 && clients
                     .authorizer
                     .policy()
@@ -264,7 +264,7 @@ impl AclHandler<'_> {
         principal(&*self.clients).is_some_and(|principal| {
             let actions = checked.iter().map(|(action, _)| *action);
             let authorizer = &self.clients.authorizer;
-            authorizer.is_current(pending.deferred_by, &principal.who(), actions)
+            authorizer.is_current(pending.deferred_by, &principal.principal(), actions)
         })
     }
 

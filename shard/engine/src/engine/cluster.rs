@@ -61,7 +61,7 @@ const TICK: Duration = Duration::from_millis(20);
 pub(crate) struct Cluster {
     members: Members,
     /// Remote shards that were asked for their interest, and have not answered.
-    asked: BTreeSet<(Peer, ShardId)>,
+    interest_requests: BTreeSet<(Peer, ShardId)>,
     scans: InterestScans,
     barriers: Barriers,
     pub(super) inbound_links: InboundLinks,
@@ -79,7 +79,7 @@ impl Cluster {
     pub(crate) fn new(info: &ShardInfo) -> Self {
         Self {
             members: Members::new(info),
-            asked: BTreeSet::new(),
+            interest_requests: BTreeSet::new(),
             scans: InterestScans::default(),
             barriers: Barriers::default(),
             inbound_links: InboundLinks::new(info),
@@ -128,8 +128,8 @@ impl Engine {
 
     /// Removes nodes with a full ring from the targets of a QoS 0 message, so that they do not
     /// block the publisher.
-    pub(super) fn leave_out_slow_nodes(&mut self, targets: &mut ShardSet) {
-        if self.cluster.members.is_alone() {
+    pub(super) fn skip_slow_nodes(&mut self, targets: &mut ShardSet) {
+        if self.cluster.members.has_no_peers() {
             return;
         }
         for shard in targets.iter() {
@@ -165,11 +165,11 @@ impl Engine {
     }
 
     /// Records the convergence time once the interest of all live nodes has arrived.
-    pub(super) fn note_settled(&mut self, now: Instant) {
+    pub(super) fn record_convergence(&mut self, now: Instant) {
         let members = &self.cluster.members;
-        let mut asked = self.cluster.asked.iter();
+        let mut interest_requests = self.cluster.interest_requests.iter();
         if !members.is_settled()
-            && !asked.any(|(peer, _)| members.up().contains(*peer))
+            && !interest_requests.any(|(peer, _)| members.up().contains(*peer))
             && members.is_fully_linked()
             && let Some(since) = self.cluster.members.settle()
         {
@@ -188,14 +188,14 @@ impl Engine {
         if !is_warming_up && self.cluster.members.resume() {
             self.unblock_internal();
         }
-        self.note_settled(now);
+        self.record_convergence(now);
         self.clients.schedule(now + TICK, TimerId::Cluster);
     }
 
     /// Whether this node has just started and lacks the interest of live nodes. Client and internal
     /// publishes wait meanwhile, because they would not be routed there.
     pub(crate) fn is_warming_up(&self, now: Instant) -> bool {
-        let has_interest = self.cluster.asked.is_empty();
+        let has_interest = self.cluster.interest_requests.is_empty();
         self.cluster.members.is_warming_up(has_interest, now)
     }
 }

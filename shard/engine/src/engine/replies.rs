@@ -34,7 +34,7 @@ impl Engine {
                 self.subscribe_answered(key, now, out);
             }
             (
-                request @ (Request::Interest(_) | Request::Nobody | Request::Stream),
+                request @ (Request::Interest(_) | Request::Ignored | Request::Stream),
                 RingReply::Claimed(..) | RingReply::Known(_),
             ) => self.complete_request(request, now, out),
             (Request::Store(key, run), RingReply::Stored(_, entry)) => {
@@ -73,7 +73,7 @@ impl Engine {
     pub(super) fn complete_request(&mut self, request: Request, now: Instant, out: &mut Outputs) {
         match request {
             Request::Interest(key) => self.subscribe_answered(key, now, out),
-            Request::Nobody => {}
+            Request::Ignored => {}
             Request::Stream => self.confirm_stream_filter(),
             Request::Claim(..)
             | Request::GroupBacklog

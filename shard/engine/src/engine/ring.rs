@@ -67,7 +67,7 @@ impl Engine {
             RingMessage::ExclusiveRelease(filter, session) => {
                 self.interest_handler().release(&filter, from, session)
             }
-            RingMessage::Barrier(id) => self.barrier(AfterBarrier::Known(from, id), now, out),
+            RingMessage::Barrier(id) => self.barrier(AfterBarrier::Reply(from, id), now, out),
             RingMessage::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
             RingMessage::InterestAdd(id, interested) => {
                 self.interest_handler().add_interest(&interested, from);
@@ -77,7 +77,7 @@ impl Engine {
                 self.interest_handler().remove_interest(&interested, from)
             }
             RingMessage::Rpc(post) => self.handle_rpc(post.address, post.rpc, now, out),
-            RingMessage::NodeBack(peer) => self.restart_replica_repair(peer),
+            RingMessage::NodeReconnected(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => {
                 self.interest_handler().change_presence(&interested, from)
@@ -172,6 +172,6 @@ impl Engine {
     fn record_ring_latency(&mut self, received_at: Instant, sent: u64, now: Instant) {
         let receivers = self.clients.counters.messages_sent - sent;
         let took = now.since(received_at);
-        self.clients.latencies.crossed(took, receivers);
+        self.clients.latencies.count_ring_delivery(took, receivers);
     }
 }

@@ -295,7 +295,11 @@ impl Engine {
         };
         // Do not retry packets that are still buffered or waiting for the store.
         let is_behind = |connection: &Connection| {
-            connection.congested || connection.acks.as_ref().is_some_and(|acks| acks.delivers())
+            connection.congested
+                || connection
+                    .acks
+                    .as_ref()
+                    .is_some_and(|acks| acks.has_delivery())
         };
         let state = self.clients.connections.get(connection);
         if state.is_none_or(is_behind) {

@@ -93,13 +93,13 @@ causes! {
     /// A message from the client waited for the disk
     StoreBehind = "store_behind", "delay";
     /// Reading from the client was paused because it did not read its acknowledgements
-    AnswersNotTaken = "answers_not_taken", "delay";
+    AcksNotRead = "answers_not_taken", "delay";
 }
 
 impl Cause {
     /// The cause for the reason string of a disconnect event, or `None` for a normal disconnect.
-    pub(crate) fn of_disconnect(word: &str) -> Option<Self> {
-        Some(match word {
+    pub(crate) fn of_disconnect(reason: &str) -> Option<Self> {
+        Some(match reason {
             "frame_too_large" => Self::PacketTooLarge,
             "internal_error" => Self::InternalError,
             "keepalive_timeout" => Self::KeepAliveTimeout,

@@ -20,7 +20,7 @@ pub struct PeerIncarnation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterestUpdate {
     /// The other node.
-    pub partner: PeerIncarnation,
+    pub incarnation: PeerIncarnation,
     /// The other node's shard.
     pub shard: ShardId,
     /// The update.

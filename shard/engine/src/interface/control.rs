@@ -182,7 +182,7 @@ pub enum AclTrigger {
 /// An owned [`Principal`](crate::Principal), for requests to the control plane.
 #[derive(Clone, Debug)]
 pub struct OwnedPrincipal {
-    /// The ID of the client's session, with its tenant. [`Self::who`] has the one that rules see.
+    /// The ID of the client's session, with its tenant. [`Self::principal`] has the one that rules see.
     pub client: ClientId,
     /// The username that the client presented or was assigned.
     pub username: Option<Box<str>>,
@@ -201,24 +201,24 @@ pub struct OwnedPrincipal {
 impl OwnedPrincipal {
     pub(crate) fn new(
         client: &ClientId,
-        who: &Principal<'_>,
+        principal: &Principal<'_>,
         peer: SocketAddr,
         grant: Option<&Arc<Grant>>,
     ) -> Self {
         Self {
             client: client.clone(),
-            username: who.username.map(Into::into),
-            is_user: who.is_user,
+            username: principal.username.map(Into::into),
+            is_user: principal.is_user,
             peer,
-            listener: who.listener.into(),
-            zone: who.zone.into(),
+            listener: principal.listener.into(),
+            zone: principal.zone.into(),
             grant: grant.cloned(),
         }
     }
 
     /// The client as rules see it.
     #[must_use]
-    pub fn who(&self) -> Principal<'_> {
+    pub fn principal(&self) -> Principal<'_> {
         Principal {
             client: Grant::own_id(self.grant.as_deref(), self.client.as_str()),
             username: self.username.as_deref(),

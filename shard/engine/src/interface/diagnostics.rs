@@ -57,9 +57,9 @@ pub enum DenyReason {
 #[derive(Clone, Debug)]
 pub struct Denial {
     /// The client.
-    pub asker: OwnedPrincipal,
+    pub principal: OwnedPrincipal,
     /// The denied action.
-    pub act: DeniedAction,
+    pub action: DeniedAction,
     /// Why it was denied.
     pub deny_reason: DenyReason,
     /// The reason code, sent if the protocol allows.

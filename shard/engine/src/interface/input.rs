@@ -27,7 +27,7 @@ pub enum Input {
         /// The connection.
         connection: ConnectionKey,
         /// The state change.
-        aside: Box<StreamReport>,
+        report: Box<StreamReport>,
     },
     /// The transport is closed and all its bytes are consumed. Must not be sent for a connection
     /// that the engine closed or handed over.

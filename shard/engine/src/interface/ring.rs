@@ -81,7 +81,7 @@ pub enum RingMessage {
     /// An RPC from or to another node or shard.
     Rpc(Box<RpcEnvelope>),
     /// A node is reachable again. The receiver's earlier requests to it may be lost.
-    NodeBack(Peer),
+    NodeReconnected(Peer),
     /// An interest update from or to another node.
     NodeInterest(Box<InterestUpdate>),
     /// A member of a shared subscription has connected or disconnected. Carries its new presence.
@@ -117,7 +117,7 @@ pub struct Interested {
     /// The filter.
     pub filter: TopicFilter,
     /// The kind of subscription.
-    pub wish: InterestOptions,
+    pub options: InterestOptions,
 }
 
 /// The kind of subscription.
@@ -182,7 +182,7 @@ impl RingMessage {
             | Self::ExclusiveRelease(..)
             | Self::InterestRemove(_)
             | Self::Rpc(_)
-            | Self::NodeBack(_)
+            | Self::NodeReconnected(_)
             | Self::NodeInterest(_)
             | Self::Packets(_)
             | Self::Presence(_)

@@ -35,30 +35,30 @@ impl Histogram {
 
     /// The number of buckets, from the zero bucket up to twelve days. Longer durations fall in the
     /// last.
-    pub const PLACES: usize = 1 + 40 * Self::PER_DOUBLING;
+    pub const BUCKETS: usize = 1 + 40 * Self::PER_DOUBLING;
 
     /// The bucket index of a duration.
     #[must_use]
-    pub fn place(took: Duration) -> usize {
+    pub fn bucket(duration: Duration) -> usize {
         // `LEAST_S` lies between 953 and 954 ns.
-        if took <= Duration::from_nanos(953) {
+        if duration <= Duration::from_nanos(953) {
             return 0;
         }
-        let bits = took.as_secs_f64().to_bits();
+        let bits = duration.as_secs_f64().to_bits();
         let part = f64::from_bits(bits & FRACTION | 1.0_f64.to_bits());
         let step = BOUNDS.partition_point(|bound| *bound < part);
         let exponent = usize::try_from(bits >> 52).unwrap_or(usize::MAX);
         let doublings = exponent.saturating_sub(LEAST_EXPONENT);
-        (doublings.saturating_mul(Self::PER_DOUBLING) + step).clamp(1, Self::PLACES - 1)
+        (doublings.saturating_mul(Self::PER_DOUBLING) + step).clamp(1, Self::BUCKETS - 1)
     }
 
     /// Records a duration `times` times.
-    pub fn count(&mut self, took: Duration, times: u64) {
-        self.count_at(Self::place(took), times);
+    pub fn count(&mut self, duration: Duration, times: u64) {
+        self.count_at(Self::bucket(duration), times);
     }
 
-    pub(super) fn count_at(&mut self, place: usize, times: u64) {
-        self.0[place] += times;
+    pub(super) fn count_at(&mut self, bucket: usize, times: u64) {
+        self.0[bucket] += times;
     }
 
     /// The count of the zero bucket, up to [`Self::LEAST_S`].
@@ -98,7 +98,7 @@ impl Default for Histogram {
 impl FromIterator<u64> for Histogram {
     fn from_iter<T: IntoIterator<Item = u64>>(counts: T) -> Self {
         let counts = counts.into_iter().chain(core::iter::repeat(0));
-        Self(counts.take(Self::PLACES).collect())
+        Self(counts.take(Self::BUCKETS).collect())
     }
 }
 
@@ -107,9 +107,9 @@ mod tests {
     use super::*;
 
     /// The Prometheus bucket index of a duration.
-    fn step(took: Duration) -> Option<i32> {
+    fn step(duration: Duration) -> Option<i32> {
         let mut steps = Histogram::default();
-        steps.count(took, 1);
+        steps.count(duration, 1);
         assert_eq!(steps.total(), 1);
         steps.counts().next().map(|(number, _)| number)
     }
@@ -130,16 +130,16 @@ mod tests {
 
     #[test]
     fn every_time_is_within_its_step() {
-        let mut took = Duration::from_micros(1);
-        while took < Duration::from_hours(24) {
-            let number = step(took).expect("it is more than the least");
+        let mut duration = Duration::from_micros(1);
+        while duration < Duration::from_hours(24) {
+            let number = step(duration).expect("it is more than the least");
             let end = |number: i32| (f64::from(number) / 8.0).exp2();
-            let seconds = took.as_secs_f64();
+            let seconds = duration.as_secs_f64();
             assert!(
                 end(number - 1) < seconds && seconds <= end(number),
-                "{took:?}"
+                "{duration:?}"
             );
-            took += took / 100;
+            duration += duration / 100;
         }
     }
 }

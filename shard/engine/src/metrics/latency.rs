@@ -23,32 +23,32 @@ pub struct Durations {
 /// A duration and its bucket indices.
 #[derive(Clone, Copy)]
 struct Sample {
-    took: Duration,
+    duration: Duration,
     bound: usize,
     step: usize,
 }
 
 impl Sample {
-    fn of(took: Duration) -> Self {
-        let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+    fn of(duration: Duration) -> Self {
+        let duration_us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         Self {
-            took,
-            bound: BOUNDS_US.partition_point(|bound| *bound < took_us),
-            step: Histogram::place(took),
+            duration,
+            bound: BOUNDS_US.partition_point(|bound| *bound < duration_us),
+            step: Histogram::bucket(duration),
         }
     }
 }
 
 impl Durations {
     /// Records a duration `times` times.
-    pub(crate) fn count(&mut self, took: Duration, times: u64) {
-        self.count_at(Sample::of(took), times);
+    pub(crate) fn count(&mut self, duration: Duration, times: u64) {
+        self.count_at(Sample::of(duration), times);
     }
 
-    fn count_at(&mut self, place: Sample, times: u64) {
-        self.counts[place.bound] += times;
-        self.steps.count_at(place.step, times);
-        self.sum += place.took * u32::try_from(times).unwrap_or(u32::MAX);
+    fn count_at(&mut self, sample: Sample, times: u64) {
+        self.counts[sample.bound] += times;
+        self.steps.count_at(sample.step, times);
+        self.sum += sample.duration * u32::try_from(times).unwrap_or(u32::MAX);
     }
 
     /// The cumulative count for each upper bound, in ascending order.
@@ -108,10 +108,10 @@ pub struct Latencies {
 
 impl Latencies {
     /// Records a ring entry that was delivered immediately to `receivers` clients.
-    pub(crate) fn crossed(&mut self, took: Duration, receivers: u64) {
-        let place = Sample::of(took);
-        self.ring.count_at(place, 1);
-        self.delivery.count_at(place, receivers);
+    pub(crate) fn count_ring_delivery(&mut self, duration: Duration, receivers: u64) {
+        let sample = Sample::of(duration);
+        self.ring.count_at(sample, 1);
+        self.delivery.count_at(sample, receivers);
     }
 
     /// A copy that includes the immediate deliveries, which are not recorded as they are sent.
@@ -140,8 +140,8 @@ mod tests {
     #[test]
     fn times_are_counted_up_to_their_bounds() {
         let mut times = Durations::default();
-        for took_us in [0, 100, 101, 1_000_000] {
-            times.count(Duration::from_micros(took_us), 2);
+        for duration_us in [0, 100, 101, 1_000_000] {
+            times.count(Duration::from_micros(duration_us), 2);
         }
         times.count(Duration::from_mins(1), 1);
         let up_to = times.up_to();

@@ -21,7 +21,7 @@ pub(crate) struct AckQueue {
     /// The number of queued deliveries.
     publishes: u32,
     /// The number of queued SUBACKs and UNSUBACKs.
-    promises: u32,
+    subscription_acks: u32,
     /// The number of PUBACKs coalesced into an earlier entry.
     joined: usize,
     /// When the front packet began to wait.
@@ -56,7 +56,7 @@ impl AckQueue {
             packets: VecDeque::new(),
             bytes: VecDeque::new(),
             publishes: 0,
-            promises: 0,
+            subscription_acks: 0,
             joined: 0,
             since: now,
         }
@@ -65,7 +65,7 @@ impl AckQueue {
     pub(crate) fn push(&mut self, waits: Watermarks, packet: QueuedPacket, bytes: &[u8]) {
         let is_delivery = matches!(packet, QueuedPacket::Qos0(_) | QueuedPacket::Publish(_));
         self.publishes += u32::from(is_delivery);
-        self.promises += u32::from(matches!(packet, QueuedPacket::SubscriptionAck(_)));
+        self.subscription_acks += u32::from(matches!(packet, QueuedPacket::SubscriptionAck(_)));
         self.packets.push_back((waits, packet));
         self.bytes.extend(bytes);
     }
@@ -97,7 +97,7 @@ impl AckQueue {
     }
 
     /// The packet IDs of the queued PUBACKs, or `None` if any other packet is queued.
-    pub(crate) fn promised(&self) -> Option<Vec<PacketId>> {
+    pub(crate) fn puback_ids(&self) -> Option<Vec<PacketId>> {
         let (mut ids, mut at) = (Vec::new(), 0);
         for (_, packet) in &self.packets {
             let bytes = match packet {
@@ -149,13 +149,13 @@ impl AckQueue {
     }
 
     /// Whether a delivery is in the ack queue, so that later ones must queue behind it.
-    pub(crate) const fn delivers(&self) -> bool {
+    pub(crate) const fn has_delivery(&self) -> bool {
         self.publishes > 0
     }
 
     /// Whether a SUBACK or UNSUBACK is queued, which retained messages must not overtake.
-    pub(crate) const fn promises(&self) -> bool {
-        self.promises > 0
+    pub(crate) const fn has_subscription_ack(&self) -> bool {
+        self.subscription_acks > 0
     }
 
     /// Removes the front packet and appends its encoding to `bytes`.
@@ -166,7 +166,7 @@ impl AckQueue {
             | QueuedPacket::Connack(length)
             | QueuedPacket::Puback(_, length) => length,
             QueuedPacket::SubscriptionAck(length) => {
-                self.promises -= 1;
+                self.subscription_acks -= 1;
                 length
             }
             QueuedPacket::Qos0(length) => {

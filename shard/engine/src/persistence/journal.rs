@@ -114,7 +114,7 @@ impl Journal {
     }
 
     /// Whether the journal is full, so that other shards must not add to it.
-    pub(crate) fn is_heavy(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.size >= JOURNAL_BYTES_MAX && !self.has_failed()
     }
 
@@ -287,8 +287,8 @@ impl Journal {
 
     /// The batch that the next operation is in, after [`Self::begin`].
     pub(crate) const fn next_batch(&self) -> Sequence {
-        let is_there = self.is_open || matches!(self.state, StoreState::Failed);
-        if is_there {
+        let uses_last = self.is_open || matches!(self.state, StoreState::Failed);
+        if uses_last {
             Sequence(self.last)
         } else {
             Sequence(self.last + 1)

@@ -22,16 +22,16 @@ pub(crate) struct Loading {
     /// Whether a page read is outstanding.
     pub(crate) awaits_page: bool,
     /// The keys of unread in-flight entries beyond `after`, once known.
-    pub(crate) behind: Option<Vec<EntryKey>>,
+    pub(crate) unread_keys: Option<Vec<EntryKey>>,
     /// The in-flight entries beyond `after` that have been read.
-    pub(crate) apart: Vec<StoredEntry>,
+    pub(crate) read_ahead: Vec<StoredEntry>,
 }
 
 impl Loading {
     /// Whether the last entry read is in flight, in which case the next may be too.
     pub(crate) fn ends_in_flight(&self, flights: &[StoredFlight]) -> bool {
         self.entries.last().is_some_and(|last| {
-            let mut sent = flights.iter().filter_map(place_of);
+            let mut sent = flights.iter().filter_map(entry_key_of);
             last.queued.packet_id.is_some() || sent.any(|place| place.number == last.number)
         })
     }
@@ -42,25 +42,25 @@ impl Loading {
             return Vec::new();
         }
         let seen: BTreeSet<Number> = self.entries.iter().map(|entry| entry.number).collect();
-        let sent = flights.iter().filter_map(place_of);
+        let sent = flights.iter().filter_map(entry_key_of);
         sent.filter(|place| !seen.contains(&place.number)).collect()
     }
 
     /// Adds a chunk of in-flight entries that were read by key.
     pub(crate) fn add_inflight_chunk(&mut self, chunk: QueueChunk) {
-        self.apart.extend(chunk.entries);
-        let asked = self.behind.take().unwrap_or_default();
+        self.read_ahead.extend(chunk.entries);
+        let requested = self.unread_keys.take().unwrap_or_default();
         let rest = chunk.after.map_or(Vec::new(), |after| {
-            let rest = asked.into_iter().skip_while(|place| *place != after);
+            let rest = requested.into_iter().skip_while(|place| *place != after);
             rest.skip(1).collect()
         });
-        self.behind = Some(rest);
+        self.unread_keys = Some(rest);
         self.awaits_page = false;
     }
 }
 
 /// The key of an in-flight record's queue entry, unless it is released.
-const fn place_of(one: &StoredFlight) -> Option<EntryKey> {
+const fn entry_key_of(one: &StoredFlight) -> Option<EntryKey> {
     match one.flight.stage {
         FlightStage::Released => None,
         FlightStage::Sent { priority, number } => Some(EntryKey {

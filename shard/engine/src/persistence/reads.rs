@@ -17,7 +17,7 @@ use crate::limits::COUNTS_MAX;
 /// session that receives a message.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
-    asked: Slab<(Reader, Priority)>,
+    pending: Slab<(Reader, Priority)>,
     waiting: VecDeque<(RequestId, Read)>,
     /// Queue measurements, issued after all other reads.
     background: VecDeque<(RequestId, Read)>,
@@ -43,7 +43,7 @@ pub(crate) enum Reader {
     /// A shard's query for the backlog of an offline shared subscription member.
     Group(ShardId),
     /// An internal publish, for dedup records from before a crash.
-    Item(InternalKey),
+    Internal(InternalKey),
     Session(SessionKey, ReadKind),
     /// A stream under the number of its session record: for a request, or else for its maintenance.
     Stream(SessionIndex, Number, bool),
@@ -53,7 +53,7 @@ pub(crate) enum Reader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadKind {
     /// In-flight entries beyond the pages read.
-    Apart(u16),
+    InflightEntries(u16),
     /// Packet ids in use.
     Flights(u16),
     /// The length of the queue.
@@ -69,7 +69,7 @@ pub(crate) enum ReadKind {
 impl PendingReads {
     pub(super) fn new() -> Self {
         Self {
-            asked: Slab::new(),
+            pending: Slab::new(),
             waiting: VecDeque::new(),
             background: VecDeque::new(),
             open: 0,
@@ -85,14 +85,14 @@ impl PendingReads {
         } else {
             (Priority::Foreground, &mut self.waiting)
         };
-        let id = RequestId(self.asked.insert((reader, priority)).index());
+        let id = RequestId(self.pending.insert((reader, priority)).index());
         queue.push_back((id, read));
     }
 
     /// Completes a read, and returns what it was for.
     pub(crate) fn answered(&mut self, id: RequestId) -> Option<Reader> {
-        let key = self.asked.key_from(id.0)?;
-        let (reader, priority) = self.asked.remove(key)?;
+        let key = self.pending.key_from(id.0)?;
+        let (reader, priority) = self.pending.remove(key)?;
         self.open -= 1;
         self.open_background -= usize::from(priority == Priority::Background);
         Some(reader)
@@ -128,6 +128,6 @@ impl PendingReads {
 
     /// The number of queued and outstanding reads.
     pub(crate) const fn len(&self) -> usize {
-        self.asked.len()
+        self.pending.len()
     }
 }

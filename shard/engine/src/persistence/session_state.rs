@@ -20,7 +20,7 @@ pub(crate) struct StoredState {
     /// are measured.
     entries: u32,
     /// The number of in-flight entries while the client is offline.
-    flying: u16,
+    inflight: u16,
     /// The full message size of `entries`, regardless of sharing.
     pub(crate) bytes: u64,
     /// The disk usage of queued and in-flight entries, with shared messages prorated.
@@ -30,13 +30,13 @@ pub(crate) struct StoredState {
     /// Present only while the queue is paged in or trimmed.
     reading: Option<Box<Reading>>,
     /// The read generation, which detects stale replies.
-    pub(crate) turn: u16,
+    pub(crate) generation: u16,
     /// Whether more entries follow [`Self::after`].
     pub(crate) more: bool,
     /// Whether the first page is in memory for a connecting client.
     pub(crate) is_loaded: bool,
     /// Whether a page read is outstanding.
-    pub(crate) asked: bool,
+    pub(crate) is_reading_page: bool,
     /// Whether a read of the oldest entries is outstanding.
     pub(crate) is_reading_oldest: bool,
     /// Whether a new message has triggered a queue measurement that is still outstanding.
@@ -55,9 +55,9 @@ pub(crate) struct Reading {
     /// Entries added after the read was issued. The page may or may not include them.
     pub(crate) late: Vec<(EntryKey, Delivery)>,
     /// Entries redispatched after the read was issued.
-    pub(crate) gone: BTreeSet<u64>,
+    pub(crate) removed: BTreeSet<u64>,
     /// In-flight entries beyond `after`, which must not be sent again when a page includes them.
-    pub(crate) apart: BTreeSet<u64>,
+    pub(crate) read_ahead: BTreeSet<u64>,
     /// What was read so far for a client that connects.
     pub(crate) loading: Option<Box<Loading>>,
     /// The eviction state.
@@ -88,13 +88,13 @@ impl StoredState {
     }
 
     /// The number of in-flight entries while the client is offline.
-    pub(crate) fn flying(&self) -> usize {
-        self.flying.into()
+    pub(crate) fn inflight(&self) -> usize {
+        self.inflight.into()
     }
 
     /// Sets the in-flight count, which the packet ID space bounds.
     pub(crate) fn set_inflight(&mut self, count: u64) {
-        self.flying = u16::try_from(count).unwrap_or(u16::MAX);
+        self.inflight = u16::try_from(count).unwrap_or(u16::MAX);
     }
 
     /// The disk usage of the entries.
@@ -110,7 +110,7 @@ impl StoredState {
 
     /// Subtracts `count` disk-only entries, and estimates the remaining usage from the average
     /// size.
-    pub(crate) fn took(&mut self, count: u64, quota: &mut Quota) {
+    pub(crate) fn remove_entries(&mut self, count: u64, quota: &mut Quota) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let left = self.entries.saturating_sub(count);
         let bytes = match left {
@@ -124,7 +124,7 @@ impl StoredState {
     /// Records that all `count` in-flight entries are back in memory, and estimates the remaining
     /// usage.
     pub(crate) fn loaded_inflight(&mut self, count: u64, quota: &mut Quota) {
-        self.flying = 0;
+        self.inflight = 0;
         if count > 0 {
             let bytes = self.waiting_bytes / (self.entries() + count) * self.entries();
             self.set_waiting(bytes, quota);
@@ -133,7 +133,7 @@ impl StoredState {
 
     /// Subtracts a redispatched in-flight entry.
     pub(crate) fn remove_inflight(&mut self, bytes: u64, quota: &mut Quota) {
-        self.flying = self.flying.saturating_sub(1);
+        self.inflight = self.inflight.saturating_sub(1);
         self.set_waiting(self.waiting_bytes.saturating_sub(bytes), quota);
     }
 
@@ -145,7 +145,7 @@ impl StoredState {
         if let Some(reading) = self.reading.as_mut() {
             reading.trimming.added(entry, delivery.qos());
         }
-        if self.asked {
+        if self.is_reading_page {
             self.reading_mut().late.push((entry, delivery));
         }
     }
@@ -161,9 +161,9 @@ impl StoredState {
     }
 
     /// Whether an entry was redispatched after the read was issued.
-    pub(crate) fn is_gone(&self, number: u64) -> bool {
+    pub(crate) fn is_removed(&self, number: u64) -> bool {
         let reading = self.reading.as_ref();
-        reading.is_some_and(|reading| reading.gone.contains(&number))
+        reading.is_some_and(|reading| reading.removed.contains(&number))
     }
 
     /// What was read so far for a client that connects.
@@ -203,15 +203,15 @@ impl StoredState {
 
     /// Abandons the outstanding page read and the changes tracked for it.
     pub(crate) fn cancel_page_read(&mut self) {
-        self.asked = false;
+        self.is_reading_page = false;
         if let Some(reading) = self.reading.as_mut() {
             reading.late.clear();
-            reading.gone.clear();
+            reading.removed.clear();
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        !self.more && !self.asked && self.exchanges.is_empty()
+        !self.more && !self.is_reading_page && self.exchanges.is_empty()
     }
 }
 
@@ -248,24 +248,24 @@ impl Trimming {
         }
         let (last, qos) = match self.qos0 {
             Qos0::Absent => (&mut self.last_other, Qos::AtLeastOnce),
-            Qos0::Possible | Qos0::Asked => (&mut self.last_qos0, Qos::AtMostOnce),
+            Qos0::Possible | Qos0::Reading => (&mut self.last_qos0, Qos::AtMostOnce),
         };
         *last = Some(place.key());
         Some((place, bytes, qos))
     }
 
     /// The parameters of the next read: whether it is limited to QoS 0, and its cursor.
-    pub(crate) fn question(&mut self) -> (bool, Option<EntryKey>) {
+    pub(crate) fn next_read(&mut self) -> (bool, Option<EntryKey>) {
         if self.qos0 == Qos0::Absent {
             return (false, self.last_other);
         }
-        self.qos0 = Qos0::Asked;
+        self.qos0 = Qos0::Reading;
         (true, self.last_qos0)
     }
 
     /// Takes the store's answer; false if there is nothing to drop.
     pub(crate) fn answered(&mut self, only_qos0: bool, victims: Vec<(EntryPlace, u64)>) -> bool {
-        if only_qos0 && victims.is_empty() && self.qos0 == Qos0::Asked {
+        if only_qos0 && victims.is_empty() && self.qos0 == Qos0::Reading {
             self.qos0 = Qos0::Absent;
         } else if only_qos0 || self.qos0 == Qos0::Absent {
             self.victims = victims.into();
@@ -281,6 +281,6 @@ pub(crate) enum Qos0 {
     #[default]
     Possible,
     /// A read is outstanding, and no QoS 0 entry has been added since.
-    Asked,
+    Reading,
     Absent,
 }

@@ -126,8 +126,8 @@ impl DurableWaiters {
     /// Registers `waiter` for notification when the watermark is durable.
     pub(super) fn register(&mut self, (shard, mark): (ShardId, u64), waiter: DurableWaiter) {
         let queue = &mut self.shards[shard.index()].queue;
-        let place = queue.partition_point(|(other, _)| *other <= mark);
-        queue.insert(place, (mark, waiter));
+        let position = queue.partition_point(|(other, _)| *other <= mark);
+        queue.insert(position, (mark, waiter));
     }
 
     /// Everything of `shard` up to `through` is durable.
@@ -145,7 +145,7 @@ impl DurableWaiters {
     }
 
     /// Takes out the publishes that wait for `shard`, in their order.
-    pub(crate) fn take_items(&mut self, shard: ShardId) -> Vec<InternalKey> {
+    pub(crate) fn take_internal_publishes(&mut self, shard: ShardId) -> Vec<InternalKey> {
         let mut items = Vec::new();
         self.shards[shard.index()].queue.retain(|(_, waiter)| {
             if let DurableWaiter::Internal(key) = waiter {

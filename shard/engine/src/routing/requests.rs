@@ -23,7 +23,7 @@ pub(crate) enum Request {
     /// Registers the interest for a filter of a SUBSCRIBE.
     Interest(SubscribeKey),
     /// The reply is ignored.
-    Nobody,
+    Ignored,
     /// Routes for the packets behind a connection's front packet.
     Prefetch(ConnectionKey),
     /// Retained messages for a session's replay.

@@ -63,7 +63,7 @@ pub struct MqttSettings {
     /// Flapping detection, or `None` to disable it.
     pub flapping: Option<FlappingSettings>,
     /// The limits that all clients of the zone share, if any.
-    pub together: Option<Arc<Tenant>>,
+    pub shared_limits: Option<Arc<Tenant>>,
 }
 
 impl Default for MqttSettings {
@@ -92,7 +92,7 @@ impl Default for MqttSettings {
             ignore_loop_deliver: false,
             subscribe_everywhere: false,
             flapping: None,
-            together: None,
+            shared_limits: None,
         }
     }
 }

@@ -90,7 +90,7 @@ impl Leader {
         let head = &mut self.log.head;
         // Publishers of QoS 0 are never parked for the store.
         if message.qos == Qos::AtMostOnce
-            && (store.journal().is_heavy() || store.journal().has_failed())
+            && (store.journal().is_full() || store.journal().has_failed())
         {
             head.dropped += 1;
             return;

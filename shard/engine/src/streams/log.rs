@@ -189,13 +189,13 @@ impl Log {
 
     /// Marks a message for deletion. Returns false if it is marked already.
     pub(super) fn remove(&mut self, message: StreamSummary) -> bool {
-        if let Ok(place) = self
+        if let Ok(position) = self
             .tail
             .binary_search_by_key(&message.offset, |it| it.offset)
         {
             self.tail_bytes -= self
                 .tail
-                .remove(place)
+                .remove(position)
                 .map_or(0, |it| it.message.cost_bytes());
         }
         self.removed.insert(message.offset, message).is_none()

@@ -265,19 +265,19 @@ impl Queue {
                 .filter(|(_, at)| now.since(*at) < RETRY_DELAY)
                 .map(|(from, _)| from);
             let turn = ready.partition_point(|(to, _)| Some(**to) <= self.last);
-            let mut places = (turn..ready.len()).chain(0..turn);
-            let Some(place) =
-                places.find(|it| Some(*ready[*it].0) != avoided && matches(ready[*it].1))
+            let mut positions = (turn..ready.len()).chain(0..turn);
+            let Some(position) =
+                positions.find(|it| Some(*ready[*it].0) != avoided && matches(ready[*it].1))
             else {
                 continue;
             };
-            let (&to, consumer) = ready[place];
+            let (&to, consumer) = ready[position];
             let (records, bytes) = pages.entry(to).or_default();
             records.push(record.clone());
             *bytes += record.size_bytes();
             self.last = Some(to);
             if Some(records.len()) == consumer.credit || *bytes >= STREAM_PAGE_BYTES_MAX {
-                ready.remove(place);
+                ready.remove(position);
             }
         }
         pages

@@ -34,7 +34,7 @@ pub(crate) struct StreamReader {
     /// The records of each are in reverse order.
     pages: VecDeque<StreamPage>,
     /// How many messages the request with the current sequence number has asked for.
-    asked: Option<usize>,
+    requested: Option<usize>,
     heartbeat_at: Instant,
     /// A consumer's unacknowledged deliveries, with their offsets.
     in_flight: Vec<(PacketId, Arc<Message>, u64)>,
@@ -61,7 +61,7 @@ impl StreamReader {
             fetched: source.position,
             checked: StreamPosition::default(),
             pages: VecDeque::new(),
-            asked: None,
+            requested: None,
             heartbeat_at: Instant::ZERO,
             in_flight: Vec::new(),
             settled: Vec::new(),
@@ -71,7 +71,7 @@ impl StreamReader {
 
     /// Whether a tick has work for it.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        now >= self.heartbeat_at || !self.pages.is_empty() || self.asked == Some(0)
+        now >= self.heartbeat_at || !self.pages.is_empty() || self.requested == Some(0)
     }
 
     pub(crate) fn handle_page(&mut self, sequence: u64, mut page: StreamPage) {
@@ -82,7 +82,7 @@ impl StreamReader {
             // These offsets are those of a deleted queue.
             (self.pages, self.in_flight, self.settled, self.failed) = Default::default();
         }
-        (self.sequence, self.asked) = (sequence + 1, None);
+        (self.sequence, self.requested) = (sequence + 1, None);
         self.fetched = StreamPosition::at(page.id, page.next);
         page.records.reverse();
         self.pages.push_back(page);
@@ -174,17 +174,17 @@ impl StreamReader {
             _ => 0,
         };
 
-        if self.asked == Some(count)
+        if self.requested == Some(count)
             && !is_heartbeat
             && self.settled.is_empty()
             && self.failed.is_empty()
         {
             return None;
         }
-        if is_heartbeat || self.asked.is_none() {
+        if is_heartbeat || self.requested.is_none() {
             self.heartbeat_at = now + HEARTBEAT;
         }
-        self.asked = Some(count);
+        self.requested = Some(count);
         if !self.is_consumer {
             let delivered = if let StreamStart::Offset(offset) = self.position.start {
                 offset

@@ -53,7 +53,7 @@ impl Shard {
             epochs: Arc::new(Epochs::new(1)),
             clock: WallClock::new(UnixMillis(1_700_000_000_000)),
             store: None,
-            chance: 1,
+            rng_seed: 1,
         };
         Self {
             engine: Engine::new(Arc::new(settings), place, now),

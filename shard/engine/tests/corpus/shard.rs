@@ -60,7 +60,7 @@ impl Shard {
             epochs: Arc::clone(epochs),
             clock: WallClock::new(UnixMillis(1_000_000_000_000)),
             store: None,
-            chance: 1 + id.index() as u64,
+            rng_seed: 1 + id.index() as u64,
         };
         Self {
             id,

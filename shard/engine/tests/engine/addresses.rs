@@ -107,7 +107,7 @@ fn a_page_from_elsewhere_is_not_on_this_machine() {
         let answer = broker.take(client).concat();
         assert!(answer.contains(told), "{answer}");
     }
-    assert_eq!(broker.denials[0].asker.peer.to_string(), "0.0.0.0:4000");
+    assert_eq!(broker.denials[0].principal.peer.to_string(), "0.0.0.0:4000");
 }
 
 #[test]

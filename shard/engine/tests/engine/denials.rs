@@ -20,7 +20,7 @@ use super::rights::{change, forbidding};
 fn told(broker: &mut Broker) -> Vec<String> {
     let denials = broker.denials.drain(..);
     let told = denials.map(|denial| {
-        let (verb, wish) = match denial.act {
+        let (verb, wish) = match denial.action {
             DeniedAction::Connect => ("connect", None),
             DeniedAction::Keep(wish) => ("keep", Some(wish)),
             DeniedAction::Stay => ("stay", None),
@@ -30,9 +30,12 @@ fn told(broker: &mut Broker) -> Vec<String> {
         let Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) =
             wish
         else {
-            return format!("{} {verb} {:?}", denial.asker.client, denial.deny_reason);
+            return format!(
+                "{} {verb} {:?}",
+                denial.principal.client, denial.deny_reason
+            );
         };
-        format!("{} {verb} {topic}", denial.asker.client)
+        format!("{} {verb} {topic}", denial.principal.client)
     });
     told.collect()
 }
@@ -143,8 +146,8 @@ fn a_connection_that_its_listener_refuses_is_told_of() {
         (
             it.deny_reason,
             it.reason,
-            it.asker.peer,
-            &*it.asker.listener,
+            it.principal.peer,
+            &*it.principal.listener,
         )
     });
     let because = |reason| (DenyReason::Listener, reason, peer, "tcp:default");

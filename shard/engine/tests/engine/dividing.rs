@@ -20,7 +20,13 @@ impl Broker {
     /// Tells what became of deliveries on the client's streams.
     fn mark_blocked(&mut self, client: Client, aside: StreamReport) {
         let ((shard, connection), aside) = (self.place_of(client), Box::new(aside));
-        self.input(shard, Input::StreamReport { connection, aside });
+        self.input(
+            shard,
+            Input::StreamReport {
+                connection,
+                report: aside,
+            },
+        );
     }
 
     /// Has a delivery sent that was put aside.

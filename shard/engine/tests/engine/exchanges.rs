@@ -509,7 +509,7 @@ fn rules_know_a_client_by_its_certificate_and_its_zone() {
         else {
             panic!("the control side is asked what it may do");
         };
-        let who = asker.who();
+        let who = asker.principal();
         assert_eq!(
             (who.certificate(), who.zone),
             (Some(&*certificate), "field")

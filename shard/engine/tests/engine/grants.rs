@@ -392,7 +392,7 @@ fn clients_of_a_zone_share_its_limits() {
     };
     let (zone, tenant) = (limits(2, 3), limits(9, 2));
     let mqtt = MqttSettings {
-        together: Some(Arc::clone(&zone)),
+        shared_limits: Some(Arc::clone(&zone)),
         ..MqttSettings::default()
     };
     let listener = ListenerSettings {

@@ -28,7 +28,7 @@ fn connected() -> (Engine, ConnectionKey, Outputs) {
         epochs: Arc::new(Epochs::new(1)),
         clock: WallClock::new(UnixMillis(1_700_000_000_000)),
         store: None,
-        chance: 1,
+        rng_seed: 1,
     };
     let mut engine = Engine::new(Arc::new(settings), place, NOW);
     let peer = "127.0.0.1:4000".parse().expect("valid");

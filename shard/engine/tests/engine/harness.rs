@@ -176,7 +176,7 @@ impl Broker {
                 epochs: Arc::clone(&epochs),
                 clock: CLOCK,
                 store,
-                chance: shard as u64,
+                rng_seed: shard as u64,
             };
             Engine::new(Arc::clone(&settings), place, now)
         };

@@ -23,7 +23,7 @@ fn with(listener: ListenerSettings) -> Broker {
 pub(crate) fn sharing(listener: ListenerSettings, tenant: TenantSettings) -> [Broker; 2] {
     let settings = Settings {
         mqtt: MqttSettings {
-            together: Some(Arc::new(Tenant::new(tenant))),
+            shared_limits: Some(Arc::new(Tenant::new(tenant))),
             ..MqttSettings::default()
         },
         ..Settings::default()

@@ -126,7 +126,10 @@ impl Shard {
                 state.stalled.push_back((now + STALL_TIMEOUT, connection));
             }
             if let Some(aside) = multi_stream.take_blocked().map(Box::new) {
-                self.handle_input(Input::StreamReport { connection, aside });
+                self.handle_input(Input::StreamReport {
+                    connection,
+                    report: aside,
+                });
             }
         }
         match written {

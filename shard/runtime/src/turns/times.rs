@@ -46,7 +46,7 @@ impl BucketCounters {
 
 impl Default for BucketCounters {
     fn default() -> Self {
-        let buckets = 0..Histogram::PLACES;
+        let buckets = 0..Histogram::BUCKETS;
         Self(buckets.map(|_| AtomicU64::new(0)).collect())
     }
 }
@@ -58,7 +58,7 @@ impl TimeCounters {
         add(&self.counts[bucket.unwrap_or(BOUNDS_MS.len())], 1);
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         add(&self.sum_ns, nanos);
-        add(&self.steps.0[Histogram::place(took)], 1);
+        add(&self.steps.0[Histogram::bucket(took)], 1);
     }
 
     pub(super) fn read(&self) -> TurnTimes {

@@ -151,7 +151,7 @@ impl Comparison {
             for row in page.rows {
                 if previous.as_ref() != Some(&row.principal.client) {
                     is_affected = false;
-                    self.count_client(&row.principal.who());
+                    self.count_client(&row.principal.principal());
                 }
                 if self.count_subscriptions(&row) && !is_affected {
                     is_affected = true;
@@ -215,7 +215,7 @@ impl Comparison {
 
     /// Decides as a shard does after a change, and returns whether any subscription would be revoked.
     fn count_subscriptions(&mut self, row: &AccessView) -> bool {
-        let (client, version) = (row.principal.who(), self.before.acl_version());
+        let (client, version) = (row.principal.principal(), self.before.acl_version());
         let revoked_before = self.impact.revoked_subscriptions;
         for request in &row.subscriptions {
             self.impact.subscriptions += 1;

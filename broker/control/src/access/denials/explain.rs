@@ -28,9 +28,12 @@ fn reportable_username(access: &AccessChain, username: Option<&str>, is_user: bo
 /// The event for a shard's denial. It is explained with the current rules, which may have changed since the denial.
 pub(super) fn shard_event(access: &AccessChain, denial: &Denial) -> DenialEvent {
     let Denial {
-        asker, act, reason, ..
+        principal,
+        action,
+        reason,
+        ..
     } = denial;
-    let (action, request) = match act {
+    let (action, request) = match action {
         DeniedAction::Connect => ("connect", None),
         DeniedAction::Keep(request) => ("keep", Some(request)),
         DeniedAction::Stay => ("stay", None),
@@ -47,14 +50,17 @@ pub(super) fn shard_event(access: &AccessChain, denial: &Denial) -> DenialEvent 
         }
         None => "",
     };
-    let attributes = asker.grant.as_ref().map(|grant| grant.attributes.clone());
+    let attributes = principal
+        .grant
+        .as_ref()
+        .map(|grant| grant.attributes.clone());
     DenialEvent {
         at: wall_time(),
         action,
-        client: truncate(asker.client.as_str()),
-        username: reportable_username(access, asker.username.as_deref(), asker.is_user),
-        address: Some(asker.peer.ip().to_canonical()),
-        listener: asker.listener.clone(),
+        client: truncate(principal.client.as_str()),
+        username: reportable_username(access, principal.username.as_deref(), principal.is_user),
+        address: Some(principal.peer.ip().to_canonical()),
+        listener: principal.listener.clone(),
         attributes: attributes.unwrap_or_default(),
         topic: truncate(topic),
         reason_code: reason.byte(),
@@ -66,16 +72,16 @@ pub(super) fn shard_event(access: &AccessChain, denial: &Denial) -> DenialEvent 
 
 /// Explains why the client, or its `request`, was denied.
 fn explain(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) -> String {
-    let (asker, reason) = (&denial.asker, denial.reason);
+    let (principal, reason) = (&denial.principal, denial.reason);
     let why = match (denial.deny_reason, request) {
-        (DenyReason::Access, None) => return admission_reason(access, asker, reason),
-        (DenyReason::Access, Some(request)) => return deciding_rule(access, asker, request),
+        (DenyReason::Access, None) => return admission_reason(access, principal, reason),
+        (DenyReason::Access, Some(request)) => return deciding_rule(access, principal, request),
         (DenyReason::Listener, _) => listener_reason(reason),
         (DenyReason::Expiry, _) => {
             "its credentials have expired: the token's `exp`, or the backend's `expire_at`"
         }
         (DenyReason::Flapping, _) => "it disconnected too often (`flapping_detect`)",
-        (DenyReason::Limit, _) => limit_reason(&denial.act, reason),
+        (DenyReason::Limit, _) => limit_reason(&denial.action, reason),
         (DenyReason::Load, _) => "the broker or its disk is overloaded (`overload_protection`)",
         (DenyReason::Method, _) => {
             "it requested an authentication method, but its listener has no authentication"
@@ -113,8 +119,8 @@ fn listener_reason(reason: ReasonCode) -> &'static str {
 }
 
 /// Names the limit that was reached.
-const fn limit_reason(act: &DeniedAction, reason: ReasonCode) -> &'static str {
-    match (act, reason) {
+const fn limit_reason(action: &DeniedAction, reason: ReasonCode) -> &'static str {
+    match (action, reason) {
         (DeniedAction::Connect, ReasonCode::ConnectionRateExceeded) => {
             "its zone's connection rate limit is exceeded (`zones.NAME.limits.max_conn_rate`)"
         }
@@ -144,7 +150,10 @@ fn admission_reason(
         return "anonymous clients are not allowed from its address (`authentication_settings.allow_anonymous`)"
             .to_owned();
     }
-    let listed = access.policy.bans().find(&principal.who(), wall_time());
+    let listed = access
+        .policy
+        .bans()
+        .find(&principal.principal(), wall_time());
     let dynamic = || access.dynamic.bans.describe_match(principal);
     match listed.map(ToOwned::to_owned).or_else(dynamic) {
         Some(ban) => format!("the ban `{ban}`"),
@@ -158,7 +167,10 @@ pub(crate) fn deciding_rule(
     principal: &OwnedPrincipal,
     request: &AclRequest,
 ) -> String {
-    match access.policy.reason(&principal.who(), &request.intent()) {
+    match access
+        .policy
+        .reason(&principal.principal(), &request.intent())
+    {
         DecisionReason::Backend(backend) => {
             let name = access.backends.name(backend).unwrap_or("authorization");
             format!("the decision of `{name}`, or of a later ACL source")
@@ -166,7 +178,7 @@ pub(crate) fn deciding_rule(
         DecisionReason::Dynamic(scope, rule) => {
             let name = match scope {
                 RuleScope::All => "",
-                RuleScope::Client => principal.who().client,
+                RuleScope::Client => principal.principal().client,
                 RuleScope::User => principal.username.as_deref().unwrap_or_default(),
             };
             format!("built_in_database: `{}`", rule.line(scope, name))

@@ -195,7 +195,7 @@ impl BanStore {
         let address = principal.peer.ip().to_canonical().to_string();
         let names = [
             (BannedBy::ClientId, principal.client.as_str()),
-            (BannedBy::ClientId, principal.who().client),
+            (BannedBy::ClientId, principal.principal().client),
             (
                 BannedBy::Username,
                 principal.username.as_deref().unwrap_or_default(),

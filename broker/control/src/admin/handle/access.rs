@@ -21,12 +21,12 @@ impl BrokerHandle {
             return (Permission::Allow, "it is a superuser".to_owned());
         }
         let has_hooks = access.hooks.as_ref().is_some_and(|it| it.authorizes());
-        if has_hooks && is_unmatched(policy, &client.who(), &request.intent()) {
+        if has_hooks && is_unmatched(policy, &client.principal(), &request.intent()) {
             let reason = "no rule matches, so plugins and ExHook servers are asked";
             return (Permission::Undecided, reason.to_owned());
         }
-        let (permission, is_matched) = policy.evaluate(&client.who(), &request.intent());
-        let reason = match policy.reason(&client.who(), &request.intent()) {
+        let (permission, is_matched) = policy.evaluate(&client.principal(), &request.intent());
+        let reason = match policy.reason(&client.principal(), &request.intent()) {
             DecisionReason::NoMatch if is_matched => "no ACL source is enabled".to_owned(),
             DecisionReason::NoMatch => "no rule matches (`authorization.no_match`)".to_owned(),
             DecisionReason::Backend(backend) => {

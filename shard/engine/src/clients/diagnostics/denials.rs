@@ -114,8 +114,8 @@ impl Clients {
             return;
         }
         let denial = asker(self).map(|asker| Denial {
-            asker,
-            act,
+            principal: asker,
+            action: act,
             deny_reason,
             reason,
         });

@@ -68,7 +68,7 @@ impl Clients {
     pub(crate) fn has_waiting_publish(&self, key: ConnectionKey) -> bool {
         let connection = self.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());
-        acks.is_some_and(|acks| acks.delivers())
+        acks.is_some_and(|acks| acks.has_delivery())
     }
 
     /// Replaces each queued PUBACK with a 0x97 refusal. Returns false if other packets are queued
@@ -77,7 +77,7 @@ impl Clients {
         let Some(connection) = self.connections.get_mut(key) else {
             return false;
         };
-        let Some(ids) = connection.acks.as_ref().and_then(|acks| acks.promised()) else {
+        let Some(ids) = connection.acks.as_ref().and_then(|acks| acks.puback_ids()) else {
             return false;
         };
         if connection.version != Version::V5 {
@@ -164,7 +164,7 @@ impl Clients {
             QueuedPacket::Pubacks(count) => {
                 self.sent_now(key, Traffic::of_others(count), start, out);
             }
-            QueuedPacket::Publish(id) => self.publish_waited(key, id, out),
+            QueuedPacket::Publish(id) => self.publish_now(key, id, out),
         }
     }
 
@@ -176,7 +176,7 @@ impl Clients {
     }
 
     /// Sends a delivery for the first time, if its packet ID is still in flight.
-    pub(super) fn publish_waited(&mut self, key: ConnectionKey, id: PacketId, out: &mut Outputs) {
+    pub(super) fn publish_now(&mut self, key: ConnectionKey, id: PacketId, out: &mut Outputs) {
         let now = self.now;
         let Some((_, session)) = self.session_of(key) else {
             return;

@@ -25,17 +25,17 @@ impl Clients {
     /// Replies to the control plane once `waits` is durable.
     pub(crate) fn answer_when_durable(
         &mut self,
-        question: ControlRequestId,
+        request: ControlRequestId,
         waits: Watermarks,
         out: &mut Outputs,
     ) {
-        self.reply_when_durable(question, AdminReply::Done(true), waits, out);
+        self.reply_when_durable(request, AdminReply::Done(true), waits, out);
     }
 
     /// The same with any reply.
     pub(crate) fn reply_when_durable(
         &mut self,
-        question: ControlRequestId,
+        request: ControlRequestId,
         reply: AdminReply,
         waits: Watermarks,
         out: &mut Outputs,
@@ -43,7 +43,7 @@ impl Clients {
         if waits.shards().any(|shard| shard == self.here) {
             self.store.journal_mut().request_sync();
         }
-        let then = Continuation::Answer(question, Box::new(reply));
+        let then = Continuation::Answer(request, Box::new(reply));
         let key = self.store.defer(waits, then);
         self.write_deferred(key, out);
     }

@@ -41,7 +41,7 @@ impl Clients {
                 self.publish_when_durable(connection, id, out);
             }
             Some(id) if self.has_waiting_publish(connection) => {
-                self.publish_behind(connection, id, out);
+                self.publish_in_order(connection, id, out);
             }
             Some(_) | None => self.send_publish(connection, options, id, envelope, out),
         }
@@ -70,9 +70,9 @@ impl Clients {
         if qos == Qos::ExactlyOnce && self.is_strict(connection) {
             self.publish_when_durable(connection, id, out);
         } else if self.has_waiting_publish(connection) {
-            self.publish_behind(connection, id, out);
+            self.publish_in_order(connection, id, out);
         } else {
-            self.publish_waited(connection, id, out);
+            self.publish_now(connection, id, out);
         }
     }
 
@@ -114,7 +114,7 @@ impl Clients {
     }
 
     /// Sends an in-flight delivery after those in the ack queue.
-    fn publish_behind(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
+    fn publish_in_order(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
         let end = out.bytes.len();
         let packet = QueuedPacket::Publish(id);
         self.enqueue_packet(connection, Watermarks::NONE, packet, end, out);

@@ -229,9 +229,9 @@ impl Clients {
         };
         let session = self.sessions.get_mut(key);
         if let Some(disk) = session.and_then(|session| session.disk.as_mut())
-            && disk.asked
+            && disk.is_reading_page
         {
-            disk.reading_mut().gone.insert(number);
+            disk.reading_mut().removed.insert(number);
         }
     }
 

@@ -26,10 +26,10 @@ impl Clients {
             return (earlier != connection && self.connections.contains(earlier))
                 .then_some(earlier);
         }
-        disk.turn = disk.turn.wrapping_add(1);
+        disk.generation = disk.generation.wrapping_add(1);
         disk.stop_reading();
-        disk.asked = true;
-        let turn = disk.turn;
+        disk.is_reading_page = true;
+        let generation = disk.generation;
         disk.reading_mut().loading = Some(Box::new(Loading {
             connection,
             flights: None,
@@ -37,18 +37,18 @@ impl Clients {
             entries: Vec::new(),
             after: None,
             awaits_page: true,
-            behind: None,
-            apart: Vec::new(),
+            unread_keys: None,
+            read_ahead: Vec::new(),
         }));
-        self.ask(key, ReadKind::Flights(turn), |session| Read::Flights {
-            session,
+        self.read_session(key, ReadKind::Flights(generation), |session| {
+            Read::Flights { session }
         });
         if unread {
-            self.ask(key, ReadKind::Receipts(turn), |origin| Read::Receipts {
-                origin,
+            self.read_session(key, ReadKind::Receipts(generation), |origin| {
+                Read::Receipts { origin }
             });
         }
-        self.ask(key, ReadKind::Page(turn), |session| Read::Queue {
+        self.read_session(key, ReadKind::Page(generation), |session| Read::Queue {
             session,
             after: None,
         });
@@ -60,7 +60,7 @@ impl Clients {
         let Some(disk) = self.disk_of(key) else {
             return false;
         };
-        let (turn, Some(loading)) = (disk.turn, disk.loading_mut()) else {
+        let (generation, Some(loading)) = (disk.generation, disk.loading_mut()) else {
             return false;
         };
         let (Some(flights), Some(_)) = (&loading.flights, &loading.receipts) else {
@@ -71,32 +71,38 @@ impl Clients {
         }
         // With a single priority, in-flight entries are at the front of the queue.
         if let Some(after) = loading.after
-            && loading.behind.is_none()
+            && loading.unread_keys.is_none()
             && loading.ends_in_flight(flights)
         {
             loading.awaits_page = true;
-            self.ask(key, ReadKind::Page(turn), |session| Read::Queue {
+            self.read_session(key, ReadKind::Page(generation), |session| Read::Queue {
                 session,
                 after: Some(after),
             });
             return false;
         }
-        if loading.behind.is_none() {
-            loading.behind = Some(loading.unseen(flights));
+        if loading.unread_keys.is_none() {
+            loading.unread_keys = Some(loading.unseen(flights));
         }
         // Read the remaining in-flight entries by key, since the queue may be long.
-        if let Some(behind) = loading.behind.as_ref().filter(|behind| !behind.is_empty()) {
-            let places = behind.clone();
+        if let Some(unread_keys) = loading
+            .unread_keys
+            .as_ref()
+            .filter(|unread_keys| !unread_keys.is_empty())
+        {
+            let places = unread_keys.clone();
             loading.awaits_page = true;
-            self.ask(key, ReadKind::Apart(turn), |_| Read::Entries { places });
+            self.read_session(key, ReadKind::InflightEntries(generation), |_| {
+                Read::Entries { places }
+            });
             return false;
         }
         true
     }
 
-    pub(crate) fn loading(&mut self, key: SessionKey, turn: u16) -> Option<&mut Loading> {
+    pub(crate) fn loading(&mut self, key: SessionKey, generation: u16) -> Option<&mut Loading> {
         let disk = self.disk_of(key)?;
-        if disk.turn == turn {
+        if disk.generation == generation {
             disk.loading_mut()
         } else {
             None

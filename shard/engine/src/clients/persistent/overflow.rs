@@ -20,7 +20,7 @@ pub(super) enum Room {
     /// It fits.
     Free,
     /// It is accepted although it exceeds the limits.
-    Borrowed,
+    Exceeded,
     /// It is dropped, and counted.
     Dropped,
     /// It is dropped and counted, and the client must be disconnected.
@@ -47,7 +47,7 @@ impl Session {
     /// Whether the front of the queue is in memory, or on its way there.
     fn is_read(&self) -> bool {
         let disk = self.disk.as_ref();
-        self.connection.is_some() || disk.is_some_and(|disk| disk.is_loaded || disk.asked)
+        self.connection.is_some() || disk.is_some_and(|disk| disk.is_loaded || disk.is_reading_page)
     }
 
     /// Whether the bound for all sessions together applies. A connected client keeps a share whatever the others hold.
@@ -100,7 +100,7 @@ impl Clients {
         let disk = session.disk_mut();
         if unread && !disk.is_measured && !disk.is_measuring {
             disk.is_measuring = true;
-            self.ask(key, ReadKind::Measure, |session| Read::Measure { session });
+            self.read_session(key, ReadKind::Measure, |session| Read::Measure { session });
         }
         if fits {
             return Room::Free;
@@ -108,7 +108,7 @@ impl Clients {
         if overshoots && excess <= OVERSHOOT_BYTES_MAX
             || evicts && self.evict_for(key, (priority, qos), cost)
         {
-            return Room::Borrowed;
+            return Room::Exceeded;
         }
         self.counters.count_drop(DropReason::Full, qos);
         self.note(key, Cause::QueueFull, Some(message.topic().as_str()));
@@ -137,7 +137,7 @@ impl Clients {
         {}
         // If memory is empty, the oldest entries are in the next page, and the next message evicts
         // them.
-        let is_taken =
+        let is_accepted =
             session.fits((1, cost), limits) || is_acknowledged && session.queue.is_empty();
         let (number, is_connected) = (session.number, session.connection.is_some());
         for victim in victims {
@@ -149,9 +149,9 @@ impl Clients {
             self.write_removal(number, &victim, None);
         }
         if is_connected {
-            self.read_on(key);
+            self.prefetch_page(key);
         }
-        is_taken
+        is_accepted
     }
 
     /// Evicts an offline session's oldest entries until its queue fits, and reads more candidates
@@ -170,13 +170,13 @@ impl Clients {
             }
             let Some((place, bytes, qos)) = disk.trimming_mut().next() else {
                 disk.is_reading_oldest = true;
-                let (only_qos0, after) = disk.trimming_mut().question();
+                let (only_qos0, after) = disk.trimming_mut().next_read();
                 let first = |session| EntryKey {
                     session,
                     priority: u8::MAX,
                     number: Number(0),
                 };
-                return self.ask(key, ReadKind::Oldest { only_qos0 }, |session| {
+                return self.read_session(key, ReadKind::Oldest { only_qos0 }, |session| {
                     Read::Oldest {
                         after: after.unwrap_or_else(|| first(session)),
                         priority: u8::MAX,
@@ -185,7 +185,7 @@ impl Clients {
                 });
             };
             disk.bytes = disk.bytes.saturating_sub(bytes);
-            disk.took(1, self.store.quota_mut());
+            disk.remove_entries(1, self.store.quota_mut());
             self.queued = self.queued.saturating_sub(1);
             self.store.push(Operation::Remove(place));
             self.counters.count_drop(DropReason::Full, qos);
@@ -194,7 +194,7 @@ impl Clients {
     }
 
     /// Handles the store's reply with eviction candidates.
-    pub(crate) fn oldest_answered(
+    pub(crate) fn handle_eviction_candidates(
         &mut self,
         key: SessionKey,
         only_qos0: bool,

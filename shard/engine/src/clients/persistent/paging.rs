@@ -51,8 +51,8 @@ impl Clients {
         disk.set_inflight(outbound.deliveries().count() as u64);
         disk.bytes += bytes;
         disk.set_waiting(disk.waiting_bytes() + waiting_bytes, self.store.quota_mut());
-        disk.more |= kept > 0 || !outbound.is_empty() || disk.asked;
-        disk.turn = disk.turn.wrapping_add(1);
+        disk.more |= kept > 0 || !outbound.is_empty() || disk.is_reading_page;
+        disk.generation = disk.generation.wrapping_add(1);
         disk.stop_reading();
         disk.is_loaded = false;
         self.free_empty_stored_state(key);
@@ -66,7 +66,7 @@ impl Clients {
     }
 
     /// Requests the next page when the in-memory queue runs low.
-    pub(crate) fn read_on(&mut self, key: SessionKey) {
+    pub(crate) fn prefetch_page(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
@@ -74,12 +74,16 @@ impl Clients {
             return;
         };
         let queue = &session.queue;
-        if !disk.more || disk.asked || queue.len() > PAGE_LOW || queue.bytes() > PAGE_LOW_BYTES {
+        if !disk.more
+            || disk.is_reading_page
+            || queue.len() > PAGE_LOW
+            || queue.bytes() > PAGE_LOW_BYTES
+        {
             return;
         }
-        disk.asked = true;
-        let (turn, after) = (disk.turn, disk.after());
-        self.ask(key, ReadKind::Page(turn), |session| Read::Queue {
+        disk.is_reading_page = true;
+        let (generation, after) = (disk.generation, disk.after());
+        self.read_session(key, ReadKind::Page(generation), |session| Read::Queue {
             session,
             after,
         });
@@ -140,19 +144,19 @@ impl Clients {
         &mut self,
         key: SessionKey,
         entries: &[StoredEntry],
-        shown: &mut BTreeSet<u64>,
+        seen: &mut BTreeSet<u64>,
         after: Option<EntryKey>,
         last: Option<EntryKey>,
         index: &Index,
     ) -> bool {
         let reading = self.disk_of(key).map(StoredState::reading_mut);
-        let apart = reading.map(|reading| core::mem::take(&mut reading.apart));
-        let mut apart = apart.unwrap_or_default();
+        let read_ahead = reading.map(|reading| core::mem::take(&mut reading.read_ahead));
+        let mut read_ahead = read_ahead.unwrap_or_default();
         let mut deliveries = Vec::new();
         for entry in entries {
-            shown.insert(entry.number.0);
-            let is_sent = apart.remove(&entry.number.0);
-            if !is_sent && !self.is_moving(key, entry.number.0) {
+            seen.insert(entry.number.0);
+            let is_sent = read_ahead.remove(&entry.number.0);
+            if !is_sent && !self.is_redispatching(key, entry.number.0) {
                 deliveries.push(self.stored_delivery(key, entry, false, index));
             }
         }
@@ -165,24 +169,24 @@ impl Clients {
             return false;
         };
         let before = queue.len() as u64 + disk.entries();
-        disk.asked = false;
+        disk.is_reading_page = false;
         disk.more = after.is_some();
         let reading = disk.reading_mut();
-        reading.gone.clear();
-        reading.apart = apart;
+        reading.removed.clear();
+        reading.read_ahead = read_ahead;
         reading.after = after.or(last).or(reading.after);
         let cursor = after.map(order);
         for (entry, delivery) in core::mem::take(&mut reading.late) {
             let passed = cursor.is_none_or(|cursor| order(entry) <= cursor);
-            if passed && !shown.contains(&entry.number.0) {
+            if passed && !seen.contains(&entry.number.0) {
                 let places = reading.after.into_iter().chain([entry]);
                 reading.after = places.max_by_key(|place| order(*place));
                 deliveries.push(delivery);
             }
         }
-        disk.took(deliveries.len() as u64, self.store.quota_mut());
+        disk.remove_entries(deliveries.len() as u64, self.store.quota_mut());
         if !disk.more {
-            disk.took(u64::MAX, self.store.quota_mut());
+            disk.remove_entries(u64::MAX, self.store.quota_mut());
             disk.bytes = 0;
         }
         for delivery in deliveries {

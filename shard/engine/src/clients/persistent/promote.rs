@@ -21,8 +21,9 @@ impl Clients {
         session: SessionKey,
     ) -> bool {
         let expiry_s = connect.properties.session_expiry_interval_s;
-        let lasts = connect.version != Version::V5 || expiry_s.is_some_and(|expiry| expiry > 0);
-        lasts && self.stored(session).is_none() && self.is_durable_listener(key)
+        let is_persistent =
+            connect.version != Version::V5 || expiry_s.is_some_and(|expiry| expiry > 0);
+        is_persistent && self.stored(session).is_none() && self.is_durable_listener(key)
     }
 
     /// Writes the in-flight messages.
@@ -92,11 +93,11 @@ impl Clients {
         let are_uniform = self.settings.mqtt.queue.priorities.are_uniform();
         record.has_flight = id.is_some() && !are_uniform;
         let group = delivery.group();
-        let named = group.map(|group| router.group_hash(group));
+        let hash = group.map(|group| router.group_hash(group));
         let ids: Vec<u32> = delivery.subscription_ids().collect();
         let options = DeliveryOptions {
             group,
-            group_hash: named.unwrap_or(0),
+            group_hash: hash.unwrap_or(0),
             ..DeliveryOptions::of(&delivery, &ids)
         };
         self.store.journal_mut().begin();

@@ -64,7 +64,7 @@ impl Clients {
         let Some(id) = dedup_tag.origin.packet_id.filter(|_| !waits.is_empty()) else {
             return;
         };
-        let parts = self.store.homes_of(waits);
+        let parts = self.store.local_homes(waits);
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
@@ -95,7 +95,7 @@ impl Clients {
     }
 
     /// Whether the message is not durable yet, so that its PUBREC cannot have been sent.
-    pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
+    pub(crate) fn is_exchange_unsynced(&self, key: SessionKey, id: PacketId) -> bool {
         let waits = self.exchange_watermarks(key, id);
         self.store.unmet(&waits).is_some()
     }
@@ -130,10 +130,10 @@ impl Clients {
             return;
         };
         let exchanges = disk.exchanges.iter();
-        let over = exchanges
+        let expired = exchanges
             .filter(|(id, exchange)| exchange.partial.is_empty() && !session.inbound.awaits(**id));
-        let over: Vec<PacketId> = over.map(|(id, _)| *id).collect();
-        for id in over {
+        let expired: Vec<PacketId> = expired.map(|(id, _)| *id).collect();
+        for id in expired {
             self.close_exchange(key, id);
         }
     }

@@ -27,8 +27,8 @@ impl Clients {
         envelope: &mut Envelope<'_>,
     ) -> Delivered {
         let session = self.sessions.get(key);
-        let is_present = session.is_some_and(|s| s.connection.is_some() && !s.is_paged());
-        if options.qos == Qos::AtMostOnce && is_present {
+        let is_online = session.is_some_and(|s| s.connection.is_some() && !s.is_paged());
+        if options.qos == Qos::AtMostOnce && is_online {
             // QoS 0 messages for a slow connected client are not persisted.
             return self.enqueue_in_memory(key, options.delivery(envelope)).0;
         }
@@ -48,7 +48,7 @@ impl Clients {
         if is_long && !session.is_paged() && record.priority == limits.priorities.lowest() {
             session.disk_mut().spill(entry);
         }
-        if session.is_behind(entry) {
+        if session.is_disk_only(entry) {
             return self.enqueue_on_disk(key, entry, delivery, options, envelope);
         }
         let (delivered, kept) = self.enqueue_in_memory(key, delivery);
@@ -122,11 +122,11 @@ impl Clients {
         let message = Arc::clone(envelope.owned());
         let record = delivery.record().expect("a stored delivery has a record");
         let whole = part_bytes(&message, 1);
-        let is_there = record.is_shared && !self.writing.waiting.is_empty();
-        let added = ENTRY_BYTES + if is_there { 0 } else { whole };
+        let is_charged = record.is_shared && !self.writing.waiting.is_empty();
+        let added = ENTRY_BYTES + if is_charged { 0 } else { whole };
         let fits = match self.make_room(key, entry.priority, &message, (options.qos, added)) {
             Room::Free => true,
-            Room::Borrowed => false,
+            Room::Exceeded => false,
             Room::Dropped => return Delivered::Done,
             Room::Refused => return Delivered::Refused,
         };
@@ -156,9 +156,9 @@ impl Clients {
         &mut self,
         key: SessionKey,
         (entries, bytes): (u64, u64),
-        (flying, flying_bytes): (u64, u64),
+        (inflight, inflight_bytes): (u64, u64),
     ) {
-        let all_bytes = ENTRY_BYTES * (entries + flying) + bytes + flying_bytes;
+        let all_bytes = ENTRY_BYTES * (entries + inflight) + bytes + inflight_bytes;
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
@@ -180,7 +180,7 @@ impl Clients {
         disk.is_measured = true;
         let (has_grown, more) = (disk.entries() > 0, entries.saturating_sub(disk.entries()));
         disk.add_entries(more);
-        disk.set_inflight(flying);
+        disk.set_inflight(inflight);
         disk.more |= all_bytes > 0;
         disk.bytes = disk.bytes.max(bytes);
         disk.set_waiting(all_bytes.max(disk.waiting_bytes()), self.store.quota_mut());
@@ -201,24 +201,24 @@ impl Clients {
 
 impl Session {
     /// Whether an entry must be disk-only, because earlier entries or the whole queue are.
-    fn is_behind(&self, entry: EntryKey) -> bool {
-        let is_away = self.connection.is_none();
+    fn is_disk_only(&self, entry: EntryKey) -> bool {
+        let is_offline = self.connection.is_none();
         let Some(disk) = self.disk.as_ref() else {
-            return is_away;
+            return is_offline;
         };
         // A loaded session counts as connected: entries before the cursor are not read again.
-        if is_away && !disk.is_loaded {
+        if is_offline && !disk.is_loaded {
             return true;
         }
         let is_passed = |after: EntryKey| order(entry) < order(after);
-        disk.asked || disk.more && !disk.after().is_some_and(is_passed)
+        disk.is_reading_page || disk.more && !disk.after().is_some_and(is_passed)
     }
 
     /// Whether part of the queue is only on disk.
     fn is_paged(&self) -> bool {
         self.disk
             .as_ref()
-            .is_some_and(|disk| disk.more || disk.asked)
+            .is_some_and(|disk| disk.more || disk.is_reading_page)
     }
 
     /// The on-disk state, created on demand.

@@ -9,27 +9,27 @@ use crate::persistence::{ReadKind, Reader};
 
 impl Clients {
     /// Queues a store read for a session. It is issued after all earlier writes are submitted.
-    pub(crate) fn ask(
+    pub(crate) fn read_session(
         &mut self,
         key: SessionKey,
-        asked: ReadKind,
-        question: impl FnOnce(Number) -> Read,
+        kind: ReadKind,
+        build: impl FnOnce(Number) -> Read,
     ) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let read = question(session.number);
-        self.ask_for(Reader::Session(key, asked), read);
+        let read = build(session.number);
+        self.queue_read(Reader::Session(key, kind), read);
     }
 
     /// Queues a store read for any reader.
-    pub(crate) fn ask_for(&mut self, asker: Reader, read: Read) {
-        self.store.reads_mut().push(asker, read);
+    pub(crate) fn queue_read(&mut self, reader: Reader, read: Read) {
+        self.store.reads_mut().push(reader, read);
     }
 
     /// Whether a read can be issued now.
     pub(crate) fn has_reads(&self) -> bool {
-        self.store.reads().has_next() || self.is_counting()
+        self.store.reads().has_next() || self.is_measuring()
     }
 
     /// Issues reads up to the concurrency limit. A read sees only submitted writes, so it waits
@@ -38,7 +38,7 @@ impl Clients {
         if !self.store.journal().is_submitted() {
             return;
         }
-        self.count_on();
+        self.advance_measuring();
         while let Some((id, read)) = self.store.reads_mut().next() {
             out.actions.push(Output::Ask(id, read));
         }
@@ -53,13 +53,13 @@ impl Clients {
         session.is_stored() && (session.unread || session.disk.as_deref().is_some_and(on_disk))
     }
 
-    pub(crate) fn is_moving(&self, key: SessionKey, number: u64) -> bool {
+    pub(crate) fn is_redispatching(&self, key: SessionKey, number: u64) -> bool {
         let session = self.sessions.get(key);
         let moving = &self.writing.moving;
         session.is_some_and(|session| {
             let disk = session.disk.as_ref();
             moving.contains_key(&(session.number, number))
-                || disk.is_some_and(|disk| disk.is_gone(number))
+                || disk.is_some_and(|disk| disk.is_removed(number))
         })
     }
 }

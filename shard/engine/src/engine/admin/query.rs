@@ -230,7 +230,7 @@ impl Engine {
                 self.info.clock,
             ));
         }
-        self.clients.ask_for(Reader::Admin(question), read);
+        self.clients.queue_read(Reader::Admin(question), read);
         None
     }
 

@@ -206,7 +206,7 @@ impl RecheckHandler<'_> {
             return;
         };
         let policy = self.clients.authorizer.policy();
-        match policy.permit(&principal.who(), &request.intent()) {
+        match policy.permit(&principal.principal(), &request.intent()) {
             Permission::Allow | Permission::Undecided => return,
             Permission::Deny | Permission::Disconnect => {}
         }

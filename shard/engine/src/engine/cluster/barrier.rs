@@ -26,9 +26,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AfterBarrier {
     /// Complete the request of a local shard.
-    Known(ShardId, RequestId),
+    Reply(ShardId, RequestId),
     /// Only measure the barrier's latency.
-    Measured,
+    Measure,
 }
 
 /// The open barrier, and the continuations that wait for the next one.
@@ -45,7 +45,7 @@ pub(super) struct Barriers {
     current: Vec<AfterBarrier>,
     next: Vec<AfterBarrier>,
     /// When the first continuation was added to `next`.
-    wanted_at: Instant,
+    enqueued_at: Instant,
 }
 
 /// The result of a barrier whose participants have all answered or been skipped.
@@ -80,7 +80,7 @@ impl Barriers {
     /// Adds a continuation to the next barrier.
     pub(super) fn enqueue(&mut self, continuation: AfterBarrier, now: Instant) {
         if self.next.is_empty() {
-            self.wanted_at = now;
+            self.enqueued_at = now;
         }
         self.next.push(continuation);
     }
@@ -94,7 +94,7 @@ impl Barriers {
         out: &mut Outputs,
     ) -> bool {
         let now = context.now;
-        if !context.members.is_fully_linked() && now.since(self.wanted_at) < TIMEOUT {
+        if !context.members.is_fully_linked() && now.since(self.enqueued_at) < TIMEOUT {
             // A node that is still connecting may have a backlog for this one.
             return false;
         }
@@ -184,9 +184,9 @@ impl<'a> BarrierContext<'a> {
     /// which may be sending their backlog.
     pub(super) fn participants(self) -> BTreeSet<Address> {
         let nodes = self.members.linked().iter();
-        let speaking = nodes.filter(|peer| is_peer_active(self.epochs, *peer, self.now));
-        let speaking = speaking.flat_map(|peer| self.members.shards_of(peer));
-        self.members.others().into_iter().chain(speaking).collect()
+        let active = nodes.filter(|peer| is_peer_active(self.epochs, *peer, self.now));
+        let active = active.flat_map(|peer| self.members.shards_of(peer));
+        self.members.others().into_iter().chain(active).collect()
     }
 }
 

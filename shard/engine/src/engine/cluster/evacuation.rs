@@ -40,12 +40,12 @@ pub(super) struct Evacuator {
 enum Stage {
     /// Collecting the connection counts of the other shards.
     Counting(ConnectionCount),
-    /// Scanning from index `next`. Up to `left` more connections may be evicted; `has_sent` is whether
+    /// Scanning from index `next`. Up to `left` more connections may be evicted; `has_evicted` is whether
     /// this scan has evicted any.
     Evicting {
         next: u32,
         left: u64,
-        has_sent: bool,
+        has_evicted: bool,
     },
     /// This node is within its share, or has no more connections that can move.
     Done,
@@ -102,9 +102,9 @@ impl Engine {
             Stage::Evicting {
                 next,
                 left,
-                has_sent,
+                has_evicted,
             } => {
-                let stage = self.evict_batch((next, has_sent), left, due, now, out);
+                let stage = self.evict_batch((next, has_evicted), left, due, now, out);
                 if let Some(progress) = &mut self.cluster.evacuation {
                     progress.stage = stage;
                 }
@@ -115,7 +115,7 @@ impl Engine {
                 progress.stage = Stage::Evicting {
                     next: 0,
                     left: u64::MAX,
-                    has_sent: false,
+                    has_evicted: false,
                 };
             }
             Stage::Counting(_) | Stage::Paused(_) => {
@@ -129,7 +129,7 @@ impl Engine {
     /// Evicts up to `due` connections and returns the next stage.
     fn evict_batch(
         &mut self,
-        (mut next, mut has_sent): (u32, bool),
+        (mut next, mut has_evicted): (u32, bool),
         mut left: u64,
         due: u64,
         now: Instant,
@@ -143,7 +143,7 @@ impl Engine {
             }
             let key = self.clients.connections.key_from(next);
             let Some(key) = key.filter(|_| left > 0) else {
-                if !is_whole && !has_sent {
+                if !is_whole && !has_evicted {
                     // No connection can be evicted.
                     return Stage::Done;
                 }
@@ -154,13 +154,13 @@ impl Engine {
             if self.evict_connection(key, now, out) {
                 due -= 1;
                 left -= 1;
-                has_sent = true;
+                has_evicted = true;
             }
         }
         Stage::Evicting {
             next,
             left,
-            has_sent,
+            has_evicted,
         }
     }
 

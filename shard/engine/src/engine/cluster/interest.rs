@@ -72,7 +72,9 @@ impl Engine {
             .check_stamp(peer, ShardId(0), Stamp::default());
         if self.cluster.members.forget(peer) {
             self.router.interest_mut().close_peer(peer);
-            self.cluster.asked.retain(|(other, _)| *other != peer);
+            self.cluster
+                .interest_requests
+                .retain(|(other, _)| *other != peer);
             self.cluster.scans.remove_node(peer);
         }
     }
@@ -85,23 +87,23 @@ impl Engine {
         }
         self.cluster.scans.expire(self.clients.now);
         self.compare_replicas(None);
-        self.barrier(AfterBarrier::Measured, self.clients.now, out);
+        self.barrier(AfterBarrier::Measure, self.clients.now, out);
     }
 
     /// Handles an interest update from a remote shard.
     pub(crate) fn handle_interest(&mut self, update: InterestUpdate, out: &mut Outputs) {
         let InterestUpdate {
-            partner,
+            incarnation,
             shard,
             content,
         } = update;
-        let peer = partner.peer;
+        let peer = incarnation.peer;
         if self.cluster.members.is_forgotten(peer) {
             return;
         }
-        self.register_node(partner, out);
+        self.register_node(incarnation, out);
         let known = self.cluster.members.incarnation(peer);
-        if known.is_none_or(|node| node.run != partner.run) {
+        if known.is_none_or(|node| node.run != incarnation.run) {
             // From an earlier incarnation.
             return;
         }
@@ -111,7 +113,7 @@ impl Engine {
             (Stamp::default(), content)
         };
         self.interest_sync().check_stamp(peer, shard, stamp);
-        let asks = match content {
+        let needs_repair = match content {
             Content::Confirm(tag) => return self.cluster.handle_confirmation(peer, stamp, tag),
             Content::Stamped(..) => false,
             Content::Status(status) => {
@@ -125,7 +127,7 @@ impl Engine {
                     out,
                 );
                 if is_behind {
-                    self.cluster.asked.remove(&(peer, shard));
+                    self.cluster.interest_requests.remove(&(peer, shard));
                 }
                 is_behind
             }
@@ -135,16 +137,16 @@ impl Engine {
                 false
             }
             Content::Repair(repair) => {
-                self.cluster.asked.remove(&(peer, shard));
-                let asks = self
+                self.cluster.interest_requests.remove(&(peer, shard));
+                let needs_repair = self
                     .router
                     .interest_mut()
                     .apply_repair(peer, shard, &repair);
-                self.note_settled(self.clients.now);
-                asks
+                self.record_convergence(self.clients.now);
+                needs_repair
             }
         };
-        if asks {
+        if needs_repair {
             self.interest_sync()
                 .request_shard_interest(peer, shard, out);
         }

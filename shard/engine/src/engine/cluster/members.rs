@@ -207,7 +207,7 @@ impl Members {
     }
 
     /// Whether no other node is known.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(super) fn has_no_peers(&self) -> bool {
         self.linked.is_empty() && self.recalled.is_empty()
     }
 

@@ -67,7 +67,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> bool {
         let availability = self.replicate(now, |it| it.fetch(filter, out));
-        availability == Availability::Here
+        availability == Availability::Local
     }
 
     /// There is a new connection to a node, or a new incarnation of it: requests may be lost.

@@ -46,9 +46,9 @@ impl<'a> Outbox<'a> {
         content: Content,
         out: &mut Outputs,
     ) {
-        if let Some(partner) = self.members.incarnation(peer) {
+        if let Some(incarnation) = self.members.incarnation(peer) {
             let update = Box::new(InterestUpdate {
-                partner,
+                incarnation,
                 shard,
                 content,
             });
@@ -195,12 +195,12 @@ impl Engine {
 
     fn run_continuation(&mut self, continuation: AfterBarrier, now: Instant, out: &mut Outputs) {
         match continuation {
-            AfterBarrier::Known(shard, id) if shard == self.info.shard => {
+            AfterBarrier::Reply(shard, id) if shard == self.info.shard => {
                 let request = self.rings.requests_mut().take(id);
                 self.complete_request(request, now, out);
             }
-            AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),
-            AfterBarrier::Measured => {}
+            AfterBarrier::Reply(shard, id) => Self::answer(shard, RingReply::Known(id), out),
+            AfterBarrier::Measure => {}
         }
     }
 }

@@ -251,7 +251,7 @@ impl Engine {
             self.release_client_id(&session.client, epoch, out);
         }
         let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
-        let flying = session.disk.as_ref().map_or(0, |disk| disk.flying());
+        let flying = session.disk.as_ref().map_or(0, |disk| disk.inflight());
         let waiting = session.disk.as_ref().map_or(0, |disk| disk.waiting_bytes());
         self.clients.store.quota_mut().change(waiting, 0);
         let queued = session.queue.len() as u64 + on_disk;

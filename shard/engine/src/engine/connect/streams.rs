@@ -109,7 +109,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return self.cluster.forward_aside(key, aside);
+            return self.cluster.forward_stream_report(key, aside);
         };
         let blocked = aside.blocked.iter().copied();
         let lost: Vec<_> = blocked

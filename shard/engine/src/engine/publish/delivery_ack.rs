@@ -148,7 +148,11 @@ impl Engine {
             return Step::Gone;
         };
         // [v5 4.3.3-5]: PUBREL answers PUBREC, which is still waiting for the disk.
-        if self.clients.is_strict(key) && self.clients.is_premature(session_key, ack.packet_id) {
+        if self.clients.is_strict(key)
+            && self
+                .clients
+                .is_exchange_unsynced(session_key, ack.packet_id)
+        {
             return self.disconnect(key, ReasonCode::ProtocolError, now, out);
         }
         let mut waits = Watermarks::NONE;

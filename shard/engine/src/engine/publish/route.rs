@@ -129,7 +129,7 @@ impl Engine {
         }
         if envelope.message().qos == Qos::AtMostOnce {
             storing = ShardSet::EMPTY;
-            self.leave_out_slow_nodes(&mut targets);
+            self.skip_slow_nodes(&mut targets);
         } else if self.cluster.is_replicated()
             && (!storing.is_empty() || envelope.outbox_record.is_some() || !plain)
         {

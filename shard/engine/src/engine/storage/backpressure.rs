@@ -17,10 +17,10 @@ impl Connection {
         let Some(pending) = self.pending.as_mut() else {
             return false;
         };
-        let over =
+        let expired =
             pending.waiting == Some(Wait::Store) && pending.until.is_some_and(|until| until <= now);
-        pending.refused |= over;
-        over
+        pending.refused |= expired;
+        expired
     }
 }
 

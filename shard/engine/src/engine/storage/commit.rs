@@ -56,7 +56,7 @@ impl Engine {
 
     pub(crate) fn handle_journal_event(&mut self, event: Event, now: Instant, out: &mut Outputs) {
         match event {
-            Event::Answer(id, answer) => self.store_answered(id, answer, now, out),
+            Event::Answer(id, answer) => self.handle_read(id, answer, now, out),
             Event::Durable { through } => {
                 let was_congested = self.clients.store.journal().is_congested();
                 self.clients.store.durable(through);
@@ -69,7 +69,7 @@ impl Engine {
             Event::State(state) => {
                 self.clients.store.journal_mut().set_state(state);
                 match state {
-                    StoreState::Failed => self.stored_publisher().publish_undurable(),
+                    StoreState::Failed => self.stored_publisher().release_after_store_failure(),
                     StoreState::Full => {}
                     StoreState::Healthy => self.resume_store_waiters(out),
                 }

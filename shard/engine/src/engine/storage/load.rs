@@ -39,7 +39,7 @@ impl Engine {
     fn handle_read_failure(
         &mut self,
         key: SessionKey,
-        asked: ReadKind,
+        kind: ReadKind,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -47,11 +47,11 @@ impl Engine {
         let Some(disk) = session.and_then(|it| it.disk.as_mut()) else {
             return;
         };
-        let turn = match asked {
-            ReadKind::Flights(turn)
-            | ReadKind::Apart(turn)
-            | ReadKind::Page(turn)
-            | ReadKind::Receipts(turn) => turn,
+        let generation = match kind {
+            ReadKind::Flights(generation)
+            | ReadKind::InflightEntries(generation)
+            | ReadKind::Page(generation)
+            | ReadKind::Receipts(generation) => generation,
             ReadKind::Measure => {
                 disk.is_measuring = false;
                 return;
@@ -61,10 +61,10 @@ impl Engine {
                 return;
             }
         };
-        if turn != disk.turn {
+        if generation != disk.generation {
             return;
         }
-        disk.turn = disk.turn.wrapping_add(1);
+        disk.generation = disk.generation.wrapping_add(1);
         let (after, loading) = (disk.after(), disk.take_loading());
         if loading.is_some() || after.is_none() {
             disk.cancel_page_read();
@@ -125,7 +125,7 @@ impl Engine {
             receipts,
             mut entries,
             after,
-            apart,
+            read_ahead,
             ..
         } = *loading;
         if self.clients.connections.get(connection).is_none() {
@@ -136,26 +136,26 @@ impl Engine {
         }
         disk.is_loaded = true;
         // Paging continues after the last entry read, in flight or not.
-        let last_shown = entries.last().map(|entry| entry.place().key());
-        disk.reading_mut().apart = apart.iter().map(|entry| entry.number.0).collect();
-        entries.extend(apart);
+        let last_read = entries.last().map(|entry| entry.place().key());
+        disk.reading_mut().read_ahead = read_ahead.iter().map(|entry| entry.number.0).collect();
+        entries.extend(read_ahead);
         // Skip entries that are being redispatched.
         let mut flights = flights.unwrap_or_default();
-        let is_moving = |number: Number| self.clients.is_moving(key, number.0);
-        entries.retain(|entry| !is_moving(entry.number));
+        let is_redispatching = |number: Number| self.clients.is_redispatching(key, number.0);
+        entries.retain(|entry| !is_redispatching(entry.number));
         flights.retain(|one| match one.flight.stage {
             FlightStage::Released => true,
-            FlightStage::Sent { number, .. } => !is_moving(number),
+            FlightStage::Sent { number, .. } => !is_redispatching(number),
         });
         let (in_flight, waiting) = split(flights, entries);
         let mut last = outbound.next_id();
-        let mut shown = BTreeSet::new();
-        let flying = in_flight.len();
+        let mut seen = BTreeSet::new();
+        let inflight_count = in_flight.len();
         for Inflight { id, entry, .. } in in_flight {
             last = id;
             let delivery = match entry {
                 InflightKind::Entry(entry) => {
-                    shown.insert(entry.number.0);
+                    seen.insert(entry.number.0);
                     Some(
                         self.clients
                             .stored_delivery(key, &entry, true, self.router.index()),
@@ -166,25 +166,28 @@ impl Engine {
             outbound.restore(id, delivery, now);
         }
         if unread {
-            let base = if flying == 0 { random_id(random) } else { last };
+            let base = if inflight_count == 0 {
+                random_id(random)
+            } else {
+                last
+            };
             outbound.continue_after(ahead(base, random));
         }
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.outbound = outbound;
         }
-        self.clients
-            .uncount_loaded_inflight(key, shown.len() as u64);
-        self.add_page(key, &waiting, &mut shown, after, last_shown);
+        self.clients.uncount_loaded_inflight(key, seen.len() as u64);
+        self.add_page(key, &waiting, &mut seen, after, last_read);
         self.clients
             .restore_dedup_records(key, &receipts.unwrap_or_default());
         self.clients.resume(connection, Wait::Loaded, out);
     }
 
     /// Handles a page read from a queue.
-    fn page_answered(
+    fn handle_page(
         &mut self,
         key: SessionKey,
-        turn: u16,
+        generation: u16,
         chunk: QueueChunk,
         now: Instant,
         out: &mut Outputs,
@@ -192,7 +195,7 @@ impl Engine {
         let Some(disk) = self.clients.disk_of(key) else {
             return;
         };
-        if disk.turn != turn {
+        if disk.generation != generation {
             return;
         }
         let QueueChunk { entries, after, .. } = chunk;
@@ -238,27 +241,24 @@ impl Engine {
     }
 
     /// Dispatches the result of a store read. Its session may have ended meanwhile.
-    pub(super) fn store_answered(
+    pub(super) fn handle_read(
         &mut self,
         id: RequestId,
         mut answer: Answer,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let (key, asked) = match self.clients.store.reads_mut().answered(id) {
-            Some(Reader::Session(key, asked)) => (key, asked),
-            Some(Reader::Admin(question)) => {
-                let finding = AdminReply::Stored(Box::new(answer), self.info.clock);
-                return out.control(ControlOutput::Reply {
-                    id: question,
-                    reply: finding,
-                });
+        let (key, kind) = match self.clients.store.reads_mut().answered(id) {
+            Some(Reader::Session(key, kind)) => (key, kind),
+            Some(Reader::Admin(request)) => {
+                let reply = AdminReply::Stored(Box::new(answer), self.info.clock);
+                return out.control(ControlOutput::Reply { id: request, reply });
             }
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
             Some(Reader::Stream(index, number, is_request)) => {
                 return self.stream_read(index, number, is_request, answer);
             }
-            Some(Reader::Item(key)) => {
+            Some(Reader::Internal(key)) => {
                 return self
                     .stored_publisher()
                     .handle_dedup_records(key, answer, now);
@@ -268,36 +268,37 @@ impl Engine {
         if let Answer::Queue(chunk) = &mut answer {
             self.clients.store.reads_mut().share(chunk);
         }
-        match (asked, answer) {
-            (ReadKind::Flights(turn), Answer::Flights(flights)) => {
-                self.update_load(key, turn, |it| it.flights = Some(flights), now, out);
+        match (kind, answer) {
+            (ReadKind::Flights(generation), Answer::Flights(flights)) => {
+                self.update_load(key, generation, |it| it.flights = Some(flights), now, out);
             }
             (
                 ReadKind::Measure,
                 Answer::Measured {
                     entries,
                     bytes,
-                    flying,
-                    flying_bytes,
+                    flying: inflight,
+                    flying_bytes: inflight_bytes,
                 },
             ) => {
-                let (waiting, flying) = ((entries, bytes), (flying, flying_bytes));
-                self.clients.measured(key, waiting, flying);
+                let (waiting, inflight) = ((entries, bytes), (inflight, inflight_bytes));
+                self.clients.measured(key, waiting, inflight);
             }
-            (ReadKind::Apart(turn), Answer::Queue(chunk)) => {
-                self.update_load(key, turn, |it| it.add_inflight_chunk(chunk), now, out);
+            (ReadKind::InflightEntries(generation), Answer::Queue(chunk)) => {
+                self.update_load(key, generation, |it| it.add_inflight_chunk(chunk), now, out);
             }
             (ReadKind::Oldest { only_qos0 }, Answer::Oldest(oldest)) => {
-                self.clients.oldest_answered(key, only_qos0, oldest);
+                self.clients
+                    .handle_eviction_candidates(key, only_qos0, oldest);
             }
-            (ReadKind::Page(turn), Answer::Queue(chunk)) => {
-                self.page_answered(key, turn, chunk, now, out);
+            (ReadKind::Page(generation), Answer::Queue(chunk)) => {
+                self.handle_page(key, generation, chunk, now, out);
             }
-            (ReadKind::Receipts(turn), Answer::Receipts(receipts)) => {
-                self.update_load(key, turn, |it| it.receipts = Some(receipts), now, out);
+            (ReadKind::Receipts(generation), Answer::Receipts(receipts)) => {
+                self.update_load(key, generation, |it| it.receipts = Some(receipts), now, out);
             }
-            (asked, Answer::Unreadable) => self.handle_read_failure(key, asked, now, out),
-            (asked, answer) => unreachable!("{answer:?} is no answer to {asked:?}"),
+            (kind, Answer::Unreadable) => self.handle_read_failure(key, kind, now, out),
+            (kind, answer) => unreachable!("{answer:?} is no answer to {kind:?}"),
         }
     }
 
@@ -321,12 +322,12 @@ impl Engine {
     fn update_load(
         &mut self,
         key: SessionKey,
-        turn: u16,
+        generation: u16,
         update: impl FnOnce(&mut Loading),
         now: Instant,
         out: &mut Outputs,
     ) {
-        if let Some(loading) = self.clients.loading(key, turn) {
+        if let Some(loading) = self.clients.loading(key, generation) {
             update(loading);
             self.continue_load(key, now, out);
         }

@@ -43,13 +43,13 @@ impl StoredPublisher<'_> {
         record: DelayedKey,
     ) -> InternalKey {
         let DelayedKey { due, number } = record;
-        let gone = vec![Operation::DropDelayed { due, number }];
+        let cleanup = vec![Operation::DropDelayed { due, number }];
         if message.qos() != Qos::ExactlyOnce {
-            return self.internal.push(message, gone);
+            return self.internal.push(message, cleanup);
         }
         let receipts = Vec::new();
         let once = InternalDedup { number, receipts };
-        let key = self.internal.push_deduplicated(message, once, gone);
+        let key = self.internal.push_deduplicated(message, once, cleanup);
         if self.info.store.is_some_and(|first| number < first) {
             self.read_dedup_records(key);
         } else if !self.info.epochs.is_alone() {
@@ -77,8 +77,13 @@ impl StoredPublisher<'_> {
     }
 
     /// Releases the deferred publishes after a store failure. Nothing can be stored twice then.
-    pub(super) fn publish_undurable(&mut self) {
-        for key in self.clients.store.waiters_mut().take_items(self.info.shard) {
+    pub(super) fn release_after_store_failure(&mut self) {
+        for key in self
+            .clients
+            .store
+            .waiters_mut()
+            .take_internal_publishes(self.info.shard)
+        {
             self.internal.make_ready(key);
         }
     }
@@ -88,7 +93,7 @@ impl StoredPublisher<'_> {
         if let Some(once) = self.internal.once(key) {
             let origin = once.number;
             self.clients
-                .ask_for(Reader::Item(key), Read::Receipts { origin });
+                .queue_read(Reader::Internal(key), Read::Receipts { origin });
         }
     }
 
@@ -108,9 +113,10 @@ impl StoredPublisher<'_> {
         let has_all = is_fully_stored(&own);
         once.receipts = own;
         match has_all.then(|| self.internal.give_up(key)).flatten() {
-            Some((once, gone)) => {
-                let gone = once.with_dedup_cleanup(gone, &Watermarks::NONE, &self.clients.store);
-                self.clients.write_after(Watermarks::NONE, gone);
+            Some((once, cleanup)) => {
+                let cleanup =
+                    once.with_dedup_cleanup(cleanup, &Watermarks::NONE, &self.clients.store);
+                self.clients.write_after(Watermarks::NONE, cleanup);
             }
             None => self.internal.make_ready(key),
         }
@@ -128,21 +134,21 @@ impl InternalDedup {
     }
 
     /// Appends the removal of all dedup records, recovered or written by the shards in `waits`, to
-    /// `gone`.
+    /// `cleanup`.
     pub(crate) fn with_dedup_cleanup(
         self,
-        mut gone: Vec<Operation>,
+        mut cleanup: Vec<Operation>,
         waits: &Watermarks,
         store: &Persistence,
     ) -> Vec<Operation> {
         let origin = self.origin();
         let mut parts: Vec<Home> = self.receipts.iter().map(|one| one.key.part).collect();
-        parts.extend(store.homes_of(waits));
+        parts.extend(store.local_homes(waits));
         parts.sort_unstable();
         parts.dedup();
         let receipts = parts.into_iter();
-        gone.extend(receipts.map(|part| Operation::DropReceipt { origin, part }));
-        gone
+        cleanup.extend(receipts.map(|part| Operation::DropReceipt { origin, part }));
+        cleanup
     }
 
     const fn origin(&self) -> Origin {

@@ -69,7 +69,7 @@ impl Engine {
             let head = Operation::PutSession(Box::new(head));
             self.clients.store.push(head);
         }
-        self.clients.store.set_uncounted(Some(0));
+        self.clients.store.set_unmeasured(Some(0));
         self.insert_restored_session(stored, now)
     }
 
@@ -190,7 +190,7 @@ impl Engine {
     /// Sends the updates of a session that was restored at run time to its filters' owners.
     pub(crate) fn notify_owners(&mut self, updates: Vec<(ShardId, Restored)>, out: &mut Outputs) {
         for (owner, restored) in updates {
-            let id = self.rings.register(Request::Nobody);
+            let id = self.rings.register(Request::Ignored);
             let entry = match restored {
                 Restored::Claim(filter, session) => {
                     RingMessage::ExclusiveClaim(id, Box::new(filter), session)

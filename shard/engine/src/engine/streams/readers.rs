@@ -144,7 +144,7 @@ impl Engine {
             for (key, interested) in changed.collect::<Vec<_>>() {
                 if self.remove_reader(key, id) {
                     self.interest_handler()
-                        .announce(&interested, Request::Nobody, out);
+                        .announce(&interested, Request::Ignored, out);
                 } else if is_adding {
                     self.interest_handler().withdraw(&interested, out);
                     self.add_reader(key, id, StreamPosition::default());

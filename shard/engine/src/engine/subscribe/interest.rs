@@ -24,7 +24,7 @@ pub(crate) enum Owners {
 impl Interested {
     /// The interest that a subscription registers with the owners of its filter.
     pub(crate) fn new(target: FilterTarget<'_>, mark: Mark, presence: Presence) -> Self {
-        let wish = match target {
+        let options = match target {
             FilterTarget::Shared(group, _) => {
                 InterestOptions::Member(group.as_str().into(), presence)
             }
@@ -32,7 +32,7 @@ impl Interested {
         };
         Self {
             filter: target.filter().to_owned(),
-            wish,
+            options,
         }
     }
 }
@@ -119,7 +119,7 @@ impl InterestHandler<'_> {
     /// it.
     pub(crate) fn add_interest(&mut self, interested: &Interested, shard: ShardId) {
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
-        match &interested.wish {
+        match &interested.options {
             InterestOptions::Member(group, presence) => {
                 interest.join(share_group(group), filter, shard, *presence);
             }
@@ -133,7 +133,7 @@ impl InterestHandler<'_> {
     pub(crate) fn remove_interest(&mut self, interested: &Interested, shard: ShardId) {
         self.cluster.update_fallback(self.router, self.info.shard);
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
-        match &interested.wish {
+        match &interested.options {
             InterestOptions::Member(group, presence) => {
                 interest.leave(share_group(group), filter, shard, *presence);
             }
@@ -145,7 +145,7 @@ impl InterestHandler<'_> {
 
     /// Records that a group member on `shard` went online or offline.
     pub(crate) fn change_presence(&mut self, interested: &Interested, shard: ShardId) {
-        if let InterestOptions::Member(group, presence) = &interested.wish {
+        if let InterestOptions::Member(group, presence) = &interested.options {
             let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
             interest.present(share_group(group), filter, shard, *presence);
         }

@@ -304,7 +304,7 @@ impl Engine {
         for owner in owners {
             let id = self.rings.register(Request::Interest(key));
             match (owner == self.info.shard, is_stored) {
-                (true, false) => self.barrier(AfterBarrier::Known(owner, id), now, out),
+                (true, false) => self.barrier(AfterBarrier::Reply(owner, id), now, out),
                 (true, true) => self.cluster.begin_stored_barrier(owner, id),
                 (false, false) => self.rings.push(owner, RingMessage::Barrier(id), out),
                 (false, true) => self.rings.push(owner, RingMessage::StoredBarrier(id), out),

@@ -189,8 +189,12 @@ impl ReplayHandler<'_> {
             return false;
         };
         let state = self.clients.connections.get(connection);
-        if state.is_none_or(|c| c.congested || c.acks.as_ref().is_some_and(|acks| acks.promises()))
-        {
+        if state.is_none_or(|c| {
+            c.congested
+                || c.acks
+                    .as_ref()
+                    .is_some_and(|acks| acks.has_subscription_ack())
+        }) {
             return false;
         }
         let Some(replay) = self.front_replay(key) else {

@@ -44,14 +44,15 @@ pub struct ClientFilter {
 
 impl ClientFilter {
     /// Whether the filter can be evaluated on the session alone.
-    pub(crate) const fn is_about_sessions(&self) -> bool {
-        self.username.is_none() && self.username_part.is_none() && !self.is_about_connections()
+    pub(crate) const fn needs_only_session(&self) -> bool {
+        self.username.is_none() && self.username_part.is_none() && !self.needs_connection()
     }
 
     /// Whether the filter has conditions on the connection.
-    pub(crate) const fn is_about_connections(&self) -> bool {
-        let is_where = self.address.is_some() || self.listener.is_some() || self.version.is_some();
-        is_where || self.clean_start.is_some() || self.since.is_some() || self.until.is_some()
+    pub(crate) const fn needs_connection(&self) -> bool {
+        let has_transport =
+            self.address.is_some() || self.listener.is_some() || self.version.is_some();
+        has_transport || self.clean_start.is_some() || self.since.is_some() || self.until.is_some()
     }
 }
 

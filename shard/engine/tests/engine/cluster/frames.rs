@@ -60,7 +60,7 @@ impl Node {
             epochs: Arc::new(Epochs::in_cluster(1)),
             clock: CLOCK,
             store: None,
-            chance: 1,
+            rng_seed: 1,
         };
         let mut engine = Engine::new(Arc::new(Settings::default()), place, NOW);
         let peer = "127.0.0.1:4000".parse().expect("valid");
@@ -333,7 +333,7 @@ fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
     assert_eq!(unknown(&node), 1);
     node.engine.forget(OTHER);
     let update = Box::new(InterestUpdate {
-        partner: PARTNER,
+        incarnation: PARTNER,
         shard: ShardId(0),
         content: Content::Delta(Delta::default()),
     });

@@ -49,10 +49,15 @@ fn access() -> AccessChain {
     }
 }
 
-fn explain(client: &str, act: DeniedAction, deny_reason: DenyReason, reason: ReasonCode) -> String {
+fn explain(
+    client: &str,
+    action: DeniedAction,
+    deny_reason: DenyReason,
+    reason: ReasonCode,
+) -> String {
     let denial = Denial {
-        asker: principal(client),
-        act,
+        principal: principal(client),
+        action,
         deny_reason,
         reason,
     };
@@ -67,7 +72,7 @@ fn explain(client: &str, act: DeniedAction, deny_reason: DenyReason, reason: Rea
 #[test]
 fn a_denial_names_the_rule_and_its_line() {
     let (access, no) = (DenyReason::Access, ReasonCode::NotAuthorized);
-    for (act, expected) in [
+    for (action, expected) in [
         (
             DeniedAction::Request(publish("b/1")),
             "publish b/1: acl line 3: `deny user eve publish b/#`",
@@ -81,7 +86,7 @@ fn a_denial_names_the_rule_and_its_line() {
             "keep b: acl line 3: `deny user eve publish b/#`",
         ),
     ] {
-        assert_eq!(explain("c", act, access, no), expected);
+        assert_eq!(explain("c", action, access, no), expected);
     }
     let banned = explain("bot-7", DeniedAction::Stay, access, ReasonCode::Banned);
     assert_eq!(banned, "stay : the ban `client ~bot-.*`");
@@ -130,7 +135,7 @@ fn a_denial_by_a_limit_names_its_setting() {
 fn denials_without_a_rule_are_explained() {
     let publish = publish("$SYS/a");
     let (no, none) = (ReasonCode::NotAuthorized, ReasonCode::TopicNameInvalid);
-    for (act, deny_reason, reason, expected) in [
+    for (action, deny_reason, reason, expected) in [
         (DeniedAction::Stay, DenyReason::Expiry, no, "`expire_at`"),
         (DeniedAction::Stay, DenyReason::Name, no, "a different user"),
         (DeniedAction::Connect, DenyReason::Method, no, "method"),
@@ -147,7 +152,7 @@ fn denials_without_a_rule_are_explained() {
             "max_topic_levels",
         ),
     ] {
-        let why = explain("c", act, deny_reason, reason);
+        let why = explain("c", action, deny_reason, reason);
         assert!(why.contains(expected), "{why}");
     }
 }
@@ -169,11 +174,11 @@ fn rules_that_came_with_the_client_are_named_as_such() {
         rules: Some(Arc::new(RuleSet::new(own))),
         ..Grant::default()
     };
-    let asker = OwnedPrincipal {
+    let principal = OwnedPrincipal {
         grant: Some(Arc::new(grant)),
         ..principal("c")
     };
-    let why = deciding_rule(&access(), &asker, &publish("a"));
+    let why = deciding_rule(&access(), &principal, &publish("a"));
     assert_eq!(why, "an ACL rule from its token or authentication backend");
 }
 
@@ -195,11 +200,11 @@ fn a_token_in_the_user_name_is_not_reported() {
     };
     for (is_user, expected) in [(false, ""), (true, "eve")] {
         let denial = Denial {
-            asker: OwnedPrincipal {
+            principal: OwnedPrincipal {
                 is_user,
                 ..principal("c")
             },
-            act: DeniedAction::Connect,
+            action: DeniedAction::Connect,
             deny_reason: DenyReason::Flapping,
             reason: ReasonCode::Banned,
         };
@@ -230,11 +235,11 @@ fn long_texts_are_truncated() {
         ..AccessChain::default()
     };
     let denial = Denial {
-        asker: OwnedPrincipal {
+        principal: OwnedPrincipal {
             username: Some(long.as_str().into()),
             ..principal(&long)
         },
-        act: DeniedAction::Request(publish(&long)),
+        action: DeniedAction::Request(publish(&long)),
         deny_reason: DenyReason::Access,
         reason: ReasonCode::NotAuthorized,
     };

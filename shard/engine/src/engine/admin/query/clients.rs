@@ -21,7 +21,7 @@ impl QueryHandler<'_> {
             }
             return search.part;
         }
-        let work = if wanted.filter.is_about_sessions() {
+        let work = if wanted.filter.needs_only_session() {
             NEAR
         } else {
             FAR
@@ -71,7 +71,7 @@ impl QueryHandler<'_> {
                 return false;
             }
         }
-        if !filter.is_about_connections() {
+        if !filter.needs_connection() {
             return true;
         }
         self.connection_of(session).is_some_and(|connection| {
@@ -109,7 +109,7 @@ impl QueryHandler<'_> {
             }
         });
         let on_disk = session.disk.as_ref();
-        let flying = on_disk.map_or(0, |disk| disk.flying());
+        let flying = on_disk.map_or(0, |disk| disk.inflight());
         ClientView {
             client: session.client.clone(),
             username: session.username().map(Into::into),

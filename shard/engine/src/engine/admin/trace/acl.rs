@@ -25,7 +25,7 @@ impl Tracer {
         let Some(connection) = clients.connections.get(key) else {
             return;
         };
-        let who = principal.who();
+        let who = principal.principal();
         let acl_traces = self.targets.iter().filter_map(|target| {
             let TraceTarget::Rule(rule) = target else {
                 return None;

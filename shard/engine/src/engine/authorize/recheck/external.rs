@@ -189,7 +189,7 @@ impl RecheckHandler<'_> {
             let action = request.intent();
             // The authorization sources may have changed since the request.
             let authorizer = &mut clients.authorizer;
-            let counts = authorizer.is_current(asked.by, &client.who(), iter::once(action));
+            let counts = authorizer.is_current(asked.by, &client.principal(), iter::once(action));
             if *verdict == Permission::Undecided || !counts {
                 is_open = true;
                 continue;

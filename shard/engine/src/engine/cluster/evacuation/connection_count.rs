@@ -21,11 +21,11 @@ pub(super) struct ConnectionCount {
     since: Instant,
     /// Shards that have not replied.
     missing: BTreeSet<Address>,
-    asked_at: Instant,
+    requested_at: Instant,
     /// Connections on this node.
-    here: u64,
+    local: u64,
     /// Connections on other nodes that accept clients.
-    there: u64,
+    remote: u64,
 }
 
 impl Evacuator {
@@ -45,8 +45,8 @@ impl Evacuator {
                 self.stage = Stage::Done;
                 return;
             }
-            if now.since(count.asked_at) >= RETRY_INTERVAL {
-                count.asked_at = now;
+            if now.since(count.requested_at) >= RETRY_INTERVAL {
+                count.requested_at = now;
                 count.send_requests(outbox, out);
             }
         } else {
@@ -54,9 +54,9 @@ impl Evacuator {
                 number: now.as_nanos(),
                 since: now,
                 missing: participants,
-                asked_at: now,
-                here: own,
-                there: 0,
+                requested_at: now,
+                local: own,
+                remote: 0,
             };
             count.send_requests(outbox, out);
             self.stage = Stage::Counting(count);
@@ -77,9 +77,9 @@ impl Evacuator {
             && count.missing.remove(&from)
         {
             let sum = if from.node.is_some() {
-                &mut count.there
+                &mut count.remote
             } else {
-                &mut count.here
+                &mut count.local
             };
             *sum = sum.saturating_add(reply.connections);
             self.finish_count(own, members);
@@ -92,13 +92,13 @@ impl Evacuator {
             && let Stage::Counting(count) = &self.stage
             && count.missing.is_empty()
         {
-            let surplus = surplus(count.here, count.there, set.weights());
-            self.stage = match surplus * own / count.here.max(1) {
+            let surplus = surplus(count.local, count.remote, set.weights());
+            self.stage = match surplus * own / count.local.max(1) {
                 0 => Stage::Done,
                 left => Stage::Evicting {
                     next: 0,
                     left,
-                    has_sent: false,
+                    has_evicted: false,
                 },
             };
         }
@@ -128,9 +128,9 @@ fn participants(members: &Members) -> BTreeSet<Address> {
 }
 
 /// The connections above a node's share. A surplus below 2% is ignored, because the counts fluctuate.
-fn surplus(here: u64, there: u64, (own, all): (u64, u64)) -> u64 {
-    let share = here.saturating_add(there).saturating_mul(own) / all.max(1);
-    let surplus = here.saturating_sub(share);
+fn surplus(local: u64, remote: u64, (own, all): (u64, u64)) -> u64 {
+    let share = local.saturating_add(remote).saturating_mul(own) / all.max(1);
+    let surplus = local.saturating_sub(share);
     if surplus * 50 < share { 0 } else { surplus }
 }
 

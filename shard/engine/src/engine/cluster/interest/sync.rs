@@ -30,7 +30,7 @@ impl InterestSync<'_> {
     /// Requests the interest of each shard of a node.
     pub(super) fn request_node_interest(&mut self, peer: Peer, out: &mut Outputs) {
         for shard in self.cluster.members.shards_of(peer).map(|it| it.shard) {
-            self.cluster.asked.remove(&(peer, shard));
+            self.cluster.interest_requests.remove(&(peer, shard));
             self.request_shard_interest(peer, shard, out);
         }
     }
@@ -41,7 +41,7 @@ impl InterestSync<'_> {
         };
         // A digest comparison may get no reply, so it is not tracked. Unknown parts are requested
         // once.
-        if repair_request.unknown == 0 || self.cluster.asked.insert((peer, shard)) {
+        if repair_request.unknown == 0 || self.cluster.interest_requests.insert((peer, shard)) {
             let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
             outbox.send_interest(peer, shard, Content::RepairRequest(repair_request), out);
         }

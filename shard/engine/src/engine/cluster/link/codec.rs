@@ -22,7 +22,9 @@ impl RingMessage {
     pub fn write_frame(&self, clock: WallClock, now: Instant, out: &mut Vec<u8>) {
         let payload = match self {
             Self::NodeInterest(update) => Payload::Interest(update.shard, update.content.clone()),
-            Self::Rpc(post) => Payload::Rpc(post.address.shard, Cow::Borrowed(&post.rpc)),
+            Self::Rpc(envelope) => {
+                Payload::Rpc(envelope.address.shard, Cow::Borrowed(&envelope.rpc))
+            }
             Self::Packets(packets) => Payload::Packets(packets.payload(clock)),
             Self::Publish(publish) => {
                 let message = &publish.message;
@@ -55,7 +57,7 @@ impl RingMessage {
             | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::InterestRemove(_)
-            | Self::NodeBack(_)
+            | Self::NodeReconnected(_)
             | Self::Presence(_)
             | Self::Publishes(_)
             | Self::RetainedQuery(..)
@@ -83,8 +85,8 @@ impl RingMessage {
     /// Whether the entry is buffered for an unreachable node: a QoS 1 or 2 message, or the reply to a barrier.
     #[must_use]
     pub fn is_reliable(&self) -> bool {
-        if let Self::Rpc(post) = self {
-            return matches!(post.rpc, Rpc::BarrierAck(_));
+        if let Self::Rpc(envelope) = self {
+            return matches!(envelope.rpc, Rpc::BarrierAck(_));
         }
         self.qos() != Qos::AtMostOnce
     }

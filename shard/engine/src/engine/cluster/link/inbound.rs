@@ -29,8 +29,8 @@ pub(crate) struct InboundLinks {
 /// The receiving end of a link: its frames in order. Bounded by the link's window.
 #[derive(Debug)]
 pub(crate) struct InboundLink {
-    pub(super) partner: PeerIncarnation,
-    pub(super) arrivals: VecDeque<ReceivedFrame>,
+    pub(super) incarnation: PeerIncarnation,
+    pub(super) queue: VecDeque<ReceivedFrame>,
     /// Routed frames, with the watermarks that must be durable before they are settled.
     unsettled: VecDeque<(u64, Watermarks)>,
     /// All frames up to this number are settled.
@@ -60,23 +60,28 @@ impl InboundLinks {
     }
 
     /// Adds a link, or resets its frame numbers for a new incarnation of its node.
-    pub(super) fn open(&mut self, key: InboundLinkKey, partner: PeerIncarnation, hello: &Hello) {
+    pub(super) fn open(
+        &mut self,
+        key: InboundLinkKey,
+        incarnation: PeerIncarnation,
+        hello: &Hello,
+    ) {
         let link = self.links.entry(key).or_insert_with(|| InboundLink {
-            partner,
-            arrivals: VecDeque::new(),
+            incarnation,
+            queue: VecDeque::new(),
             unsettled: VecDeque::new(),
             settled: 0,
             progress: Progress::new(0),
             route: None,
             is_busy: false,
         });
-        link.partner = partner;
+        link.incarnation = incarnation;
 
         link.settled = hello.first.saturating_sub(1);
         link.progress = Progress::new(link.settled);
         link.unsettled.clear();
-        for arrival in &mut link.arrivals {
-            arrival.number = 0;
+        for frame in &mut link.queue {
+            frame.number = 0;
         }
     }
 
@@ -123,7 +128,7 @@ impl InboundLinks {
             shard: ShardId(shard),
         });
         let mut inbound_links = self.links.range(first..=last);
-        if inbound_links.all(|(_, link)| link.arrivals.is_empty() && link.unsettled.is_empty()) {
+        if inbound_links.all(|(_, link)| link.queue.is_empty() && link.unsettled.is_empty()) {
             self.epochs.set_heard(self.shard, peer, now);
         }
     }

@@ -44,7 +44,7 @@ impl Engine {
         let Some(link) = self.cluster.inbound_links.get_mut(key) else {
             return Ok(());
         };
-        let (partner, payload) = (link.partner, Payload::read(content)?);
+        let (incarnation, payload) = (link.incarnation, Payload::read(content)?);
         let has_ticks = self.cluster.members.is_joined();
         let is_lazy_ack = has_ticks && payload.as_ref().is_some_and(Payload::is_lazy_ack);
         let progress = &mut link.progress;
@@ -56,7 +56,7 @@ impl Engine {
             }
             Some(Payload::Interest(to, content)) => {
                 let update = InterestUpdate {
-                    partner,
+                    incarnation,
                     shard: key.shard,
                     content,
                 };
@@ -85,7 +85,7 @@ impl Engine {
             None => DecodedPayload::Nothing,
         };
         if let Some(link) = self.cluster.inbound_links.get_mut(key) {
-            link.arrivals.push_back(ReceivedFrame {
+            link.queue.push_back(ReceivedFrame {
                 number,
                 decoded,
                 waits: Watermarks::NONE,
@@ -111,7 +111,7 @@ impl Engine {
     ) -> Option<usize> {
         let mut done = 0;
         let link = self.cluster.inbound_links.get_mut(key);
-        if link.is_some_and(|link| !link.arrivals.is_empty()) {
+        if link.is_some_and(|link| !link.queue.is_empty()) {
             return Some(done);
         }
         self.clients.now = now;
@@ -142,17 +142,17 @@ impl Engine {
             let Some(link) = self.cluster.inbound_links.get_mut(key) else {
                 return;
             };
-            let Some(mut arrival) = link.arrivals.pop_front() else {
+            let Some(mut frame) = link.queue.pop_front() else {
                 link.is_busy = false;
                 self.cluster.inbound_links.mark_peer_drained(key.peer, now);
                 return;
             };
             let mut route = link.route.take();
-            if self.deliver_frame(key, &mut arrival, &mut route, now, out) {
+            if self.deliver_frame(key, &mut frame, &mut route, now, out) {
                 self.cluster.inbound_links.mark_frame_routed(
                     key,
-                    arrival.number,
-                    arrival.waits,
+                    frame.number,
+                    frame.waits,
                     &mut self.clients,
                 );
                 if self.budget.is_spent() {
@@ -161,7 +161,7 @@ impl Engine {
                 continue;
             }
             if let Some(link) = self.cluster.inbound_links.get_mut(key) {
-                link.arrivals.push_front(arrival);
+                link.queue.push_front(frame);
             }
             return;
         }
@@ -181,7 +181,7 @@ impl Engine {
     fn deliver_frame(
         &mut self,
         key: InboundLinkKey,
-        arrival: &mut ReceivedFrame,
+        frame: &mut ReceivedFrame,
         route: &mut Option<Box<Pending>>,
         now: Instant,
         out: &mut Outputs,
@@ -189,9 +189,9 @@ impl Engine {
         let mut inbound = InboundMessage {
             key,
             route,
-            waits: &mut arrival.waits,
+            waits: &mut frame.waits,
         };
-        match &mut arrival.decoded {
+        match &mut frame.decoded {
             DecodedPayload::Rpc(to, rpc) => {
                 if let Some(rpc) = rpc.take() {
                     self.route_rpc(key, *to, *rpc, now, out);
@@ -221,9 +221,9 @@ impl Engine {
             }
             DecodedPayload::Nothing => true,
             DecodedPayload::Packets { packets, done } => {
-                let is_over = self.send_packets(&mut inbound, &packets.borrowed(), done, now, out);
+                let is_done = self.send_packets(&mut inbound, &packets.borrowed(), done, now, out);
                 self.rings.send_packets(out);
-                is_over
+                is_done
             }
         }
     }
@@ -306,16 +306,16 @@ impl Engine {
     /// are still delivered.
     pub fn open_inbound_link(
         &mut self,
-        partner: PeerIncarnation,
+        incarnation: PeerIncarnation,
         hello: &Hello,
         out: &mut Outputs,
     ) -> InboundLinkKey {
         let key = InboundLinkKey {
-            peer: partner.peer,
+            peer: incarnation.peer,
             shard: ShardId(hello.shard),
         };
-        self.cluster.inbound_links.open(key, partner, hello);
-        self.register_node(partner, out);
+        self.cluster.inbound_links.open(key, incarnation, hello);
+        self.register_node(incarnation, out);
         // The node may have been asked before it had a link to answer on.
         self.reopen_inbound_link(key, out);
         key
@@ -327,7 +327,8 @@ impl Engine {
         self.restart_replica_repair(key.peer);
         let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
         for shard in shards.filter(|shard| *shard != self.info.shard) {
-            self.rings.push(shard, RingMessage::NodeBack(key.peer), out);
+            self.rings
+                .push(shard, RingMessage::NodeReconnected(key.peer), out);
         }
     }
 

@@ -39,7 +39,7 @@ impl Engine {
         if state
             .store
             .map()
-            .is_some_and(|before| has_newcomer(before, &map))
+            .is_some_and(|before| has_node_from_other_map(before, &map))
         {
             self.clients.cluster.filter_mut().forget_unreplicated();
         }
@@ -311,7 +311,7 @@ impl Engine {
 }
 
 /// Whether a node has come from another map, whose outboxes have the same producer IDs.
-fn has_newcomer(before: &PartitionMap, after: &PartitionMap) -> bool {
+fn has_node_from_other_map(before: &PartitionMap, after: &PartitionMap) -> bool {
     let mut switched = after.live_nodes().filter(|it| it.min_version.0 > 0);
     switched.any(|it| {
         before

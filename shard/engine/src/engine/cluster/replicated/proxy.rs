@@ -101,23 +101,23 @@ impl Cluster {
     }
 
     pub(crate) fn forward_activity(&mut self, key: ConnectionKey) {
-        self.tell_leader(key, &Request::Activity);
+        self.notify_leader(key, &Request::Activity);
     }
 
     pub(crate) fn forward_move(&mut self, key: ConnectionKey, peer: SocketAddr) -> bool {
-        self.tell_leader(key, &Request::Moved(peer))
+        self.notify_leader(key, &Request::Moved(peer))
     }
 
-    pub(crate) fn forward_aside(&mut self, key: ConnectionKey, aside: &StreamReport) {
-        self.tell_leader(key, &Request::StreamReport(Box::new(aside.clone())));
+    pub(crate) fn forward_stream_report(&mut self, key: ConnectionKey, report: &StreamReport) {
+        self.notify_leader(key, &Request::StreamReport(Box::new(report.clone())));
     }
 
     pub(crate) fn forward_recall(&mut self, key: ConnectionKey, id: PacketId) -> bool {
-        self.tell_leader(key, &Request::Recall(id))
+        self.notify_leader(key, &Request::Recall(id))
     }
 
     pub(crate) fn forward_stream_lost(&mut self, key: ConnectionKey, deliveries: &[PacketId]) {
-        self.tell_leader(key, &Request::StreamLost(deliveries.to_vec()));
+        self.notify_leader(key, &Request::StreamLost(deliveries.to_vec()));
     }
 
     /// `Engine::enable_multi_stream` for a proxied connection.
@@ -134,7 +134,7 @@ impl Cluster {
     }
 
     /// Sends a request on the connection's stream. False if it is not proxied.
-    fn tell_leader(&mut self, key: ConnectionKey, request: &Request<'_>) -> bool {
+    fn notify_leader(&mut self, key: ConnectionKey, request: &Request<'_>) -> bool {
         let Some((proxied, channels)) = self.proxied_mut(key) else {
             return false;
         };

@@ -42,7 +42,7 @@ pub(super) struct AntiEntropy {
 #[derive(Debug)]
 struct Repair {
     from: Address,
-    asked_at: Instant,
+    requested_at: Instant,
     /// Whether the next request is waiting for a congested store.
     is_held: bool,
     /// Groups of slices that differ; the last is next.
@@ -52,7 +52,7 @@ struct Repair {
     /// Slices of that group that differ, in order.
     slices: Vec<u16>,
     /// How many of them were asked for.
-    asked: usize,
+    requested: usize,
     /// The position up to which the first of them is repaired.
     after: Option<u64>,
 }
@@ -101,7 +101,7 @@ impl Replicas {
         }
         let after = repair.after;
         if let Some(repair) = &mut self.anti_entropy.current {
-            repair.asked = slices.len();
+            repair.requested = slices.len();
         }
         Some(Missing {
             number: self.anti_entropy.number,
@@ -166,7 +166,7 @@ impl Replicator<'_> {
         let repairs = &mut self.replicas.anti_entropy;
         match &repairs.current {
             Some(repair) if repair.is_held => self.continue_repair(out),
-            Some(repair) if self.now.since(repair.asked_at) < TIMEOUT => {}
+            Some(repair) if self.now.since(repair.requested_at) < TIMEOUT => {}
             Some(repair) => {
                 let silent = repair.from.node;
                 repairs.next.retain(|other| other.node != silent);
@@ -183,12 +183,12 @@ impl Replicator<'_> {
             if let Some(share) = self.share_of(from) {
                 self.replicas.anti_entropy.current = Some(Repair {
                     from,
-                    asked_at: self.now,
+                    requested_at: self.now,
                     is_held: false,
                     groups: Vec::new(),
                     group: None,
                     slices: Vec::new(),
-                    asked: 0,
+                    requested: 0,
                     after: None,
                 });
                 return self.send_digests(from, share, None, out);
@@ -224,13 +224,13 @@ impl Replicator<'_> {
             return;
         }
         if share.is_some() && !repair.slices.is_empty() {
-            repair.asked_at = self.now;
+            repair.requested_at = self.now;
             self.replicas.anti_entropy.number += 1;
             if let Some(missing) = self.replicas.missing(self.now) {
                 self.outbox.send(from, Rpc::Missing(missing), out);
             }
         } else if let Some((group, share)) = repair.groups.pop().zip(share) {
-            (repair.group, repair.asked_at) = (Some(group), self.now);
+            (repair.group, repair.requested_at) = (Some(group), self.now);
             self.send_digests(from, share, Some(group), out);
         } else {
             self.replicas.anti_entropy.current = None;
@@ -302,7 +302,9 @@ impl Replicator<'_> {
                 repair.slices.retain(|slice| *slice >= slice_of(after));
             }
             _ => {
-                repair.slices.drain(..repair.asked.min(repair.slices.len()));
+                repair
+                    .slices
+                    .drain(..repair.requested.min(repair.slices.len()));
                 repair.after = None;
             }
         }

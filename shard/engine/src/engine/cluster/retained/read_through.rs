@@ -21,7 +21,7 @@ use crate::limits::{LOOKED_UP_MAX, LOOKUPS_MAX, REPLICAS_PER_RPC_MAX};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Availability {
     #[default]
-    Here,
+    Local,
     /// A lookup is open, or there is no room for another.
     Pending,
     /// This call has opened a lookup, which needs ticks.
@@ -50,7 +50,7 @@ struct Lookup {
     /// The topic at which the current source continues.
     from: Box<str>,
     /// Number and time of the outstanding request. `None` while the store is congested.
-    asked: Option<(u64, Instant)>,
+    requested: Option<(u64, Instant)>,
     /// A shard of the node that is being asked has not caught up itself, or has not answered.
     has_gap: bool,
 }
@@ -81,24 +81,24 @@ impl Replicator<'_> {
     /// Opens a lookup for a filter, unless its messages are here or on their way.
     pub(crate) fn fetch(&mut self, filter: &TopicFilter, out: &mut Outputs) -> Availability {
         let Some(lookups) = &self.replicas.read_through else {
-            return Availability::Here;
+            return Availability::Local;
         };
         let key = self.replicas.seed.hash(filter.as_str().as_bytes());
         if lookups.done.contains(&key) {
-            return Availability::Here;
+            return Availability::Local;
         }
         if lookups.open.contains_key(&key) || lookups.open.len() >= LOOKUPS_MAX {
             return Availability::Pending;
         }
         let sources = self.sources(filter);
         let Some(lookups) = self.lookups().filter(|_| !sources.is_empty()) else {
-            return Availability::Here;
+            return Availability::Local;
         };
         let lookup = Lookup {
             filter: filter.clone(),
             sources,
             from: Box::default(),
-            asked: None,
+            requested: None,
             has_gap: false,
         };
         lookups.open.insert(key, lookup);
@@ -148,11 +148,11 @@ impl Replicator<'_> {
             return;
         };
         if is_congested {
-            lookup.asked = None;
+            lookup.requested = None;
             return;
         }
         lookups.number += 1;
-        lookup.asked = Some((lookups.number, now));
+        lookup.requested = Some((lookups.number, now));
         let rpc = Rpc::Lookup(link::Lookup {
             number: lookups.number,
             filter: lookup.filter.as_str().into(),
@@ -171,9 +171,9 @@ impl Replicator<'_> {
             .flat_map(|lookups| &lookups.open)
         {
             let is_awaited = lookup.sources.last().is_some_and(|to| replicas.awaits(*to));
-            match lookup.asked {
+            match lookup.requested {
                 Some((_, at)) if is_awaited && now.since(at) < TIMEOUT => {}
-                asked => stuck.push((*key, asked.is_some() || !is_awaited)),
+                requested => stuck.push((*key, requested.is_some() || !is_awaited)),
             }
         }
         for (key, is_passed) in stuck {
@@ -234,7 +234,7 @@ impl Replicator<'_> {
         }
         let mut open = self.lookups().into_iter().flat_map(|all| &mut all.open);
         let Some((&key, lookup)) = open.find(|(_, lookup)| {
-            let number = lookup.asked.map(|(number, _)| number);
+            let number = lookup.requested.map(|(number, _)| number);
             number == Some(matches.number) && lookup.sources.last() == Some(&from)
         }) else {
             return;

@@ -50,7 +50,7 @@ impl BacklogHandler<'_> {
             return false;
         };
         let is_busy = session.disk.as_ref();
-        let is_busy = is_busy.is_some_and(|disk| disk.asked || disk.is_loaded);
+        let is_busy = is_busy.is_some_and(|disk| disk.is_reading_page || disk.is_loaded);
         if is_busy || self.clients.store.journal().is_congested() {
             return false;
         }
@@ -59,16 +59,16 @@ impl BacklogHandler<'_> {
         };
         let disk = session.disk_mut();
         // As for any page read: this suspends drops, and tracks entries redispatched meanwhile.
-        disk.asked = true;
+        disk.is_reading_page = true;
         let read = BacklogRead {
             request,
             query,
             session: key,
-            turn: disk.turn,
+            turn: disk.generation,
             in_flight: BTreeSet::new(),
         };
         self.group_backlog.reads.insert(from, read);
-        self.clients.ask_for(Reader::Group(from), flights);
+        self.clients.queue_read(Reader::Group(from), flights);
         true
     }
 
@@ -77,7 +77,8 @@ impl BacklogHandler<'_> {
         let mut read = self.group_backlog.reads.remove(&from)?;
         let key = read.session;
         let disk = self.clients.disk_of(key);
-        let is_current = disk.is_some_and(|disk| disk.asked && disk.turn == read.turn);
+        let is_current =
+            disk.is_some_and(|disk| disk.is_reading_page && disk.generation == read.turn);
         let mut page = StoredPage {
             request: read.request,
             reply: BacklogPage {
@@ -100,7 +101,7 @@ impl BacklogHandler<'_> {
             let after = read.query.after.filter(|after| after.session == session);
             self.group_backlog.reads.insert(from, read);
             self.clients
-                .ask_for(Reader::Group(from), Read::Queue { session, after });
+                .queue_read(Reader::Group(from), Read::Queue { session, after });
             return None;
         }
         page.session = Some((key, session));
@@ -126,7 +127,7 @@ impl BacklogHandler<'_> {
                 && entry.queued.packet_id.is_none()
                 && !entry.is_shared
                 && !read.in_flight.contains(&entry.number)
-                && !self.clients.is_moving(key, entry.number.0);
+                && !self.clients.is_redispatching(key, entry.number.0);
             if is_taken {
                 let record = Record {
                     number: entry.number.0,
@@ -149,7 +150,7 @@ impl BacklogHandler<'_> {
         let disk = disk.and_then(|it| it.disk.as_mut());
         if let Some(disk) = disk.filter(|_| count > 0) {
             clients.queued = clients.queued.saturating_sub(disk.entries().min(count));
-            disk.took(count, clients.store.quota_mut());
+            disk.remove_entries(count, clients.store.quota_mut());
             disk.bytes = disk.bytes.saturating_sub(bytes);
             disk.reset_trimming();
         }

@@ -33,7 +33,7 @@ impl Clients {
             || session
                 .disk
                 .as_ref()
-                .is_some_and(|it| it.asked || it.is_loaded)
+                .is_some_and(|it| it.is_reading_page || it.is_loaded)
         {
             let options = DeliveryOptions {
                 qos: entry.queued.qos,

@@ -102,7 +102,7 @@ impl Engine {
                     self.end_proxied(key, ReasonCode::QuotaExceeded, now, out);
                     return Err(Next::Gone);
                 }
-                self.cluster.tell_leader(key, &Request::PartialPacket);
+                self.cluster.notify_leader(key, &Request::PartialPacket);
                 return Err(Next::More { wanted });
             }
             Err(_) => {
@@ -122,7 +122,7 @@ impl Engine {
     pub(crate) fn forward_sent(&mut self, key: ConnectionKey, bytes: u32) -> bool {
         let connection = self.clients.connections.get_mut(key);
         let own = connection.map_or(0, |it| core::mem::take(&mut it.unsent));
-        self.cluster.tell_leader(key, &Request::Sent(bytes - own))
+        self.cluster.notify_leader(key, &Request::Sent(bytes - own))
     }
 
     /// Closes a connection if it is proxied: with 0x88 before CONNACK, and with `reason` after it.

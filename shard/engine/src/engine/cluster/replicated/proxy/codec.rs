@@ -22,7 +22,7 @@ const PARTIAL_PACKET: u8 = 2;
 const ACTIVITY: u8 = 3;
 const SENT: u8 = 4;
 const MOVED: u8 = 5;
-const ASIDE: u8 = 6;
+const STREAM_REPORT: u8 = 6;
 const RECALL: u8 = 7;
 const STREAM_LOST: u8 = 8;
 const CLOSED: u8 = 9;
@@ -149,7 +149,7 @@ impl<'a> Frame<'a> {
             ACTIVITY => Self::Request(Request::Activity),
             SENT => Self::Request(Request::Sent(read(rest)?)),
             MOVED => Self::Request(Request::Moved(read(rest)?)),
-            ASIDE => Self::Request(Request::StreamReport(Box::new(read(rest)?))),
+            STREAM_REPORT => Self::Request(Request::StreamReport(Box::new(read(rest)?))),
             RECALL => Self::Request(Request::Recall(read(rest)?)),
             STREAM_LOST => Self::Request(Request::StreamLost(read(rest)?)),
             CLOSED => Self::Request(Request::Closed),
@@ -177,7 +177,7 @@ impl Request<'_> {
             Self::Activity => frame.push(ACTIVITY),
             Self::Sent(bytes) => bytes.write(begin(SENT, frame)),
             Self::Moved(peer) => peer.write(begin(MOVED, frame)),
-            Self::StreamReport(aside) => aside.write(begin(ASIDE, frame)),
+            Self::StreamReport(report) => report.write(begin(STREAM_REPORT, frame)),
             Self::Recall(id) => id.write(begin(RECALL, frame)),
             Self::StreamLost(ids) => ids.write(begin(STREAM_LOST, frame)),
             Self::Closed => frame.push(CLOSED),

@@ -83,8 +83,8 @@ impl Engine {
                 self.drive(|it| it.handle_input(Input::Sent { connection, bytes }, now, out));
             }
             Request::Moved(peer) => self.handle_address_change(connection, peer, now, out),
-            Request::StreamReport(aside) => {
-                self.handle_blocked_streams(connection, &aside, now, out)
+            Request::StreamReport(report) => {
+                self.handle_blocked_streams(connection, &report, now, out)
             }
             Request::Recall(id) => self.recall_tunneled(connection, id, now, out),
             Request::StreamLost(ids) => self.stream_lost(connection, &ids, now, out),
