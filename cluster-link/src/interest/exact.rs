@@ -232,12 +232,12 @@ impl ExactTable {
         let bits = self.pages[from].peer_bits.into();
         self.take(from, bits, &mut entries);
         entries.retain_mut(|entry| {
-            let moves = *entry >> PEER_BITS & 1 == 1;
+            let is_upper = *entry >> PEER_BITS & 1 == 1;
             *entry = *entry >> (PEER_BITS + 1) << PEER_BITS | *entry & PEER_MASK;
-            if moves {
+            if is_upper {
                 moved.push(*entry);
             }
-            !moves
+            !is_upper
         });
         if self.pages.len() == self.pages.capacity() {
             // Doubling the capacity would cost one bit per entry.
