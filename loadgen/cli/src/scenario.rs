@@ -27,53 +27,35 @@ pub(crate) fn plan(chosen: &Scenario) -> anyhow::Result<Plan> {
                 Mode::ReconnectStorm => ConnectMode::ReconnectStorm,
                 Mode::Cycle => ConnectMode::Cycle,
             };
-            scenario::connect(&options(&of.run_options)?, of.clients, of.hold, mode)?
+            scenario::connect(&options(&of.run)?, of.clients, of.hold, mode)?
         }
-        Scenario::FanIn(of) => {
-            scenario::fan_in(&options(&of.run_options)?, of.publishers, of.subscribers)?
-        }
+        Scenario::FanIn(of) => scenario::fan_in(&options(&of.run)?, of.publishers, of.subscribers)?,
         Scenario::FanOut(of) => {
-            scenario::fan_out(&options(&of.run_options)?, of.publishers, of.subscribers)?
+            scenario::fan_out(&options(&of.run)?, of.publishers, of.subscribers)?
         }
-        Scenario::HeadOfLine(of) => scenario::head_of_line(&options(&of.run_options)?, of.topics)?,
-        Scenario::Idle(of) => scenario::idle(
-            &options(&of.run_options)?,
-            of.clients,
-            of.hold,
-            of.subscribe,
-        )?,
+        Scenario::HeadOfLine(of) => scenario::head_of_line(&options(&of.run)?, of.topics)?,
+        Scenario::Idle(of) => {
+            scenario::idle(&options(&of.run)?, of.clients, of.hold, of.subscribe)?
+        }
         Scenario::Mixed(of) | Scenario::Run(of) => from_file(of)?,
-        Scenario::P2p(of) => scenario::p2p(&options(&of.run_options)?, of.pairs)?,
-        Scenario::QuicRebind(of) => {
-            scenario::quic_rebind(&options(&of.run_options)?, of.pairs, of.moves)?
-        }
+        Scenario::P2p(of) => scenario::p2p(&options(&of.run)?, of.pairs)?,
+        Scenario::QuicRebind(of) => scenario::quic_rebind(&options(&of.run)?, of.pairs, of.moves)?,
         Scenario::RequestResponse(of) => {
-            scenario::request_response(&options(&of.run_options)?, of.requesters, of.responders)?
+            scenario::request_response(&options(&of.run)?, of.requesters, of.responders)?
         }
         Scenario::Retained(of) => {
-            scenario::retained(&options(&of.run_options)?, of.messages, of.subscribers)?
+            scenario::retained(&options(&of.run)?, of.messages, of.subscribers)?
         }
-        Scenario::Session(of) => {
-            scenario::session(&options(&of.run_options)?, of.clients, of.messages)?
+        Scenario::Session(of) => scenario::session(&options(&of.run)?, of.clients, of.messages)?,
+        Scenario::Shared(of) => {
+            scenario::shared(&options(&of.run)?, of.publishers, of.subscribers, of.groups)?
         }
-        Scenario::Shared(of) => scenario::shared(
-            &options(&of.run_options)?,
-            of.publishers,
-            of.subscribers,
-            of.groups,
-        )?,
-        Scenario::Slow(of) => scenario::slow(
-            &options(&of.run_options)?,
-            of.subscribers,
-            of.slow,
-            of.read_rate,
-        )?,
-        Scenario::TlsStorm(of) => scenario::tls_storm(
-            &options(&of.run_options)?,
-            of.pairs,
-            of.clients,
-            of.handshakes,
-        )?,
+        Scenario::Slow(of) => {
+            scenario::slow(&options(&of.run)?, of.subscribers, of.slow, of.read_rate)?
+        }
+        Scenario::TlsStorm(of) => {
+            scenario::tls_storm(&options(&of.run)?, of.pairs, of.clients, of.handshakes)?
+        }
     };
     Ok(plan)
 }

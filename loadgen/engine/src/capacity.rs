@@ -24,7 +24,7 @@ pub(crate) fn check(plan: &Plan, processes: u16) -> Result<(), RunError> {
     let clients = u64::from(plan.clients());
     check_files(clients, processes, files.connections, files.limit)?;
     let brokers = plan.target.brokers.len().max(1) as u64;
-    let sources = plan.target.sources.map_or(1, |range| range.len().into());
+    let sources = plan.target.sources.map_or(1, |range| range.count().into());
     check_ports(clients, brokers, sources, ports())
 }
 

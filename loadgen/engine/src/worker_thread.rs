@@ -11,7 +11,7 @@ use shard_uring::{Driver, DriverSettings, IoBackend, set_affinity};
 
 use crate::clock;
 use crate::limits::{GLOMMIO_IO_BYTES, GLOMMIO_PREEMPT, GLOMMIO_RING_DEPTH};
-use crate::mailbox::{Mailbox, MailboxSender, mailbox};
+use crate::mailbox::{MailboxSender, mailbox};
 use crate::message::{Notice, Setup};
 use crate::quic::Quic;
 use crate::run_error::RunError;
@@ -76,42 +76,25 @@ fn run(seed: WorkerArguments, hello: Sender<Startup>, peers: &Receiver<Vec<Mailb
         return;
     };
     let state = State::new(seed.setup.plan.clients(), peers.len(), transport, datagrams);
-    let worker = build_worker(seed, driver, mailbox, peers, state);
-    match executor {
-        Some(executor) => executor.run(worker.run()),
-        None => futures_lite::future::block_on(worker.run()),
-    }
-}
-
-fn build_worker(
-    seed: WorkerArguments,
-    driver: Driver,
-    mailbox: Mailbox,
-    peers: Vec<MailboxSender>,
-    state: State,
-) -> Worker {
-    let Setup {
-        plan,
-        run,
-        first,
-        workers,
-        ..
-    } = seed.setup;
+    let setup = seed.setup;
     let place = WorkerId {
-        index: seed.index,
-        count: workers,
+        index,
+        count: setup.workers,
     };
-    let pool = ClientPool::new(Arc::clone(&plan), seed.audience, place, run);
-    Worker {
+    let worker = Worker {
         place,
-        plan,
-        pool,
+        pool: ClientPool::new(Arc::clone(&setup.plan), seed.audience, place, setup.run),
+        plan: setup.plan,
         driver,
         mailbox,
         peers,
-        first_peer: first,
+        first_peer: setup.first,
         notices: seed.notices,
         state,
+    };
+    match executor {
+        Some(executor) => executor.run(worker.run()),
+        None => futures_lite::future::block_on(worker.run()),
     }
 }
 

@@ -12,8 +12,8 @@ use crate::limits::{
     BURST_MAX, CLIENTS_MAX, GROUPS_MAX, MESSAGES_MAX, RATE_MAX, RATE_MIN, STAGES_MAX, TIME_MAX,
     WILL_BYTES_MIN, WINDOW_MAX,
 };
-use crate::{Group, Load, Plan, Publishing, Reading, Schedule, SizeError, Transport};
-use bounds::{check_duration, check_rate, check_texts, check_verb};
+use crate::{Group, Load, Plan, Publishing, Reading, Schedule, SizeError, Transport, Verb};
+use bounds::{check_duration, check_rate, check_texts};
 
 /// Why a plan is invalid.
 #[derive(Clone, Debug, PartialEq, Error)]
@@ -45,8 +45,6 @@ pub enum PlanError {
     LoopSpansProcesses { group: String },
     #[error("group `{group}`: {error}")]
     Size { group: String, error: SizeError },
-    #[error("group `{group}`: {what} must be above zero")]
-    Zero { group: String, what: &'static str },
     #[error("{of}: {what} is {RATE_MIN} to {RATE_MAX} per second, not {rate:?}")]
     Rate {
         of: String,
@@ -123,6 +121,7 @@ impl Plan {
             return Err(PlanError::NoBroker);
         }
         for group in &self.groups {
+            check_version(group, &self.target.transport)?;
             check_group(group)?;
             check_texts(group)?;
             if self.target.raw {
@@ -136,7 +135,11 @@ impl Plan {
         for stage in &self.stages {
             let name = || format!("stage `{}`", stage.name);
             for action in &stage.actions {
-                check_verb(name, action.verb)?;
+                if let Verb::Connect { rate_per_s, .. } = action.verb
+                    && let Some(rate) = rate_per_s
+                {
+                    check_rate(name, "the connect rate", rate)?;
+                }
                 if usize::from(action.group) >= self.groups.len() {
                     let stage = stage.name.clone();
                     return Err(PlanError::NoGroup {
@@ -160,73 +163,63 @@ pub(crate) fn check_groups(groups: usize) -> Result<(), PlanError> {
 }
 
 fn check_group(group: &Group) -> Result<(), PlanError> {
-    let name = || group.name.clone();
-    let is_v5 = group.connect.version == Version::V5;
-    let rule = |rule| {
-        Err(PlanError::Rule {
-            group: name(),
-            rule,
-        })
-    };
-    if group.connect.session_expiry_s.is_some() && !is_v5 {
-        let what = "session expiry";
-        return Err(PlanError::NotInVersion {
-            group: name(),
-            what,
-        });
-    }
     if let Some(will) = &group.connect.will {
-        if will.bytes < WILL_BYTES_MIN {
-            return rule("a will has 32 bytes at least, for its stamp");
-        }
-        if will.topic.has_sequence() {
-            return rule("the topic of a will has no sequence number");
-        }
-        if will.delay_s > 0 && !is_v5 {
-            let what = "will delay";
-            return Err(PlanError::NotInVersion {
-                group: name(),
-                what,
-            });
-        }
-    }
-    if group
-        .subscribe
-        .iter()
-        .any(|subscription| subscription.filter.has_sequence())
-    {
-        return rule("a filter has no sequence number");
-    }
-    if group.reading == Reading::BytesPerSecond(0) {
-        let what = "what a slow reader reads per second";
-        return Err(PlanError::Zero {
-            group: name(),
-            what,
-        });
-    }
-    if let Some(churn) = &group.churn {
-        check_rate(|| of_group(group), "churn", churn.per_s)?;
-        check_duration(
-            || format!("an absence of group `{}`", group.name),
-            churn.offline,
+        require(
+            group,
+            will.bytes >= WILL_BYTES_MIN,
+            "a will needs at least 32 bytes",
+        )?;
+        require(
+            group,
+            !will.topic.has_sequence(),
+            "a will topic cannot contain ${s}",
         )?;
     }
-    if let Some(responding) = &group.respond {
-        if !is_v5 {
-            let what = "response topic";
-            return Err(PlanError::NotInVersion {
-                group: name(),
-                what,
-            });
-        }
-        if responding.qos == Qos::ExactlyOnce {
-            return rule("answers have QoS 0 or 1");
-        }
+    let has_sequence = group.subscribe.iter().any(|of| of.filter.has_sequence());
+    require(group, !has_sequence, "a filter cannot contain ${s}")?;
+    let reads = group.reading != Reading::BytesPerSecond(0);
+    require(group, reads, "the read rate must be above zero")?;
+    if let Some(churn) = &group.churn {
+        check_rate(|| of_group(group), "churn", churn.per_s)?;
+        let name = || format!("the offline time of group `{}`", group.name);
+        check_duration(name, churn.offline)?;
     }
-    match &group.publish {
-        Some(publishing) => check_publishing(group, publishing),
-        None => Ok(()),
+    let has_valid_qos = group.respond.is_none_or(|of| of.qos != Qos::ExactlyOnce);
+    require(group, has_valid_qos, "responses must use QoS 0 or 1")?;
+    let publishing = group.publish.as_ref();
+    publishing.map_or(Ok(()), |publishing| check_publishing(group, publishing))
+}
+
+/// Rejects MQTT 5.0 features in a group with an older version.
+fn check_version(group: &Group, transport: &Transport) -> Result<(), PlanError> {
+    let uses = |feature: fn(&Publishing) -> bool| group.publish.as_ref().is_some_and(feature);
+    let will = group.connect.will.as_ref();
+    let features = [
+        (group.connect.session_expiry_s.is_some(), "session expiry"),
+        (will.is_some_and(|will| will.delay_s > 0), "will delay"),
+        (group.respond.is_some(), "response topic"),
+        (uses(|of| of.alias), "topic alias"),
+        (uses(|of| !of.user_properties.is_empty()), "user property"),
+        (uses(|of| of.expiry_s.is_some()), "message expiry"),
+        (uses(|of| of.response.is_some()), "response topic"),
+        (transport.quic_own_streams, "--quic-own-streams"),
+    ];
+    if group.connect.version != Version::V5
+        && let Some((_, what)) = features.into_iter().find(|(used, _)| *used)
+    {
+        let group = group.name.clone();
+        return Err(PlanError::NotInVersion { group, what });
     }
+    Ok(())
+}
+
+/// Fails with `rule` unless it `holds`.
+fn require(group: &Group, holds: bool, rule: &'static str) -> Result<(), PlanError> {
+    if holds {
+        return Ok(());
+    }
+    let group = group.name.clone();
+    Err(PlanError::Rule { group, rule })
 }
 
 fn check_publishing(group: &Group, publishing: &Publishing) -> Result<(), PlanError> {
@@ -251,28 +244,8 @@ fn check_publishing(group: &Group, publishing: &Publishing) -> Result<(), PlanEr
             });
         }
     }
-    let only_v5 = [
-        (publishing.alias, "topic alias"),
-        (!publishing.user_properties.is_empty(), "user property"),
-        (publishing.expiry_s.is_some(), "message expiry"),
-        (publishing.response.is_some(), "response topic"),
-    ];
-    if group.connect.version != Version::V5
-        && let Some((_, what)) = only_v5.into_iter().find(|(used, _)| *used)
-    {
-        return Err(PlanError::NotInVersion {
-            group: group.name.clone(),
-            what,
-        });
-    }
-    if publishing.topic.has_sequence() && publishing.alias {
-        let rule = "an alias stands for one topic, not for one with a sequence number";
-        return Err(PlanError::Rule {
-            group: group.name.clone(),
-            rule,
-        });
-    }
-    Ok(())
+    let conflicts = publishing.topic.has_sequence() && publishing.alias;
+    require(group, !conflicts, "a topic with ${s} cannot have an alias")
 }
 
 fn check_load(group: &Group, load: Load) -> Result<(), PlanError> {
@@ -282,12 +255,7 @@ fn check_load(group: &Group, load: Load) -> Result<(), PlanError> {
             if let Schedule::Ramp { to_per_s, over } = schedule {
                 check_rate(|| of_group(group), "the ramp's last rate", to_per_s)?;
                 check_duration(|| format!("the ramp of group `{}`", group.name), over)?;
-                if over.is_zero() {
-                    return Err(PlanError::Zero {
-                        group: group.name.clone(),
-                        what: "the ramp's time",
-                    });
-                }
+                require(group, !over.is_zero(), "the ramp time must be above zero")?;
             }
             Ok(())
         }
@@ -304,24 +272,11 @@ fn check_load(group: &Group, load: Load) -> Result<(), PlanError> {
 }
 
 fn check_quic(group: &Group, transport: &Transport) -> Result<(), PlanError> {
-    let rule = |rule| {
-        let group = group.name.clone();
-        Err(PlanError::Rule { group, rule })
-    };
-    let publishes = group.publish.as_ref();
-    if group.churn.is_some_and(|churn| churn.moves) && !transport.quic {
-        return rule("only over QUIC a connection outlives its address");
-    }
-    if transport.quic_streams > 0 && publishes.is_some_and(|publishing| publishing.alias) {
-        return rule("a topic alias is known on one stream only, and messages take several");
-    }
-    if transport.quic_own_streams && group.connect.version != Version::V5 {
-        return Err(PlanError::NotInVersion {
-            group: group.name.clone(),
-            what: "the wish for streams of one's own",
-        });
-    }
-    Ok(())
+    let moves = group.churn.is_some_and(|churn| churn.moves);
+    require(group, transport.quic || !moves, "address changes need QUIC")?;
+    let alias = group.publish.as_ref().is_some_and(|of| of.alias);
+    let rule = "a topic alias is known on one stream only, so it conflicts with --quic-streams";
+    require(group, transport.quic_streams == 0 || !alias, rule)
 }
 
 fn check_raw(group: &Group) -> Result<(), PlanError> {

@@ -21,44 +21,23 @@ use written::File;
 
 /// An invalid scenario file.
 #[derive(Clone, Debug, PartialEq, Error)]
+#[expect(missing_docs, reason = "the messages say what is wrong")]
 pub enum FileError {
-    /// Invalid TOML, or an unknown, missing or mistyped key, with its location.
     #[error("{_0}")]
     Toml(String),
-    /// Conflicting keys, or a key that requires another.
     #[error("group `{group}`: {rule}")]
-    Group {
-        /// The group name.
-        group: String,
-        /// The violated rule.
-        rule: &'static str,
-    },
-    /// A stage that names a group or a verb that does not exist, or that lacks something.
+    Group { group: String, rule: &'static str },
     #[error("stage `{stage}`: {rule}")]
-    Stage {
-        /// The stage name.
-        stage: String,
-        /// The violated rule.
-        rule: String,
-    },
-    /// A `[run]` key that is valid only in files without stages.
+    Stage { stage: String, rule: String },
     #[error("[run]: the stages of the file say themselves what `{key}` says")]
-    Run {
-        /// The key name.
-        key: &'static str,
-    },
-    /// A command-line override that does not apply to this file.
+    Run { key: &'static str },
     #[error("{option}: {rule}")]
     Override {
-        /// The option's name on the command line.
         option: &'static str,
-        /// The violated rule.
         rule: &'static str,
     },
-    /// The scale factor is not a finite, positive number.
     #[error("the scale must be above zero, not {_0}")]
     Scale(f64),
-    /// The plan is invalid.
     #[error(transparent)]
     Plan(#[from] PlanError),
 }

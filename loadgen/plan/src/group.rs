@@ -72,21 +72,6 @@ pub struct Connect {
     pub will: Option<Will>,
 }
 
-impl Default for Connect {
-    fn default() -> Self {
-        Self {
-            version: Version::V5,
-            client_id: Template::client_id(),
-            username: None,
-            password: None,
-            keep_alive_s: 60,
-            clean_start: true,
-            session_expiry_s: None,
-            will: None,
-        }
-    }
-}
-
 impl Connect {
     /// Whether the broker keeps the session while the client is away.
     #[must_use]
@@ -194,13 +179,7 @@ mod tests {
 
     #[test]
     fn clients_have_places_of_their_own_in_order() {
-        let options = Options {
-            target: crate::Target {
-                brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-                ..crate::Target::default()
-            },
-            ..Options::default()
-        };
+        let options = Options::default();
         let plan = scenario::p2p(&options, 3).expect("the plan is fine");
         let places = plan.groups[1].places(RunId(7), 5);
         let places = places.map(|place| (place.index, place.number, place.run, place.seed));

@@ -19,6 +19,7 @@ mod load;
 mod options;
 mod plan;
 mod protocol;
+pub mod random;
 mod run_id;
 pub mod scenario;
 mod size;

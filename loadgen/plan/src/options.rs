@@ -61,7 +61,10 @@ impl Default for Options {
     /// 5.0, QoS 0, 256 bytes, 1,000 messages per second for 10 s after 2 s of warm-up.
     fn default() -> Self {
         Self {
-            target: Target::default(),
+            target: Target {
+                brokers: vec![([127, 0, 0, 1], 1883).into()],
+                ..Target::default()
+            },
             version: Version::V5,
             qos: Qos::AtMostOnce,
             size: Size::Fixed(256),
@@ -101,7 +104,8 @@ impl Options {
             keep_alive_s: self.keep_alive_s,
             clean_start: self.clean_start,
             session_expiry_s: self.session_expiry_s,
-            ..Connect::default()
+            client_id: Template::client_id(),
+            will: None,
         }
     }
 }

@@ -245,9 +245,7 @@ mod tests {
 
     #[test]
     fn clients_stay_from_their_connection_to_the_last_stage_that_settles() {
-        let mut options = Options::default();
-        let broker = "127.0.0.1:1883".parse().expect("an address");
-        options.target.brokers.push(broker);
+        let options = Options::default();
         let plan = scenario::p2p(&options, 1).expect("the plan is fine");
         let names = plan.stages.iter().map(|stage| stage.name.as_str());
         let stays = names

@@ -4,27 +4,17 @@
 
 pub(crate) mod build;
 mod connect;
-mod fan;
-mod head_of_line;
-mod pairs;
-mod quic_rebind;
-mod requests;
+mod messaging;
 mod retained;
 mod session;
-mod slow;
 pub(crate) mod stages;
-mod tls_storm;
 
 pub use connect::{ConnectMode, connect, idle};
-pub use fan::{fan_in, fan_out, shared};
-pub use head_of_line::head_of_line;
-pub use pairs::p2p;
-pub use quic_rebind::quic_rebind;
-pub use requests::request_response;
+pub use messaging::{
+    fan_in, fan_out, head_of_line, p2p, quic_rebind, request_response, shared, slow, tls_storm,
+};
 pub use retained::retained;
 pub use session::session;
-pub use slow::slow;
-pub use tls_storm::tls_storm;
 
 #[cfg(test)]
 mod tests;

@@ -30,20 +30,14 @@ pub enum SourceRangeError {
 impl SourceRange {
     /// How many addresses there are; one at least.
     #[must_use]
-    pub fn len(self) -> u32 {
+    pub fn count(self) -> u32 {
         u32::from(self.last) - u32::from(self.first) + 1
-    }
-
-    /// Always `false`.
-    #[must_use]
-    pub const fn is_empty(self) -> bool {
-        false
     }
 
     /// The address for client `number`.
     #[must_use]
     pub fn address(self, number: u32) -> Ipv4Addr {
-        Ipv4Addr::from(u32::from(self.first) + number % self.len())
+        Ipv4Addr::from(u32::from(self.first) + number % self.count())
     }
 }
 

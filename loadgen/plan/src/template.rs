@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
 use crate::RunId;
+use crate::random::mix;
 
 /// A text with variables, for topics, filters, client ids and user names.
 ///
@@ -147,14 +148,6 @@ impl Reduce {
             Self::Quotient(by) => number / by,
         }
     }
-}
-
-/// Spreads the bits of a number (the finalizer of `SplitMix64`).
-const fn mix(value: u64) -> u64 {
-    let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ value >> 31
 }
 
 fn variable(name: &str) -> Result<Part, TemplateError> {

@@ -13,9 +13,7 @@ use std::sync::Arc;
 
 use core::time::Duration;
 
-use loadgen_plan::{
-    Audience, Load, Options, Plan, RunId, Schedule, Size, Target, Worker, scenario,
-};
+use loadgen_plan::{Audience, Load, Options, Plan, RunId, Schedule, Size, Worker, scenario};
 use loadgen_work::{Account, Action, ClientNumber, ClientPool, Input, Out};
 use wire_message::{Instant, Qos};
 
@@ -93,7 +91,6 @@ fn arguments() -> Arguments {
 }
 
 fn plan(arguments: &Arguments) -> Plan {
-    let broker = "127.0.0.1:1883".parse().expect("an address");
     let load = if arguments.open {
         Load::Rate {
             per_s: 1e6,
@@ -103,10 +100,6 @@ fn plan(arguments: &Arguments) -> Plan {
         Load::Window(20)
     };
     let options = Options {
-        target: Target {
-            brokers: vec![broker],
-            ..Target::default()
-        },
         qos: arguments.qos,
         size: Size::Fixed(arguments.size),
         load,

@@ -190,9 +190,9 @@ impl Checker {
         epoch: u16,
     ) -> bool {
         let record = &mut self.records[at as usize];
-        let try_advance_by = record.next == sequence && record.epoch == epoch;
-        record.next += if try_advance_by { messages } else { 0 };
-        try_advance_by
+        let is_next = record.next == sequence && record.epoch == epoch;
+        record.next += if is_next { messages } else { 0 };
+        is_next
     }
 
     /// Classifies an out-of-sequence delivery. Returns `false` for a duplicate.

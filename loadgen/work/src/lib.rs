@@ -16,7 +16,6 @@ mod inflight;
 mod input;
 mod lanes;
 mod limits;
-mod mix;
 mod out;
 pub mod pacer;
 mod pool;

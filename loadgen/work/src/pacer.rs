@@ -1,9 +1,7 @@
 //! When the messages of an open loop are due.
 
-use loadgen_plan::Schedule;
+use loadgen_plan::{Schedule, random};
 use wire_message::Instant;
-
-use crate::mix;
 
 const NANOS: f64 = 1e9;
 
@@ -133,7 +131,7 @@ impl Pacer {
         let seconds = match &mut self.distribution {
             Distribution::Constant { per_s, phase } => (k + *phase) / *per_s,
             Distribution::Poisson { per_s, sum, state } => {
-                *sum -= mix::unit(mix::next(state)).ln();
+                *sum -= random::unit(random::next(state)).ln();
                 *sum / *per_s
             }
             Distribution::Ramp {

@@ -103,7 +103,7 @@ impl ClientPool {
         match input {
             Input::Begin(stage) => self.begin(stage, now, out),
             Input::Connected(client) => self.opened(self.local(client), now, out),
-            Input::ConnectFailed(client) => self.open_failed(self.local(client), now),
+            Input::ConnectFailed(client) => self.open_failed(self.local(client)),
             Input::Bytes(client, bytes) => self.receive(self.local(client), bytes, now, out),
             Input::Closed(client) => self.closed(self.local(client), now, out),
             Input::Writable { client, left } => self.writable(self.local(client), left),
@@ -164,7 +164,7 @@ impl ClientPool {
         let pending_connects = self
             .pending_connects
             .iter()
-            .map(|pending_connects| u64::from(pending_connects.left()));
+            .map(|group| u64::from(group.left()));
         let left = self.groups.iter().map(|group| group.left);
         let outstanding = counters.backlog + counters.unacknowledged + counters.clears;
         Progress {

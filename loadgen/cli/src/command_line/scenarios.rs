@@ -46,20 +46,20 @@ impl Scenario {
     /// The options that do not depend on the scenario.
     pub(crate) fn run_options(&self) -> SharedOptions<'_> {
         match self {
-            Self::Connect(arguments) => arguments.run_options.shared(),
-            Self::FanIn(arguments) => arguments.run_options.shared(),
-            Self::FanOut(arguments) => arguments.run_options.shared(),
-            Self::HeadOfLine(arguments) => arguments.run_options.shared(),
-            Self::Idle(arguments) => arguments.run_options.shared(),
+            Self::Connect(arguments) => arguments.run.shared(),
+            Self::FanIn(arguments) => arguments.run.shared(),
+            Self::FanOut(arguments) => arguments.run.shared(),
+            Self::HeadOfLine(arguments) => arguments.run.shared(),
+            Self::Idle(arguments) => arguments.run.shared(),
             Self::Mixed(arguments) | Self::Run(arguments) => arguments.shared(),
-            Self::P2p(arguments) => arguments.run_options.shared(),
-            Self::QuicRebind(arguments) => arguments.run_options.shared(),
-            Self::RequestResponse(arguments) => arguments.run_options.shared(),
-            Self::Retained(arguments) => arguments.run_options.shared(),
-            Self::Session(arguments) => arguments.run_options.shared(),
-            Self::Shared(arguments) => arguments.run_options.shared(),
-            Self::Slow(arguments) => arguments.run_options.shared(),
-            Self::TlsStorm(arguments) => arguments.run_options.shared(),
+            Self::P2p(arguments) => arguments.run.shared(),
+            Self::QuicRebind(arguments) => arguments.run.shared(),
+            Self::RequestResponse(arguments) => arguments.run.shared(),
+            Self::Retained(arguments) => arguments.run.shared(),
+            Self::Session(arguments) => arguments.run.shared(),
+            Self::Shared(arguments) => arguments.run.shared(),
+            Self::Slow(arguments) => arguments.run.shared(),
+            Self::TlsStorm(arguments) => arguments.run.shared(),
         }
     }
 }
@@ -77,7 +77,7 @@ pub(crate) struct ConnectArguments {
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub(crate) hold: Duration,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// How clients come.
@@ -103,7 +103,7 @@ pub(crate) struct FanInArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub(crate) subscribers: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `fan-out`.
@@ -116,7 +116,7 @@ pub(crate) struct FanOutArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 500)]
     pub(crate) subscribers: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `head-of-line`.
@@ -126,7 +126,7 @@ pub(crate) struct HeadOfLineArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 8)]
     pub(crate) topics: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `idle`.
@@ -142,7 +142,7 @@ pub(crate) struct IdleArguments {
     #[arg(long)]
     pub(crate) subscribe: bool,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `p2p`.
@@ -152,7 +152,7 @@ pub(crate) struct P2pArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 50)]
     pub(crate) pairs: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `quic-rebind`.
@@ -165,7 +165,7 @@ pub(crate) struct QuicRebindArguments {
     #[arg(long, value_name = "PER_SECOND", default_value_t = 100.0)]
     pub(crate) moves: f64,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `request-response`.
@@ -178,7 +178,7 @@ pub(crate) struct RequestArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
     pub(crate) responders: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `retained`.
@@ -191,7 +191,7 @@ pub(crate) struct RetainedArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
     pub(crate) subscribers: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `session`.
@@ -204,7 +204,7 @@ pub(crate) struct SessionArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 100)]
     pub(crate) messages: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `shared`.
@@ -220,7 +220,7 @@ pub(crate) struct SharedArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub(crate) groups: u32,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `slow`.
@@ -236,7 +236,7 @@ pub(crate) struct SlowArguments {
     #[arg(long, value_name = "BYTES", default_value_t = 10_000)]
     pub(crate) read_rate: u64,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }
 
 /// Arguments of `tls-storm`.
@@ -252,5 +252,5 @@ pub(crate) struct TlsStormArguments {
     #[arg(long, value_name = "PER_SECOND", default_value_t = 200.0)]
     pub(crate) handshakes: f64,
     #[command(flatten)]
-    pub(crate) run_options: RunOptions,
+    pub(crate) run: RunOptions,
 }

@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::transport::tests::peer::Identity;
+use crate::transport::tests::trusting;
 use server::{Heard, QuicServer};
 
 const BROKER: &str = "127.0.0.1:14567";
@@ -176,13 +177,6 @@ impl World {
         let of = &tally.connections;
         assert_eq!(tally.handshake.len(), of.tls_full + of.tls_resumed);
         (of.tls_full, of.tls_resumed)
-    }
-}
-
-fn trusting(identity: &Identity) -> TransportChoices {
-    TransportChoices {
-        cafile: Some(identity.certificate.clone()),
-        ..TransportChoices::default()
     }
 }
 

@@ -118,10 +118,10 @@ mod tests {
     #[test]
     fn sender_and_receiver_change_places_and_nothing_else() {
         let packet = (0..40).collect::<Vec<u8>>();
-        let swap_addresses = swap_addresses(packet.clone());
-        assert_eq!(swap_addresses[12..20], [16, 17, 18, 19, 12, 13, 14, 15]);
+        let swapped = swap_addresses(packet.clone());
+        assert_eq!(swapped[12..20], [16, 17, 18, 19, 12, 13, 14, 15]);
         assert_eq!(
-            (&swap_addresses[..12], &swap_addresses[20..]),
+            (&swapped[..12], &swapped[20..]),
             (&packet[..12], &packet[20..])
         );
     }

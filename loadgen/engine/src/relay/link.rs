@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use loadgen_plan::random;
 use wire_message::Instant;
 
 use crate::limits::LINK_DATAGRAMS_MAX;
@@ -43,8 +44,9 @@ impl<T> Link<T> {
     /// Queues an item. Returns `false` if it is dropped.
     pub(super) fn send(&mut self, what: T, now: Instant) -> bool {
         self.sent += 1;
-        let (lost, late) = (self.next_random(), self.next_random());
-        if lost < self.settings.loss || self.in_flight.len() >= LINK_DATAGRAMS_MAX {
+        let mut draw = || random::unit(random::next(&mut self.random));
+        let (lost, late) = (draw(), draw());
+        if lost <= self.settings.loss || self.in_flight.len() >= LINK_DATAGRAMS_MAX {
             return false;
         }
         let at = now + self.settings.delay + self.settings.jitter.mul_f64(late);
@@ -67,16 +69,6 @@ impl<T> Link<T> {
     pub(super) fn put_back(&mut self, what: T, now: Instant) {
         let first = self.next_arrival().map_or(now, |first| first.min(now));
         self.in_flight.insert((first, 0), what);
-    }
-
-    /// A uniform random number in `0..1` (`SplitMix64`).
-    #[expect(clippy::cast_precision_loss, reason = "53 bits fit")]
-    fn next_random(&mut self) -> f64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.random;
-        mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) >> 11) as f64 / (1_u64 << 53) as f64
     }
 }
 

@@ -8,34 +8,24 @@ use rustls::{AlertDescription, CertificateError, Error};
 /// Why the transport that a plan asks for can't be set up. Nothing was connected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[expect(missing_docs, reason = "the messages say what is wrong")]
 pub enum TransportError {
-    /// A PEM file is missing or invalid.
     #[error("read {what} {}: {error}", path.display())]
     Read {
-        /// The purpose of the file.
         what: &'static str,
-        /// The path of the file.
         path: PathBuf,
-        /// The underlying error.
         error: pem::Error,
     },
-    /// The system trust store is empty and no CA file was given.
     #[error("this machine knows no certificate authorities: name one with --cafile")]
     NoAuthorities,
-    /// A certificate can't be used as authority or identity.
     #[error("use {what} {}: {error}", path.display())]
     Certificate {
-        /// The purpose of the file.
         what: &'static str,
-        /// The path of the file.
         path: PathBuf,
-        /// The underlying error.
         error: Error,
     },
-    /// The host is not a valid TLS server name.
     #[error("host {0} is no name that a certificate could have")]
     Name(String),
-    /// The TLS library refuses the settings.
     #[error("set up TLS: {0}")]
     Tls(#[from] Error),
 }

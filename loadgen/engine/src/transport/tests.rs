@@ -87,7 +87,7 @@ fn plan(choices: TransportChoices) -> Plan {
     scenario::idle(&options, 3, Duration::ZERO, false).unwrap()
 }
 
-fn trusting(identity: &Identity) -> TransportChoices {
+pub(crate) fn trusting(identity: &Identity) -> TransportChoices {
     TransportChoices {
         cafile: Some(identity.certificate.clone()),
         ..TransportChoices::default()

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use rustls::client::UnbufferedClientConnection;
+use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::ServerName;
-use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus};
+use rustls::unbuffered::{
+    ConnectionState, EncodeError, EncodeTlsData, EncryptError, UnbufferedStatus,
+};
 use rustls::{ClientConfig, Error, HandshakeKind};
 
 /// Estimated overhead per record. An underestimate only causes a retry.
@@ -64,11 +66,7 @@ impl TlsClient {
                         plain.extend_from_slice(record.payload);
                     }
                 }
-                Ok(ConnectionState::EncodeTlsData(mut data)) => {
-                    append(wire, 0, |room| {
-                        data.encode(room).map_err(|error| room_to_encode(&error))
-                    });
-                }
+                Ok(ConnectionState::EncodeTlsData(mut data)) => encode(&mut data, wire),
                 Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
                 Ok(ConnectionState::PeerClosed) => is_over = true,
                 Ok(_) => break,
@@ -123,11 +121,7 @@ impl TlsClient {
                     });
                     break;
                 }
-                Ok(ConnectionState::EncodeTlsData(mut data)) => {
-                    append(wire, 0, |room| {
-                        data.encode(room).map_err(|error| room_to_encode(&error))
-                    });
-                }
+                Ok(ConnectionState::EncodeTlsData(mut data)) => encode(&mut data, wire),
                 Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
                 // A half-closed connection is still writable.
                 Ok(ConnectionState::PeerClosed) => {}
@@ -144,14 +138,12 @@ impl TlsClient {
             && let Ok(ConnectionState::EncodeTlsData(mut data)) =
                 self.connection.process_tls_records(rest).state
         {
-            append(wire, 0, |room| {
-                data.encode(room).map_err(|error| room_to_encode(&error))
-            });
+            encode(&mut data, wire);
         }
     }
 }
 
-type WriteTraffic<'a> = rustls::unbuffered::WriteTraffic<'a, rustls::client::ClientConnectionData>;
+type WriteTraffic<'a> = rustls::unbuffered::WriteTraffic<'a, ClientConnectionData>;
 
 /// Appends the output of `write` to `wire`. Retries with more space on `Err(Some(size))`, and gives
 /// up on `Err(None)`.
@@ -171,11 +163,14 @@ fn append(
     }
 }
 
-fn room_to_encode(error: &EncodeError) -> Option<usize> {
-    match error {
-        EncodeError::InsufficientSize(error) => Some(error.required_size),
-        EncodeError::AlreadyEncoded => None,
-    }
+/// Appends a handshake or alert record to `wire`.
+fn encode(data: &mut EncodeTlsData<'_, ClientConnectionData>, wire: &mut Vec<u8>) {
+    append(wire, 0, |room| {
+        data.encode(room).map_err(|error| match error {
+            EncodeError::InsufficientSize(error) => Some(error.required_size),
+            EncodeError::AlreadyEncoded => None,
+        })
+    });
 }
 
 fn room_to_encrypt(error: &EncryptError) -> Option<usize> {

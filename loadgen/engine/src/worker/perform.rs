@@ -86,23 +86,17 @@ impl Worker {
         }
     }
 
-    /// Sends the whole output buffer.
+    /// Sends the whole output buffer, over plain TCP without copying it.
     fn send_all(&mut self, client: ClientNumber) {
-        if !self.state.transport.is_plain() {
-            self.send_layered(client, 0..self.state.out.bytes.len());
-            return self.state.out.bytes.clear();
-        }
-        let bytes = &mut self.state.out.bytes;
-        if let Some(datagrams) = &mut self.state.datagrams {
-            datagrams.write(client, bytes);
-            return bytes.clear();
-        }
-        if let Some(socket) = self.state.sockets.slot(client).socket
-            && let Some(outbox) = self.driver.outbox(socket, bytes.len())
+        let bytes = self.state.out.bytes.len();
+        if !self.plan.target.transport.is_plain() {
+            self.send(client, 0..bytes);
+        } else if let Some(socket) = self.state.sockets.slot(client).socket
+            && let Some(outbox) = self.driver.outbox(socket, bytes)
         {
-            outbox.push_vec(bytes);
+            outbox.push_vec(&mut self.state.out.bytes);
         }
-        bytes.clear();
+        self.state.out.bytes.clear();
     }
 
     /// Aborts the connection if `abrupt`; otherwise waits for the broker to close it.

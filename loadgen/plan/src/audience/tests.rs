@@ -5,17 +5,7 @@ use wire_message::{FilterTarget, Qos, TopicRef};
 
 use super::*;
 use crate::scenario;
-use crate::{Group, Options, Target, Template, TemplateContext};
-
-fn options() -> Options {
-    Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
-        ..Options::default()
-    }
-}
+use crate::{Group, Options, Template, TemplateContext};
 
 const TOPICS: [&str; 8] = [
     "a",
@@ -45,7 +35,7 @@ const FILTERS: [&str; 14] = [
 ];
 
 fn groups() -> impl Strategy<Value = Vec<Group>> {
-    let base = scenario::p2p(&options(), 1).expect("the plan is fine");
+    let base = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
     let group = (
         0..6_u32,
         prop::option::of(0..TOPICS.len()),
@@ -77,7 +67,7 @@ proptest! {
 
     #[test]
     fn an_audience_is_what_looking_at_every_pair_finds(groups in groups()) {
-        let mut plan = scenario::p2p(&options(), 1).expect("the plan is fine");
+        let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
         plan.groups = groups;
         plan.stages.clear();
         prop_assume!(plan.check().is_ok());
@@ -127,7 +117,7 @@ proptest! {
 
 #[test]
 fn two_ways_to_the_same_message_are_refused() {
-    let mut plan = scenario::fan_in(&options(), 3, 2).expect("the plan is fine");
+    let mut plan = scenario::fan_in(&Options::default(), 3, 2).expect("the plan is fine");
     let mut second = plan.groups[0].subscribe[0].clone();
     for (filter, refused) in [
         ("fan-in/${r}/1", true),
@@ -155,7 +145,7 @@ fn two_ways_to_the_same_message_are_refused() {
 
 #[test]
 fn a_group_has_the_lowest_quality_of_its_members() {
-    let mut plan = scenario::shared(&options(), 1, 2, 1).expect("the plan is fine");
+    let mut plan = scenario::shared(&Options::default(), 1, 2, 1).expect("the plan is fine");
     let mut other = plan.groups[0].clone();
     plan.groups[0].subscribe[0].qos = Qos::ExactlyOnce;
     other.subscribe[0].qos = Qos::AtLeastOnce;
@@ -175,7 +165,7 @@ fn a_group_has_the_lowest_quality_of_its_members() {
 #[test]
 fn wrong_topics_and_filters_are_named() {
     let wrong = |topic: &str, filter: &str| {
-        let mut plan = scenario::p2p(&options(), 1).expect("the plan is fine");
+        let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
         let parse = |text: &str| text.parse().expect("a template");
         plan.groups[0].subscribe[0].filter = parse(filter);
         if let Some(publishing) = &mut plan.groups[1].publish {
@@ -192,7 +182,7 @@ fn wrong_topics_and_filters_are_named() {
 
 #[test]
 fn fifty_thousand_pairs_do_not_take_long() {
-    let plan = scenario::p2p(&options(), 50_000).expect("the plan is fine");
+    let plan = scenario::p2p(&Options::default(), 50_000).expect("the plan is fine");
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
     assert!((0..50_000).all(|stream| audience.copies(stream) == 1));
     assert!(audience.expects(49_999, 49_999) && !audience.expects(49_999, 49_998));
@@ -224,7 +214,7 @@ fn wills_are_promised_to_those_who_stay_and_once_to_each() {
         clients = 1
         will = { topic = "gone/1/b", delay_s = 5 }
     "#;
-    let plan = crate::file::parse(text, &options(), 1.0).expect("the file is fine");
+    let plan = crate::file::parse(text, &Options::default(), 1.0).expect("the file is fine");
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
     let copies = (10..15).map(|client| audience.will_copies(client));
     assert_eq!(copies.collect::<Vec<_>>(), [4, 4, 3, 3, 0]);

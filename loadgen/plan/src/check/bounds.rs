@@ -4,9 +4,9 @@ use core::time::Duration;
 
 use wire_message::{TopicError, TopicName};
 
-use super::PlanError;
+use super::{PlanError, require};
 use crate::limits::{HEAD_BYTES_MAX, RATE_MAX, RATE_MIN, TEXT_BYTES_MAX, TIME_MAX};
-use crate::{Group, Publishing, RunId, Template, TemplateContext, Verb};
+use crate::{Group, Publishing, Template, TemplateContext};
 
 /// Rejects NaN and rates outside the supported range.
 pub(super) fn check_rate(
@@ -29,23 +29,6 @@ pub(super) fn check_duration(of: impl Fn() -> String, time: Duration) -> Result<
     Err(PlanError::Long { of: of(), time })
 }
 
-pub(super) fn check_verb(of: impl Fn() -> String, verb: Verb) -> Result<(), PlanError> {
-    match verb {
-        Verb::Connect {
-            rate_per_s: Some(rate),
-            ..
-        } => check_rate(of, "the rate of connections", rate),
-        Verb::Connect { .. }
-        | Verb::Cycle
-        | Verb::Publish
-        | Verb::Churn
-        | Verb::Stop
-        | Verb::Clear
-        | Verb::Disconnect { .. }
-        | Verb::Drop => Ok(()),
-    }
-}
-
 /// Rejects strings whose longest expansion would not fit their protocol field.
 pub(super) fn check_texts(group: &Group) -> Result<(), PlanError> {
     let connect = &group.connect;
@@ -62,13 +45,8 @@ pub(super) fn check_texts(group: &Group) -> Result<(), PlanError> {
             template.map_or(0, Template::bytes_max),
             TEXT_BYTES_MAX,
         )?;
-        if template.is_some_and(|template| template.as_str().contains('\0')) {
-            let rule = "names have no zero characters";
-            return Err(PlanError::Rule {
-                group: group.name.clone(),
-                rule,
-            });
-        }
+        let has_null = template.is_some_and(|template| template.as_str().contains('\0'));
+        require(group, !has_null, "names cannot contain U+0000")?;
     }
     let password = connect.password.as_ref().map_or(0, String::len);
     check_length(group, "the password", password, TEXT_BYTES_MAX)?;
@@ -95,13 +73,8 @@ fn check_head(group: &Group, publishing: &Publishing) -> Result<(), PlanError> {
     let what = "topic and properties of a message together";
     check_length(group, what, bytes, HEAD_BYTES_MAX)?;
     let mut texts = publishing.user_properties.iter();
-    if texts.any(|(name, value)| name.contains('\0') || value.contains('\0')) {
-        let rule = "user properties have no zero characters";
-        return Err(PlanError::Rule {
-            group: group.name.clone(),
-            rule,
-        });
-    }
+    let has_null = texts.any(|(name, value)| name.contains('\0') || value.contains('\0'));
+    require(group, !has_null, "user properties cannot contain U+0000")?;
     check_topic(group, response)
 }
 
@@ -111,11 +84,8 @@ fn check_topic(group: &Group, template: Option<&Template>) -> Result<(), PlanErr
         return Ok(());
     };
     let place = TemplateContext {
-        index: 0,
         number: group.first,
-        run: RunId(0),
-        seed: 0,
-        sequence: 0,
+        ..TemplateContext::default()
     };
     let topic = template.text(&place);
     let valid = TopicName::try_from(topic.as_str());

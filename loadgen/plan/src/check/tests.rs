@@ -6,18 +6,8 @@ use wire_mqtt::Version;
 use super::*;
 use crate::scenario;
 use crate::{
-    Action, Churn, Group, Options, Responding, Size, Target, Template, TransportChoices, Verb, Will,
+    Action, Churn, Group, Options, Responding, Size, Template, TransportChoices, Verb, Will,
 };
-
-fn options() -> Options {
-    Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
-        ..Options::default()
-    }
-}
 
 /// What the check says after `change` to the publishers of a plan for pairs.
 fn refused(options: &Options, change: impl Fn(&mut Group)) -> String {
@@ -28,7 +18,7 @@ fn refused(options: &Options, change: impl Fn(&mut Group)) -> String {
 
 #[test]
 fn clients_are_numbered_over_all_groups() {
-    let mut plan = scenario::p2p(&options(), 7).expect("the plan is fine");
+    let mut plan = scenario::p2p(&Options::default(), 7).expect("the plan is fine");
     plan.groups[0].clients = 5;
     plan.check().expect("the plan is fine");
     assert_eq!((plan.groups[0].first, plan.groups[1].first), (0, 5));
@@ -42,7 +32,7 @@ fn clients_are_numbered_over_all_groups() {
 fn what_a_version_lacks_is_named() {
     let old = Options {
         version: Version::V311,
-        ..options()
+        ..Options::default()
     };
     let publishing = |change: fn(&mut Publishing)| {
         refused(&old, |group| {
@@ -64,7 +54,7 @@ fn what_a_version_lacks_is_named() {
 
 #[test]
 fn rules_are_kept() {
-    let options = options();
+    let options = Options::default();
     let will = |bytes, topic: &str| Will {
         topic: topic.parse().expect("a template"),
         qos: Qos::AtMostOnce,
@@ -101,7 +91,7 @@ fn rules_are_kept() {
 
 #[test]
 fn several_streams_have_no_alias_and_are_asked_for_by_5_0_only() {
-    let mut options = options();
+    let mut options = Options::default();
     let choices = TransportChoices {
         quic: Some(true),
         quic_streams: Some(3),
@@ -119,7 +109,7 @@ fn several_streams_have_no_alias_and_are_asked_for_by_5_0_only() {
 
 #[test]
 fn a_relay_is_not_asked_for_what_it_can_not_do() {
-    let mut raw = options();
+    let mut raw = Options::default();
     raw.target.raw = true;
     raw.qos = Qos::ExactlyOnce;
     assert!(matches!(scenario::p2p(&raw, 1), Err(PlanError::Raw(_))));
@@ -138,7 +128,7 @@ fn a_relay_is_not_asked_for_what_it_can_not_do() {
 
 #[test]
 fn stages_name_groups_that_exist() {
-    let mut plan = scenario::p2p(&options(), 1).expect("the plan is fine");
+    let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
     plan.stages[0].actions.push(Action {
         group: 2,
         verb: Verb::Stop,
@@ -151,7 +141,7 @@ fn stages_name_groups_that_exist() {
 
 #[test]
 fn more_groups_and_stages_than_have_numbers_are_refused() {
-    let mut plan = scenario::p2p(&options(), 1).expect("the plan is fine");
+    let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
     let fine = plan.clone();
     plan.stages = vec![plan.stages[0].clone(); 1_001];
     assert_eq!(plan.check(), Err(PlanError::Stages(1_001)));
@@ -163,7 +153,7 @@ fn more_groups_and_stages_than_have_numbers_are_refused() {
 
 #[test]
 fn rates_that_nobody_keeps_are_refused_in_one_sentence() {
-    let options = options();
+    let options = Options::default();
     let numbers = [
         0.0,
         -5.0,
@@ -219,7 +209,7 @@ fn rates_that_nobody_keeps_are_refused_in_one_sentence() {
 fn times_without_end_are_refused() {
     let options = Options {
         duration: Duration::MAX,
-        ..options()
+        ..Options::default()
     };
     let error = scenario::p2p(&options, 1)
         .expect_err("too long")
@@ -229,7 +219,7 @@ fn times_without_end_are_refused() {
 
 #[test]
 fn texts_that_fit_no_packet_are_refused() {
-    let options = options();
+    let options = Options::default();
     let long = "x".repeat(65_536);
     let template = || Some(long.parse::<Template>().expect("a template"));
     let refuse = |change: &dyn Fn(&mut Group)| refused(&options, change);
@@ -249,7 +239,7 @@ fn texts_that_fit_no_packet_are_refused() {
     ] {
         assert!(text.contains("are possible") && text.len() < 120, "{text}");
     }
-    assert!(publishing(&|p| p.user_properties = vec![pair("a\0")]).contains("zero characters"));
+    assert!(publishing(&|p| p.user_properties = vec![pair("a\0")]).contains("U+0000"));
     assert!(publishing(&|p| p.response = Some("a/#".parse().expect("a template"))).contains("a/#"));
     // As long as may be.
     let mut plan = scenario::p2p(&options, 2).expect("the plan is fine");

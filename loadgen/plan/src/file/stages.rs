@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::FileError;
 use super::scale::scaled;
 use super::written::{self, Verb as WrittenVerb};
-use crate::scenario::stages::{connect, disconnect, publish};
+use crate::scenario::stages::{connect, traffic};
 use crate::{Action, Group, Options, Stage, Until, Verb, parse_duration};
 
 /// Default timeout of a stage that runs until completion.
@@ -19,8 +19,6 @@ pub(super) fn standard(options: &Options, groups: &[Group]) -> Vec<Stage> {
     };
     let subscribers = which(&|group| !group.subscribe.is_empty());
     let others = which(&|group| group.subscribe.is_empty());
-    let publishers = which(&|group| group.publish.is_some());
-    let churning = which(&|group| group.churn.is_some());
     let clients = groups
         .iter()
         .fold(0_u32, |sum, group| sum.saturating_add(group.clients));
@@ -36,25 +34,7 @@ pub(super) fn standard(options: &Options, groups: &[Group]) -> Vec<Stage> {
     if !others.is_empty() {
         stages.push(connect(options, "connect others", &others, clients));
     }
-    let mut working = publish(options, &publishers);
-    // Churn lasts as long as publishing.
-    if let Some(first) = working.first_mut() {
-        let churn = churning.iter().map(|&group| Action {
-            group,
-            verb: Verb::Churn,
-        });
-        first.actions.extend(churn);
-    }
-    if let Some(last) = working.last_mut() {
-        let quiet = churning.iter().filter(|group| !publishers.contains(group));
-        let stop = quiet.map(|&group| Action {
-            group,
-            verb: Verb::Stop,
-        });
-        last.actions.extend(stop);
-    }
-    stages.append(&mut working);
-    stages.push(disconnect(u16::try_from(groups.len()).unwrap_or(u16::MAX)));
+    stages.extend(traffic(options, groups));
     stages
 }
 

@@ -3,20 +3,10 @@
 use core::time::Duration;
 
 use super::*;
-use crate::{Audience, Load, Reading, RunId, Schedule, Size, Target, Until, Verb};
-
-fn options() -> Options {
-    Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
-        ..Options::default()
-    }
-}
+use crate::{Audience, Load, Reading, RunId, Schedule, Size, Until, Verb};
 
 fn read(text: &str) -> Result<Plan, FileError> {
-    parse(text, &options(), 1.0)
+    parse(text, &Options::default(), 1.0)
 }
 
 /// A group of one client with `rest`.
@@ -32,7 +22,7 @@ fn the_shipped_files_are_fine_at_every_scale() {
             "{name}"
         );
         for scale in [1.0, 0.01, 0.000_001] {
-            let plan = parse(text, &options(), scale);
+            let plan = parse(text, &Options::default(), scale);
             let plan = plan.unwrap_or_else(|error| panic!("{name}: {error}"));
             assert!(plan.stages.iter().any(|stage| stage.measured), "{name}");
             if plan.clients() < 200_000 {
@@ -272,7 +262,7 @@ fn a_scale_multiplies_clients_and_rates() {
         churn = { rate = 20, offline = "1s" }
         publish = { topic = "b", rate = 7 }
     "#;
-    let plan = parse(text, &options(), 0.1).expect("the file is fine");
+    let plan = parse(text, &Options::default(), 0.1).expect("the file is fine");
     assert_eq!((plan.groups[0].clients, plan.groups[1].clients), (100, 3));
     let rate = |at: usize| match plan.groups[at].publish.as_ref().map(|publish| publish.load) {
         Some(Load::Rate { per_s, .. }) => per_s,
@@ -294,7 +284,7 @@ fn a_scale_multiplies_clients_and_rates() {
     );
     for scale in [0.0, -1.0, f64::NAN] {
         assert!(matches!(
-            parse(text, &options(), scale),
+            parse(text, &Options::default(), scale),
             Err(FileError::Scale(_))
         ));
     }

@@ -1,5 +1,6 @@
 //! Group and plan builders shared by the scenarios.
 
+use super::stages;
 use crate::{Group, Options, Plan, PlanError, Publishing, Reading, Stage, Subscription, Template};
 
 /// Parses a template that is known to be valid.
@@ -36,6 +37,28 @@ pub(crate) fn named_plan(
     };
     plan.check()?;
     Ok(plan)
+}
+
+/// A plan in which `groups` connect in order and then exchange messages.
+pub(super) fn messaging(
+    scenario: &str,
+    options: &Options,
+    groups: Vec<Group>,
+) -> Result<Plan, PlanError> {
+    let mut all = Vec::new();
+    for (at, group) in (0..).zip(&groups) {
+        let name = format!("connect {}", group.name);
+        all.push(stages::connect(options, &name, &[at], group.clients));
+    }
+    all.extend(stages::traffic(options, &groups));
+    plan(scenario, options, groups, all)
+}
+
+/// Subscribers and publishers that are paired by the topic of the options, or by `topic`.
+pub(super) fn pairs(options: &Options, pairs: u32, topic: &str) -> Vec<Group> {
+    let filter = options.topic.as_ref().map_or(topic, Template::as_str);
+    let subscribers = subscribers(options, "subscribers", pairs, filter);
+    vec![subscribers, publishers(options, pairs, topic)]
 }
 
 /// Clients that do nothing but connect.

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use crate::{Action, Load, Options, Stage, Until, Verb};
+use crate::{Action, Group, Load, Options, Stage, Until, Verb};
 
 /// Connect timeout, in addition to the time that the rate requires.
 const CONNECT_MARGIN: Duration = Duration::from_mins(1);
@@ -44,25 +44,27 @@ pub(crate) fn publish_timeout(options: &Options, messages: u32) -> Duration {
     paced.saturating_add(Duration::from_mins(10))
 }
 
-/// The publishing stages: optional warm-up, measurement and drain.
-pub(crate) fn publish(options: &Options, groups: &[u16]) -> Vec<Stage> {
-    let mut stages = Vec::new();
-    let all = |verb| {
-        groups
-            .iter()
-            .map(|&group| Action { group, verb })
-            .collect::<Vec<_>>()
+/// The stages after connecting: optional warm-up, measurement, drain and disconnect. Churn lasts
+/// as long as publishing.
+pub(crate) fn traffic(options: &Options, groups: &[Group]) -> Vec<Stage> {
+    let actions = |verb, applies: fn(&Group) -> bool| {
+        let selected = (0..).zip(groups).filter(|(_, group)| applies(group));
+        let actions = selected.map(|(group, _)| Action { group, verb });
+        actions.collect::<Vec<_>>()
     };
+    let publish = actions(Verb::Publish, |of| of.publish.is_some());
+    let churn = actions(Verb::Churn, |of| of.churn.is_some());
+    let stop = actions(Verb::Stop, |of| of.publish.is_some() || of.churn.is_some());
+    let mut stages = Vec::new();
     if !options.warm_up.is_zero() {
         let until = Until::Elapsed(options.warm_up);
-        stages.push(stage("warm-up", all(Verb::Publish), until, false));
+        stages.push(stage("warm-up", publish.clone(), until, false));
     }
-    let until = Until::Elapsed(options.duration);
-    stages.push(stage("measure", all(Verb::Publish), until, true));
-    let until = Until::Settled {
-        at_most: options.drain,
-    };
-    stages.push(stage("drain", all(Verb::Stop), until, false));
+    let (until, at_most) = (Until::Elapsed(options.duration), options.drain);
+    stages.push(stage("measure", publish, until, true));
+    stages[0].actions.extend(churn);
+    stages.push(stage("drain", stop, Until::Settled { at_most }, false));
+    stages.push(disconnect(u16::try_from(groups.len()).unwrap_or(u16::MAX)));
     stages
 }
 

@@ -10,23 +10,13 @@ use crate::{
     Action, Audience, Load, Options, Plan, PlanError, RunId, Target, TransportChoices, Until, Verb,
 };
 
-fn options() -> Options {
-    Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
-        ..Options::default()
-    }
-}
-
 fn audience(plan: &Plan) -> Audience {
     Audience::new(plan, RunId(1)).expect("the plan is fine")
 }
 
 #[test]
 fn each_scenario_has_the_audience_that_its_name_says() {
-    let options = options();
+    let options = Options::default();
     let copies = |plan: Result<Plan, PlanError>| {
         let plan = plan.expect("the plan is fine");
         let audience = audience(&plan);
@@ -45,7 +35,7 @@ fn each_scenario_has_the_audience_that_its_name_says() {
 
 #[test]
 fn in_a_storm_clients_come_and_go_while_messages_are_measured() {
-    let mut options = options();
+    let mut options = Options::default();
     let refused = tls_storm(&options, 2, 50, 100.0);
     assert_eq!(refused, Err(PlanError::NeedsTls("tls-storm")));
     let tls = TransportChoices {
@@ -67,7 +57,7 @@ fn in_a_storm_clients_come_and_go_while_messages_are_measured() {
 
 #[test]
 fn addresses_change_while_messages_are_measured_and_over_quic_only() {
-    let mut options = options();
+    let mut options = Options::default();
     let refused = quic_rebind(&options, 2, 10.0);
     assert_eq!(refused, Err(PlanError::NeedsQuic("quic-rebind")));
     let quic = TransportChoices {
@@ -89,7 +79,7 @@ fn addresses_change_while_messages_are_measured_and_over_quic_only() {
 
 #[test]
 fn each_topic_has_a_filter_of_its_own_that_can_have_its_own_stream() {
-    let plan = head_of_line(&options(), 8).expect("the plan is fine");
+    let plan = head_of_line(&Options::default(), 8).expect("the plan is fine");
     let [subscriber, publishers] = plan.groups.as_slice() else {
         panic!("{:?}", plan.groups);
     };
@@ -104,7 +94,7 @@ fn each_topic_has_a_filter_of_its_own_that_can_have_its_own_stream() {
 
 #[test]
 fn two_runs_of_a_scenario_do_not_meet() {
-    let options = options();
+    let options = Options::default();
     let hold = Duration::from_secs(1);
     for plan in [
         p2p(&options, 3),
@@ -134,7 +124,7 @@ fn two_runs_of_a_scenario_do_not_meet() {
 fn a_topic_of_the_users_is_taken_as_it_is() {
     let options = Options {
         topic: Some("a/b-${i}".parse().expect("a template")),
-        ..options()
+        ..Options::default()
     };
     let plan = p2p(&options, 3).expect("the plan is fine");
     let published = plan.groups[1].publish.as_ref().map(|of| of.topic.as_str());
@@ -147,7 +137,7 @@ fn a_topic_of_the_users_reaches_the_subscribers_of_the_scenario() {
     let topic = "plant/${i%3}/x-${i}/t".parse().expect("a template");
     let options = Options {
         topic: Some(topic),
-        ..options()
+        ..Options::default()
     };
     for plan in [
         p2p(&options, 9),
@@ -167,7 +157,7 @@ fn a_topic_of_the_users_reaches_the_subscribers_of_the_scenario() {
 fn a_topic_is_refused_where_it_would_have_no_effect() {
     let options = Options {
         topic: Some("a/${i}".parse().expect("a template")),
-        ..options()
+        ..Options::default()
     };
     let refused = |plan: Result<Plan, PlanError>| plan.expect_err("it has no place").to_string();
     let error = refused(retained(&options, 10, 1));
@@ -188,7 +178,7 @@ fn sessions_outlive_their_connections_in_every_version() {
     for version in [Version::V31, Version::V311, Version::V5] {
         let options = Options {
             version,
-            ..options()
+            ..Options::default()
         };
         let plan = session(&options, 2, 3).expect("the plan is fine");
         assert!(plan.groups[0].connect.keeps_session());
@@ -199,7 +189,7 @@ fn sessions_outlive_their_connections_in_every_version() {
 
 #[test]
 fn warm_up_and_measured_time_are_stages_of_their_own() {
-    let plan = p2p(&options(), 1).expect("the plan is fine");
+    let plan = p2p(&Options::default(), 1).expect("the plan is fine");
     let measured = plan.stages.iter().filter(|stage| stage.measured);
     let measured = measured
         .map(|stage| (stage.name.as_str(), stage.until))
@@ -210,7 +200,7 @@ fn warm_up_and_measured_time_are_stages_of_their_own() {
     );
     let without = Options {
         warm_up: Duration::ZERO,
-        ..options()
+        ..Options::default()
     };
     let plan = p2p(&without, 1).expect("the plan is fine");
     assert!(plan.stages.iter().all(|stage| stage.name != "warm-up"));
@@ -219,14 +209,14 @@ fn warm_up_and_measured_time_are_stages_of_their_own() {
 #[test]
 fn what_makes_no_sense_is_refused() {
     let none = |plan: Result<Plan, PlanError>| matches!(plan, Err(PlanError::TooFew { .. }));
-    let options = options();
+    let options = Options::default();
     assert!(none(p2p(&options, 0)));
     assert!(none(fan_out(&options, 0, 1)) && none(fan_out(&options, 1, 0)));
     assert!(none(shared(&options, 1, 2, 3)) && none(shared(&options, 1, 2, 0)));
     assert!(none(retained(&options, 0, 1)) && none(session(&options, 1, 0)));
     assert!(none(slow(&options, 1, 0, 5)) && none(request_response(&options, 1, 0)));
     let unread = slow(&options, 1, 1, 0);
-    assert!(matches!(unread, Err(PlanError::Zero { .. })));
+    assert!(unread.is_err_and(|error| error.to_string().contains("above zero")));
     assert!(none(connect(
         &options,
         0,
@@ -244,7 +234,7 @@ fn what_makes_no_sense_is_refused() {
 fn closed_loops_stay_within_a_process() {
     let windowed = Options {
         load: Load::Window(5),
-        ..options()
+        ..Options::default()
     };
     let check = |plan: Result<Plan, PlanError>, threads, processes| {
         let plan = plan.expect("the plan is fine");
@@ -255,14 +245,14 @@ fn closed_loops_stay_within_a_process() {
     assert_eq!(check(fan_out(&windowed, 1, 10), 4, 1), Ok(()));
     let spans = check(fan_out(&windowed, 1, 10), 1, 2);
     assert!(matches!(spans, Err(PlanError::LoopSpansProcesses { .. })));
-    assert_eq!(check(fan_out(&options(), 1, 10), 1, 2), Ok(()));
+    assert_eq!(check(fan_out(&Options::default(), 1, 10), 1, 2), Ok(()));
     // Two workers of one process hold the only two subscribers.
     assert_eq!(check(fan_out(&windowed, 1, 2), 2, 2), Ok(()));
 }
 
 #[test]
 fn a_plan_survives_the_way_to_another_process() {
-    let plan = shared(&options(), 3, 4, 2).expect("the plan is fine");
+    let plan = shared(&Options::default(), 3, 4, 2).expect("the plan is fine");
     let text = serde_json::to_string(&plan).expect("it is written");
     assert_eq!(serde_json::from_str::<Plan>(&text).ok(), Some(plan));
 }

@@ -1,20 +1,10 @@
 //! Judgments.
 
-use loadgen_plan::{Allow, Audience, Options, Plan, RunId, Target, scenario};
+use loadgen_plan::{Allow, Audience, Options, Plan, RunId, scenario};
 
 use super::*;
 use crate::Uncertain;
 use crate::uncertain::Runs;
-
-fn options() -> Options {
-    Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
-        ..Options::default()
-    }
-}
 
 fn judge(plan: &Plan, account: &Account) -> loadgen_report::Checks {
     let audience = Audience::new(plan, RunId(1)).expect("nothing overlaps");
@@ -29,15 +19,19 @@ fn stream(sent: u64, received: u64) -> StreamCount {
     }
 }
 
+fn account_of(count: StreamCount) -> Account {
+    Account {
+        streams: vec![count],
+        ..Account::default()
+    }
+}
+
 #[test]
 fn what_publisher_and_subscribers_say_in_different_pools_comes_together() {
-    let plan = scenario::fan_out(&options(), 1, 3).expect("the plan is fine");
+    let plan = scenario::fan_out(&Options::default(), 1, 3).expect("the plan is fine");
     let mut account = Account::default();
     for count in [stream(10, 0), stream(0, 10), stream(0, 19)] {
-        account.merge(&Account {
-            streams: vec![count],
-            ..Account::default()
-        });
+        account.merge(&account_of(count));
     }
     let checks = judge(&plan, &account);
     assert_eq!(
@@ -49,50 +43,32 @@ fn what_publisher_and_subscribers_say_in_different_pools_comes_together() {
 
 #[test]
 fn what_the_broker_may_never_have_got_is_not_expected() {
-    let plan = scenario::p2p(&options(), 1).expect("the plan is fine");
+    let plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
     let count = StreamCount {
         excused: 3,
         ..stream(10, 7)
     };
-    let checks = judge(
-        &plan,
-        &Account {
-            streams: vec![count],
-            ..Account::default()
-        },
-    );
+    let checks = judge(&plan, &account_of(count));
     assert_eq!((checks.expected, checks.lost), (7, 0));
     // It may have got them, too.
     let count = StreamCount {
         excused: 1,
         ..stream(10, 9)
     };
-    let checks = judge(
-        &plan,
-        &Account {
-            streams: vec![count],
-            ..Account::default()
-        },
-    );
+    let checks = judge(&plan, &account_of(count));
     assert_eq!((checks.expected, checks.delivered, checks.lost), (9, 9, 0));
 }
 
 #[test]
 fn clients_that_were_away_are_judged_by_what_is_between_their_messages() {
-    let plan = scenario::p2p(&options(), 1).expect("the plan is fine");
+    let plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
     let count = StreamCount {
         loose_clients: 1,
         loose_received: 4,
         loose_missed: 2,
         ..stream(10, 0)
     };
-    let checks = judge(
-        &plan,
-        &Account {
-            streams: vec![count],
-            ..Account::default()
-        },
-    );
+    let checks = judge(&plan, &account_of(count));
     assert_eq!((checks.expected, checks.delivered, checks.lost), (6, 4, 2));
 }
 
@@ -107,7 +83,7 @@ fn shared(words: &[u64]) -> EntryCount {
 
 #[test]
 fn a_shared_group_is_judged_by_what_its_members_got_together() {
-    let mut plan = scenario::shared(&options(), 1, 2, 1).expect("the plan is fine");
+    let mut plan = scenario::shared(&Options::default(), 1, 2, 1).expect("the plan is fine");
     let check = |plan: &Plan, counts: [&[u64]; 2], loose: bool| {
         let mut account = Account {
             streams: vec![stream(66, 0)],
@@ -140,7 +116,7 @@ fn a_shared_group_is_judged_by_what_its_members_got_together() {
 
 #[test]
 fn a_shared_group_need_not_get_what_the_broker_may_never_have_got() {
-    let plan = scenario::shared(&options(), 1, 2, 1).expect("the plan is fine");
+    let plan = scenario::shared(&Options::default(), 1, 2, 1).expect("the plan is fine");
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
     let account = Account {
         streams: vec![stream(66, 0)],
@@ -157,7 +133,7 @@ fn a_shared_group_need_not_get_what_the_broker_may_never_have_got() {
 
 #[test]
 fn what_is_allowed_is_counted_and_no_violation() {
-    let mut plan = scenario::p2p(&options(), 1).expect("the plan is fine");
+    let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
     let account = Account {
         streams: vec![stream(10, 9)],
         faults: Faults {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use loadgen_plan::{Options, Plan, RunId, Target, scenario};
+use loadgen_plan::{Options, Plan, RunId, scenario};
 use proptest::prelude::*;
 
 use super::*;
@@ -11,13 +11,7 @@ use crate::limits::EXAMPLES_MAX;
 use crate::uncertain::Runs;
 
 fn plan(publishers: u32) -> (Plan, Arc<Audience>) {
-    let options = Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
-        ..Options::default()
-    };
+    let options = Options::default();
     let plan = scenario::fan_in(&options, publishers, 1).expect("the plan is fine");
     let audience = Arc::new(Audience::new(&plan, RunId(1)).expect("nothing overlaps"));
     (plan, audience)

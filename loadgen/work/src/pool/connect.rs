@@ -157,11 +157,11 @@ impl ClientPool {
         self.assign(local, now, out);
     }
 
-    pub(super) fn open_failed(&mut self, local: u32, now: Instant) {
+    pub(super) fn open_failed(&mut self, local: u32) {
         if self.members[local as usize].phase == Phase::Opening {
             self.counters.tally.connections.failed += 1;
         }
-        let _ = now;
+
         self.enter(local, Phase::Offline);
     }
 

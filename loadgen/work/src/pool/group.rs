@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
+use loadgen_plan::random::mix;
 use loadgen_plan::{Group, Plan, Publishing, Reading, Size, Worker};
 use wire_message::{Instant, Qos};
 use wire_mqtt::Version;
 
-use crate::mix::mix;
 use crate::pacer::Pacer;
 
 /// Message limit of an unlimited publisher; leaves room for an exclusive end.

@@ -1,7 +1,6 @@
 //! The send path for PUBLISH packets.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use wire_message::{Instant, Qos};
 use wire_mqtt::{AckKind, ReasonCode, encode_ack};
@@ -230,12 +229,11 @@ impl ClientPool {
         receive_maximum: u16,
         allows_aliases: bool,
     ) {
-        let plan = Arc::clone(&self.plan);
         let publisher = &self.publishers[at as usize];
         let group = usize::from(publisher.group);
         let place = self.place(publisher.member);
         let version = self.groups[group].version;
-        let publishing = plan.groups[group].publish.as_ref();
+        let publishing = self.plan.groups[group].publish.as_ref();
         let aliased = publishing.filter(|publishing| publishing.alias && allows_aliases);
         let alias = aliased.map(|publishing| Box::new(Alias::new(publishing, &place, version)));
         let publisher = &mut self.publishers[at as usize];

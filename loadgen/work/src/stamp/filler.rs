@@ -1,8 +1,9 @@
 //! Builds and verifies payloads: a stamp followed by a slice of a pseudorandom table.
 
+use loadgen_plan::random::mix;
+
 use super::series::OFFSETS;
 use super::{Series, Stamp};
-use crate::mix::mix;
 
 /// Writes and reads payloads.
 #[derive(Debug)]

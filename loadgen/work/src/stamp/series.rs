@@ -6,8 +6,9 @@
 
 use core::ops::Range;
 
+use loadgen_plan::random::mix;
+
 use super::{LONG, SHORT, Stamp};
-use crate::mix::mix;
 
 /// Number of possible filler offsets in the table.
 pub(super) const OFFSETS: usize = 1024;

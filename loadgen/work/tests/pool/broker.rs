@@ -112,6 +112,15 @@ impl Broker {
         }
     }
 
+    /// Applies `fault` to the deliveries whose ordinal, counted from 1, is selected.
+    pub(crate) fn inject(&mut self, fault: Fault, selects: impl Fn(u64) -> bool + 'static) {
+        let mut count = 0;
+        self.fault = Box::new(move |_, _| {
+            count += 1;
+            if selects(count) { fault } else { Fault::None }
+        });
+    }
+
     pub(crate) fn retained(&self) -> usize {
         self.retained.len()
     }

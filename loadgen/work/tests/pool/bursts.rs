@@ -19,7 +19,7 @@ fn bursts(qos: Qos) -> Options {
 
 /// Three connected pairs.
 fn connected(options: &Options, receive_maximum: Option<u16>) -> World {
-    let mut world = World::new(scenario::p2p(options, 3).expect("the plan is fine"), 1);
+    let mut world = World::pairs(options, 3, 1);
     world.broker.receive_maximum = receive_maximum;
     (0..2).for_each(|stage| world.run_stage(stage));
     world
@@ -91,11 +91,7 @@ fn faults_within_a_burst_are_counted_exactly() {
                 ..bursts(qos)
             };
             let mut world = connected(&options, None);
-            let mut count = 0;
-            world.broker.fault = Box::new(move |_, _| {
-                count += 1;
-                if count == 110 { fault } else { Fault::None }
-            });
+            world.broker.inject(fault, |count| count == 110);
             (2..5).for_each(|stage| world.run_stage(stage));
             let of = world.checks();
             let found = [of.lost, of.duplicates, of.reordered, of.corrupt, of.stray];

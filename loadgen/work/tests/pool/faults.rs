@@ -18,8 +18,7 @@ fn run(qos: Qos, fault: Fault, each: u64) -> (Checks, u64) {
         drain: Duration::from_millis(500),
         ..options()
     };
-    let plan = scenario::p2p(&options, 3).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options, 3, 1);
     let counted = std::rc::Rc::new(core::cell::Cell::new(0_u64));
     let count = std::rc::Rc::clone(&counted);
     // The last ones stay whole, so that each swap finds a next message.
@@ -159,8 +158,7 @@ fn faults_amid_the_messages_of_a_window_are_counted_exactly() {
             drain: Duration::from_millis(500),
             ..options()
         };
-        let plan = scenario::p2p(&options, 1).expect("the plan is fine");
-        let mut world = World::new(plan, 1);
+        let mut world = World::pairs(&options, 1, 1);
         world.latency = Duration::from_millis(5);
         let mut count = 0_u64;
         world.broker.fault = Box::new(move |_, _| {
@@ -233,11 +231,7 @@ fn shared_groups_hide_no_fault() {
         let options = Options { drain, ..options() };
         let plan = scenario::shared(&options, 2, 4, 2).expect("the plan is fine");
         let mut world = World::new(plan, 2);
-        let mut count = 0;
-        world.broker.fault = Box::new(move |_, _| {
-            count += 1;
-            if count == 100 { fault } else { Fault::None }
-        });
+        world.broker.inject(fault, |count| count == 100);
         let checks = world.run();
         assert_eq!((checks.lost, checks.duplicates), (lost, duplicates));
     }
@@ -272,8 +266,7 @@ fn what_is_allowed_is_no_violation() {
         ..Allow::default()
     };
     let options = Options { allow, ..options() };
-    let plan = scenario::p2p(&options, 3).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options, 3, 1);
     world.broker.fault = Box::new(|_, message| {
         if message.payload[8] == 5 {
             Fault::Drop
@@ -287,8 +280,7 @@ fn what_is_allowed_is_no_violation() {
 
 #[test]
 fn messages_for_others_and_from_other_runs_are_strays() {
-    let plan = scenario::p2p(&options(), 2).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options(), 2, 1);
     world.run_stage(0);
     world.run_stage(1);
     let filler = loadgen_work::stamp::Filler::new(1, 64);
@@ -321,8 +313,7 @@ fn messages_for_others_and_from_other_runs_are_strays() {
 
 #[test]
 fn a_connection_that_the_broker_ends_is_lost_and_so_are_its_messages() {
-    let plan = scenario::p2p(&options(), 2).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options(), 2, 1);
     for stage in 0..3 {
         world.run_stage(stage);
     }
@@ -368,8 +359,7 @@ fn garbage_ends_the_connection() {
         &[0x30, 2, 0, 9],
         &[0x36, 0],
     ] {
-        let plan = scenario::p2p(&options(), 1).expect("the plan is fine");
-        let mut world = World::new(plan, 1);
+        let mut world = World::pairs(&options(), 1, 1);
         world.run_stage(0);
         world.input(0, Input::Bytes(ClientNumber(0), garbage));
         world.run_stage(1);

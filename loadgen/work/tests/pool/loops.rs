@@ -17,8 +17,7 @@ fn frozen(load: Load, qos: Qos) -> World {
         duration: Duration::from_secs(10),
         ..options()
     };
-    let plan = scenario::p2p(&options, 5).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options, 5, 1);
     let from = world.now + Duration::from_secs(3);
     world.freeze = Some((from, from + Duration::from_secs(1)));
     world.latency = Duration::from_micros(500);
@@ -57,8 +56,7 @@ fn an_open_loop_shows_that_the_broker_stood_still() {
 #[test]
 fn a_message_counts_in_the_stage_that_it_was_due_in() {
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce] {
-        let plan = scenario::p2p(&Options { qos, ..options() }, 5).expect("the plan is fine");
-        let mut world = World::new(plan, 2);
+        let mut world = World::pairs(&Options { qos, ..options() }, 5, 2);
         world.run_stage(0);
         world.run_stage(1);
         // The broker stands still over the beginning of the measured stage.
@@ -83,8 +81,7 @@ fn a_message_counts_in_the_stage_that_it_was_due_in() {
 
 #[test]
 fn a_stall_over_the_end_of_the_measured_stage_shows_in_it() {
-    let plan = scenario::p2p(&options(), 5).expect("the plan is fine");
-    let mut world = World::new(plan, 2);
+    let mut world = World::pairs(&options(), 5, 2);
     for stage in 0..3 {
         world.run_stage(stage);
     }
@@ -106,8 +103,7 @@ fn a_stall_over_the_end_of_the_measured_stage_shows_in_it() {
 
 #[test]
 fn a_late_stage_command_does_not_extend_the_previous_stage() {
-    let plan = scenario::p2p(&options(), 5).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options(), 5, 1);
     for stage in 0..4 {
         world.run_stage(stage);
     }
@@ -134,8 +130,7 @@ fn messages_wait_for_the_receive_maximum_and_their_lateness_shows() {
         qos: Qos::AtLeastOnce,
         ..options()
     };
-    let plan = scenario::p2p(&options, 1).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options, 1, 1);
     world.broker.receive_maximum = Some(2);
     let from = world.now + Duration::from_millis(500);
     world.freeze = Some((from, from + Duration::from_millis(300)));
@@ -194,19 +189,12 @@ fn a_closed_loop_goes_on_when_a_message_is_lost() {
         drain: Duration::from_millis(100),
         ..options()
     };
-    let plan = scenario::p2p(&options, 1).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options, 1, 1);
     world.latency = Duration::from_micros(500);
-    let mut count = 0;
-    world.broker.fault = Box::new(move |_, _| {
-        count += 1;
-        // Both messages of the window.
-        if (1001..=1002).contains(&count) {
-            Fault::Drop
-        } else {
-            Fault::None
-        }
-    });
+    // Both messages of the window.
+    world
+        .broker
+        .inject(Fault::Drop, |count| (1001..=1002).contains(&count));
     let checks = world.run();
     assert_eq!((checks.lost, world.stalls), (2, 1));
     assert!(checks.delivered > 5_000, "{}", checks.delivered);
@@ -262,8 +250,7 @@ fn a_closed_loop_without_subscribers_is_paced_by_the_transport() {
 
 #[test]
 fn a_publisher_whose_connection_is_full_waits_and_sends_late() {
-    let plan = scenario::p2p(&options(), 1).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
+    let mut world = World::pairs(&options(), 1, 1);
     world.run_stage(0);
     world.run_stage(1);
     let client = ClientNumber(1);
@@ -301,8 +288,7 @@ fn a_rate_that_nobody_keeps_ends_with_the_stage_and_shows() {
             size: loadgen_plan::Size::Fixed(size),
             ..options()
         };
-        let plan = scenario::p2p(&options, 2).expect("the plan is fine");
-        let mut world = World::new(plan, 1);
+        let mut world = World::pairs(&options, 2, 1);
         world.run_stage(0);
         world.run_stage(1);
         let pool = &mut world.pools[0];
@@ -335,8 +321,7 @@ fn everything_due_is_sent_once_whatever_the_number_of_workers() {
             warm_up: Duration::ZERO,
             ..options()
         };
-        let plan = scenario::p2p(&options, 13).expect("the plan is fine");
-        let mut world = World::new(plan, workers);
+        let mut world = World::pairs(&options, 13, workers);
         let checks = world.run();
         assert!(
             (990..=1000).contains(&checks.delivered),

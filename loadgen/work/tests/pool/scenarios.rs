@@ -313,8 +313,7 @@ fn a_broker_that_refuses_all_subscriptions_is_a_violation_though_nothing_is_lost
             ..Allow::default()
         };
         let options = Options { allow, ..options() };
-        let plan = scenario::p2p(&options, 3).expect("the plan is fine");
-        let mut world = World::new(plan, 2);
+        let mut world = World::pairs(&options, 3, 2);
         world.broker.refuses_subscriptions = true;
         let checks = world.run();
         assert_eq!((checks.delivered, checks.lost), (0, 0));

@@ -82,15 +82,9 @@ fn what_comes_for_clients_without_a_session_is_not_expected() {
 #[test]
 fn loss_between_two_messages_shows_even_if_the_client_comes_and_goes() {
     let mut world = World::new(churning(Qos::AtMostOnce, false, false, &[0]), 1);
-    let mut count = 0;
-    world.broker.fault = Box::new(move |_, _| {
-        count += 1;
-        if count % 7 == 0 {
-            Fault::Drop
-        } else {
-            Fault::None
-        }
-    });
+    world
+        .broker
+        .inject(Fault::Drop, |count| count.is_multiple_of(7));
     let checks = world.run();
     assert!(checks.lost > 400, "{}", checks.lost);
 }
@@ -110,17 +104,8 @@ fn what_a_vanished_publisher_may_have_sent_hides_no_loss() {
         duration: Duration::from_secs(3),
         ..options()
     };
-    let plan = scenario::p2p(&options, 1).expect("the plan is fine");
-    let mut world = World::new(plan, 1);
-    let mut count = 0;
-    world.broker.fault = Box::new(move |_, _| {
-        count += 1;
-        if count == 100 {
-            Fault::Drop
-        } else {
-            Fault::None
-        }
-    });
+    let mut world = World::pairs(&options, 1, 1);
+    world.broker.inject(Fault::Drop, |count| count == 100);
     for stage in 0..4 {
         world.run_stage(stage);
     }
@@ -180,15 +165,9 @@ fn each_client_that_vanishes_has_its_will_delivered_or_the_broker_is_caught() {
         assert_eq!(checks.violations, Vec::<String>::new());
         assert!((18..=22).contains(&checks.wills), "{}", checks.wills);
         let mut world = World::new(plan, 2);
-        let mut count = 0;
-        world.broker.fault = Box::new(move |_, _| {
-            count += 1;
-            if count % 6 == 0 {
-                Fault::Drop
-            } else {
-                Fault::None
-            }
-        });
+        world
+            .broker
+            .inject(Fault::Drop, |count| count.is_multiple_of(6));
         let checks = world.run();
         assert_eq!(checks.wills_lost, 3);
         let told = "3 wills of clients that vanished did not arrive";

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use loadgen_plan::{Audience, Options, Plan, RunId, Target, Until, Worker};
+use loadgen_plan::{Audience, Options, Plan, RunId, Until, Worker, scenario};
 use loadgen_report::{Checks, Tally};
 use loadgen_work::{
     Account, Action, ClientNumber, ClientPool, Input, Lanes, Out, Progress, Uncertain,
@@ -55,10 +55,6 @@ pub(crate) struct World {
 /// Options for quick runs against a broker that is not looked for.
 pub(crate) fn options() -> Options {
     Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
         warm_up: Duration::from_millis(200),
         duration: Duration::from_secs(1),
         ..Options::default()
@@ -99,6 +95,14 @@ impl World {
             pings: BTreeMap::new(),
             steps: 0,
         }
+    }
+
+    /// A world with the `p2p` scenario.
+    pub(crate) fn pairs(options: &Options, pairs: u32, workers: u16) -> Self {
+        Self::new(
+            scenario::p2p(options, pairs).expect("the plan is fine"),
+            workers,
+        )
     }
 
     /// Goes through all stages, and returns what the accounts say.

@@ -7,16 +7,10 @@ use wire_mqtt::Version;
 
 use super::*;
 use crate::file::parse_with_overrides;
-use crate::{Plan, Target, Until, Verb};
+use crate::{Plan, Until, Verb};
 
 fn read(text: &str, overrides: &Overrides) -> Result<Plan, FileError> {
-    let options = Options {
-        target: Target {
-            brokers: vec!["127.0.0.1:1883".parse().expect("an address")],
-            ..Target::default()
-        },
-        ..Options::default()
-    };
+    let options = Options::default();
     // What stands above a file is not scaled.
     parse_with_overrides(text, &options, overrides, 0.5)
 }

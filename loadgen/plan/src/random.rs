@@ -2,7 +2,8 @@
 
 /// Spreads the bits of a number (the finalizer of `SplitMix64`).
 #[inline]
-pub(crate) const fn mix(value: u64) -> u64 {
+#[must_use]
+pub const fn mix(value: u64) -> u64 {
     let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -10,14 +11,15 @@ pub(crate) const fn mix(value: u64) -> u64 {
 }
 
 /// Advances the generator and returns its next value.
-pub(crate) fn next(state: &mut u64) -> u64 {
+pub fn next(state: &mut u64) -> u64 {
     let drawn = mix(*state);
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     drawn
 }
 
 /// A random number above zero and at most one.
-pub(crate) fn unit(draw: u64) -> f64 {
+#[must_use]
+pub fn unit(draw: u64) -> f64 {
     // 53 bits are what an f64 holds exactly.
     #[expect(clippy::cast_precision_loss, reason = "the number has 53 bits")]
     let numerator = ((draw >> 11) + 1) as f64;
