@@ -8,7 +8,7 @@ mod recheck;
 use wire_message::{ClientId, TopicRef};
 use wire_mqtt::{Connect, Publish, ReasonCode, Subscribe};
 
-use super::admin::trace::Tracer;
+use super::admin::Tracer;
 use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission};
 use crate::clients::{Authorization, Clients, Wait, rewritten, split_prefix};
 use crate::interface::{

@@ -5,7 +5,7 @@ use wire_mqtt::{Connect, ReasonCode, UserProperties};
 
 use crate::access::{AuthDecision, CredentialKind, Granted, Principal, TransportInfo};
 use crate::clients::{Authorization, Clients, Pending, Tenancy, Wait, limit};
-use crate::engine::admin::trace::Tracer;
+use crate::engine::admin::Tracer;
 use crate::engine::authorize::AclHandler;
 use crate::interface::{ControlOutput, Credentials, DeniedAction, DenyReason, Outputs};
 use crate::key::ConnectionKey;

@@ -8,7 +8,6 @@ use crate::access::TransportInfo;
 use crate::clients::Wait;
 use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::engine::subscribe::Item;
 use crate::interface::{Handover, Output, Outputs};
 use crate::key::ConnectionKey;
 
