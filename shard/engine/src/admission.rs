@@ -36,8 +36,8 @@ impl Admission {
 
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
     #[inline]
-    pub(crate) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
-        self.overload.turned(busy, idle, now)
+    pub(crate) fn record_turn(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
+        self.overload.record_turn(busy, idle, now)
     }
 
     #[inline]
@@ -46,8 +46,8 @@ impl Admission {
     }
 
     /// A client has connected. The first one begins the start-up period of overload protection.
-    pub(crate) fn note_client(&mut self, now: Instant) {
-        self.overload.note_client(now);
+    pub(crate) fn record_connect(&mut self, now: Instant) {
+        self.overload.record_connect(now);
     }
 
     pub(crate) const fn flapping_mut(&mut self) -> &mut Flapping {

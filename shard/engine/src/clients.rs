@@ -61,17 +61,19 @@ use crate::persistence::{Persistence, QueuedPacket, Watermarks};
 use crate::routing::index;
 use crate::settings::{Settings, ShardInfo};
 
-pub(crate) use self::backpressure::{Backpressure, Episode};
+pub(crate) use self::backpressure::{ActiveBlock, Backpressure};
 pub(crate) use self::connection::{Connection, UNARMED};
 pub(crate) use self::dedup::served;
 pub(crate) use self::deliver::Delivered;
 pub(crate) use self::diagnostics::{topic_of, waited};
-pub(crate) use self::listeners::{Dismissal, Listeners};
+pub(crate) use self::listeners::{Drain, Listeners};
 pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, Pending, Prefetching, ResumeCheck, Wait,
 };
 pub(crate) use self::persistent::{from_record, order, to_record};
-pub(crate) use self::retained_replay::{PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
+pub(crate) use self::retained_replay::{
+    BACKOFF_MAX, BACKOFF_MIN, RetainedReplay, is_session_state,
+};
 pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub(crate) use self::rewrite::{
     EffectiveTopic, Placeholders, is_within_limits, named, rewritten, split_prefix,
@@ -306,10 +308,10 @@ impl Clients {
                 self.send(key, &Packet::Connack(connack), out);
             }
         } else if connection.version == Version::V5 {
-            let elsewhere = self.cluster.evacuation();
+            let evacuation = self.cluster.evacuation();
             let mut disconnect = Disconnect::new(reason);
             disconnect.properties.reason_string = why;
-            disconnect.properties.server_reference = reference(elsewhere.as_deref(), reason);
+            disconnect.properties.server_reference = reference(evacuation.as_deref(), reason);
             self.send(key, &Packet::Disconnect(disconnect), out);
             self.counters.packets_disconnect_sent += 1;
         }
@@ -368,7 +370,7 @@ impl Clients {
 }
 
 /// The Server Reference to send with `reason`, if any.
-pub(crate) fn reference(elsewhere: Option<&Evacuation>, reason: ReasonCode) -> Option<&str> {
-    let elsewhere = elsewhere.filter(|elsewhere| elsewhere.reason == reason)?;
-    elsewhere.server_reference.as_deref()
+pub(crate) fn reference(evacuation: Option<&Evacuation>, reason: ReasonCode) -> Option<&str> {
+    let evacuation = evacuation.filter(|evacuation| evacuation.reason == reason)?;
+    evacuation.server_reference.as_deref()
 }

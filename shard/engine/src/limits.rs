@@ -56,7 +56,7 @@ pub const ACK_QUEUE_PACKETS_MAX: usize = 1 << 15;
 
 /// Connections scanned per turn to disconnect the clients of a stopped listener. Full: continues in
 /// the next turn.
-pub const DISMISSED_PER_TURN_MAX: usize = 256;
+pub const DRAINED_PER_TURN_MAX: usize = 256;
 
 /// Operations in one transaction, which share a batch. Full: a programming error, except that a
 /// message matching more overlapping subscriptions may be split.
@@ -233,7 +233,7 @@ pub const BUFFER_RESERVE_BYTES_MIN: u64 = 64 << 20;
 
 /// Estimated bytes of the internal publishes when a delayed message joins them on its way to a buffer, whose level does not
 /// include them yet. Full: it waits for the next turn.
-pub const DELAYED_UNDER_WAY_BYTES_MAX: usize = 16 << 20;
+pub const DELAYED_QUEUED_BYTES_MAX: usize = 16 << 20;
 
 /// Errors of rules that a shard reports in one second. Full: more are only counted.
 pub const RULE_ERRORS_PER_SECOND_MAX: u32 = 100;

@@ -86,8 +86,8 @@ mod tests {
     fn each_key_has_its_own_bucket() {
         let rates = ConnectRates::default();
         let passed = |key, s| (0..5).filter(|_| rates.charge(key, RATE, at(s))).count();
-        let came = [(7, 10), (8, 10), (7, 10), (7, 12), (8, 20)];
-        assert_eq!(came.map(|(key, s)| passed(key, s)), [3, 3, 0, 2, 3]);
+        let connected_at = [(7, 10), (8, 10), (7, 10), (7, 12), (8, 20)];
+        assert_eq!(connected_at.map(|(key, s)| passed(key, s)), [3, 3, 0, 2, 3]);
     }
 
     #[test]

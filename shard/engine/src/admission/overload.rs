@@ -16,7 +16,7 @@ const LATE_TURNS_MIN: u32 = 4;
 
 /// The factor by which overload ends more slowly than it begins. It also slows the onset during
 /// [`START_UP`].
-const SLOWER: u32 = 8;
+const HYSTERESIS: u32 = 8;
 
 /// The grace period after the first connection. Clients reconnect all at once after a restart, when
 /// few are connected that could be affected.
@@ -78,13 +78,13 @@ impl Overload {
     }
 
     /// Starts the grace period on the first connection.
-    pub(super) fn note_client(&mut self, now: Instant) {
+    pub(super) fn record_connect(&mut self, now: Instant) {
         self.settled_at.get_or_insert(now + START_UP);
     }
 
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
     #[inline]
-    pub(super) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
+    pub(super) fn record_turn(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         let Some(settings) = self.settings else {
             return false;
         };
@@ -106,15 +106,15 @@ impl Overload {
         let before = self.is_active;
         let bound = if before { delay_max / 2 } else { delay_max };
         let is_settled = self.settled_at.is_some_and(|at| at <= now);
-        let slower = if before || !is_settled { SLOWER } else { 1 };
+        let divisor = if before || !is_settled { HYSTERESIS } else { 1 };
         if busy > bound {
-            let counted = busy.min(patience / LATE_TURNS_MIN) / slower;
+            let counted = busy.min(patience / LATE_TURNS_MIN) / divisor;
             self.late = patience.min(self.late + counted);
         } else {
-            self.late = self.late.saturating_sub(busy / slower);
+            self.late = self.late.saturating_sub(busy / divisor);
         }
         self.is_active |= self.late == patience;
-        self.late = self.late.saturating_sub(idle / slower);
+        self.late = self.late.saturating_sub(idle / divisor);
         self.is_active &= !self.late.is_zero();
         self.is_active != before
     }
@@ -146,7 +146,7 @@ mod tests {
         let mut now = Instant::from_secs(1);
         for (busy, idle) in load.iter().cycle() {
             now = now + ms(*busy);
-            let has_changed = shard.turned(ms(*busy), ms(*idle), now);
+            let has_changed = shard.record_turn(ms(*busy), ms(*idle), now);
             let passed = now.since(Instant::from_secs(1));
             if has_changed {
                 return u64::try_from(passed.as_millis()).ok();
@@ -201,7 +201,7 @@ mod tests {
     fn a_growing_load_is_detected_early() {
         let mut shard = shard();
         let mut turns =
-            (1..1000).map(|took| (took, shard.turned(ms(took), NOTHING, Instant::ZERO)));
+            (1..1000).map(|took| (took, shard.record_turn(ms(took), NOTHING, Instant::ZERO)));
         let begins = turns.find(|(_, has_changed)| *has_changed);
         assert_eq!(begins, Some((60, true)));
     }
@@ -234,7 +234,7 @@ mod tests {
         ] {
             let mut shard = Overload::new(Some(OverloadSettings::default()));
             if let Some(at) = first_at {
-                shard.note_client(at);
+                shard.record_connect(at);
             }
             if first_at == Some(Instant::ZERO) {
                 shard.settled_at = Some(start);

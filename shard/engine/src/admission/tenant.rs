@@ -237,8 +237,11 @@ mod tests {
         }));
         let arrive = |ms| tenant.admit(Instant::from_millis(ms)).map(drop);
         let refused = Err(Refused::Rate);
-        let came = [1000, 1000, 1000, 1900, 2000, 2000].map(arrive);
-        assert_eq!(came, [Ok(()), Ok(()), refused, refused, Ok(()), refused]);
+        let connected_at = [1000, 1000, 1000, 1900, 2000, 2000].map(arrive);
+        assert_eq!(
+            connected_at,
+            [Ok(()), Ok(()), refused, refused, Ok(()), refused]
+        );
     }
 
     #[test]

@@ -25,7 +25,7 @@ impl Clients {
         }
         let address = self.seed.hash(&connection.peer.network());
         let pending = connection.pending_mut();
-        if pending.charged || pending.has_answers() {
+        if pending.charged || pending.has_replies() {
             return false;
         }
         pending.charged = true;
@@ -44,9 +44,9 @@ impl Clients {
         client: &str,
         user: Option<&str>,
     ) -> bool {
-        let is_watched = self.mqtt_at(connection).flapping.is_some();
+        let is_enabled = self.mqtt_at(connection).flapping.is_some();
         let pending = self.pending(connection);
-        if !is_watched || pending.is_some_and(|it| it.succeeds) {
+        if !is_enabled || pending.is_some_and(|it| it.is_same_user_takeover) {
             return false;
         }
         let flapping = self.admission.flapping_mut();
@@ -87,7 +87,7 @@ impl Clients {
         {
             self.record_disconnect(key, now);
             if let Some(connection) = self.connections.get_mut(connection) {
-                connection.pending_mut().succeeds = true;
+                connection.pending_mut().is_same_user_takeover = true;
             }
         }
     }
@@ -95,7 +95,7 @@ impl Clients {
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
     #[inline]
     pub(crate) fn record_turn(&mut self, busy: Duration, idle: Duration) -> bool {
-        self.admission.turned(busy, idle, self.now)
+        self.admission.record_turn(busy, idle, self.now)
     }
 
     pub(crate) const fn is_overloaded(&self) -> bool {
@@ -108,7 +108,7 @@ impl Clients {
     }
 
     pub(crate) fn count_connected(&mut self, now: Instant) {
-        self.admission.note_client(now);
+        self.admission.record_connect(now);
         self.live += 1;
         self.counters.client_connected += 1;
     }

@@ -14,7 +14,7 @@ use crate::key::{ConnectionKey, SessionKey};
 
 /// A period during which a session of this shard blocks publishers.
 #[derive(Debug)]
-pub(crate) struct Episode {
+pub(crate) struct ActiveBlock {
     pub(crate) notice: BlockNotice,
     /// When a pausing session is disconnected, or a refusing one is rechecked.
     pub(crate) deadline: Instant,
@@ -30,8 +30,8 @@ pub(crate) struct Backpressure {
     counts: BTreeMap<(SubscriptionId, Block), u32>,
     /// Scratch buffer.
     matches: Vec<FilterId>,
-    pub(crate) episodes: BTreeMap<SessionKey, Episode>,
-    /// Sessions whose episodes may begin or end at the end of the call.
+    pub(crate) blocks: BTreeMap<SessionKey, ActiveBlock>,
+    /// Sessions whose blocks may begin or end at the end of the call.
     pub(crate) changed: Vec<SessionKey>,
     paused: Vec<ConnectionKey>,
 }
@@ -43,7 +43,7 @@ impl Backpressure {
             filters: None,
             counts: BTreeMap::new(),
             matches: Vec::new(),
-            episodes: BTreeMap::new(),
+            blocks: BTreeMap::new(),
             changed: Vec::new(),
             paused: Vec::new(),
         }
@@ -74,7 +74,7 @@ impl Backpressure {
     /// Whether a session of this shard blocks publishers.
     #[inline]
     pub(crate) fn is_blocking(&self, key: SessionKey) -> bool {
-        !self.episodes.is_empty() && self.episodes.contains_key(&key)
+        !self.blocks.is_empty() && self.blocks.contains_key(&key)
     }
 
     /// Schedules a recheck of a blocking session, after its queue shrinks, it disconnects or its

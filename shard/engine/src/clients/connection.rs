@@ -134,10 +134,10 @@ impl Connection {
     }
 
     /// Enables inbound and outbound rate limiting.
-    pub(crate) fn limit(&mut self, sending: bool, getting: bool) {
-        if sending || getting {
+    pub(crate) fn limit(&mut self, inbound: bool, outbound: bool) {
+        if inbound || outbound {
             let throttle = self.throttle.get_or_insert_default();
-            if getting {
+            if outbound {
                 throttle.deliveries.get_or_insert_default();
             }
         }
@@ -145,9 +145,9 @@ impl Connection {
 
     /// Enables the shared rate limits of a tenant or zone.
     pub(crate) fn limit_shared(&mut self, tenant: &Arc<TenantPermit>) {
-        let (sending, getting) = (tenant.is_limited(), tenant.limits_deliveries());
-        self.limit(sending, getting);
-        if let Some(throttle) = self.throttle.as_mut().filter(|_| sending || getting) {
+        let (inbound, outbound) = (tenant.is_limited(), tenant.limits_deliveries());
+        self.limit(inbound, outbound);
+        if let Some(throttle) = self.throttle.as_mut().filter(|_| inbound || outbound) {
             throttle.tenant = Some(Arc::clone(tenant));
         }
     }

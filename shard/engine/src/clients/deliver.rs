@@ -125,7 +125,7 @@ impl Clients {
     pub(crate) fn pump(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
         let is_delivery_limited = self.is_delivery_limited(key);
         for _ in 0..PUMP_MESSAGES_MAX {
-            if is_delivery_limited && self.is_next_early(key, now) {
+            if is_delivery_limited && self.is_next_throttled(key, now) {
                 return false;
             }
             let Some(session) = self.sessions.get_mut(key) else {
@@ -177,7 +177,7 @@ impl Clients {
             };
             self.note_sending(connection, &next, now);
             let received_at = next.message().arrived_at();
-            self.send_waited(connection, received_at, now, |clients| {
+            self.send_timed(connection, received_at, now, |clients| {
                 clients.send_delivery(key, connection, next, now, out);
             });
         }

@@ -121,7 +121,7 @@ impl Connection {
 
 impl Clients {
     /// Charges a delivery. Returns true, and arms the connection's timer, if it must wait.
-    pub(crate) fn is_early(
+    pub(crate) fn is_throttled(
         &mut self,
         key: ConnectionKey,
         message: &MessageRef<'_>,
@@ -154,8 +154,8 @@ impl Clients {
         connection.is_some_and(Connection::is_delivery_limited)
     }
 
-    /// Like [`Self::is_early`], for the session's next pending delivery.
-    pub(super) fn is_next_early(&mut self, key: SessionKey, now: Instant) -> bool {
+    /// Like [`Self::is_throttled`], for the session's next pending delivery.
+    pub(super) fn is_next_throttled(&mut self, key: SessionKey, now: Instant) -> bool {
         let Some(session) = self.sessions.get(key) else {
             return false;
         };
@@ -181,6 +181,6 @@ impl Clients {
         let Some(message) = next.map(|delivery| delivery.message().clone()) else {
             return false;
         };
-        self.is_early(connection, &(*message).as_ref(), now)
+        self.is_throttled(connection, &(*message).as_ref(), now)
     }
 }

@@ -179,8 +179,8 @@ impl RecentDiagnostics {
             (entry.times, entry.last) = (entry.times + 1, now);
             return;
         }
-        let alike = slots.iter().flatten().filter(|entry| is_same(entry));
-        let has_many = alike.count() >= TOPICS_MAX;
+        let similar = slots.iter().flatten().filter(|entry| is_same(entry));
+        let has_many = similar.count() >= TOPICS_MAX;
         let is_evictable = |entry: &Option<Entry>| !has_many || entry.as_ref().is_some_and(is_same);
         let age = |entry: &&mut Option<Entry>| entry.as_ref().map(|entry| entry.last);
         // Empty slots sort first.
@@ -294,14 +294,14 @@ impl Clients {
     }
 
     /// Records why a connection ended, given the reason string of the disconnect event.
-    pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, word: &str) {
+    pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, reason: &str) {
         let limit = connection.pending.as_ref();
         let limit = limit.and_then(|it| it.limit);
         if let Some(session) = limit.and_then(|_| self.sessions.get(key)) {
             let (client, cause) = (session.client.as_str(), (Cause::LimitExceeded, None));
             let recent = &mut self.diagnostics.recent;
             recent.note_with_limit(client, cause, limit, None, self.now);
-        } else if let Some(cause) = Cause::of_disconnect(word) {
+        } else if let Some(cause) = Cause::of_disconnect(reason) {
             self.note(key, cause, None);
         }
     }

@@ -23,7 +23,7 @@ impl Clients {
         let mountpoint = &self.listeners.of(connection.listener).mountpoint;
         let username = connect.username;
         let (peer, name) = (connection.peer.into(), username.unwrap_or(""));
-        let holder = Placeholders {
+        let placeholders = Placeholders {
             client: granted.own_id(client),
             username: name,
             peer,
@@ -31,7 +31,7 @@ impl Clients {
         };
         let settings = &self.settings;
         let mount = settings
-            .mount_in_tenant(holder.fill(mountpoint), granted)
+            .mount_in_tenant(placeholders.fill(mountpoint), granted)
             .into();
         Identity {
             username: username.map(Into::into),
@@ -41,12 +41,16 @@ impl Clients {
     }
 
     /// The effective filters of a client's auto-subscriptions, which are exempt from the ACL.
-    pub(crate) fn automatic_filters(&self, holder: &Placeholders<'_>, mount: &str) -> Vec<String> {
+    pub(crate) fn auto_subscription_filters(
+        &self,
+        placeholders: &Placeholders<'_>,
+        mount: &str,
+    ) -> Vec<String> {
         let settings = &self.settings;
-        let names = (holder.client, holder.username);
+        let names = (placeholders.client, placeholders.username);
         let action = RewriteAction::Subscribe;
         let filters = settings.auto_subscribe.iter().map(|automatic| {
-            let filter = holder.fill(&automatic.filter);
+            let filter = placeholders.fill(&automatic.filter);
             let canonical = self.streams.catalog.canonical(&filter, mount);
             let filter = canonical.as_deref().unwrap_or(&filter);
             named(&settings.rewrite, mount, filter, action, names).into_owned()
@@ -65,13 +69,13 @@ impl Clients {
     pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
         let connection = self.connections.get(key)?;
         let pending = connection.pending.as_ref();
-        let shown = pending.and_then(|it| it.certificate.clone());
+        let presented = pending.and_then(|it| it.certificate.clone());
         let session = connection.session.and_then(|key| self.sessions.get(key));
-        shown.or_else(|| session?.grant()?.certificate.clone())
+        presented.or_else(|| session?.grant()?.certificate.clone())
     }
 
     /// The ACL principal of a connecting client, or `None` if the connection is closed.
-    pub(crate) fn newcomer<'a>(
+    pub(crate) fn connecting_principal<'a>(
         &'a self,
         key: ConnectionKey,
         connect: &Connect<'a>,

@@ -42,7 +42,7 @@ pub(super) const fn of(cause: Cause) -> Option<&'static str> {
     clippy::wildcard_enum_match_arm,
     reason = "other codes have none, or several"
 )]
-pub(crate) const fn behind(reason: ReasonCode) -> Option<&'static str> {
+pub(crate) const fn of_reason_code(reason: ReasonCode) -> Option<&'static str> {
     Some(match reason {
         ReasonCode::ClientIdentifierNotValid => "`mqtt.max_clientid_len`",
         ReasonCode::QosNotSupported => "`mqtt.max_qos_allowed`",

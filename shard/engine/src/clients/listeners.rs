@@ -14,12 +14,12 @@ pub(crate) struct Listeners {
 struct Listener {
     settings: ListenerSettings,
     /// The progress of disconnecting a stopped listener's clients.
-    dismissed: Option<Dismissal>,
+    drain: Option<Drain>,
     is_running: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dismissal {
+pub(crate) enum Drain {
     From(u32),
     Over,
 }
@@ -57,24 +57,24 @@ impl Listeners {
     }
 
     /// Begins to disconnect the clients of a stopped listener; false if it is unknown or keeps them.
-    pub(crate) fn dismiss(&mut self, listener: ListenerId) -> bool {
+    pub(crate) fn start_drain(&mut self, listener: ListenerId) -> bool {
         let mut listener = self.all.get_mut(usize::from(listener.0));
         if let Some(listener) = &mut listener {
             listener.is_running = false;
         }
         let listener = listener.filter(|listener| !listener.settings.keeps_clients);
-        let begun = listener.map(|it| it.dismissed = Some(Dismissal::From(0)));
+        let begun = listener.map(|it| it.drain = Some(Drain::From(0)));
         begun.is_some()
     }
 
     /// The progress of disconnecting a stopped listener's clients.
-    pub(crate) fn dismissal_mut(&mut self, number: usize) -> &mut Option<Dismissal> {
-        &mut self.all[number].dismissed
+    pub(crate) fn drain_mut(&mut self, number: usize) -> &mut Option<Drain> {
+        &mut self.all[number].drain
     }
 
     /// Whether the listener's clients are to be disconnected.
-    pub(crate) fn is_dismissed(&self, listener: ListenerId) -> bool {
-        self.all[usize::from(listener.0)].dismissed.is_some()
+    pub(crate) fn is_draining(&self, listener: ListenerId) -> bool {
+        self.all[usize::from(listener.0)].drain.is_some()
     }
 
     /// The name of a zone that connections have; empty: none.
@@ -108,7 +108,7 @@ impl Listeners {
         self.zones[zone].clone_from(&settings.zone_name);
         let listener = Listener {
             settings,
-            dismissed: None,
+            drain: None,
             is_running: true,
         };
         match self.all.get_mut(number) {

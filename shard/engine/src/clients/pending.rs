@@ -64,11 +64,11 @@ pub(crate) struct Pending {
     pub(crate) deferred_by: DeferringPolicy,
     /// Whether the client took over its own user's connection. A resulting flapping ban does not
     /// apply to it, so the last connection wins.
-    pub(super) succeeds: bool,
+    pub(super) is_same_user_takeover: bool,
     /// The session being resumed.
-    pub(crate) returns_to: Option<SessionKey>,
+    pub(crate) resumed_session: Option<SessionKey>,
     /// The re-authorization of that session's subscriptions.
-    pub(crate) inherited: Option<Box<ResumeCheck>>,
+    pub(crate) resume_check: Option<Box<ResumeCheck>>,
     /// The enhanced authentication in progress. Outlives the packet.
     pub(crate) exchange: Option<Box<EnhancedAuth>>,
 }
@@ -98,7 +98,7 @@ pub(crate) enum Wait {
     /// Authorization by the control plane.
     Authorized,
     /// Re-authorization of a resumed session.
-    Inherited,
+    ResumeCheck,
     /// The verdict of a publish hook.
     Hook,
     /// The claim to the client ID, or a leader for its partition.
@@ -131,15 +131,15 @@ pub(crate) enum Wait {
 
 impl Pending {
     /// Whether the packet holds replies that the next packet would have to request again.
-    pub(crate) const fn has_answers(&self) -> bool {
+    pub(crate) const fn has_replies(&self) -> bool {
         self.authenticated.is_some()
             || self.authorized.is_some()
-            || self.inherited.is_some()
+            || self.resume_check.is_some()
             || self.exchange.is_some()
     }
 
     /// Takes the state that outlives the consumed packet, if any.
-    fn outlast(&mut self) -> Option<Self> {
+    fn carry_over(&mut self) -> Option<Self> {
         let rest = Self {
             retained: core::mem::take(&mut self.retained),
             // A consumed SUBSCRIBE still waits, but its results must not carry over to the next
@@ -168,7 +168,7 @@ impl Connection {
     pub(crate) fn consume(&mut self, bytes: u32) {
         if let Some(pending) = self.pending.as_deref_mut() {
             pending.retained.consume(bytes);
-            match pending.outlast() {
+            match pending.carry_over() {
                 Some(rest) => *pending = rest,
                 None => self.pending = None,
             }
@@ -194,7 +194,7 @@ impl Cause {
             | Wait::Authorized
             | Wait::Claimed
             | Wait::Hook
-            | Wait::Inherited
+            | Wait::ResumeCheck
             | Wait::Loaded
             | Wait::Proxy
             | Wait::Route
@@ -210,7 +210,7 @@ impl Cause {
 #[derive(Debug)]
 pub(crate) struct ResumeCheck {
     /// The subscriptions, in request order. An ID alone may have been reused since.
-    pub(crate) asked: Vec<(SubscriptionId, AclRequest)>,
+    pub(crate) requests: Vec<(SubscriptionId, AclRequest)>,
     /// The policy that deferred the decisions.
     pub(crate) deferred_by: DeferringPolicy,
     /// The control plane's decisions.
@@ -223,7 +223,7 @@ pub(crate) struct EnhancedAuth {
     /// The consumed CONNECT. `None` while it is still the front packet, and on re-authentication.
     pub(crate) connect: Option<Box<[u8]>>,
     /// Authentication Data from the client, not yet verified.
-    pub(crate) said: Option<Box<[u8]>>,
+    pub(crate) client_data: Option<Box<[u8]>>,
     /// Authentication Data to send to the client.
     pub(crate) answer: Option<Box<[u8]>>,
     /// The state to return to the control plane.

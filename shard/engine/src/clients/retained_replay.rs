@@ -36,9 +36,9 @@ impl RetainedReplays {
     }
 
     /// Whether messages that are part of the session's state are still to be sent for a subscription.
-    pub(crate) fn owe(&self, id: SubscriptionId) -> bool {
+    pub(crate) fn has_pending(&self, id: SubscriptionId) -> bool {
         let mut replays = self.queue.iter().filter(|replay| replay.id == id);
-        replays.any(|replay| is_owed(&replay.subscription) && !replay.is_over())
+        replays.any(|replay| is_session_state(&replay.subscription) && !replay.is_finished())
     }
 
     /// A newer message on `topic` is being delivered.
@@ -48,7 +48,7 @@ impl RetainedReplays {
                 continue;
             }
             replay.chunk.retain(|message| message.topic() != topic);
-            if replay.asked || replay.is_ahead && replay.superseded.len() < SUPERSEDED_MAX {
+            if replay.is_fetching || replay.is_ahead && replay.superseded.len() < SUPERSEDED_MAX {
                 replay.superseded.insert(topic.to_owned());
             }
         }
@@ -61,7 +61,7 @@ impl RetainedReplays {
             return;
         }
         let replays = self.queue.iter_mut().filter(|replay| replay.id == id);
-        replays.for_each(|replay| replay.is_noted = false);
+        replays.for_each(|replay| replay.is_marked_pending = false);
     }
 
     /// The subscription has ended.
@@ -75,9 +75,9 @@ impl RetainedReplays {
                 replay.chunk.clear();
                 replay.owners = ShardSet::EMPTY;
                 // Its record is deleted or belongs to another subscription.
-                replay.is_noted = false;
+                replay.is_marked_pending = false;
             }
-            replay.id != id || replay.asked
+            replay.id != id || replay.is_fetching
         });
     }
 }
@@ -92,26 +92,26 @@ pub(crate) struct RetainedReplay {
     pub(crate) owners: ShardSet,
     pub(crate) cursor: Option<RetainedCursor>,
     pub(crate) chunk: VecDeque<Arc<Message>>,
-    pub(crate) asked: bool,
+    pub(crate) is_fetching: bool,
     /// The retry time and current backoff, if the owner was not ready.
-    pub(crate) pause: Option<(Instant, Duration)>,
-    /// Topics delivered live while a chunk was under way that may hold older values.
+    pub(crate) backoff: Option<(Instant, Duration)>,
+    /// Topics delivered live while a chunk was pending that may hold older values.
     pub(crate) superseded: BTreeSet<TopicName>,
     /// Whether live delivery can precede the owner's update, as for messages from other nodes.
     pub(crate) is_ahead: bool,
     /// Whether the stored subscription marks the replay as unfinished.
-    pub(crate) is_noted: bool,
+    pub(crate) is_marked_pending: bool,
 }
 
 impl RetainedReplay {
-    pub(crate) fn is_over(&self) -> bool {
-        self.chunk.is_empty() && self.owners.is_empty() && !self.asked
+    pub(crate) fn is_finished(&self) -> bool {
+        self.chunk.is_empty() && self.owners.is_empty() && !self.is_fetching
     }
 }
 
 /// The initial and maximum backoff for an owner that is not ready.
-pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(4);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(256);
+pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(4);
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(256);
 
 /// The number of replays up to which a linear search is used.
 const UNINDEXED_MAX: usize = 16;
@@ -119,6 +119,6 @@ const UNINDEXED_MAX: usize = 16;
 /// Whether the retained messages for a subscription are part of its session's state: those that are
 /// sent at quality of service 1 or 2 are messages \"pending transmission to the Client\", MQTT 5.0
 /// section 4.1.
-pub(crate) fn is_owed(subscription: &Subscription) -> bool {
+pub(crate) fn is_session_state(subscription: &Subscription) -> bool {
     subscription.qos != Qos::AtMostOnce
 }

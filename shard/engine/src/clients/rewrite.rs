@@ -58,13 +58,15 @@ impl Clients {
             ("${clientid}", client.as_str()),
             ("${username}", connect.username.unwrap_or("")),
         ];
-        let fits = |template: &str, marks: &[char]| {
+        let fits = |template: &str, forbidden: &[char]| {
             let mut names = names.iter();
-            names.all(|(place, name)| !template.contains(place) || !name.contains(marks))
+            names.all(|(placeholder, name)| {
+                !template.contains(placeholder) || !name.contains(forbidden)
+            })
         };
-        let is_filled = |template: &str, marks: &[char]| {
+        let is_filled = |template: &str, forbidden: &[char]| {
             let text = |name| granted.attribute(name);
-            attributes_in(template).all(|it| text(it).is_some_and(|text| !text.contains(marks)))
+            attributes_in(template).all(|it| text(it).is_some_and(|text| !text.contains(forbidden)))
         };
         let values = Placeholders {
             client: client.as_str(),
@@ -106,7 +108,7 @@ impl Clients {
     ///
     /// [`ReasonCode::TopicNameInvalid`] if the result is not a valid topic, and
     /// [`ReasonCode::NotAuthorized`] if it is under `$SYS/`.
-    pub(crate) fn name_topic<'t>(
+    pub(crate) fn effective_topic<'t>(
         &self,
         key: SessionKey,
         topic: TopicRef<'t>,

@@ -59,7 +59,7 @@ pub(crate) struct SessionExtras {
     replays: Option<Box<RetainedReplays>>,
     will: Option<Box<Will>>,
     /// The principal and ACL request of a delayed will, for rechecks if the ACL changes.
-    author: Option<Box<(OwnedPrincipal, AclRequest)>>,
+    will_principal: Option<Box<(OwnedPrincipal, AclRequest)>>,
     /// The connected client's identity, set on every connect.
     identity: Identity,
 }
@@ -171,14 +171,14 @@ impl Session {
     pub(crate) fn set_identity(&mut self, identity: Identity) {
         if self.extras.is_some() || !identity.is_empty() {
             self.extras.get_or_insert_default().identity = identity;
-            self.tidy_extras();
+            self.shrink_extras();
         }
     }
 
     /// Replaces the grant after re-authentication.
     pub(crate) fn set_grant(&mut self, grant: Granted) {
         self.extras.get_or_insert_default().identity.grant = grant;
-        self.tidy_extras();
+        self.shrink_extras();
     }
 
     pub(crate) fn will(&self) -> Option<&Will> {
@@ -195,20 +195,20 @@ impl Session {
 
     pub(crate) fn take_will(&mut self) -> Option<Box<Will>> {
         let extras = self.extras.as_mut()?;
-        extras.author = None;
+        extras.will_principal = None;
         let will = extras.will.take();
-        self.tidy_extras();
+        self.shrink_extras();
         will
     }
 
     /// The principal and ACL request of a delayed will, for rechecks if the ACL changes.
-    pub(crate) fn author(&self) -> Option<&(OwnedPrincipal, AclRequest)> {
-        self.extras.as_ref()?.author.as_deref()
+    pub(crate) fn will_principal(&self) -> Option<&(OwnedPrincipal, AclRequest)> {
+        self.extras.as_ref()?.will_principal.as_deref()
     }
 
     /// Stores the principal and ACL request of a will that is pending after a disconnect.
-    pub(crate) fn set_author(&mut self, asker: OwnedPrincipal, request: AclRequest) {
-        self.extras.get_or_insert_default().author = Some(Box::new((asker, request)));
+    pub(crate) fn set_will_principal(&mut self, principal: OwnedPrincipal, request: AclRequest) {
+        self.extras.get_or_insert_default().will_principal = Some(Box::new((principal, request)));
     }
 
     /// Retained messages on their way to new subscriptions.
@@ -226,7 +226,7 @@ impl Session {
     pub(crate) fn owes_retained(&self, id: SubscriptionId) -> bool {
         let extras = self.extras.as_ref();
         let replays = extras.and_then(|extras| extras.replays.as_ref());
-        replays.is_some_and(|replays| replays.owe(id))
+        replays.is_some_and(|replays| replays.has_pending(id))
     }
 
     /// Whether a retained replay is in progress.
@@ -239,12 +239,12 @@ impl Session {
     pub(crate) fn end_replays(&mut self) {
         if let Some(extras) = self.extras.as_mut() {
             extras.replays.take_if(|it| !it.has_readers);
-            self.tidy_extras();
+            self.shrink_extras();
         }
     }
 
     /// Frees the extras if they are empty.
-    fn tidy_extras(&mut self) {
+    fn shrink_extras(&mut self) {
         let is_empty = |extras: &SessionExtras| {
             extras.replays.is_none() && extras.will.is_none() && extras.identity.is_empty()
         };

@@ -82,7 +82,7 @@ impl Clients {
         let next = Message::as_ref(&reader.peek()?.message);
         let is_own = options.no_local && !reader.is_consumer && next.publisher == session.publisher;
         let is_wanted = !is_own && !next.expiry.is_past(now);
-        if is_wanted && self.is_early(connection, &next, now) {
+        if is_wanted && self.is_throttled(connection, &next, now) {
             return None;
         }
         let record = reader.pop()?;

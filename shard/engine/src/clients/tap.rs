@@ -167,7 +167,7 @@ impl Tap {
         state.runner.refusing_buffer(rules, &state.set, event, "")
     }
 
-    /// Runs the selected rules on a routed message, and raises `message.dropped` if nobody subscribes to it.
+    /// Runs the selected rules on a routed message, and raises `message.dropped` if it has no subscribers.
     pub(crate) fn run_selected(
         &mut self,
         (client, message): (&Client<'_>, &shard_rules::Message<'_>),

@@ -21,7 +21,7 @@ pub(crate) enum TimerId {
     /// Delayed publishes.
     Delayed,
     /// Disconnecting the clients of stopped listeners.
-    Dismiss,
+    ListenerDrain,
     /// Messages that wait for absent members of shared subscriptions.
     GroupBacklog,
     /// An internal publish whose dedup records could not be read.
@@ -58,7 +58,7 @@ impl TimerId {
             Self::Delayed => (2, 0),
             Self::Retained => (2, 1),
             Self::Stop => (2, 2),
-            Self::Dismiss => (2, 3),
+            Self::ListenerDrain => (2, 3),
             Self::Recheck => (2, 4),
             Self::Cluster => (2, 5),
             Self::Denials => (2, 6),
@@ -77,7 +77,7 @@ impl TimerId {
             (2, 0) => Self::Delayed,
             (2, 1) => Self::Retained,
             (2, 2) => Self::Stop,
-            (2, 3) => Self::Dismiss,
+            (2, 3) => Self::ListenerDrain,
             (2, 4) => Self::Recheck,
             (2, 5) => Self::Cluster,
             (2, 6) => Self::Denials,

@@ -84,7 +84,7 @@ impl Engine {
             }
             ControlInput::Rules(set) => self.change_rules(set, out),
             ControlInput::Streams(definitions) => self.declare_streams(&definitions, now, out),
-            ControlInput::Trace(wanted) => self.trace_handler().set_targets(wanted),
+            ControlInput::Trace(targets) => self.trace_handler().set_targets(targets),
             ControlInput::Report(id) => self.report(id, out),
         }
     }
@@ -133,22 +133,22 @@ impl Engine {
             let pending = connection.pending_mut();
             if is_packet {
                 pending.authorized = Some(Authorized { verdicts, until });
-            } else if let Some(inherited) = pending.inherited.as_mut() {
-                inherited.verdicts = Some(verdicts);
+            } else if let Some(resume_check) = pending.resume_check.as_mut() {
+                resume_check.verdicts = Some(verdicts);
             }
         }
         let wait = if is_packet {
             Wait::Authorized
         } else {
-            Wait::Inherited
+            Wait::ResumeCheck
         };
         self.clients.resume(key, wait, out);
     }
 
     fn congested(&self) -> u64 {
-        let patience = self.clients.settings.congestion_threshold;
+        let threshold = self.clients.settings.congestion_threshold;
         let congestion = self.clients.diagnostics.congestion();
-        congestion.count(patience, self.clients.now)
+        congestion.count(threshold, self.clients.now)
     }
 
     /// The current values of this shard's gauges.

@@ -22,7 +22,7 @@ pub(crate) use self::recheck::{Recheck, RecheckHandler};
 
 impl Clients {
     /// Evaluates the policy for a connected client. Also returns whether a rule matched.
-    fn judge(&self, key: SessionKey, action: &AclAction<'_>) -> (Permission, bool) {
+    fn evaluate(&self, key: SessionKey, action: &AclAction<'_>) -> (Permission, bool) {
         let session = self.sessions.get(key);
         let connection = session.and_then(|session| self.connections.get(session.connection?));
         let Some((session, connection)) = session.zip(connection) else {
@@ -34,11 +34,11 @@ impl Clients {
 
     /// Evaluates the policy for a connected client.
     fn permission(&self, key: SessionKey, action: &AclAction<'_>) -> Permission {
-        self.judge(key, action).0
+        self.evaluate(key, action).0
     }
 
     /// Converts an effective topic or filter to the form that ACL rules match against.
-    pub(super) fn visible<'t>(&self, key: SessionKey, named: &'t str) -> &'t str {
+    pub(super) fn acl_topic<'t>(&self, key: SessionKey, named: &'t str) -> &'t str {
         let (_, topic) = split_prefix(named);
         let session = self.sessions.get(key);
         let mount = session.map_or("", |session| session.mount());
@@ -78,14 +78,14 @@ impl AclHandler<'_> {
         out: &mut Outputs,
     ) -> (Authorization, DecisionCounts) {
         let action = AclAction::Publish {
-            topic: self.clients.visible(session, named.as_str()),
+            topic: self.clients.acl_topic(session, named.as_str()),
             qos: publish.qos,
             retain: publish.retain,
         };
-        let (permission, is_matched) = self.clients.judge(session, &action);
+        let (permission, is_matched) = self.clients.evaluate(session, &action);
         let checked = [(action, permission)];
         if self.tracer.is_some() {
-            self.trace_decisions(key, |it| it.asker(session), &checked);
+            self.trace_decisions(key, |it| it.principal(session), &checked);
         }
         let authorization = if permission == Permission::Allow {
             Authorization::ALL
@@ -117,18 +117,18 @@ impl AclHandler<'_> {
             })
             .collect();
         let actions = named.iter().map(|(named, qos)| AclAction::Subscribe {
-            filter: self.clients.visible(session, named),
+            filter: self.clients.acl_topic(session, named),
             qos: *qos,
         });
         let mut unmatched = 0;
-        let judge = |intent| {
-            let (permission, is_matched) = self.clients.judge(session, &intent);
+        let evaluate = |action| {
+            let (permission, is_matched) = self.clients.evaluate(session, &action);
             unmatched += u64::from(!is_matched);
-            (intent, permission)
+            (action, permission)
         };
-        let checked: Vec<_> = actions.map(judge).collect();
+        let checked: Vec<_> = actions.map(evaluate).collect();
         if self.tracer.is_some() {
-            self.trace_decisions(key, |it| it.asker(session), &checked);
+            self.trace_decisions(key, |it| it.principal(session), &checked);
         }
         let authorization = self.authorize_actions(key, session, &checked, out);
         let counts = self.decision_counts(key, session, &checked, &authorization, unmatched);
@@ -161,7 +161,10 @@ impl AclHandler<'_> {
             qos: will.qos,
             retain: will.retain,
         };
-        let Some(who) = self.clients.newcomer(key, connect, client, granted) else {
+        let Some(who) = self
+            .clients
+            .connecting_principal(key, connect, client, granted)
+        else {
             return Authorization::Disconnect;
         };
         let permission = self.clients.authorizer.policy().permit(&who, &action);
@@ -188,7 +191,7 @@ impl AclHandler<'_> {
         checked: &[(AclAction<'_>, Permission)],
         out: &mut Outputs,
     ) -> Authorization {
-        let principal = |clients: &Clients| clients.asker(session);
+        let principal = |clients: &Clients| clients.principal(session);
         self.resolve_authorization(key, principal, checked, DeniedAction::Request, out)
     }
 
@@ -280,21 +283,24 @@ impl AclHandler<'_> {
         let (decisions, now) = (self.clients.authorizer.cache_mut(), self.clients.now);
         let cache_key = (key, connection.peer);
         let mut permissions: Vec<_> = checked.iter().map(|(_, permission)| *permission).collect();
-        let mut open = Vec::new();
+        let mut undecided = Vec::new();
         for ((action, _), permission) in checked.iter().zip(&mut permissions) {
             if *permission == Permission::Undecided {
                 match decisions.find(cache_key, action, now) {
                     Some(known) => *permission = known,
-                    None => open.push((action, permission)),
+                    None => undecided.push((action, permission)),
                 }
             }
         }
-        let answers = connection.pending.as_mut().filter(|_| has_valid_reply);
-        let answers = answers.and_then(|it| it.authorized.take());
+        let reply = connection.pending.as_mut().filter(|_| has_valid_reply);
+        let reply = reply.and_then(|it| it.authorized.take());
         // Discard a reply to a replaced policy, which may have deferred different actions.
-        let answers = answers.filter(|answers| answers.verdicts.len() == open.len());
-        let Some(answers) = answers else {
-            let requests: Vec<_> = open.iter().map(|(action, _)| action.to_request()).collect();
+        let reply = reply.filter(|reply| reply.verdicts.len() == undecided.len());
+        let Some(reply) = reply else {
+            let requests: Vec<_> = undecided
+                .iter()
+                .map(|(action, _)| action.to_request())
+                .collect();
             let is_settled = requests.is_empty() || permissions.contains(&Permission::Disconnect);
             return Some(if is_settled {
                 Ok(permissions)
@@ -302,23 +308,23 @@ impl AclHandler<'_> {
                 Err(requests)
             });
         };
-        for ((action, permission), verdict) in open.into_iter().zip(&answers.verdicts) {
+        for ((action, permission), verdict) in undecided.into_iter().zip(&reply.verdicts) {
             *permission = *verdict;
-            decisions.note(cache_key, action, *verdict, answers.until, now);
+            decisions.note(cache_key, action, *verdict, reply.until, now);
         }
         // Keep the reply: the packet may be parked for another reason and retried.
-        connection.pending_mut().authorized = Some(answers);
+        connection.pending_mut().authorized = Some(reply);
         Some(Ok(permissions))
     }
 
     fn request_authorization(
         &mut self,
         key: ConnectionKey,
-        asker: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
-        wishes: Vec<AclRequest>,
+        principal: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
+        requests: Vec<AclRequest>,
         out: &mut Outputs,
     ) -> Authorization {
-        let Some(asker) = asker(&*self.clients) else {
+        let Some(principal) = principal(&*self.clients) else {
             return Authorization::Disconnect;
         };
         self.clients.park(key, Wait::Authorized);
@@ -329,8 +335,8 @@ impl AclHandler<'_> {
         self.clients.counters.client_authorize += 1;
         out.control(ControlOutput::Authorize {
             connection: key,
-            principal: asker,
-            requests: wishes,
+            principal,
+            requests,
             trigger: AclTrigger::Packet,
         });
         Authorization::Deferred
@@ -359,8 +365,8 @@ impl AclHandler<'_> {
         let undecided = undecided.filter(|(_, permission)| *permission == Permission::Undecided);
         let undecided = undecided.count() as u64;
         let pending = self.clients.pending(key);
-        let answers = pending.and_then(|it| it.authorized.as_ref());
-        let asked = answers.map_or(0, |answers| answers.verdicts.len() as u64);
+        let reply = pending.and_then(|it| it.authorized.as_ref());
+        let asked = reply.map_or(0, |reply| reply.verdicts.len() as u64);
         let asked = asked.min(undecided);
         let grant = self.clients.sessions.get(session).and_then(|it| it.grant());
         let is_superuser = grant.is_some_and(|grant| grant.superuser);

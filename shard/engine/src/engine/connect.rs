@@ -48,7 +48,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let transport_info = self.note_version(key, connect);
+        let transport_info = self.record_version(key, connect);
         if let Err(reason) = self.check_listener(key, connect.version) {
             return self.refuse_connect(key, reason, None, now, out);
         }
@@ -58,15 +58,15 @@ impl Engine {
             &transport_info.map_or(connect, |transport_info| transport_info.apply(&connect));
         let settings = self.clients.settings.clone();
         let mqtt = settings.zone(self.clients.zone_at(key));
-        let terms = match negotiate(connect, &mqtt.connect) {
-            Ok(terms) => terms,
+        let negotiated = match negotiate(connect, &mqtt.connect) {
+            Ok(negotiated) => negotiated,
             Err(reason) => {
                 let client = ClientId::new(connect.client_id);
                 return self.refuse_client(key, (connect, &client), reason, now, out);
             }
         };
-        let mut client = self.client_id(key, transport_info, &terms);
-        if let Some(step) = self.relocate(key, &client, (connect, &terms), out) {
+        let mut client = self.client_id(key, transport_info, &negotiated);
+        if let Some(step) = self.relocate(key, &client, (connect, &negotiated), out) {
             return step;
         }
         if let Err((will, reason)) = self.check_will(connect) {
@@ -91,7 +91,7 @@ impl Engine {
             };
         let renamed = granted.clone();
         let connect = &renamed.apply(connect);
-        if let Some(reason) = self.deny_reason(key, connect, &terms, (&client, &granted)) {
+        if let Some(reason) = self.deny_reason(key, connect, &negotiated, (&client, &granted)) {
             return self.reject(key, connect, (&client, &granted), reason, now, out);
         }
         if self.cluster.is_replicated()
@@ -103,7 +103,7 @@ impl Engine {
         let user = connect.username.filter(|_| granted.is_user);
         self.clients
             .record_takeover(key, client.as_str(), user, now);
-        let old = match self.take_over(client.as_str(), terms.clean_start, now, out) {
+        let old = match self.take_over(client.as_str(), negotiated.clean_start, now, out) {
             None => None,
             Some(old) => match self.reopen(key, connect, (&client, &granted), old, now, out) {
                 Ok(resumed) => Some(resumed),
@@ -123,13 +123,13 @@ impl Engine {
             old,
             before,
         };
-        self.accept_connect(key, connect, &terms, accepted, now, out);
+        self.accept_connect(key, connect, &negotiated, accepted, now, out);
         Step::Done
     }
 
     /// Records the version and maximum packet size needed to encode a refusal. Returns the
     /// transport info.
-    fn note_version(
+    fn record_version(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
@@ -146,16 +146,17 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
         (client, granted): (&ClientId, &Granted),
     ) -> Option<ReasonCode> {
         if self.clients.lacks_memory_for(client) {
             return Some(ReasonCode::ServerBusy);
         }
-        let late = self.unavailable_reason(terms);
+        let late = self.unavailable_reason(negotiated);
         late.or_else(|| {
-            let takes_all = terms.packet_bytes_max == u32::MAX;
-            let fits = takes_all || self.connack_fits(key, connect, terms, granted.own_id(client));
+            let is_unlimited = negotiated.packet_bytes_max == u32::MAX;
+            let fits =
+                is_unlimited || self.connack_fits(key, connect, negotiated, granted.own_id(client));
             (!fits).then_some(ReasonCode::PacketTooLarge)
         })
     }
@@ -165,7 +166,7 @@ impl Engine {
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
         client: &str,
     ) -> bool {
         let pending = self.clients.pending(key);
@@ -175,20 +176,20 @@ impl Engine {
         let connack = Packet::Connack(Connack {
             session_present: false,
             reason: ReasonCode::Success,
-            properties: success_properties(connect, terms, client, answer, limits),
+            properties: success_properties(connect, negotiated, client, answer, limits),
         });
-        let limit = terms.packet_bytes_max;
+        let limit = negotiated.packet_bytes_max;
         let encoded = connack.encode_within(connect.version, limit, &mut Vec::new());
         encoded.is_ok()
     }
 
     /// The reason to refuse a client during shutdown or store overload.
-    fn unavailable_reason(&self, terms: &Negotiated<'_>) -> Option<ReasonCode> {
+    fn unavailable_reason(&self, negotiated: &Negotiated<'_>) -> Option<ReasonCode> {
         if matches!(self.stopping, Stopping::Over | Stopping::Confirming(_)) {
             // The connection was being handed over while the shutdown closed the others.
             return Some(ReasonCode::ServerUnavailable);
         }
-        let is_stored = terms.session_expiry.outlives_connection();
+        let is_stored = negotiated.session_expiry.outlives_connection();
         (is_stored && self.clients.store.journal().is_overfull()).then_some(ReasonCode::ServerBusy)
     }
 
@@ -207,12 +208,12 @@ impl Engine {
         if !versions.contains(&version) {
             return Err(ReasonCode::UnsupportedProtocolVersion);
         }
-        if listeners.is_dismissed(connection.listener) {
+        if listeners.is_draining(connection.listener) {
             return Err(ReasonCode::ServerUnavailable);
         }
-        let elsewhere = self.clients.cluster.evacuation();
-        let elsewhere = elsewhere.filter(|_| !self.cluster.is_tunneled(key));
-        elsewhere.map_or(Ok(()), |elsewhere| Err(elsewhere.reason))
+        let evacuation = self.clients.cluster.evacuation();
+        let evacuation = evacuation.filter(|_| !self.cluster.is_tunneled(key));
+        evacuation.map_or(Ok(()), |evacuation| Err(evacuation.reason))
     }
 
     /// Validates the will topic, independently of the client's permissions.
@@ -285,7 +286,7 @@ impl Engine {
             .raise_connack(key, (connect, client.as_str()), reason);
         let cause = (Cause::ConnectRefused, Some(reason));
         let limit = self.clients.pending(key).and_then(|it| it.limit);
-        let limit = limit.or(limit::behind(reason));
+        let limit = limit.or(limit::of_reason_code(reason));
         let limit = limit.or(limit::of_authentication(reason));
         let diagnostics = self.clients.diagnostics.recent_mut();
         diagnostics.note_with_limit(client.as_str(), cause, limit, None, now);
@@ -316,14 +317,16 @@ impl Engine {
         ) {
             counters.packets_connack_auth_error += 1;
         }
-        let elsewhere = self.clients.cluster.evacuation();
+        let evacuation = self.clients.cluster.evacuation();
         let after = self.retry_after(reason);
-        let advice = after.as_deref().map(|after| [(RETRY_AFTER, after)]);
-        let advice = advice.as_ref().map(|advice| UserProperties::new(advice));
+        let retry_after = after.as_deref().map(|after| [(RETRY_AFTER, after)]);
+        let retry_after = retry_after
+            .as_ref()
+            .map(|retry_after| UserProperties::new(retry_after));
         let properties = ConnackProperties {
             reason_string: why,
-            user_properties: advice.unwrap_or_default(),
-            server_reference: reference(elsewhere.as_deref(), reason),
+            user_properties: retry_after.unwrap_or_default(),
+            server_reference: reference(evacuation.as_deref(), reason),
             ..ConnackProperties::default()
         };
         let connack = Connack {
@@ -345,11 +348,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let told = match version {
+        let has_reason_code = match version {
             Some(Version::V5) => true,
             Some(Version::V31 | Version::V311) | None => error.v3_return_code().is_some(),
         };
-        if !told {
+        if !has_reason_code {
             return self.close(key, now, out);
         }
         if let Some(connection) = self.clients.connections.get_mut(key) {
@@ -374,7 +377,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<(SessionKey, Vec<SubscriptionId>), Step> {
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.pending_mut().returns_to = Some(session);
+            connection.pending_mut().resumed_session = Some(session);
         }
         let denied = match self
             .resume_handler()

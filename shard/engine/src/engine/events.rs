@@ -34,11 +34,11 @@ impl EventHandler<'_> {
     /// Whether rules want an event, and whether it goes below `$SYS`; `None` if neither is so.
     #[inline]
     fn event_targets(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
-        let audience = (
+        let targets = (
             self.clients.rules.wants(kind),
             is_enabled && self.has_system_subscribers(),
         );
-        (audience.0 || audience.1).then_some(audience)
+        (targets.0 || targets.1).then_some(targets)
     }
 
     pub(super) fn notify_connected(
@@ -125,7 +125,7 @@ impl EventHandler<'_> {
             return;
         };
         let view = EventClient::new(session, Some(connection));
-        let mut fields = who(&clients.event_connection(&view.client(), connection));
+        let mut fields = client_fields(&clients.event_connection(&view.client(), connection));
         let port = SocketAddr::from(connection.peer).port();
         let _ = write!(fields, ",\"port\":{port},\"before\":\"{before}\"");
         self.notify(key, Some(("moved", fields)));
@@ -139,7 +139,7 @@ impl EventHandler<'_> {
         properties: &[(&str, &str)],
     ) {
         let is_enabled = self.clients.settings.events.subscribed;
-        if let Some(audience) = self.event_targets(EventKind::Subscribed, is_enabled) {
+        if let Some(targets) = self.event_targets(EventKind::Subscribed, is_enabled) {
             let properties = SubscribeProperties {
                 subscription_id: subscription.identifier.map(Into::into),
                 user_properties: UserProperties::new(properties),
@@ -150,7 +150,7 @@ impl EventHandler<'_> {
                 qos: subscription.qos,
                 properties: Some(&properties),
             };
-            self.notify_session(key, event, audience);
+            self.notify_session(key, event, targets);
         }
     }
 
@@ -161,7 +161,7 @@ impl EventHandler<'_> {
         (topic, properties): (FilterTarget<'_>, UserProperties<'_>),
     ) {
         let is_enabled = self.clients.settings.events.unsubscribed;
-        if let Some(audience) = self.event_targets(EventKind::Unsubscribed, is_enabled) {
+        if let Some(targets) = self.event_targets(EventKind::Unsubscribed, is_enabled) {
             let qos = self.router.subscription(id, key).unwrap_or_default().qos;
             let event = Event::Unsubscribed {
                 client: &Client::default(),
@@ -169,7 +169,7 @@ impl EventHandler<'_> {
                 qos,
                 properties,
             };
-            self.notify_session(key, event, audience);
+            self.notify_session(key, event, targets);
         }
     }
 
@@ -263,7 +263,7 @@ fn notice(event: &Event<'_>, now_s: u64) -> Option<Notice> {
                 session_expiry_s,
                 ..
             } = connection;
-            let mut fields = who(connection);
+            let mut fields = client_fields(connection);
             let _ = write!(
                 fields,
                 ",\"keepalive\":{keep_alive_s},\"clean_start\":{clean_start},\
@@ -277,7 +277,7 @@ fn notice(event: &Event<'_>, now_s: u64) -> Option<Notice> {
         Event::Disconnected {
             connection, reason, ..
         } => {
-            let fields = who(connection);
+            let fields = client_fields(connection);
             (
                 "disconnected",
                 format!("{fields},\"reason\":\"{reason}\",\"disconnected_at\":{now_s}"),
@@ -292,7 +292,7 @@ fn notice(event: &Event<'_>, now_s: u64) -> Option<Notice> {
     })
 }
 
-fn who(connection: &shard_rules::Connection<'_>) -> String {
+fn client_fields(connection: &shard_rules::Connection<'_>) -> String {
     let mut fields = String::from("\"username\":");
     push_json(&mut fields, connection.client.username.unwrap_or(""));
     if let Some(peer) = connection.client.peer {
@@ -346,8 +346,8 @@ pub(crate) fn text_as_indexed(target: FilterTarget<'_>, subscription: &Subscript
 /// Appends the field with a client's attributes.
 fn push_attributes(fields: &mut String, attributes: &[(&str, &str)]) {
     fields.push_str(",\"client_attrs\":{");
-    for (place, (name, text)) in attributes.iter().enumerate() {
-        if place > 0 {
+    for (position, (name, text)) in attributes.iter().enumerate() {
+        if position > 0 {
             fields.push(',');
         }
         push_json(fields, name);

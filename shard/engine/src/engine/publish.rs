@@ -162,7 +162,7 @@ impl Engine {
         let named = checked.and_then(|()| {
             let named = self
                 .clients
-                .name_topic(session, topic, RewriteAction::Publish);
+                .effective_topic(session, topic, RewriteAction::Publish);
             named.map_err(Fault::Refuse)
         });
         match named {

@@ -30,8 +30,8 @@ impl Engine {
         };
         match (self.rings.requests_mut().take(id), answer) {
             (Request::Claim(key, place), RingReply::Claimed(_, claimed)) => {
-                self.claim_answered(key, place, claimed, out);
-                self.subscribe_answered(key, now, out);
+                self.handle_claim_reply(key, place, claimed, out);
+                self.handle_subscribe_reply(key, now, out);
             }
             (
                 request @ (Request::Interest(_) | Request::Ignored | Request::Stream),
@@ -72,7 +72,7 @@ impl Engine {
     /// Completes a request that only waits for a confirmation.
     pub(super) fn complete_request(&mut self, request: Request, now: Instant, out: &mut Outputs) {
         match request {
-            Request::Interest(key) => self.subscribe_answered(key, now, out),
+            Request::Interest(key) => self.handle_subscribe_reply(key, now, out),
             Request::Ignored => {}
             Request::Stream => self.confirm_stream_filter(),
             Request::Claim(..)

@@ -19,7 +19,7 @@ use store_model::StreamStart;
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
-use self::options::{start_property, wait_property, wanted};
+use self::options::{start_property, subscription_options, wait_property};
 use super::Engine;
 use super::receive::Step;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
@@ -119,17 +119,17 @@ impl Engine {
             .and_then(NonZeroU32::new);
         let start = start_property(subscribe);
         let mut items = Vec::with_capacity(verdicts.len().max(1));
-        for (place, mut request) in subscribe.requests.iter().enumerate() {
+        for (position, mut request) in subscribe.requests.iter().enumerate() {
             if is_bridge {
                 // A bridge relies on getting no echo, and passes RETAIN on.
                 request.no_local = !shared(&request);
                 request.retain_as_published = true;
             }
-            let asked = Requested {
+            let requested = Requested {
                 text: request.filter,
-                subscription: wanted(&request, identifier),
+                subscription: subscription_options(&request, identifier),
             };
-            let verdict = verdicts.get(place).copied().unwrap_or(Ok(()));
+            let verdict = verdicts.get(position).copied().unwrap_or(Ok(()));
             let hooks = |()| {
                 self.clients
                     .hook_subscribe(session, request.filter, request.qos)
@@ -139,9 +139,9 @@ impl Engine {
                 let filter = Some(request.filter);
                 self.clients.note(session, Cause::SubscribeDenied, filter);
             }
-            let item = self.check_subscription(session, &asked, verdict, start);
+            let item = self.check_subscription(session, &requested, verdict, start);
             if item.code.is_error() {
-                self.note_refused_filter(session, &item);
+                self.record_refused_filter(session, &item);
             }
             items.push(item);
         }
@@ -158,12 +158,13 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
-        asked: &[Requested<'_>],
+        requested: &[Requested<'_>],
         now: Instant,
         out: &mut Outputs,
     ) {
-        let items = asked.iter();
-        let items = items.map(|asked| self.check_subscription(session, asked, Ok(()), None));
+        let items = requested.iter();
+        let items =
+            items.map(|requested| self.check_subscription(session, requested, Ok(()), None));
         let items = items.collect();
         self.start_subscribing(key, session, None, items, now, out);
     }
@@ -173,15 +174,15 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
-        asked: &Requested<'_>,
+        requested: &Requested<'_>,
         now: Instant,
         out: &mut Outputs,
     ) -> ReasonCode {
-        let item = self.check_subscription(session, asked, Ok(()), None);
+        let item = self.check_subscription(session, requested, Ok(()), None);
         let (text, code) = (item.text.clone(), item.code);
         self.start_subscribing(key, session, None, vec![item], now, out);
         let index = SessionIndex(session.index());
-        let is_there = |target| {
+        let exists = |target| {
             let id = self.router.index().find(target);
             id.is_some_and(|id| self.router.index().subscription(id, index).is_some())
         };
@@ -189,20 +190,20 @@ impl Engine {
             // An exclusive claim may still be pending on another shard.
             Ok(FilterTarget::Exclusive(_)) | Err(_) => code,
             Ok(_) if code.is_error() => code,
-            Ok(target) if is_there(target) => code,
+            Ok(target) if exists(target) => code,
             Ok(_) => ReasonCode::QuotaExceeded,
         }
     }
 
     /// Names the limit, if one refused the filter.
     #[cold]
-    fn note_refused_filter(&mut self, session: SessionKey, item: &Item) {
+    fn record_refused_filter(&mut self, session: SessionKey, item: &Item) {
         let mqtt = &self.clients.settings.mqtt;
         let is_too_long = item.code == ReasonCode::TopicFilterInvalid
             && FilterTarget::parse(&item.text)
                 .is_ok_and(|it| !is_within_limits(it.filter().as_str(), mqtt));
         let limit = is_too_long.then_some(limit::TOPIC);
-        if let Some(limit) = limit.or(limit::behind(item.code)) {
+        if let Some(limit) = limit.or(limit::of_reason_code(item.code)) {
             self.clients.note_limit(session, limit, Some(&item.text));
         }
     }
@@ -220,18 +221,22 @@ impl Engine {
     fn check_subscription(
         &self,
         session: SessionKey,
-        asked: &Requested<'_>,
+        requested: &Requested<'_>,
         verdict: Result<(), ReasonCode>,
         start: Option<&str>,
     ) -> Item {
         let text = self
             .clients
-            .name(session, asked.text, RewriteAction::Subscribe);
-        let mut subscription = asked.subscription;
+            .name(session, requested.text, RewriteAction::Subscribe);
+        let mut subscription = requested.subscription;
         let qos_max = self.clients.mqtt_of(session).connect.qos_max;
         subscription.qos = subscription.qos.min(qos_max);
         let wall = self.info.clock.at(self.clients.now);
-        let start = self.clients.streams.catalog.start(asked.text, start, wall);
+        let start = self
+            .clients
+            .streams
+            .catalog
+            .start(requested.text, start, wall);
         let checked = verdict
             .and(start.ok_or(ReasonCode::TopicFilterInvalid))
             .and_then(|_| self.check_target(session, &text));
@@ -325,28 +330,28 @@ impl Engine {
         let (start, count) = (progress.started, progress.items.len());
         let end = count.min(start + FILTERS_PER_TURN_MAX);
         progress.started = end;
-        for place in start..end {
-            self.start_item(key, place, out);
+        for position in start..end {
+            self.start_item(key, position, out);
         }
         if end < count {
             let next = now + Duration::from_nanos(1);
             self.clients.schedule(next, TimerId::Subscribe(key));
         } else {
             // Release the initial count, which prevented completion before all requests were sent.
-            self.subscribe_answered(key, now, out);
+            self.handle_subscribe_reply(key, now, out);
         }
     }
 
-    fn start_item(&mut self, key: SubscribeKey, place: usize, out: &mut Outputs) {
+    fn start_item(&mut self, key: SubscribeKey, position: usize, out: &mut Outputs) {
         let Some(progress) = self.subscribing.get(key) else {
             return;
         };
-        let (session, item) = (progress.session, &progress.items[place]);
+        let (session, item) = (progress.session, &progress.items[position]);
         if item.code.is_error() {
             return;
         }
         if !item.subscription.exclusive {
-            self.register_subscription(key, place, out);
+            self.register_subscription(key, position, out);
             return;
         }
         let FilterTarget::Exclusive(filter) = target(&item.text) else {
@@ -359,10 +364,10 @@ impl Engine {
         );
         if owner == self.info.shard {
             let claimed = self.interest_handler().claim(&filter, owner, index);
-            self.claim_answered(key, place, claimed, out);
+            self.handle_claim_reply(key, position, claimed, out);
         } else {
-            self.await_answer(key);
-            let id = self.rings.register(Request::Claim(key, place));
+            self.expect_reply(key);
+            let id = self.rings.register(Request::Claim(key, position));
             let request = RingMessage::ExclusiveClaim(id, Box::new(filter), index);
             self.rings.push(owner, request, out);
         }

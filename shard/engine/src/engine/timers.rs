@@ -28,9 +28,9 @@ impl Engine {
             match timer {
                 TimerId::Cluster => self.tick_cluster(now, out),
                 TimerId::Connection(key) => self.connection_timer(key, now, out),
-                TimerId::Denials => self.clients.report_omitted(out),
+                TimerId::Denials => self.clients.report_suppressed(out),
                 TimerId::Delayed => self.publish_delayed(now),
-                TimerId::Dismiss => self.continue_listener_drain(now, out),
+                TimerId::ListenerDrain => self.continue_listener_drain(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
                 TimerId::Internal(key) => self.stored_publisher().read_dedup_records(key),
                 TimerId::InternalRetry(key) => self.internal.make_ready(key),
@@ -58,7 +58,7 @@ impl Engine {
         wheel.into_iter().chain(self.interest_scan_due()).min()
     }
 
-    /// The driver did not run for `length`, until `now`. Clients could not be heard meanwhile, so no
+    /// The driver did not run for `length`, until `now`. No client was read meanwhile, so no
     /// connection times out for as long again, at most [`PAUSE_GRACE_MAX`].
     pub fn paused(&mut self, length: Duration, now: Instant) {
         self.grace_until = self.grace_until.max(now + length.min(PAUSE_GRACE_MAX));
@@ -124,7 +124,7 @@ impl Engine {
             Some((_, Overdue::Grant)) => {
                 self.clients.counters.client_grant_expired += 1;
                 let session = self.clients.session_of(key).map(|(session, _)| session);
-                let principal = |clients: &Clients| clients.asker(session?);
+                let principal = |clients: &Clients| clients.principal(session?);
                 let why = (DenyReason::Expiry, ReasonCode::MaximumConnectTime);
                 self.clients
                     .report_denial(principal, DeniedAction::Stay, why, out);
@@ -248,9 +248,9 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
-        let given_up = session.inbound.expire(&limits, now) as u64;
-        self.clients.counters.messages_dropped_await_pubrel_timeout += given_up;
-        if given_up > 0 {
+        let expired = session.inbound.expire(&limits, now) as u64;
+        self.clients.counters.messages_dropped_await_pubrel_timeout += expired;
+        if expired > 0 {
             self.clients.close_expired_exchanges(key);
         }
     }

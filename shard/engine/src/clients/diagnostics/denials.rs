@@ -38,7 +38,7 @@ impl Clients {
         out: &mut Outputs,
     ) {
         self.now = now;
-        let asker = |clients: &Self| {
+        let principal = |clients: &Self| {
             let settings = clients.listeners.of(listener);
             Some(OwnedPrincipal {
                 client: ClientId::new(""),
@@ -51,11 +51,11 @@ impl Clients {
             })
         };
         let why = (DenyReason::Listener, reason);
-        self.report_denial(asker, DeniedAction::Connect, why, out);
+        self.report_denial(principal, DeniedAction::Connect, why, out);
     }
 
     /// The principal of a connected client, for the control plane.
-    pub(crate) fn asker(&self, key: SessionKey) -> Option<OwnedPrincipal> {
+    pub(crate) fn principal(&self, key: SessionKey) -> Option<OwnedPrincipal> {
         let session = self.sessions.get(key)?;
         let connection = self.connections.get(session.connection?)?;
         let who = session.who(connection, &self.listeners);
@@ -70,7 +70,7 @@ impl Clients {
         connect: &Connect<'_>,
         (client, granted): (&ClientId, &Granted),
     ) -> Option<OwnedPrincipal> {
-        let who = self.newcomer(key, connect, client, granted)?;
+        let who = self.connecting_principal(key, connect, client, granted)?;
         let peer = self.connections.get(key)?.peer.into();
         let grant = granted.more.as_ref();
         Some(OwnedPrincipal::new(client, &who, peer, grant))
@@ -85,15 +85,15 @@ impl Clients {
         reason: ReasonCode,
         out: &mut Outputs,
     ) {
-        let asker = |clients: &Self| clients.asker(key);
-        self.report_denial(asker, act, (DenyReason::Access, reason), out);
+        let principal = |clients: &Self| clients.principal(key);
+        self.report_denial(principal, act, (DenyReason::Access, reason), out);
     }
 
     /// Reports a denial. The principal is built only if the rate limit allows the report.
     #[cold]
     pub(crate) fn report_denial(
         &mut self,
-        asker: impl FnOnce(&Self) -> Option<OwnedPrincipal>,
+        principal: impl FnOnce(&Self) -> Option<OwnedPrincipal>,
         act: DeniedAction,
         (deny_reason, reason): (DenyReason, ReasonCode),
         out: &mut Outputs,
@@ -113,8 +113,8 @@ impl Clients {
             denials.suppressed += 1;
             return;
         }
-        let denial = asker(self).map(|asker| Denial {
-            principal: asker,
+        let denial = principal(self).map(|principal| Denial {
+            principal,
             action: act,
             deny_reason,
             reason,
@@ -142,7 +142,7 @@ impl Clients {
         if is_about_topic(reason) {
             let act = DeniedAction::Request(action.to_request());
             let why = (DenyReason::Topic, reason);
-            self.report_denial(|clients| clients.asker(key), act, why, out);
+            self.report_denial(|clients| clients.principal(key), act, why, out);
         }
     }
 
@@ -150,7 +150,7 @@ impl Clients {
     #[cold]
     pub(crate) fn deny_will(
         &mut self,
-        asker: impl FnOnce(&Self) -> Option<OwnedPrincipal>,
+        principal: impl FnOnce(&Self) -> Option<OwnedPrincipal>,
         will: &Will<'_>,
         reason: ReasonCode,
         out: &mut Outputs,
@@ -163,12 +163,12 @@ impl Clients {
         if is_about_topic(reason) {
             let act = DeniedAction::Will(action.to_request());
             let why = (DenyReason::Topic, reason);
-            self.report_denial(asker, act, why, out);
+            self.report_denial(principal, act, why, out);
         }
     }
 
     /// Reports the number of denials that the rate limit suppressed.
-    pub(crate) fn report_omitted(&mut self, out: &mut Outputs) {
+    pub(crate) fn report_suppressed(&mut self, out: &mut Outputs) {
         let suppressed = core::mem::take(&mut self.diagnostics.denials.suppressed);
         if suppressed > 0 {
             out.control(ControlOutput::DeniedMore(suppressed));

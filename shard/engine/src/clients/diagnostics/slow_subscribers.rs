@@ -61,18 +61,18 @@ impl SlowSubscribers {
         let topic = &topic[..topic.floor_char_boundary(DIAGNOSTIC_TOPIC_BYTES_MAX)];
         let is_same = |row: &Row| row.client == *client && *row.topic == *topic;
         let same = self.rows.iter().position(is_same);
-        let quickest = |rows: &[Row]| {
+        let fastest = |rows: &[Row]| {
             let rows = rows.iter().enumerate();
             rows.min_by_key(|(_, row)| row.latency)
-                .map(|(place, _)| place)
+                .map(|(position, _)| position)
         };
-        let place = same.or_else(|| {
+        let position = same.or_else(|| {
             let is_full = self.rows.len() >= rows_max;
-            quickest(&self.rows).filter(|_| is_full)
+            fastest(&self.rows).filter(|_| is_full)
         });
-        if place.is_none_or(|place| self.rows[place].latency <= latency) {
-            if let Some(place) = place {
-                self.rows.swap_remove(place);
+        if position.is_none_or(|position| self.rows[position].latency <= latency) {
+            if let Some(position) = position {
+                self.rows.swap_remove(position);
             }
             self.rows.push(Row {
                 client: client.clone(),
@@ -170,7 +170,7 @@ impl Clients {
 
     /// Calls `send` and records the delivery latency. Records nothing if the message is too large
     /// or still waits for the disk.
-    pub(crate) fn send_waited(
+    pub(crate) fn send_timed(
         &mut self,
         connection: ConnectionKey,
         received_at: Instant,
@@ -188,8 +188,8 @@ impl Clients {
 
     /// A message's latency, excluding the time that the client was offline.
     fn waited(&self, connection: ConnectionKey, received_at: Instant, now: Instant) -> Duration {
-        let came = self.connections.get(connection).map(|it| it.accepted_at);
-        now.since(came.map_or(now, |came| came.max(received_at)))
+        let connected_at = self.connections.get(connection).map(|it| it.accepted_at);
+        now.since(connected_at.map_or(now, |connected_at| connected_at.max(received_at)))
     }
 }
 

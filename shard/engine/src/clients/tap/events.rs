@@ -313,13 +313,13 @@ impl Clients {
         }
     }
 
-    /// Raises the authorization event for the topic or filter at index `place`, unless the decision
+    /// Raises the authorization event for the topic or filter at index `position`, unless the decision
     /// is pending.
     #[inline]
     pub(crate) fn raise_authorization(
         &mut self,
         key: SessionKey,
-        (action, topic, place): (&str, &str, usize),
+        (action, topic, position): (&str, &str, usize),
         (rights, decision_counts): (&Authorization, DecisionCounts),
     ) {
         if self.rules.wants(EventKind::Authorization)
@@ -328,7 +328,7 @@ impl Clients {
             let is_allowed = match rights {
                 Authorization::Deferred => return,
                 Authorization::Disconnect => false,
-                Authorization::Known(verdicts) => verdicts.get(place).is_none_or(Result::is_ok),
+                Authorization::Known(verdicts) => verdicts.get(position).is_none_or(Result::is_ok),
             };
             let view = EventClient::of_session(session, &self.connections);
             let event = Event::Authorization {
@@ -353,8 +353,8 @@ impl Clients {
         if !self.rules.is_active() {
             return;
         }
-        for (place, request) in subscribe.requests.iter().enumerate() {
-            self.raise_authorization(key, ("subscribe", request.filter, place), rights);
+        for (position, request) in subscribe.requests.iter().enumerate() {
+            self.raise_authorization(key, ("subscribe", request.filter, position), rights);
         }
         let properties = subscribe.properties.user_properties.iter();
         let properties: OwnedProperties = properties

@@ -258,7 +258,7 @@ impl Clients {
         let Some(connection) = self.connections.get(key) else {
             return;
         };
-        if self.pending(key).is_some_and(Pending::has_answers) {
+        if self.pending(key).is_some_and(Pending::has_replies) {
             return;
         }
         let client = Client {

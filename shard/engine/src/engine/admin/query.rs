@@ -23,7 +23,8 @@ use crate::engine::Engine;
 use crate::engine::publish::Delayed;
 use crate::engine::subscribe::{Requested, RetainedStore};
 use crate::interface::{
-    AdminQuery, AdminReply, ControlRequestId, DelayedId, ListPage, Outputs, PageRequest,
+    AdminQuery, AdminReply, AdminSubscription, ControlRequestId, DelayedId, ListPage, Outputs,
+    PageRequest,
 };
 use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 use crate::persistence::Reader;
@@ -31,8 +32,8 @@ use crate::routing::Router;
 use crate::settings::{RewriteAction, ShardInfo};
 
 /// A page of a list that is being collected.
-struct Search<T> {
-    part: ListPage<T>,
+struct PageBuilder<T> {
+    page: ListPage<T>,
     skip: u32,
     rows_max: usize,
     /// Work units spent, bounded by [`ADMIN_WORK_MAX`].
@@ -40,36 +41,36 @@ struct Search<T> {
 }
 
 /// Cost of visiting a session in a sequential scan.
-const NEAR: usize = 1;
+const SCAN_COST: usize = 1;
 
 /// Cost of visiting a session and following its pointers.
-const FAR: usize = 2;
+const LOOKUP_COST: usize = 2;
 
-impl<T> Search<T> {
-    fn new<F>(wanted: &PageRequest<F>) -> Self {
+impl<T> PageBuilder<T> {
+    fn new<F>(request: &PageRequest<F>) -> Self {
         Self {
-            part: ListPage {
+            page: ListPage {
                 rows: Vec::new(),
                 skipped: 0,
                 next: None,
             },
-            skip: wanted.skip,
-            rows_max: wanted.rows_max.min(ADMIN_ROWS_MAX),
+            skip: request.skip,
+            rows_max: request.rows_max.min(ADMIN_ROWS_MAX),
             work: 0,
         }
     }
 
     /// Whether the page is full or the work budget is spent.
-    fn is_over(&self) -> bool {
-        self.part.rows.len() >= self.rows_max || self.work >= ADMIN_WORK_MAX
+    fn is_full(&self) -> bool {
+        self.page.rows.len() >= self.rows_max || self.work >= ADMIN_WORK_MAX
     }
 
     /// Adds a matching row, unless it is still within the offset to skip.
-    fn found(&mut self, row: impl FnOnce() -> T) {
-        if self.part.skipped < self.skip {
-            self.part.skipped += 1;
+    fn add_row(&mut self, row: impl FnOnce() -> T) {
+        if self.page.skipped < self.skip {
+            self.page.skipped += 1;
         } else {
-            self.part.rows.push(row());
+            self.page.rows.push(row());
         }
     }
 }
@@ -87,34 +88,24 @@ impl Engine {
     /// Executes an admin query. Returns `None` if the reply follows later.
     pub(super) fn admin_query(
         &mut self,
-        question: ControlRequestId,
-        inquiry: AdminQuery,
+        request_id: ControlRequestId,
+        query: AdminQuery,
         now: Instant,
         out: &mut Outputs,
     ) -> Option<AdminReply> {
-        Some(match inquiry {
-            AdminQuery::Access(request) => {
-                AdminReply::Access(self.query_handler().list_access(&request))
-            }
-            AdminQuery::Cancel(id) => return self.cancel_delayed(question, id, out),
-            AdminQuery::Clients(wanted) => {
-                AdminReply::Clients(self.query_handler().list_clients(&wanted))
-            }
-            AdminQuery::Delayed(behind) => {
-                AdminReply::Delayed(self.query_handler().list_delayed(behind))
-            }
+        let handler = self.query_handler();
+        Some(match query {
+            AdminQuery::Access(request) => AdminReply::Access(handler.list_access(&request)),
+            AdminQuery::Cancel(id) => return self.cancel_delayed(request_id, id, out),
+            AdminQuery::Clients(request) => AdminReply::Clients(handler.list_clients(&request)),
+            AdminQuery::Delayed(after) => AdminReply::Delayed(handler.list_delayed(after)),
             AdminQuery::Drops => self.clients.recent_drops(self.info.clock),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::DeleteRetained(topic) => {
-                AdminReply::Done(self.forget_retained(&topic, now))
+                AdminReply::Done(self.delete_retained(&topic, now))
             }
-            AdminQuery::ClearAclCache(None) => {
-                self.clients.authorizer.invalidate(None);
-                self.recheck_handler().recheck_all(NEVER_AUTHORIZED, now);
-                AdminReply::Done(true)
-            }
-            AdminQuery::ClearAclCache(Some(client)) => {
-                AdminReply::Done(self.forget_rights_of(&client, now, out))
+            AdminQuery::ClearAclCache(client) => {
+                AdminReply::Done(self.clear_acl_cache(client.as_deref(), now, out))
             }
             AdminQuery::ClearSlow => AdminReply::Done(self.clients.diagnostics.clear_slow()),
             AdminQuery::Gateway { .. } => AdminReply::Gateway(Vec::new()),
@@ -122,65 +113,55 @@ impl Engine {
                 self.clients.diagnostics.track_slow(settings);
                 AdminReply::Done(true)
             }
-            AdminQuery::SlowRecords => {
-                AdminReply::SlowRecords(self.query_handler().list_slow_records(now))
-            }
+            AdminQuery::SlowRecords => AdminReply::SlowRecords(handler.list_slow_records(now)),
             AdminQuery::Import(partition, chunk) => {
-                return self.import(question, partition, &chunk, now, out);
+                return self.import(request_id, partition, &chunk, now, out);
             }
-            AdminQuery::Messages(wanted) => {
-                AdminReply::Messages(self.query_handler().list_messages(&wanted))
+            AdminQuery::Messages(request) => AdminReply::Messages(handler.list_messages(&request)),
+            AdminQuery::Publish(requests) => {
+                return self.publish_requests(request_id, &requests, now);
             }
-            AdminQuery::Publish(postings) => {
-                return self.publish_requests(question, &postings, now);
-            }
-            AdminQuery::ReadStore(read) => return self.start_admin_read(question, read),
-            AdminQuery::Retained(query) => {
-                AdminReply::Retained(self.query_handler().list_retained(query, now))
-            }
-            AdminQuery::Slow(wanted) => {
-                AdminReply::Slow(self.query_handler().list_slow(&wanted, now))
-            }
+            AdminQuery::ReadStore(read) => return self.start_admin_read(request_id, read),
+            AdminQuery::Retained(query) => AdminReply::Retained(handler.list_retained(query, now)),
+            AdminQuery::Slow(request) => AdminReply::Slow(handler.list_slow(&request, now)),
             AdminQuery::Stream(name, query) => {
-                return self.query_stream(question, name, query, out);
+                return self.query_stream(request_id, name, query, out);
             }
             AdminQuery::TopicCounts => AdminReply::TopicCounts(self.trace_handler().topic_counts()),
-            AdminQuery::Subscribe(wish) => {
-                let asked = Requested {
-                    text: &wish.filter,
-                    subscription: wish.subscription,
-                };
-                AdminReply::Subscribed(self.subscribe_client(&wish.client, &asked, now, out))
+            AdminQuery::Subscribe(request) => {
+                AdminReply::Subscribed(self.subscribe_client(&request, now, out))
             }
-            AdminQuery::Subscriptions(wanted) => {
-                AdminReply::Subscriptions(self.query_handler().list_subscriptions(&wanted))
+            AdminQuery::Subscriptions(request) => {
+                AdminReply::Subscriptions(handler.list_subscriptions(&request))
             }
-            AdminQuery::Topics(wanted) => {
-                AdminReply::Topics(self.query_handler().list_topics(&wanted))
-            }
+            AdminQuery::Topics(request) => AdminReply::Topics(handler.list_topics(&request)),
             AdminQuery::Unsubscribe(client, filter) => {
                 AdminReply::Subscribed(self.unsubscribe_client(&client, &filter, out))
             }
             AdminQuery::RemoteInterest(text) => {
-                AdminReply::RemoteInterest(self.query_handler().remote_interest(&text))
+                AdminReply::RemoteInterest(handler.remote_interest(&text))
             }
-            AdminQuery::HasInterest(texts) => {
-                AdminReply::HasInterest(self.query_handler().has_interest(&texts))
-            }
+            AdminQuery::HasInterest(texts) => AdminReply::HasInterest(handler.has_interest(&texts)),
             AdminQuery::Diagnostics(client) => {
-                let clock = self.info.clock;
-                AdminReply::Diagnostics(self.clients.diagnostics.recent_mut().of(&client, clock))
+                let recent = self.clients.diagnostics.recent_mut();
+                AdminReply::Diagnostics(recent.of(&client, self.info.clock))
             }
         })
     }
 
-    fn forget_rights_of(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {
+    /// Invalidates the cached decisions of one client or of all, and rechecks them. Returns false for an unknown client.
+    fn clear_acl_cache(&mut self, client: Option<&str>, now: Instant, out: &mut Outputs) -> bool {
+        let Some(client) = client else {
+            self.clients.authorizer.invalidate(None);
+            self.recheck_handler().recheck_all(NEVER_AUTHORIZED, now);
+            return true;
+        };
         let Some(key) = self.clients.find(client) else {
             return false;
         };
         if let Some(connection) = self.clients.connection_of(key) {
             self.clients.authorizer.invalidate(Some(connection));
-            self.recheck_anew(key, now, out);
+            self.force_recheck(key, now, out);
         }
         true
     }
@@ -202,7 +183,7 @@ impl Engine {
     /// Cancels a delayed message. For a replicated one, the reply follows the commit.
     fn cancel_delayed(
         &mut self,
-        question: ControlRequestId,
+        request_id: ControlRequestId,
         id: DelayedId,
         out: &mut Outputs,
     ) -> Option<AdminReply> {
@@ -214,7 +195,7 @@ impl Engine {
                 .push(Operation::DropDelayed { due, number });
             if number.partition().is_some() {
                 self.clients
-                    .answer_when_durable(question, self.clients.waits_written(), out);
+                    .answer_when_durable(request_id, self.clients.waits_written(), out);
                 return None;
             }
         }
@@ -222,7 +203,7 @@ impl Engine {
     }
 
     /// Starts a store read for the control plane. Returns a reply only if it is refused: half of the read slots are reserved for clients.
-    fn start_admin_read(&mut self, question: ControlRequestId, read: Read) -> Option<AdminReply> {
+    fn start_admin_read(&mut self, request_id: ControlRequestId, read: Read) -> Option<AdminReply> {
         let store = &self.clients.store;
         if !store.journal().is_on() || store.reads().len() >= PENDING_READS_MAX / 2 {
             return Some(AdminReply::Stored(
@@ -230,21 +211,24 @@ impl Engine {
                 self.info.clock,
             ));
         }
-        self.clients.queue_read(Reader::Admin(question), read);
+        self.clients.queue_read(Reader::Admin(request_id), read);
         None
     }
 
     /// Subscribes a client. Returns the SUBACK reason code, or `None` if it is not connected.
     fn subscribe_client(
         &mut self,
-        client: &str,
-        asked: &Requested<'_>,
+        request: &AdminSubscription,
         now: Instant,
         out: &mut Outputs,
     ) -> Option<ReasonCode> {
-        let key = self.clients.find(client)?;
+        let requested = &Requested {
+            text: &request.filter,
+            subscription: request.subscription,
+        };
+        let key = self.clients.find(&request.client)?;
         let connection = self.clients.sessions.get(key)?.connection?;
-        Some(self.subscribe_for_operator(connection, key, asked, now, out))
+        Some(self.subscribe_for_operator(connection, key, requested, now, out))
     }
 
     /// Unsubscribes a client. Returns the UNSUBACK reason code, or `None` if it has no session.

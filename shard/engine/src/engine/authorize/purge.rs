@@ -58,8 +58,8 @@ impl PurgeHandler<'_> {
                 return false;
             };
             let topic = delivery.message().topic();
-            let place = TopicKey::new(topic, seed);
-            !matches_subscription(index, place, matches, |id| {
+            let topic_key = TopicKey::new(topic, seed);
+            !matches_subscription(index, topic_key, matches, |id| {
                 subscriptions.contains(id.to_bits())
             }) && !clients.may_receive(key, session, topic, delivery.qos())
         });

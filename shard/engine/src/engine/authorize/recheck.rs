@@ -41,7 +41,7 @@ struct Round {
     /// against.
     since: u64,
     /// The policy version when the scan was last at index 0.
-    from_first: u64,
+    version_at_start: u64,
 }
 
 /// A subscription or will that needs authorization.
@@ -96,7 +96,7 @@ impl RecheckHandler<'_> {
                 start: 0,
                 has_wrapped: false,
                 since,
-                from_first: self.clients.authorizer.policy().acl_version(),
+                version_at_start: self.clients.authorizer.policy().acl_version(),
             });
             self.clients.schedule(now, TimerId::Recheck);
             return;
@@ -108,7 +108,7 @@ impl RecheckHandler<'_> {
             start: round.next,
             has_wrapped: false,
             since: round.since.min(since),
-            from_first: round.from_first.min(since),
+            version_at_start: round.version_at_start.min(since),
         };
     }
 
@@ -124,8 +124,8 @@ impl RecheckHandler<'_> {
             let wrapped = Round {
                 next: 0,
                 has_wrapped: true,
-                since: round.from_first,
-                from_first: self.clients.authorizer.policy().acl_version(),
+                since: round.version_at_start,
+                version_at_start: self.clients.authorizer.policy().acl_version(),
                 ..*round
             };
             self.recheck.round = (!round.has_wrapped && round.start > 0).then_some(wrapped);
@@ -196,13 +196,14 @@ impl RecheckHandler<'_> {
         if let Some(grant) = principal.grant.as_mut().filter(|it| it.tenant.is_some()) {
             Arc::make_mut(grant).tenant = None;
         }
-        session.set_author(principal, request);
+        session.set_will_principal(principal, request);
     }
 
     /// Discards an offline client's will if the local policy denies it. External decisions stand.
     fn recheck_offline_will(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
-        let Some((principal, request)) = session.and_then(|session| session.author()) else {
+        let Some((principal, request)) = session.and_then(|session| session.will_principal())
+        else {
             return;
         };
         let policy = self.clients.authorizer.policy();
@@ -229,14 +230,16 @@ impl RecheckHandler<'_> {
         let Some(connection) = connection.and_then(|key| clients.connections.get(key)) else {
             return checked;
         };
-        let holder = Placeholders {
+        let placeholders = Placeholders {
             client: session.own_id(),
             username: session.username().unwrap_or(""),
             peer: connection.peer.into(),
             grant: session.grant(),
         };
         let principal = session.who(connection, &clients.listeners);
-        let automatic = self.clients.automatic_filters(&holder, session.mount());
+        let automatic = self
+            .clients
+            .auto_subscription_filters(&placeholders, session.mount());
         let is_automatic = |id| {
             let subscription = self.filter_and_qos(key, id);
             subscription.is_some_and(|(text, _)| automatic.contains(&text))
@@ -283,13 +286,13 @@ impl RecheckHandler<'_> {
         match entitlement {
             Entitlement::Subscription(id) => {
                 let (text, qos) = self.filter_and_qos(key, id)?;
-                let filter = self.clients.visible(key, &text).into();
+                let filter = self.clients.acl_topic(key, &text).into();
                 Some(AclRequest::Subscribe { filter, qos })
             }
             Entitlement::Will => {
                 let message = self.clients.sessions.get(key)?.will()?.message_at(now);
                 Some(AclRequest::Publish {
-                    topic: self.clients.visible(key, message.topic.as_str()).into(),
+                    topic: self.clients.acl_topic(key, message.topic.as_str()).into(),
                     qos: message.qos,
                     retain: message.retain,
                 })

@@ -36,7 +36,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
         accepted: Accepted<'_>,
         now: Instant,
         out: &mut Outputs,
@@ -56,26 +56,33 @@ impl Engine {
         let (session, lost) = match old {
             Some(old) => old,
             None => (
-                self.new_session(key, client.clone(), terms, now),
+                self.new_session(key, client.clone(), negotiated, now),
                 Vec::new(),
             ),
         };
         if self.cluster.is_replicated() {
             self.bind_client_id(key, session, client);
         }
-        self.apply_negotiated(key, session, terms, now);
-        self.attach(key, session, terms, identity, now);
+        self.apply_negotiated(key, session, negotiated, now);
+        self.attach(key, session, negotiated, identity, now);
         self.clients.arm_release(session);
         self.clients.write_session(session);
         self.will_handler().set_will(session, connect, now, out);
         let ids = (client, granted.own_id(client));
-        self.send_connack(key, connect, terms, (ids, before), session_present, out);
+        self.send_connack(
+            key,
+            connect,
+            negotiated,
+            (ids, before),
+            session_present,
+            out,
+        );
         // After CONNACK, which must not wait for this write.
         self.will_handler().record_will(session, now);
-        self.will_handler().hold_behind_will(key, session, now);
+        self.will_handler().park_behind_will(key, session, now);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.is_bridge = connect.is_bridge;
-            connection.clean_start = terms.clean_start;
+            connection.clean_start = negotiated.clean_start;
         }
         if session_present {
             self.clients.counters.session_resumed += 1;
@@ -86,7 +93,7 @@ impl Engine {
             self.clients.signal(session, Signal::Created);
         }
         self.event_handler()
-            .notify_connected((key, session), connect, terms);
+            .notify_connected((key, session), connect, negotiated);
         self.clients
             .raise_connack(key, (connect, client.as_str()), ReasonCode::Success);
         self.add_auto_subscriptions(key, session, now, out);
@@ -142,12 +149,12 @@ impl Engine {
         &mut self,
         connection: ConnectionKey,
         client: ClientId,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
         now: Instant,
     ) -> SessionKey {
         self.clients.counters.session_created += 1;
         let publisher = PublisherId(self.clients.hash_of(client.as_str()) | 1);
-        let persistent = terms.session_expiry.outlives_connection();
+        let persistent = negotiated.session_expiry.outlives_connection();
         let is_stored = persistent && self.clients.is_durable_listener(connection);
         let number = if is_stored {
             self.clients.store.journal_mut().take_number()
@@ -160,7 +167,7 @@ impl Engine {
             connection: None,
             publisher,
             subscriptions: Subscriptions::new(),
-            outbound: Outbound::new(terms.window),
+            outbound: Outbound::new(negotiated.window),
             queue: Queue::new(),
             inbound: Inbound::new(),
             extras: None,
@@ -169,7 +176,7 @@ impl Engine {
             armed: UNARMED,
             created_at: now,
             detached_at: now,
-            expiry: terms.session_expiry,
+            expiry: negotiated.session_expiry,
             mark: if is_stored {
                 Mark::Persistent
             } else {
@@ -184,7 +191,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
         now: Instant,
     ) {
         let percent = self.clients.mqtt_at(key).keep_alive_percent;
@@ -192,9 +199,9 @@ impl Engine {
             return;
         };
         connection.session = Some(session);
-        connection.keep_alive = KeepAlive::new(terms.keep_alive_s, percent, now);
-        connection.packet_bytes_max = terms.packet_bytes_max;
-        connection.topic_alias_max = terms.alias_out_max;
+        connection.keep_alive = KeepAlive::new(negotiated.keep_alive_s, percent, now);
+        connection.packet_bytes_max = negotiated.packet_bytes_max;
+        connection.topic_alias_max = negotiated.alias_out_max;
         let listener = self.clients.listeners.of(connection.listener);
         connection.unsent_max = listener.unsent_bytes_max;
         connection.strict =
@@ -209,7 +216,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
         identity: Identity,
         now: Instant,
     ) {
@@ -242,11 +249,11 @@ impl Engine {
         session.connection = Some(key);
         session.set_identity(identity);
         session.update_tenant();
-        session.expiry = terms.session_expiry;
-        session.outbound.resume(terms.window);
+        session.expiry = negotiated.session_expiry;
+        session.outbound.resume(negotiated.window);
         session
             .outbound
-            .set_keeps(repeats || terms.session_expiry.outlives_connection());
+            .set_keeps(repeats || negotiated.session_expiry.outlives_connection());
         session.inbound.resume(now);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.mounted = !session.mount().is_empty();
@@ -261,7 +268,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
         ((client, own_id), before): ((&ClientId, &str), u64),
         session_present: bool,
         out: &mut Outputs,
@@ -274,11 +281,11 @@ impl Engine {
         let connack = Connack {
             session_present,
             reason: ReasonCode::Success,
-            properties: success_properties(connect, terms, own_id, answer.as_deref(), limits),
+            properties: success_properties(connect, negotiated, own_id, answer.as_deref(), limits),
         };
         self.clients.counters.packets_connack_sent += 1;
         let start = out.bytes.len();
-        let limit = terms.packet_bytes_max;
+        let limit = negotiated.packet_bytes_max;
         let packet = Packet::Connack(connack);
         let encoded = packet.encode_within(connect.version, limit, &mut out.bytes);
         if encoded.is_ok() {
@@ -309,7 +316,7 @@ impl Engine {
             return;
         };
         let (client, username) = (state.own_id(), state.username().unwrap_or(""));
-        let holder = Placeholders {
+        let placeholders = Placeholders {
             client,
             username,
             peer: connection.peer.into(),
@@ -317,16 +324,16 @@ impl Engine {
         };
         let automatic = settings.auto_subscribe.iter();
         let filled: Vec<(String, shard_topics::Subscription)> = automatic
-            .map(|auto| (holder.fill(&auto.filter), auto.subscription()))
+            .map(|auto| (placeholders.fill(&auto.filter), auto.subscription()))
             .collect();
-        let asked: Vec<Requested<'_>> = filled
+        let requested: Vec<Requested<'_>> = filled
             .iter()
             .map(|(text, s)| Requested {
                 text,
                 subscription: *s,
             })
             .collect();
-        self.subscribe_automatically(key, session, &asked, now, out);
+        self.subscribe_automatically(key, session, &requested, now, out);
     }
 }
 
@@ -334,16 +341,16 @@ impl Engine {
 #[inline]
 pub(super) fn success_properties<'a>(
     connect: &Connect<'a>,
-    terms: &Negotiated<'_>,
+    negotiated: &Negotiated<'_>,
     client: &'a str,
     answer: Option<&'a [u8]>,
     limits: &'a ConnectLimits,
 ) -> ConnackProperties<'a> {
-    let asked = connect.properties.session_expiry_interval_s;
+    let requested = connect.properties.session_expiry_interval_s;
     ConnackProperties {
-        assigned_client_id: terms.client_id.is_none().then_some(client),
+        assigned_client_id: negotiated.client_id.is_none().then_some(client),
         authentication_method: connect.properties.authentication_method,
         authentication_data: answer,
-        ..terms.connack_properties(asked, limits)
+        ..negotiated.connack_properties(requested, limits)
     }
 }

@@ -121,7 +121,7 @@ impl AuthHandler<'_> {
             Tenancy::Tenant(id) => id,
         };
         let (clients, time) = (&*self.clients, self.info.clock.at(self.clients.now));
-        let principal = clients.newcomer(key, connect, client, granted);
+        let principal = clients.connecting_principal(key, connect, client, granted);
         match principal.and_then(|principal| {
             clients
                 .authorizer
@@ -175,7 +175,9 @@ impl AuthHandler<'_> {
                 // Check bans again: one may have been added, or authentication may have changed the
                 // identity.
                 let connect = &granted.apply(connect);
-                let principal = self.clients.newcomer(key, connect, client, &granted)?;
+                let principal = self
+                    .clients
+                    .connecting_principal(key, connect, client, &granted)?;
                 let access = self.clients.authorizer.policy();
                 // An overridden client ID does not escape a ban on the original one.
                 let given = granted.client_id().map(|_| connect.client_id);
@@ -203,7 +205,9 @@ impl AuthHandler<'_> {
         let method = connect.properties.authentication_method;
         let has_password = connect.password.is_some() || method.is_some();
         let proof = CredentialKind::new(has_password, transport_info.is_some());
-        let principal = self.clients.newcomer(key, connect, client, &unverified)?;
+        let principal = self
+            .clients
+            .connecting_principal(key, connect, client, &unverified)?;
         match self
             .clients
             .authorizer
@@ -304,9 +308,9 @@ impl AuthHandler<'_> {
     /// is exempt, since most of its cost is paid.
     fn refuses_for_overload(&mut self, key: ConnectionKey) -> bool {
         let pending = self.clients.pending(key);
-        let is_put_off = self.clients.is_overloaded() && !pending.is_some_and(Pending::has_answers);
-        self.clients.counters.client_overload_refused += u64::from(is_put_off);
-        is_put_off
+        let is_refused = self.clients.is_overloaded() && !pending.is_some_and(Pending::has_replies);
+        self.clients.counters.client_overload_refused += u64::from(is_refused);
+        is_refused
     }
 
     const fn acl_handler(&mut self) -> AclHandler<'_> {

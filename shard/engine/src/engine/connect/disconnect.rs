@@ -44,8 +44,8 @@ impl Engine {
         let Some((session_key, session)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
-        let asked_s = disconnect.properties.session_expiry_interval_s;
-        if let Err(reason) = session.expiry.disconnect(asked_s, cap_s) {
+        let requested_s = disconnect.properties.session_expiry_interval_s;
+        if let Err(reason) = session.expiry.disconnect(requested_s, cap_s) {
             self.disconnect(key, reason, now, out);
             return Step::Last;
         }
@@ -69,7 +69,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        if let Some(limit) = limit::behind(reason) {
+        if let Some(limit) = limit::of_reason_code(reason) {
             self.clients.set_limit(key, limit);
         }
         self.disconnect_because(key, reason, None, now, out)
@@ -163,7 +163,7 @@ impl Engine {
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
             self.cluster.forget_proxied(key);
-            if let Some(session) = connection.pending.and_then(|it| it.returns_to) {
+            if let Some(session) = connection.pending.and_then(|it| it.resumed_session) {
                 self.abort_resume(session, out);
             }
             return;
@@ -251,12 +251,12 @@ impl Engine {
             self.release_client_id(&session.client, epoch, out);
         }
         let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
-        let flying = session.disk.as_ref().map_or(0, |disk| disk.inflight());
+        let stored_inflight = session.disk.as_ref().map_or(0, |disk| disk.inflight());
         let waiting = session.disk.as_ref().map_or(0, |disk| disk.waiting_bytes());
         self.clients.store.quota_mut().change(waiting, 0);
         let queued = session.queue.len() as u64 + on_disk;
         self.clients.queued = self.clients.queued.saturating_sub(queued);
-        queued + flying as u64 + session.outbound.unacked().count() as u64
+        queued + stored_inflight as u64 + session.outbound.unacked().count() as u64
     }
 
     /// Advances the scan for sessions that use much memory, and sheds them.

@@ -31,11 +31,11 @@ impl AuthHandler<'_> {
         bytes: &[u8],
         out: &mut Outputs,
     ) -> bool {
-        let is_asked = self.challenge(key, method, out);
-        if is_asked && let Some(exchange) = self.enhanced_auth_mut(key) {
+        let is_challenged = self.challenge(key, method, out);
+        if is_challenged && let Some(exchange) = self.enhanced_auth_mut(key) {
             exchange.connect = Some(bytes.into());
         }
-        is_asked
+        is_challenged
     }
 
     /// Sends the authenticator's pending challenge, \[v5 4.12.0-2\]. Returns false if there is
@@ -84,7 +84,7 @@ impl AuthHandler<'_> {
         first: Option<&[u8]>,
     ) -> AuthenticationStep {
         let exchange = self.enhanced_auth_mut(key);
-        let later = exchange.and_then(|it| Some((it.said.take()?, it.memory.take())));
+        let later = exchange.and_then(|it| Some((it.client_data.take()?, it.memory.take())));
         let (data, memory) = later.unwrap_or_else(|| (first.unwrap_or_default().into(), None));
         AuthenticationStep {
             method: method.into(),
@@ -178,7 +178,7 @@ impl Engine {
         } else {
             if let Some(exchange) = self.auth_handler().enhanced_auth_mut(key) {
                 let client_data = auth.properties.authentication_data;
-                exchange.said = Some(client_data.unwrap_or_default().into());
+                exchange.client_data = Some(client_data.unwrap_or_default().into());
             }
             self.handle_connect(key, &connect, now, out)
         };
@@ -276,10 +276,10 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         let connection = self.clients.connections.get(key);
-        let Some(key_of_session) = connection.and_then(|connection| connection.session) else {
+        let Some(session_key) = connection.and_then(|connection| connection.session) else {
             return Step::Gone;
         };
-        let Some(session) = self.clients.sessions.get_mut(key_of_session) else {
+        let Some(session) = self.clients.sessions.get_mut(session_key) else {
             return Step::Gone;
         };
         let named = |grant: &Grant| grant.username.clone();
@@ -291,7 +291,7 @@ impl Engine {
             None => session.grant().and_then(named).is_none(),
         };
         if !is_same {
-            let principal = |clients: &Clients| clients.asker(key_of_session);
+            let principal = |clients: &Clients| clients.principal(session_key);
             let why = (DenyReason::Name, ReasonCode::NotAuthorized);
             self.clients
                 .report_denial(principal, DeniedAction::Stay, why, out);
@@ -317,7 +317,7 @@ impl Engine {
             .unwrap_or_default();
         self.auth_handler()
             .send_auth(key, ReasonCode::Success, method, &data, out);
-        self.recheck_anew(key_of_session, now, out);
+        self.force_recheck(session_key, now, out);
         Step::Done
     }
 

@@ -17,7 +17,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         client: &ClientId,
-        (connect, terms): (&Connect<'_>, &Negotiated<'_>),
+        (connect, negotiated): (&Connect<'_>, &Negotiated<'_>),
         out: &mut Outputs,
     ) -> Option<Step> {
         if self.auth_handler().is_held(key) {
@@ -25,17 +25,17 @@ impl Engine {
         }
         if self.cluster.is_replicated() {
             // Enhanced authentication consumes the CONNECT, which could then not be proxied.
-            let is_clean = terms.clean_start
-                && !terms.session_expiry.outlives_connection()
+            let is_clean = negotiated.clean_start
+                && !negotiated.session_expiry.outlives_connection()
                 && connect.properties.authentication_method.is_none();
             return self.place_connect(key, client, is_clean, out);
         }
         let home = self.home_of_client(client.as_str());
-        (home != self.info.shard).then(|| self.send_home(key, home, out))
+        (home != self.info.shard).then(|| self.hand_over_to_home(key, home, out))
     }
 
     /// Hands the connection over to the shard where its session lives.
-    pub(crate) fn send_home(
+    pub(crate) fn hand_over_to_home(
         &mut self,
         key: ConnectionKey,
         home: ShardId,
@@ -118,29 +118,29 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         transport_info: Option<&TransportInfo>,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
     ) -> ClientId {
-        let introduced =
+        let from_transport =
             transport_info.and_then(|transport_info| transport_info.client_id.as_deref());
         let granted = self.clients.granted_at(key);
         let given = granted.and_then(|granted| granted.client_id());
-        match given.or(introduced).or(terms.client_id) {
+        match given.or(from_transport).or(negotiated.client_id) {
             Some(id) => ClientId::new(id),
             None => self.assigned_client_id(key),
         }
     }
 
-    /// An id for a client that brought none, [v5 3.1.3-6]: one that hashes to this shard.
+    /// Generates an ID for a client that sent none, [v5 3.1.3-6]: one that hashes to this shard.
     fn assigned_client_id(&mut self, key: ConnectionKey) -> ClientId {
         let placement = self.placement();
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return ClientId::new("");
         };
-        let (place, random) = (&self.info, &mut self.rng);
+        let (info, random) = (&self.info, &mut self.rng);
         let (replicated, expected) = (&self.cluster.replicated, connection.pending_mut().partition);
         let is_here = |id: &str| match (replicated, expected) {
-            (None, _) => placement.home(id, place.shards, place.seed) == place.shard,
-            (Some(state), None) => state.partition_of(id).shard(place.shards) == place.shard,
+            (None, _) => placement.home(id, info.shards, info.seed) == info.shard,
+            (Some(state), None) => state.partition_of(id).shard(info.shards) == info.shard,
             (Some(state), Some(expected)) => state.partition_of(id) == expected,
         };
         let assign = || loop {

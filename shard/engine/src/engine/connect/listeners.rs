@@ -9,11 +9,11 @@ use wire_mqtt::ReasonCode;
 
 use crate::access::TransportInfo;
 use crate::admission::{RETRY_S_MIN, RETRY_S_SPREAD, Refused};
-use crate::clients::{Dismissal, TimerId};
+use crate::clients::{Drain, TimerId};
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
-use crate::limits::DISMISSED_PER_TURN_MAX;
+use crate::limits::DRAINED_PER_TURN_MAX;
 use crate::settings::{ListenerId, ListenerSettings};
 
 impl Engine {
@@ -58,19 +58,19 @@ impl Engine {
     /// Its clients stay connected unless its settings say otherwise. In that case they are
     /// disconnected in batches, and pending CONNECTs are refused.
     pub fn stop_listening(&mut self, listener: ListenerId, now: Instant) {
-        if self.clients.listeners.dismiss(listener) {
-            self.clients.schedule(now, TimerId::Dismiss);
+        if self.clients.listeners.start_drain(listener) {
+            self.clients.schedule(now, TimerId::ListenerDrain);
         }
     }
 
     /// Disconnects the next batch of clients after [`Self::stop_listening`].
     pub(crate) fn continue_listener_drain(&mut self, now: Instant, out: &mut Outputs) {
         for number in 0..self.clients.listeners.len() {
-            if let Some(Dismissal::From(index)) = *self.clients.listeners.dismissal_mut(number) {
+            if let Some(Drain::From(index)) = *self.clients.listeners.drain_mut(number) {
                 let left = self.drain_listener_from(number, index, now, out);
-                *self.clients.listeners.dismissal_mut(number) = Some(left);
-                if left != Dismissal::Over {
-                    self.clients.schedule(now, TimerId::Dismiss);
+                *self.clients.listeners.drain_mut(number) = Some(left);
+                if left != Drain::Over {
+                    self.clients.schedule(now, TimerId::ListenerDrain);
                 }
             }
         }
@@ -82,10 +82,10 @@ impl Engine {
         mut index: u32,
         now: Instant,
         out: &mut Outputs,
-    ) -> Dismissal {
-        for _ in 0..DISMISSED_PER_TURN_MAX {
+    ) -> Drain {
+        for _ in 0..DRAINED_PER_TURN_MAX {
             let Some(key) = self.clients.connections.key_from(index) else {
-                return Dismissal::Over;
+                return Drain::Over;
             };
             index = key.index() + 1;
             let connection = self.clients.connections.get(key);
@@ -100,7 +100,7 @@ impl Engine {
                 self.end_proxied(key, ReasonCode::AdministrativeAction, now, out);
             }
         }
-        Dismissal::From(index)
+        Drain::From(index)
     }
 
     /// Attaches transport information to a connection before its CONNECT. Stale keys are ignored.
@@ -152,7 +152,7 @@ impl Engine {
                 .notify_moved(session, key, before.into());
             // NAT rebinding changes ports often, and no rule matches on ports.
             if before.ip() != peer.ip().to_canonical() {
-                self.recheck_anew(session, now, out);
+                self.force_recheck(session, now, out);
             }
         }
     }

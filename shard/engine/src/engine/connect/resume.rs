@@ -46,13 +46,15 @@ impl ResumeHandler<'_> {
             return Some(Ok(denied));
         }
         let pending = self.clients.connections.get(key)?.pending.as_ref();
-        let answer = pending.and_then(|it| it.inherited.as_ref());
+        let answer = pending.and_then(|it| it.resume_check.as_ref());
         // The reply is stale if the authorization sources or the subscriptions have changed.
         let (client, granted) = connecting;
-        let principal = self.clients.newcomer(key, connect, client, granted)?;
+        let principal = self
+            .clients
+            .connecting_principal(key, connect, client, granted)?;
         let answer = answer.filter(|answer| {
             let actions = undecided.iter().map(|(_, request)| request.intent());
-            answer.asked == undecided
+            answer.requests == undecided
                 && self
                     .clients
                     .authorizer
@@ -88,14 +90,18 @@ impl ResumeHandler<'_> {
         if mount.is_empty() && !self.clients.authorizer.is_restricted() {
             return Some(checked);
         }
-        let principal = self.clients.newcomer(key, connect, client, granted)?;
-        let holder = Placeholders {
+        let principal = self
+            .clients
+            .connecting_principal(key, connect, client, granted)?;
+        let placeholders = Placeholders {
             client: granted.own_id(client),
             username: connect.username.unwrap_or(""),
             peer: self.clients.connections.get(key)?.peer.into(),
             grant: granted.more.as_deref(),
         };
-        let automatic = self.clients.automatic_filters(&holder, &mount);
+        let automatic = self
+            .clients
+            .auto_subscription_filters(&placeholders, &mount);
         for bits in self.clients.sessions.get(session)?.subscriptions.as_slice() {
             let id = SubscriptionId::from_bits(*bits);
             let index = SessionIndex(session.index());
@@ -137,24 +143,24 @@ impl ResumeHandler<'_> {
         undecided: Vec<(SubscriptionId, AclRequest)>,
         out: &mut Outputs,
     ) -> Option<()> {
-        let asker = self.clients.new_principal(key, connect, connecting)?;
-        let wishes = undecided
+        let principal = self.clients.new_principal(key, connect, connecting)?;
+        let requests = undecided
             .iter()
             .map(|(_, request)| request.clone())
             .collect();
         let deferred_by = self.clients.authorizer.version();
-        self.clients.park(key, Wait::Inherited);
+        self.clients.park(key, Wait::ResumeCheck);
         let pending = self.clients.connections.get_mut(key)?.pending_mut();
-        pending.inherited = Some(Box::new(ResumeCheck {
-            asked: undecided,
+        pending.resume_check = Some(Box::new(ResumeCheck {
+            requests: undecided,
             deferred_by,
             verdicts: None,
         }));
         self.clients.counters.client_authorize += 1;
         out.control(ControlOutput::Authorize {
             connection: key,
-            principal: asker,
-            requests: wishes,
+            principal,
+            requests,
             trigger: AclTrigger::Resume,
         });
         Some(())

@@ -32,7 +32,7 @@ pub(crate) struct PendingWills {
 struct PendingWill {
     wills: u32,
     /// The client's newest connection, which is not read until the wills are routed.
-    held: Option<ConnectionKey>,
+    parked: Option<ConnectionKey>,
 }
 
 impl PendingWills {
@@ -47,7 +47,7 @@ impl PendingWills {
         if pending.wills > 0 {
             return None;
         }
-        self.clients.remove(&client)?.held
+        self.clients.remove(&client)?.parked
     }
 
     /// Registers a connection behind the client's pending wills; false if there are none.
@@ -55,7 +55,7 @@ impl PendingWills {
         let Some(pending) = self.clients.get_mut(&client) else {
             return false;
         };
-        pending.held = Some(connection);
+        pending.parked = Some(connection);
         true
     }
 }
@@ -79,9 +79,9 @@ impl WillHandler<'_> {
     ) {
         let clients = &mut *self.clients;
         let named = connect.will.as_ref().and_then(|will| {
-            let named = clients.name_topic(key, will.topic, RewriteAction::Publish);
-            let tell = |reason: &_| clients.deny_will(|it| it.asker(key), will, *reason, out);
-            named.inspect_err(tell).ok()
+            let named = clients.effective_topic(key, will.topic, RewriteAction::Publish);
+            let report = |reason: &_| clients.deny_will(|it| it.principal(key), will, *reason, out);
+            named.inspect_err(report).ok()
         });
         self.clients.discard_will(key);
         let (Some(will), Some(named)) = (connect.will.as_ref(), named) else {
@@ -143,7 +143,7 @@ impl WillHandler<'_> {
 
     /// Stops reading a new connection until its client's earlier wills are routed, for at most
     /// `store.wait_max`.
-    pub(super) fn hold_behind_will(
+    pub(super) fn park_behind_will(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -157,7 +157,7 @@ impl WillHandler<'_> {
         }
     }
 
-    /// Reads a connection again if [`Self::hold_behind_will`] still holds it.
+    /// Reads a connection again if [`Self::park_behind_will`] still holds it.
     pub(crate) fn resume_behind_will(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let waiting = self.clients.pending(key).and_then(|it| it.waiting);
         if let Some(wait @ Wait::Will(_)) = waiting {

@@ -6,7 +6,7 @@ use shard_session::Overflow;
 use shard_topics::SubscriptionId;
 use wire_message::{Instant, Qos, ShardId, TopicFilter};
 
-use crate::clients::{Clients, Episode, Wait};
+use crate::clients::{ActiveBlock, Clients, Wait};
 use crate::interface::{Block, BlockNotice, Outputs, RingMessage};
 use crate::key::SessionKey;
 use crate::limits::BLOCKING_FILTERS_MAX;
@@ -72,32 +72,32 @@ pub(crate) struct BackpressureHandler<'a> {
 }
 
 impl BackpressureHandler<'_> {
-    /// Begins and ends the episodes of the sessions that have changed in this call.
+    /// Begins and ends the blocks of the sessions that have changed in this call.
     /// Stops at a slow consumer, which the caller must disconnect before it calls again.
     pub(crate) fn poll(&mut self, now: Instant, out: &mut Outputs) -> Option<SessionKey> {
         while let Some(key) = self.clients.backpressure.changed.pop() {
-            let episode = self.clients.backpressure.episodes.get(&key);
-            let episode = episode.map(|episode| (episode.notice.block, episode.deadline));
-            match (episode, self.clients.block_by(key, episode.is_some())) {
+            let active = self.clients.backpressure.blocks.get(&key);
+            let active = active.map(|active| (active.notice.block, active.deadline));
+            match (active, self.clients.block_by(key, active.is_some())) {
                 (Some((was, deadline)), Some(is)) if was == is && now < deadline => {
                     self.clients.arm_session(key, deadline);
                 }
                 (Some((Block::Pause, _)), Some(Block::Pause)) => return Some(key),
                 // A continuing refusal is announced again, since the filters may have changed.
-                (_, block) => self.replace_episode(key, block, now, out),
+                (_, block) => self.replace_block(key, block, now, out),
             }
         }
         None
     }
 
-    fn replace_episode(
+    fn replace_block(
         &mut self,
         key: SessionKey,
         block: Option<Block>,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let former = self.clients.backpressure.episodes.remove(&key);
+        let former = self.clients.backpressure.blocks.remove(&key);
         if let Some(block) = block {
             let notice = BlockNotice {
                 filters: self.blocking_filters(key),
@@ -107,14 +107,14 @@ impl BackpressureHandler<'_> {
             let deadline = now + self.clients.mqtt_of(key).queue.slow_consumer_timeout;
             self.clients.arm_session(key, deadline);
             self.announce_block(&notice, out);
-            let episode = Episode { notice, deadline };
-            self.clients.backpressure.episodes.insert(key, episode);
+            let active = ActiveBlock { notice, deadline };
+            self.clients.backpressure.blocks.insert(key, active);
             // Its acknowledgements may be stuck behind its own paused publish.
             if let Some(connection) = self.clients.connection_of(key) {
                 self.clients.resume(connection, Wait::Subscriber, out);
             }
         }
-        if let Some(Episode { mut notice, .. }) = former {
+        if let Some(ActiveBlock { mut notice, .. }) = former {
             notice.is_on = false;
             self.announce_block(&notice, out);
         }

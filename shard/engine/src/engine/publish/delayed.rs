@@ -27,10 +27,10 @@ pub(crate) enum DelayError {
 }
 
 /// When a message is due, and its number among all of this shard.
-pub(crate) type Place = (Instant, u64);
+pub(crate) type Position = (Instant, u64);
 
 /// Retry interval for messages blocked by a full action buffer.
-const HELD_RETRY: Duration = Duration::from_millis(100);
+const BLOCKED_RETRY: Duration = Duration::from_millis(100);
 
 /// Retry interval while earlier messages wait in an outbox, which can last for a whole failover.
 const OUTBOX_RETRY: Duration = Duration::from_millis(10);
@@ -47,14 +47,14 @@ pub(super) struct DelayedMessage {
 /// Delayed messages, ordered by due time and then by arrival.
 #[derive(Debug, Default)]
 pub(crate) struct Delayed {
-    messages: BTreeMap<Place, DelayedMessage>,
+    messages: BTreeMap<Position, DelayedMessage>,
     next: u64,
-    /// The place of the message that was added last.
-    last: Option<Place>,
-    /// The messages before this place were due, and are in `held`.
-    unseen: Place,
+    /// The position of the message that was added last.
+    last: Option<Position>,
+    /// The messages before this position were due, and are in `blocked`.
+    unblocked_from: Position,
     /// Those messages in their order, by the full buffer that they wait for. Some may have been cancelled.
-    held: BTreeMap<Arc<str>, VecDeque<Place>>,
+    blocked: BTreeMap<Arc<str>, VecDeque<Position>>,
     /// When the timer fires next, if it is set.
     armed: Option<Instant>,
 }
@@ -64,9 +64,11 @@ impl Delayed {
         self.messages.len()
     }
 
-    fn insert(&mut self, due: Instant, waiting: DelayedMessage) {
-        let place = *self.last.insert((due.max(self.unseen.0), self.next));
-        self.messages.insert(place, waiting);
+    fn insert(&mut self, due: Instant, entry: DelayedMessage) {
+        let position = *self
+            .last
+            .insert((due.max(self.unblocked_from.0), self.next));
+        self.messages.insert(position, entry);
         self.next += 1;
     }
 
@@ -77,25 +79,28 @@ impl Delayed {
     }
 
     /// Messages that are due at `from` or later, in their order.
-    pub(crate) fn due_from(&self, from: Instant) -> impl Iterator<Item = (Place, &Arc<Message>)> {
+    pub(crate) fn due_from(
+        &self,
+        from: Instant,
+    ) -> impl Iterator<Item = (Position, &Arc<Message>)> {
         let later = self.messages.range((from, 0)..);
-        later.map(|(place, waiting)| (*place, &waiting.message))
+        later.map(|(position, entry)| (*position, &entry.message))
     }
 
     /// A message that has not been published.
-    pub(crate) fn get(&self, place: Place) -> Option<&Arc<Message>> {
-        self.messages.get(&place).map(|waiting| &waiting.message)
+    pub(crate) fn get(&self, position: Position) -> Option<&Arc<Message>> {
+        self.messages.get(&position).map(|entry| &entry.message)
     }
 
     /// Removes a message without publishing it. Returns its store key, if any.
-    pub(crate) fn take(&mut self, place: Place) -> Option<DelayedKey> {
-        self.messages.remove(&place)?.record
+    pub(crate) fn take(&mut self, position: Position) -> Option<DelayedKey> {
+        self.messages.remove(&position)?.record
     }
 
-    /// The first message that is not held.
-    fn first_unseen(&self) -> Option<Place> {
-        let first = self.messages.range(self.unseen..).next();
-        first.map(|(place, _)| *place)
+    /// The first message that is not blocked.
+    fn first_unblocked(&self) -> Option<Position> {
+        let first = self.messages.range(self.unblocked_from..).next();
+        first.map(|(position, _)| *position)
     }
 
     /// Moves the timer forward to `at`. Returns false if it fires by then anyway.
@@ -108,17 +113,17 @@ impl Delayed {
     }
 
     /// The position of the message that was added last.
-    pub(super) const fn last(&self) -> Option<Place> {
+    pub(super) const fn last(&self) -> Option<Position> {
         self.last
     }
 
     /// Records which rule published the message added after `before`. There is none if it went to another shard.
-    pub(super) fn set_origin(&mut self, before: Option<Place>, origin: &Origin) {
-        if let Some(place) = self.last.filter(|it| Some(*it) != before)
-            && let Some(waiting) = self.messages.get_mut(&place)
+    pub(super) fn set_origin(&mut self, before: Option<Position>, origin: &Origin) {
+        if let Some(position) = self.last.filter(|it| Some(*it) != before)
+            && let Some(entry) = self.messages.get_mut(&position)
         {
             let detached = origin.clone().map(|(rule, it)| (rule, it.detached()));
-            waiting.origin = Some(Box::new(detached));
+            entry.origin = Some(Box::new(detached));
         }
     }
 
@@ -126,57 +131,62 @@ impl Delayed {
     pub(super) fn begin_pass(&mut self, now: Instant) -> Pass {
         self.armed.take_if(|armed| *armed <= now);
         Pass {
-            buffers: self.held.keys().cloned().collect(),
+            buffers: self.blocked.keys().cloned().collect(),
             budget: TIMERS_PER_TURN_MAX,
             now,
         }
     }
 
     /// The next position of a pass, regardless of its budget.
-    fn peek(&mut self, pass: &mut Pass) -> Option<Place> {
+    fn peek(&mut self, pass: &mut Pass) -> Option<Position> {
         while let Some(buffer) = pass.buffers.front() {
-            if let Some(place) = self.held.get(buffer).and_then(VecDeque::front) {
-                return Some(*place);
+            if let Some(position) = self.blocked.get(buffer).and_then(VecDeque::front) {
+                return Some(*position);
             }
-            self.held.remove(buffer);
+            self.blocked.remove(buffer);
             pass.buffers.pop_front();
         }
-        self.first_unseen().filter(|(due, _)| *due <= pass.now)
+        self.first_unblocked().filter(|(due, _)| *due <= pass.now)
     }
 
     /// Removes the next due message, within the budget. It comes up again if it is put back without [`Self::advance`].
-    pub(super) fn take_due(&mut self, pass: &mut Pass) -> Option<(Place, DelayedMessage)> {
+    pub(super) fn take_due(&mut self, pass: &mut Pass) -> Option<(Position, DelayedMessage)> {
         while pass.budget > 0 {
-            let place = self.peek(pass)?;
-            if let Some(waiting) = self.messages.remove(&place) {
-                return Some((place, waiting));
+            let position = self.peek(pass)?;
+            if let Some(entry) = self.messages.remove(&position) {
+                return Some((position, entry));
             }
             // It was cancelled while it was blocked.
-            self.advance(pass, place, None);
+            self.advance(pass, position, None);
         }
         None
     }
 
     /// Returns a message that could not be published.
-    pub(super) fn put_back(&mut self, place: Place, waiting: DelayedMessage) {
-        self.messages.insert(place, waiting);
+    pub(super) fn put_back(&mut self, position: Position, entry: DelayedMessage) {
+        self.messages.insert(position, entry);
     }
 
     /// Moves a pass beyond its current message, which is published unless a full buffer blocks it.
-    pub(super) fn advance(&mut self, pass: &mut Pass, place: Place, blocked_by: Option<Arc<str>>) {
+    pub(super) fn advance(
+        &mut self,
+        pass: &mut Pass,
+        position: Position,
+        blocked_by: Option<Arc<str>>,
+    ) {
         if let Some(current) = pass.buffers.front() {
             if blocked_by.as_ref() == Some(current) {
                 pass.buffers.pop_front();
                 return;
             }
-            if let Some(places) = self.held.get_mut(current) {
-                places.pop_front();
+            if let Some(positions) = self.blocked.get_mut(current) {
+                positions.pop_front();
             }
         } else if blocked_by.is_some() {
-            self.unseen = (place.0, place.1 + 1);
+            self.unblocked_from = (position.0, position.1 + 1);
         }
         if let Some(buffer) = blocked_by {
-            self.held.entry(buffer).or_default().push_back(place);
+            self.blocked.entry(buffer).or_default().push_back(position);
         }
         pass.budget -= 1;
     }
@@ -217,8 +227,8 @@ impl DelayedHandler<'_> {
         let delay_s = self.relative_delay_s(delay_s, now)?;
 
         let due = now + Duration::from_secs(delay_s);
-        let life = message.expiry.instant().map(|end| end.since(now));
-        let expiry = life.map_or(Expiry::NEVER, |life| Expiry::at(due + life));
+        let lifetime = message.expiry.instant().map(|end| end.since(now));
+        let expiry = lifetime.map_or(Expiry::NEVER, |lifetime| Expiry::at(due + lifetime));
         let message = MessageRef {
             topic,
             expiry,
@@ -249,10 +259,10 @@ impl DelayedHandler<'_> {
                 return self.arm_delayed(now + OUTBOX_RETRY);
             }
             self.arm_delayed(now);
-        } else if !self.delayed.held.is_empty() {
-            self.arm_delayed(now + HELD_RETRY);
+        } else if !self.delayed.blocked.is_empty() {
+            self.arm_delayed(now + BLOCKED_RETRY);
         }
-        if let Some((due, _)) = self.delayed.first_unseen() {
+        if let Some((due, _)) = self.delayed.first_unblocked() {
             self.arm_delayed(due.max(now));
         }
     }
@@ -268,12 +278,12 @@ impl DelayedHandler<'_> {
         message: Arc<Message>,
         record: Option<DelayedKey>,
     ) {
-        let waiting = DelayedMessage {
+        let entry = DelayedMessage {
             message,
             record,
             origin: None,
         };
-        self.delayed.insert(due, waiting);
+        self.delayed.insert(due, entry);
         self.arm_delayed(due);
     }
 

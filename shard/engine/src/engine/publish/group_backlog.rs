@@ -31,7 +31,7 @@ const START_DELAY: Duration = Duration::from_millis(100);
 /// Pause after a page, and while no member has room.
 pub(super) const PAUSE: Duration = Duration::from_millis(8);
 
-/// Groups looked at in one call.
+/// The maximum number of groups visited in one call.
 pub(super) const STEPS_MAX: usize = 64;
 
 /// The walk over all shards for one group.
@@ -82,8 +82,8 @@ pub(crate) struct GroupBacklog {
     pulls: BTreeMap<(u64, Role), Pull>,
     /// The group that had its turn last.
     last: (u64, Role),
-    /// The pull whose answer is awaited.
-    asking: Option<Pull>,
+    /// The pull with an outstanding request.
+    outstanding: Option<Pull>,
     is_armed: bool,
     /// Stored queues that are being read, by the shard that asked.
     reads: BTreeMap<ShardId, BacklogRead>,
@@ -102,7 +102,7 @@ impl GroupBacklog {
 
     /// Whether a page has been requested and is not yet redispatched.
     pub(super) const fn has_request(&self) -> bool {
-        self.asking.is_some()
+        self.outstanding.is_some()
     }
 
     pub(super) const fn timer_fired(&mut self) {
@@ -116,7 +116,7 @@ impl GroupBacklog {
         page: BacklogPage,
         shards: usize,
     ) -> Option<(Address, Backlog)> {
-        let mut pull = self.asking.take()?;
+        let mut pull = self.outstanding.take()?;
         if let Some(query) = page.next {
             pull.query = query;
         } else if pull.shard.index() + 1 < shards {
@@ -156,7 +156,7 @@ pub(crate) struct BacklogHandler<'a> {
 }
 
 impl BacklogHandler<'_> {
-    /// A member of the group has connected or subscribed.
+    /// Starts pulls for a group after a member has connected or subscribed.
     pub(crate) fn pull(&mut self, group: GroupId) {
         let query = BacklogQuery::first(self.router.index().group(group).hash());
         let (not_before, shard) = (self.clients.now + START_DELAY, ShardId(0));
@@ -272,7 +272,7 @@ impl BacklogHandler<'_> {
         if let Role::From(node) = pull.role {
             return Some(PullStep::Remote(node, pull.cursor(true)));
         }
-        self.group_backlog.asking = Some(pull);
+        self.group_backlog.outstanding = Some(pull);
         if pull.shard == self.info.shard {
             return Some(PullStep::Local(pull.query));
         }

@@ -157,7 +157,7 @@ impl InternalPublishes {
     }
 
     /// Cancels the redispatches of stored deliveries that still belong to a session. Returns their messages and groups.
-    pub(crate) fn take_offers(&mut self, session: SessionKey) -> Vec<(Arc<Message>, u64)> {
+    pub(crate) fn cancel_redispatches(&mut self, session: SessionKey) -> Vec<(Arc<Message>, u64)> {
         let is_own = |it: &Redispatch| it.session == session && it.record.is_some();
         let offers = self
             .items

@@ -1,4 +1,4 @@
-//! The messages that follow from one input, and who waits for them.
+//! The messages that follow from one input, and their requester.
 
 use store_model::Operation;
 use wire_message::Qos;
@@ -22,7 +22,7 @@ pub(crate) struct Job {
     pub(super) requester: Requester,
 }
 
-/// Who waits for a job.
+/// The requester of a job.
 #[derive(Debug)]
 pub(super) enum Requester {
     /// A request of the REST API.

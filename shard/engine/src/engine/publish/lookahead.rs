@@ -57,7 +57,7 @@ impl Engine {
             }
             let Ok(topic) = self
                 .clients
-                .name_topic(session, topic, RewriteAction::Publish)
+                .effective_topic(session, topic, RewriteAction::Publish)
             else {
                 continue;
             };

@@ -81,7 +81,7 @@ impl Engine {
         self.pull_pages(now, out);
     }
 
-    /// The page that was asked for is redispatched.
+    /// Continues after the requested page has been redispatched.
     pub(crate) fn backlog_page_done(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
         self.advance_pull(page, now, out);
         if page.pause {
@@ -91,7 +91,7 @@ impl Engine {
         }
     }
 
-    /// Another shard asks for a page.
+    /// Handles another shard's request for a page.
     pub(crate) fn answer_backlog(
         &mut self,
         from: ShardId,

@@ -12,7 +12,7 @@ use crate::clients::EventClient;
 use crate::engine::Engine;
 use crate::interface::{AdminReply, ControlRequestId, Outputs, PublishRequest, Retaining};
 use crate::key::{InternalKey, SessionKey};
-use crate::limits::DELAYED_UNDER_WAY_BYTES_MAX;
+use crate::limits::DELAYED_QUEUED_BYTES_MAX;
 use crate::persistence::Watermarks;
 use crate::rules::{Origin, Publisher};
 
@@ -22,9 +22,9 @@ impl Engine {
         let recorded = (*stored.message).as_ref();
         // The expiry interval counts from publication, not from CONNECT.
         let end = recorded.expiry.instant();
-        let life = end.map(|end| end.since(recorded.received_at));
+        let lifetime = end.map(|end| end.since(recorded.received_at));
         let message = MessageRef {
-            expiry: life.map_or(Expiry::NEVER, |life| Expiry::at(now + life)),
+            expiry: lifetime.map_or(Expiry::NEVER, |lifetime| Expiry::at(now + lifetime)),
             received_at: now,
             ..recorded
         };
@@ -115,39 +115,37 @@ impl Engine {
     pub(crate) fn publish_delayed(&mut self, now: Instant) {
         let mut pass = self.delayed.begin_pass(now);
         while self.internal.has_room()
-            && let Some((place, waiting)) = self.delayed.take_due(&mut pass)
+            && let Some((position, entry)) = self.delayed.take_due(&mut pass)
         {
-            let queued_bytes = self.internal.len() * waiting.message.cost_bytes();
-            let message = (*waiting.message).as_ref();
-            if queued_bytes > DELAYED_UNDER_WAY_BYTES_MAX
-                && self.clients.rules.select(message.topic)
-            {
-                self.delayed.put_back(place, waiting);
+            let queued_bytes = self.internal.len() * entry.message.cost_bytes();
+            let message = (*entry.message).as_ref();
+            if queued_bytes > DELAYED_QUEUED_BYTES_MAX && self.clients.rules.select(message.topic) {
+                self.delayed.put_back(position, entry);
                 break;
             }
-            let blocked_by = self.refusing_buffer(&message, waiting.origin.as_deref(), now);
+            let blocked_by = self.refusing_buffer(&message, entry.origin.as_deref(), now);
             if blocked_by.is_some() {
-                self.delayed.put_back(place, waiting);
+                self.delayed.put_back(position, entry);
             } else {
-                self.publish_due(waiting);
+                self.publish_due(entry);
             }
-            self.delayed.advance(&mut pass, place, blocked_by);
+            self.delayed.advance(&mut pass, position, blocked_by);
         }
         let is_replicated = self.cluster.is_replicated();
         self.delayed_handler().end_pass(pass, is_replicated);
     }
 
-    fn publish_due(&mut self, waiting: DelayedMessage) {
-        let key = match waiting.record {
+    fn publish_due(&mut self, entry: DelayedMessage) {
+        let key = match entry.record {
             Some(record) if record.number.partition().is_some() => self
                 .outbox_writer()
-                .delayed_to_outbox(record, &waiting.message),
+                .delayed_to_outbox(record, &entry.message),
             Some(record) => self
                 .stored_publisher()
-                .publish_stored(waiting.message, record),
-            None => self.internal.push(waiting.message, Vec::new()),
+                .publish_stored(entry.message, record),
+            None => self.internal.push(entry.message, Vec::new()),
         };
-        if let Some(origin) = waiting.origin {
+        if let Some(origin) = entry.origin {
             self.internal.set_job(key, Job::delayed(*origin));
         }
     }
@@ -194,7 +192,7 @@ impl Engine {
         None
     }
 
-    /// One message of a request has been routed, with all that rules have made of it.
+    /// One message of a request has been routed, including its rule outputs.
     pub(super) fn finish_api_message(
         &mut self,
         id: ControlRequestId,

@@ -173,7 +173,7 @@ impl Engine {
                 | QueuedPacket::Pubacks(_) => None,
             };
             let received_at = received_at.unwrap_or(now);
-            clients.send_waited(key, received_at, now, |clients| {
+            clients.send_timed(key, received_at, now, |clients| {
                 clients.send_queued(key, packet, start, out);
             });
             match packet {

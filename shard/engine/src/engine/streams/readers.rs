@@ -193,7 +193,7 @@ impl Engine {
             }
             self.send_request(id, &reader, StreamBody::Leave, out);
             if let Some((subscribe, _)) = reader.suback {
-                self.subscribe_answered(subscribe, now, out);
+                self.handle_subscribe_reply(subscribe, now, out);
             }
         }
         for id in self.clients.streams.readers.take_due(self.rng.next()) {
@@ -219,7 +219,7 @@ impl Engine {
                         out,
                     );
                 }
-                self.subscribe_answered(subscribe, now, out);
+                self.handle_subscribe_reply(subscribe, now, out);
             }
         }
     }

@@ -6,7 +6,10 @@ use shard_topics::{RetainHandling, Subscription};
 use wire_mqtt::{FilterRequest, Subscribe};
 
 /// Converts the subscription options of a packet.
-pub(super) fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscription {
+pub(super) fn subscription_options(
+    request: &FilterRequest<'_>,
+    identifier: Option<NonZeroU32>,
+) -> Subscription {
     Subscription {
         qos: request.qos,
         no_local: request.no_local,

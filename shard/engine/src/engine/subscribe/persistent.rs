@@ -59,7 +59,7 @@ impl Engine {
             }
         }
         // Release the initial count, which prevented completion before all requests were sent.
-        self.subscribe_answered(key, now, out);
+        self.handle_subscribe_reply(key, now, out);
         let waits = self.subscribing.contains(key);
         if waits {
             self.clients.park(connection, Wait::Subscribed);

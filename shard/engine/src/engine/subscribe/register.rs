@@ -8,7 +8,7 @@ use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
 use super::{Item, Progress, counts_as_wildcard, target};
 use crate::access::AclRequest;
 use crate::admission::TenantPermit;
-use crate::clients::{Clients, Wait, is_owed, limit};
+use crate::clients::{Clients, Wait, is_session_state, limit};
 use crate::engine::Engine;
 use crate::engine::cluster::AfterBarrier;
 use crate::engine::events::{is_system, text_as_indexed};
@@ -20,17 +20,17 @@ use crate::routing::Request;
 
 impl Engine {
     /// Handles the result of an exclusive claim.
-    pub(crate) fn claim_answered(
+    pub(crate) fn handle_claim_reply(
         &mut self,
         key: SubscribeKey,
-        place: usize,
+        position: usize,
         claimed: bool,
         out: &mut Outputs,
     ) {
         if claimed {
-            self.register_subscription(key, place, out);
+            self.register_subscription(key, position, out);
         } else if let Some(progress) = self.subscribing.get_mut(key) {
-            progress.items[place].code = ReasonCode::QuotaExceeded;
+            progress.items[position].code = ReasonCode::QuotaExceeded;
         }
     }
 
@@ -44,10 +44,10 @@ impl Engine {
             own.unwrap_or(limit::SUBSCRIPTIONS_TOGETHER)
         };
         clients.note_limit(session, limit, Some(text));
-        let filter = clients.visible(session, text).into();
+        let filter = clients.acl_topic(session, text).into();
         let act = DeniedAction::Request(AclRequest::Subscribe { filter, qos });
         let why = (DenyReason::Limit, ReasonCode::QuotaExceeded);
-        clients.report_denial(|clients| clients.asker(session), act, why, out);
+        clients.report_denial(|clients| clients.principal(session), act, why, out);
     }
 
     /// Adds a subscription to the local index and announces it. Delivery starts at once; SUBACK
@@ -55,20 +55,20 @@ impl Engine {
     pub(super) fn register_subscription(
         &mut self,
         key: SubscribeKey,
-        place: usize,
+        position: usize,
         out: &mut Outputs,
     ) {
         let Some(progress) = self.subscribing.get(key) else {
             return;
         };
-        let (session_key, item) = (progress.session, &progress.items[place]);
+        let (session_key, item) = (progress.session, &progress.items[position]);
         let (text, mut subscription) = (item.text.clone(), item.subscription);
         subscription.persistent = self.clients.stored(session_key).is_some();
         let target = target(&text);
         let index = SessionIndex(session_key.index());
         let limit = self.clients.reached_subscription_limit(session_key, target);
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
-            // The session ended while its claim was under way.
+            // The session ended while its claim was pending.
             if subscription.exclusive {
                 self.interest_handler()
                     .release_exclusive(target.filter().to_owned(), index, out);
@@ -83,7 +83,7 @@ impl Engine {
                 && session.permit().is_none_or(TenantPermit::add_subscription);
         if !has_room {
             self.report_full(session_key, &text, subscription.qos, out);
-            self.set_code(key, place, ReasonCode::QuotaExceeded);
+            self.set_code(key, position, ReasonCode::QuotaExceeded);
             if subscription.exclusive {
                 self.interest_handler()
                     .release_exclusive(target.filter().to_owned(), index, out);
@@ -99,7 +99,7 @@ impl Engine {
                 RetainHandling::Never => false,
             };
         self.clients.store.journal_mut().begin();
-        let owes = wants_retained && is_owed(&subscription);
+        let owes = wants_retained && is_session_state(&subscription);
         self.clients
             .write_subscription(session_key, (*text).into(), &subscription, owes);
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
@@ -115,27 +115,27 @@ impl Engine {
             self.change_kind(session_key, target, (&former, &subscription), out);
         } else {
             let interested = Interested::new(target, mark, super::presence(online));
-            self.announce_item((key, place), subscribed.id, &interested, out);
+            self.announce_item((key, position), subscribed.id, &interested, out);
             self.count_subscription(target, subscribed.id);
         }
         if subscribed.id.group().is_some() {
             self.start_reading(key, session_key, subscribed.id);
         }
         if wants_retained && let Some(progress) = self.subscribing.get_mut(key) {
-            progress.items[place].replay = Some(subscribed.id);
+            progress.items[position].replay = Some(subscribed.id);
         }
     }
 
     /// Announces a new subscription to the owners of its filter, unless it reads a stream.
     fn announce_item(
         &mut self,
-        (key, place): (SubscribeKey, usize),
+        (key, position): (SubscribeKey, usize),
         id: SubscriptionId,
         interested: &Interested,
         out: &mut Outputs,
     ) -> Option<()> {
         let progress = self.subscribing.get(key)?;
-        let (session, start) = (progress.session, progress.items[place].start);
+        let (session, start) = (progress.session, progress.items[position].start);
         if !self.add_reader(session, id, StreamPosition { id: 0, start }) {
             let awaited = self
                 .interest_handler()
@@ -149,7 +149,7 @@ impl Engine {
     fn start_reading(&mut self, key: SubscribeKey, session: SessionKey, id: SubscriptionId) {
         self.rewrite_position(session, id);
         if self.start_reader(session, id, Some(key)) {
-            self.await_answer(key);
+            self.expect_reply(key);
         }
     }
 
@@ -198,20 +198,20 @@ impl Engine {
         }
     }
 
-    fn set_code(&mut self, key: SubscribeKey, place: usize, code: ReasonCode) {
+    fn set_code(&mut self, key: SubscribeKey, position: usize, code: ReasonCode) {
         if let Some(progress) = self.subscribing.get_mut(key) {
-            progress.items[place].code = code;
+            progress.items[position].code = code;
         }
     }
 
-    pub(super) fn await_answer(&mut self, key: SubscribeKey) {
+    pub(super) fn expect_reply(&mut self, key: SubscribeKey) {
         if let Some(progress) = self.subscribing.get_mut(key) {
             progress.awaited += 1;
         }
     }
 
     /// Counts one reply. The last one triggers SUBACK and the retained replay.
-    pub(crate) fn subscribe_answered(
+    pub(crate) fn handle_subscribe_reply(
         &mut self,
         key: SubscribeKey,
         now: Instant,
@@ -311,7 +311,7 @@ impl Engine {
             }
         }
         // Release the initial count, which prevented completion before all requests were sent.
-        self.subscribe_answered(key, now, out);
+        self.handle_subscribe_reply(key, now, out);
         true
     }
 }

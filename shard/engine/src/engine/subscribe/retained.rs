@@ -172,7 +172,7 @@ impl Engine {
                 excess.count(&mut self.clients.counters);
                 if retaining != Retaining::Client {
                     // The previous retained message is outdated by this one.
-                    self.forget_retained(&message.topic().to_owned(), now);
+                    self.delete_retained(&message.topic().to_owned(), now);
                 }
                 Err(match excess {
                     Excess::Full => NotRetained::Full,
@@ -239,10 +239,10 @@ impl Engine {
 
     /// Deletes a retained message on all nodes, without notifying subscribers. Returns whether it
     /// existed here.
-    pub(crate) fn forget_retained(&mut self, topic: &TopicName, now: Instant) -> bool {
-        let was_here = self.retained.messages.clear(topic.as_ref()).is_some();
-        if was_here || self.cluster.has_replica(topic) {
-            let nothing = MessageRef {
+    pub(crate) fn delete_retained(&mut self, topic: &TopicName, now: Instant) -> bool {
+        let existed = self.retained.messages.clear(topic.as_ref()).is_some();
+        if existed || self.cluster.has_replica(topic) {
+            let tombstone = MessageRef {
                 topic: topic.as_ref(),
                 payload: &[],
                 properties: &[],
@@ -252,12 +252,12 @@ impl Engine {
                 received_at: now,
                 publisher: PublisherId::BROKER,
             };
-            self.write_retained(&Arc::new(nothing.to_message()), now);
+            self.write_retained(&Arc::new(tombstone.to_message()), now);
         }
-        was_here
+        existed
     }
 
-    /// Another shard wants a chunk of retained messages.
+    /// Replies to another shard's request for a chunk of retained messages.
     pub(crate) fn answer_retained(
         &mut self,
         from: ShardId,
@@ -304,12 +304,12 @@ impl Engine {
 
     /// Removes expired retained messages, within a budget.
     pub(crate) fn sweep_retained(&mut self, now: Instant) {
-        let mut gone = Vec::new();
+        let mut expired = Vec::new();
         let retained = &mut self.retained.messages;
         let removed = retained.expire(now, TIMERS_PER_TURN_MAX, |message| {
-            gone.push(Arc::clone(message));
+            expired.push(Arc::clone(message));
         });
-        for message in gone {
+        for message in expired {
             if self.info.epochs.is_in_cluster() {
                 self.replicate(now, |it| it.expire(&message));
             } else if self.clients.store.journal().is_on() {

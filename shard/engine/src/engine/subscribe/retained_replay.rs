@@ -11,7 +11,7 @@ use shard_session::Delivery;
 use shard_topics::{Subscription, SubscriptionId, TopicKey};
 use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicRef};
 
-use crate::clients::{Clients, PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
+use crate::clients::{BACKOFF_MAX, BACKOFF_MIN, Clients, RetainedReplay, is_session_state};
 use crate::engine::events::text_as_indexed;
 use crate::interface::{Outputs, RetainedChunk, RetainedQuery, RingMessage};
 use crate::key::SessionKey;
@@ -66,11 +66,11 @@ impl ReplayHandler<'_> {
             owners,
             cursor: None,
             chunk: VecDeque::new(),
-            asked: false,
-            pause: None,
+            is_fetching: false,
+            backoff: None,
             superseded: BTreeSet::new(),
             is_ahead,
-            is_noted: is_stored && is_owed(&subscription),
+            is_marked_pending: is_stored && is_session_state(&subscription),
         });
     }
 
@@ -86,7 +86,7 @@ impl ReplayHandler<'_> {
         if replays.queue.is_empty() {
             session.end_replays();
         }
-        if let Some(replay) = replay.filter(|replay| replay.is_noted) {
+        if let Some(replay) = replay.filter(|replay| replay.is_marked_pending) {
             let text = text_as_indexed(self.router.index().target(replay.id), &replay.subscription);
             self.clients
                 .write_subscription(key, text.into(), &replay.subscription, false);
@@ -104,11 +104,11 @@ impl ReplayHandler<'_> {
         let Some(replay) = replays.queue.front_mut() else {
             return Some(ReplayStep::Finished);
         };
-        if replay.is_over() {
+        if replay.is_finished() {
             self.end_replay(key);
-        } else if replay.asked {
+        } else if replay.is_fetching {
             return None;
-        } else if let Some((until, _)) = replay.pause.filter(|(until, _)| now < *until) {
+        } else if let Some((until, _)) = replay.backoff.filter(|(until, _)| now < *until) {
             self.clients.arm_session(key, until);
             return None;
         } else if replay.chunk.is_empty() {
@@ -120,7 +120,7 @@ impl ReplayHandler<'_> {
             if owner == self.info.shard {
                 return Some(ReplayStep::Fetch(query));
             }
-            replay.asked = true;
+            replay.is_fetching = true;
             let id = self.rings.register(Request::Retained(key));
             let request = RingMessage::RetainedQuery(id, Box::new(query));
             self.rings.push(owner, request, out);
@@ -140,7 +140,7 @@ impl ReplayHandler<'_> {
     ) {
         self.add_chunk(key, from, chunk, now);
         // Finish an empty replay even if the client has disconnected.
-        if self.front_replay(key).is_some_and(|it| it.is_over()) {
+        if self.front_replay(key).is_some_and(|it| it.is_finished()) {
             self.end_replay(key);
         }
     }
@@ -155,16 +155,16 @@ impl ReplayHandler<'_> {
         let Some(replay) = self.front_replay(key) else {
             return;
         };
-        replay.asked = false;
-        let before = replay.pause.take();
+        replay.is_fetching = false;
+        let before = replay.backoff.take();
         let Some(RetainedChunk { messages, after }) = chunk else {
-            let pause = before.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(2 * pause));
-            replay.pause = Some((now + pause, pause));
+            let backoff = before.map_or(BACKOFF_MIN, |(_, backoff)| BACKOFF_MAX.min(2 * backoff));
+            replay.backoff = Some((now + backoff, backoff));
             return;
         };
         let superseded = core::mem::take(&mut replay.superseded);
         if !replay.owners.contains(from) {
-            // The subscription ended while the answer was under way.
+            // The subscription ended while the answer was pending.
             return;
         }
         if after.is_none() {
@@ -215,7 +215,11 @@ impl ReplayHandler<'_> {
         let (subscription, message) = (replay.subscription, Arc::clone(message));
         let own = subscription.no_local && message.publisher() == publisher;
         let is_wanted = !own && !message.expiry().is_past(now);
-        if is_wanted && self.clients.is_early(connection, &(*message).as_ref(), now) {
+        if is_wanted
+            && self
+                .clients
+                .is_throttled(connection, &(*message).as_ref(), now)
+        {
             return false;
         }
         if let Some(replay) = self.front_replay(key) {

@@ -2,7 +2,7 @@
 
 use shard_topics::SubscriptionId;
 
-use super::{FAR, QueryHandler, Search};
+use super::{LOOKUP_COST, PageBuilder, QueryHandler};
 use crate::access::AclRequest;
 use crate::clients::Placeholders;
 use crate::engine::events::text_as_indexed;
@@ -15,12 +15,12 @@ impl QueryHandler<'_> {
         &self,
         request: &PageRequest<Option<Box<str>>>,
     ) -> ListPage<AccessView> {
-        let mut search = Search::new(request);
+        let mut builder = PageBuilder::new(request);
         if let Some(client) = &request.filter {
             if let Some(key) = self.clients.find(client) {
-                self.add_access_row(key, 0, &mut search);
+                self.add_access_row(key, 0, &mut builder);
             }
-            return search.part;
+            return builder.page;
         }
         let (from, mut next) = (request.from, request.from.session);
         while let Some(key) = self.clients.sessions.key_from(next) {
@@ -30,22 +30,22 @@ impl QueryHandler<'_> {
             } else {
                 0
             };
-            let rest = if search.is_over() {
+            let rest = if builder.is_full() {
                 Some(first)
             } else {
-                self.add_access_row(key, first, &mut search)
+                self.add_access_row(key, first, &mut builder)
             };
             if let Some(subscription) = rest {
-                search.part.next = Some(ListCursor {
+                builder.page.next = Some(ListCursor {
                     session,
                     subscription,
                 });
                 break;
             }
-            search.work += FAR;
+            builder.work += LOOKUP_COST;
             next = session + 1;
         }
-        search.part
+        builder.page
     }
 
     /// Adds a connected client with its subscriptions from `first` on. Returns the first subscription that did not fit.
@@ -53,7 +53,7 @@ impl QueryHandler<'_> {
         &self,
         key: SessionKey,
         first: u32,
-        search: &mut Search<AccessView>,
+        builder: &mut PageBuilder<AccessView>,
     ) -> Option<u32> {
         let session = self.clients.sessions.get(key)?;
         let connection = self.clients.connections.get(session.connection?)?;
@@ -65,15 +65,15 @@ impl QueryHandler<'_> {
         };
         let automatic = self
             .clients
-            .automatic_filters(&placeholders, session.mount());
+            .auto_subscription_filters(&placeholders, session.mount());
         let ids = session.subscriptions.as_slice();
         let (mut subscriptions, mut rest) = (Vec::new(), None);
         for bits in &ids[ids.partition_point(|id| *id < first)..] {
-            if search.is_over() {
+            if builder.is_full() {
                 rest = Some(*bits);
                 break;
             }
-            search.work += 2 * FAR;
+            builder.work += 2 * LOOKUP_COST;
             let id = SubscriptionId::from_bits(*bits);
             let Some(subscription) = self.router.subscription(id, key) else {
                 continue;
@@ -81,7 +81,7 @@ impl QueryHandler<'_> {
             let text = text_as_indexed(self.router.index().target(id), &subscription);
             if !automatic.contains(&text) {
                 subscriptions.push(AclRequest::Subscribe {
-                    filter: self.clients.visible(key, &text).into(),
+                    filter: self.clients.acl_topic(key, &text).into(),
                     qos: subscription.qos,
                 });
             }
@@ -89,7 +89,7 @@ impl QueryHandler<'_> {
         let who = session.who(connection, &self.clients.listeners);
         let (peer, grant) = (connection.peer.into(), session.shared_grant());
         let principal = OwnedPrincipal::new(&session.client, &who, peer, grant);
-        search.found(|| AccessView {
+        builder.add_row(|| AccessView {
             principal,
             subscriptions,
         });

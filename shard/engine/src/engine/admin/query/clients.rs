@@ -1,6 +1,6 @@
 //! Looking up and listing clients.
 
-use super::{FAR, NEAR, QueryHandler, Search};
+use super::{LOOKUP_COST, PageBuilder, QueryHandler, SCAN_COST};
 use crate::clients::{Connection, Session};
 use crate::interface::{
     ClientFilter, ClientView, ConnectionView, ListCursor, ListPage, PageRequest,
@@ -8,39 +8,39 @@ use crate::interface::{
 use crate::key::SessionKey;
 
 impl QueryHandler<'_> {
-    pub(super) fn list_clients(&self, wanted: &PageRequest<ClientFilter>) -> ListPage<ClientView> {
-        let mut search = Search::new(wanted);
+    pub(super) fn list_clients(&self, request: &PageRequest<ClientFilter>) -> ListPage<ClientView> {
+        let mut builder = PageBuilder::new(request);
         let sessions = &self.clients.sessions;
-        if let Some(client) = &wanted.filter.client {
+        if let Some(client) = &request.filter.client {
             let key = self.clients.find(client);
-            if let Some(key) = key.filter(|key| key.index() >= wanted.from.session)
+            if let Some(key) = key.filter(|key| key.index() >= request.from.session)
                 && let Some(session) = sessions.get(key)
-                && self.matches(session, &wanted.filter)
+                && self.matches(session, &request.filter)
             {
-                search.found(|| self.view(key, session));
+                builder.add_row(|| self.view(key, session));
             }
-            return search.part;
+            return builder.page;
         }
-        let work = if wanted.filter.needs_only_session() {
-            NEAR
+        let work = if request.filter.needs_only_session() {
+            SCAN_COST
         } else {
-            FAR
+            LOOKUP_COST
         };
-        let mut next = sessions.key_from(wanted.from.session);
-        while let Some(key) = next.filter(|_| !search.is_over()) {
-            search.work += work;
+        let mut next = sessions.key_from(request.from.session);
+        while let Some(key) = next.filter(|_| !builder.is_full()) {
+            builder.work += work;
             if let Some(session) = sessions.get(key)
-                && self.matches(session, &wanted.filter)
+                && self.matches(session, &request.filter)
             {
-                search.found(|| self.view(key, session));
+                builder.add_row(|| self.view(key, session));
             }
             next = sessions.key_from(key.index() + 1);
         }
-        search.part.next = next.map(|key| ListCursor {
+        builder.page.next = next.map(|key| ListCursor {
             session: key.index(),
             subscription: 0,
         });
-        search.part
+        builder.page
     }
 
     pub(crate) fn connection_of(&self, session: &Session) -> Option<&Connection> {
@@ -52,8 +52,12 @@ impl QueryHandler<'_> {
         let has = |part: &Option<Box<str>>, text: &str| {
             part.as_ref().is_none_or(|part| text.contains(&**part))
         };
-        let is_there = session.connection.is_some();
-        if !has(&filter.client_part, id) || filter.connected.is_some_and(|want| want != is_there) {
+        let is_connected = session.connection.is_some();
+        if !has(&filter.client_part, id)
+            || filter
+                .connected
+                .is_some_and(|expected| expected != is_connected)
+        {
             return false;
         }
         if filter.queued_min > 0 && queued(session) < filter.queued_min {
@@ -65,7 +69,12 @@ impl QueryHandler<'_> {
             return false;
         }
         if filter.username.is_some() || filter.username_part.is_some() {
-            let same = |name: &str| filter.username.as_deref().is_none_or(|want| want == name);
+            let same = |name: &str| {
+                filter
+                    .username
+                    .as_deref()
+                    .is_none_or(|expected| expected == name)
+            };
             let name = session.username();
             if !name.is_some_and(|name| same(name) && has(&filter.username_part, name)) {
                 return false;
@@ -76,7 +85,7 @@ impl QueryHandler<'_> {
         }
         self.connection_of(session).is_some_and(|connection| {
             let listener = &self.clients.listeners.of(connection.listener).name;
-            let came = self.info.clock.at(connection.accepted_at);
+            let connected_at = self.info.clock.at(connection.accepted_at);
             let names =
                 |it: &str| it == &**listener || it.ends_with(':') && listener.starts_with(it);
             filter.address.is_none_or(|it| it == connection.peer.ip())
@@ -85,8 +94,8 @@ impl QueryHandler<'_> {
                 && filter
                     .clean_start
                     .is_none_or(|it| it == connection.clean_start)
-                && filter.since.is_none_or(|it| it <= came)
-                && filter.until.is_none_or(|it| came <= it)
+                && filter.since.is_none_or(|it| it <= connected_at)
+                && filter.until.is_none_or(|it| connected_at <= it)
         })
     }
 
@@ -109,7 +118,7 @@ impl QueryHandler<'_> {
             }
         });
         let on_disk = session.disk.as_ref();
-        let flying = on_disk.map_or(0, |disk| disk.inflight());
+        let stored_inflight = on_disk.map_or(0, |disk| disk.inflight());
         ClientView {
             client: session.client.clone(),
             username: session.username().map(Into::into),
@@ -125,7 +134,7 @@ impl QueryHandler<'_> {
             is_stored: session.is_stored(),
             subscriptions: session.subscriptions.len(),
             subscriptions_max: mqtt.subscriptions_max,
-            inflight: session.outbound.len() + flying,
+            inflight: session.outbound.len() + stored_inflight,
             inflight_max: mqtt.connect.inflight_max,
             queued: queued(session),
             queued_max: mqtt.queue.messages_max,

@@ -10,7 +10,7 @@ use crate::limits::ADMIN_ROWS_MAX;
 
 impl QueryHandler<'_> {
     /// Lists delayed messages by due time. A page shorter than [`ADMIN_ROWS_MAX`] is the last.
-    pub(super) fn list_delayed(&self, behind: DelayedId) -> Vec<DelayedView> {
+    pub(super) fn list_delayed(&self, after: DelayedId) -> Vec<DelayedView> {
         let clock = self.info.clock;
         let view = |((due, number), message): ((Instant, u64), &Arc<Message>)| DelayedView {
             id: DelayedId { due, number },
@@ -18,9 +18,9 @@ impl QueryHandler<'_> {
             since: clock.at(message.received_at()),
             due: clock.at(due),
         };
-        let place = (behind.due, behind.number);
-        let later = self.delayed.due_from(behind.due);
-        let later = later.filter(|(it, _)| *it > place);
+        let position = (after.due, after.number);
+        let later = self.delayed.due_from(after.due);
+        let later = later.filter(|(it, _)| *it > position);
         later.take(ADMIN_ROWS_MAX).map(view).collect()
     }
 }

@@ -9,20 +9,20 @@ use crate::limits::ADMIN_ROWS_MAX;
 
 impl QueryHandler<'_> {
     /// The next messages of a client, in their order.
-    pub(super) fn list_messages(&self, wanted: &MessagesOf) -> Option<MessagesPage> {
-        let key = self.clients.find(&wanted.client)?;
+    pub(super) fn list_messages(&self, request: &MessagesOf) -> Option<MessagesPage> {
+        let key = self.clients.find(&request.client)?;
         let session = self.clients.sessions.get(key)?;
-        let rows_max = wanted.rows_max.min(ADMIN_ROWS_MAX);
+        let rows_max = request.rows_max.min(ADMIN_ROWS_MAX);
         let view = |message| self.message_view(message);
-        let mut rows: Vec<MessageView> = if wanted.are_sent {
-            let sent = session.outbound.unacked().skip(wanted.skip);
+        let mut rows: Vec<MessageView> = if request.are_sent {
+            let sent = session.outbound.unacked().skip(request.skip);
             sent.take(rows_max + 1).map(view).collect()
         } else {
             let limits = &self.clients.settings.zone(session.zone).queue;
             let waiting = session
                 .queue
                 .iter(limits)
-                .skip(wanted.skip)
+                .skip(request.skip)
                 .map(Unacked::Kept);
             waiting.take(rows_max + 1).map(view).collect()
         };
@@ -35,7 +35,7 @@ impl QueryHandler<'_> {
             rows,
             has_more,
             stored: self.clients.stored(key),
-            is_paged: is_unloaded || (!wanted.are_sent && disk.is_some_and(|disk| disk.more)),
+            is_paged: is_unloaded || (!request.are_sent && disk.is_some_and(|disk| disk.more)),
             after: disk.and_then(|disk| disk.after()),
         })
     }

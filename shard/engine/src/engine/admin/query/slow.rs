@@ -5,7 +5,7 @@ use core::time::Duration;
 use shard_session::Unacked;
 use wire_message::Instant;
 
-use super::{FAR, QueryHandler, Search};
+use super::{LOOKUP_COST, PageBuilder, QueryHandler};
 use crate::clients::{Session, topic_of, waited};
 use crate::interface::{ListCursor, ListPage, PageRequest, SlowState, SlowView};
 use crate::settings::SlowKind;
@@ -20,20 +20,20 @@ impl QueryHandler<'_> {
     /// Lists the clients whose oldest pending message has reached the requested latency.
     pub(super) fn list_slow(
         &self,
-        wanted: &PageRequest<Duration>,
+        request: &PageRequest<Duration>,
         now: Instant,
     ) -> ListPage<SlowView> {
-        let mut search = Search::new(wanted);
+        let mut builder = PageBuilder::new(request);
         let sessions = &self.clients.sessions;
-        let mut next = sessions.key_from(wanted.from.session);
-        while let Some(key) = next.filter(|_| !search.is_over()) {
-            search.work += FAR;
+        let mut next = sessions.key_from(request.from.session);
+        while let Some(key) = next.filter(|_| !builder.is_full()) {
+            builder.work += LOOKUP_COST;
             let session = sessions.get(key);
             let slow = session.and_then(|session| self.highest_latency(session, now));
-            if let Some((oldest, waits, is_sent)) = slow.filter(|slow| slow.1 >= wanted.filter)
+            if let Some((oldest, waits, is_sent)) = slow.filter(|slow| slow.1 >= request.filter)
                 && let Some(session) = session
             {
-                search.found(|| SlowView {
+                builder.add_row(|| SlowView {
                     client: session.client.clone(),
                     topic: topic_of(self.router.routes(), oldest).into(),
                     waits,
@@ -47,11 +47,11 @@ impl QueryHandler<'_> {
             }
             next = sessions.key_from(key.index() + 1);
         }
-        search.part.next = next.map(|key| ListCursor {
+        builder.page.next = next.map(|key| ListCursor {
             session: key.index(),
             subscription: 0,
         });
-        search.part
+        builder.page
     }
 
     /// A connected client's longest-waiting message, its latency, and whether it is in flight.
@@ -62,8 +62,8 @@ impl QueryHandler<'_> {
     ) -> Option<(Unacked<'a>, Duration, bool)> {
         let connection = self.clients.connections.get(session.connection?)?;
         let limits = &self.clients.settings.zone(session.zone).queue;
-        let kept = self.clients.diagnostics.slow();
-        let kind = kept.map_or(SlowKind::Whole, |slow| slow.settings().kind);
+        let tracker = self.clients.diagnostics.slow();
+        let kind = tracker.map_or(SlowKind::Whole, |slow| slow.settings().kind);
         let queued = session.queue.peek(limits);
         let queued = queued.map(|delivery| (Unacked::Kept(delivery), None));
         let both = queued.into_iter();

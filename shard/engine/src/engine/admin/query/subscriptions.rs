@@ -3,7 +3,7 @@
 use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::FilterTarget;
 
-use super::{FAR, NEAR, QueryHandler, Search};
+use super::{LOOKUP_COST, PageBuilder, QueryHandler, SCAN_COST};
 use crate::clients::Session;
 use crate::engine::events::text_as_indexed;
 use crate::interface::{ListCursor, ListPage, PageRequest, SubscriptionFilter, SubscriptionView};
@@ -11,74 +11,75 @@ use crate::interface::{ListCursor, ListPage, PageRequest, SubscriptionFilter, Su
 impl QueryHandler<'_> {
     pub(super) fn list_subscriptions(
         &self,
-        wanted: &PageRequest<SubscriptionFilter>,
+        request: &PageRequest<SubscriptionFilter>,
     ) -> ListPage<SubscriptionView> {
-        let mut search = Search::new(wanted);
+        let mut builder = PageBuilder::new(request);
         let sessions = &self.clients.sessions;
-        let mut place = wanted.from;
-        if let Some(client) = &wanted.filter.client {
+        let mut cursor = request.from;
+        if let Some(client) = &request.filter.client {
             let key = self.clients.find(client);
-            if let Some(key) = key.filter(|key| key.index() >= place.session)
+            if let Some(key) = key.filter(|key| key.index() >= cursor.session)
                 && let Some(session) = sessions.get(key)
             {
-                if place.session < key.index() {
-                    place = ListCursor {
+                if cursor.session < key.index() {
+                    cursor = ListCursor {
                         session: key.index(),
                         subscription: 0,
                     };
                 }
-                search.part.next = self.list_session(session, place, &wanted.filter, &mut search);
+                builder.page.next =
+                    self.list_session(session, cursor, &request.filter, &mut builder);
             }
-            return search.part;
+            return builder.page;
         }
-        while let Some(key) = sessions.key_from(place.session) {
-            if place.session < key.index() {
-                place = ListCursor {
+        while let Some(key) = sessions.key_from(cursor.session) {
+            if cursor.session < key.index() {
+                cursor = ListCursor {
                     session: key.index(),
                     subscription: 0,
                 };
             }
-            if search.is_over() {
-                search.part.next = Some(place);
-                return search.part;
+            if builder.is_full() {
+                builder.page.next = Some(cursor);
+                return builder.page;
             }
-            search.work += NEAR;
-            let rest = sessions
-                .get(key)
-                .and_then(|session| self.list_session(session, place, &wanted.filter, &mut search));
+            builder.work += SCAN_COST;
+            let rest = sessions.get(key).and_then(|session| {
+                self.list_session(session, cursor, &request.filter, &mut builder)
+            });
             if let Some(rest) = rest {
-                search.part.next = Some(rest);
-                return search.part;
+                builder.page.next = Some(rest);
+                return builder.page;
             }
-            place = ListCursor {
+            cursor = ListCursor {
                 session: key.index() + 1,
                 subscription: 0,
             };
         }
-        search.part
+        builder.page
     }
 
     /// Lists a session's subscriptions from a cursor. Returns the next cursor if some remain.
     fn list_session(
         &self,
         session: &Session,
-        place: ListCursor,
+        cursor: ListCursor,
         filter: &SubscriptionFilter,
-        search: &mut Search<SubscriptionView>,
+        builder: &mut PageBuilder<SubscriptionView>,
     ) -> Option<ListCursor> {
         let ids = session.subscriptions.as_slice();
-        let first = ids.partition_point(|id| *id < place.subscription);
+        let first = ids.partition_point(|id| *id < cursor.subscription);
         for bits in &ids[first..] {
-            if search.is_over() {
+            if builder.is_full() {
                 return Some(ListCursor {
                     subscription: *bits,
-                    ..place
+                    ..cursor
                 });
             }
             // Rebuilding the filter text costs extra.
-            search.work += 2 * FAR;
+            builder.work += 2 * LOOKUP_COST;
             let id = SubscriptionId::from_bits(*bits);
-            let index = SessionIndex(place.session);
+            let index = SessionIndex(cursor.session);
             let Some(subscription) = self.router.index().subscription(id, index) else {
                 continue;
             };
@@ -90,8 +91,12 @@ impl QueryHandler<'_> {
                 continue;
             }
             let text = text_as_indexed(target, &subscription);
-            if filter.filter.as_deref().is_none_or(|want| want == text) {
-                search.found(|| SubscriptionView {
+            if filter
+                .filter
+                .as_deref()
+                .is_none_or(|expected| expected == text)
+            {
+                builder.add_row(|| SubscriptionView {
                     client: session.client.clone(),
                     filter: text.into(),
                     subscription,
@@ -102,10 +107,10 @@ impl QueryHandler<'_> {
     }
 }
 
-fn is_of_group(target: FilterTarget<'_>, wanted: Option<&str>) -> bool {
+fn is_of_group(target: FilterTarget<'_>, request: Option<&str>) -> bool {
     let group = match target {
         FilterTarget::Shared(group, _) => Some(group.as_str()),
         FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => None,
     };
-    wanted.is_none() || wanted == group
+    request.is_none() || request == group
 }

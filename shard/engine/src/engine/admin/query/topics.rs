@@ -4,32 +4,32 @@ use cluster_link::PeerSet;
 use shard_topics::SubscriptionId;
 use wire_message::FilterTarget;
 
-use super::{FAR, QueryHandler, Search};
+use super::{LOOKUP_COST, PageBuilder, QueryHandler};
 use crate::engine::events::text_of;
 use crate::interface::{ListCursor, ListPage, PageRequest};
 
 impl QueryHandler<'_> {
     /// Lists this shard's subscribed filters, including mount points and `$share/<group>/`
     /// prefixes.
-    pub(super) fn list_topics(&self, wanted: &PageRequest<()>) -> ListPage<Box<str>> {
-        let mut search = Search::new(wanted);
-        let mut from = wanted.from.subscription;
+    pub(super) fn list_topics(&self, request: &PageRequest<()>) -> ListPage<Box<str>> {
+        let mut builder = PageBuilder::new(request);
+        let mut from = request.from.subscription;
         let index = self.router.index();
         while let Some((id, target)) = index.first_from(SubscriptionId::from_bits(from)) {
-            if search.is_over() {
-                search.part.next = Some(ListCursor {
+            if builder.is_full() {
+                builder.page.next = Some(ListCursor {
                     session: 0,
                     subscription: id.to_bits(),
                 });
                 break;
             }
-            search.work += FAR;
+            builder.work += LOOKUP_COST;
             if let Some(target) = target {
-                search.found(|| text_of(target).into());
+                builder.add_row(|| text_of(target).into());
             }
             from = id.to_bits() + 1;
         }
-        search.part
+        builder.page
     }
 
     /// Whether each filter has a subscriber on this shard.

@@ -25,7 +25,7 @@ pub(super) struct ExternalRecheck {
     inconclusive: Vec<(SessionKey, u64)>,
     /// The round-robin cursor.
     last: Option<SessionKey>,
-    asked: Option<RecheckRequest>,
+    outstanding: Option<RecheckRequest>,
     /// When the next timer fires, if one is armed.
     armed: Instant,
 }
@@ -57,7 +57,7 @@ impl Default for ExternalRecheck {
             waiting: BTreeMap::new(),
             inconclusive: Vec::new(),
             last: None,
-            asked: None,
+            outstanding: None,
             armed: UNARMED,
         }
     }
@@ -65,9 +65,13 @@ impl Default for ExternalRecheck {
 
 impl ExternalRecheck {
     /// Marks the outstanding request as stale if it is for this session.
-    pub(super) fn discard_answer(&mut self, key: SessionKey) {
-        if let Some(asked) = self.asked.as_mut().filter(|asked| asked.session == key) {
-            asked.is_discarded = true;
+    pub(super) fn invalidate_request(&mut self, key: SessionKey) {
+        if let Some(outstanding) = self
+            .outstanding
+            .as_mut()
+            .filter(|outstanding| outstanding.session == key)
+        {
+            outstanding.is_discarded = true;
         }
     }
 
@@ -88,7 +92,7 @@ impl ExternalRecheck {
 
     /// Takes the outstanding request if it is for this connection.
     pub(super) fn take_request(&mut self, connection: ConnectionKey) -> Option<RecheckRequest> {
-        self.asked.take_if(|it| it.connection == connection)
+        self.outstanding.take_if(|it| it.connection == connection)
     }
 }
 
@@ -115,7 +119,7 @@ impl RecheckHandler<'_> {
     /// Sends the request for the next session, unless one is outstanding.
     pub(super) fn send_next_recheck(&mut self, now: Instant, out: &mut Outputs) {
         let mut visited = 0;
-        while self.recheck.external.asked.is_none() && now < self.recheck.external.armed {
+        while self.recheck.external.outstanding.is_none() && now < self.recheck.external.armed {
             if visited >= RECHECKS_PER_TURN_MAX {
                 return self.arm_external_recheck(now);
             }
@@ -124,7 +128,7 @@ impl RecheckHandler<'_> {
             };
             let session = self.clients.sessions.get(key);
             visited += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
-            self.recheck.external.asked = self.send_recheck(key, since, now, out);
+            self.recheck.external.outstanding = self.send_recheck(key, since, now, out);
         }
     }
 
@@ -147,9 +151,9 @@ impl RecheckHandler<'_> {
         if entitlements.is_empty() {
             return None;
         }
-        let question = ControlOutput::Authorize {
+        let output = ControlOutput::Authorize {
             connection,
-            principal: clients.asker(key)?,
+            principal: clients.principal(key)?,
             requests: entitlements
                 .iter()
                 .map(|(_, request)| request.clone())
@@ -157,7 +161,7 @@ impl RecheckHandler<'_> {
             trigger: AclTrigger::Recheck,
         };
         clients.counters.client_authorize += 1;
-        out.control(question);
+        out.control(output);
         Some(RecheckRequest {
             session: key,
             connection,
@@ -171,27 +175,29 @@ impl RecheckHandler<'_> {
     /// Caches a reply and returns its denials. A client that has disconnected is checked when it resumes.
     pub(super) fn evaluate_reply(
         &mut self,
-        asked: RecheckRequest,
+        outstanding: RecheckRequest,
         verdicts: &[Permission],
         until: Instant,
         now: Instant,
     ) -> Option<ExternalResult> {
-        if asked.is_discarded {
+        if outstanding.is_discarded {
             return None;
         }
-        let (key, clients) = (asked.session, &mut *self.clients);
-        let peer = clients.connections.get(asked.connection)?.peer;
-        let cache_key = (asked.connection, peer);
-        let client = clients.asker(key)?;
+        let (key, clients) = (outstanding.session, &mut *self.clients);
+        let peer = clients.connections.get(outstanding.connection)?.peer;
+        let cache_key = (outstanding.connection, peer);
+        let client = clients.principal(key)?;
         let verdicts = verdicts.iter().chain(iter::repeat(&Permission::Undecided));
-        let (mut denied, mut is_open) = (Vec::new(), false);
-        for ((entitlement, request), verdict) in asked.entitlements.into_iter().zip(verdicts) {
+        let (mut denied, mut is_inconclusive) = (Vec::new(), false);
+        for ((entitlement, request), verdict) in outstanding.entitlements.into_iter().zip(verdicts)
+        {
             let action = request.intent();
             // The authorization sources may have changed since the request.
             let authorizer = &mut clients.authorizer;
-            let counts = authorizer.is_current(asked.by, &client.principal(), iter::once(action));
-            if *verdict == Permission::Undecided || !counts {
-                is_open = true;
+            let is_current =
+                authorizer.is_current(outstanding.by, &client.principal(), iter::once(action));
+            if *verdict == Permission::Undecided || !is_current {
+                is_inconclusive = true;
                 continue;
             }
             let cache = authorizer.cache_mut();
@@ -207,7 +213,7 @@ impl RecheckHandler<'_> {
         Some(ExternalResult {
             session: key,
             denied,
-            retry_since: is_open.then_some(asked.since),
+            retry_since: is_inconclusive.then_some(outstanding.since),
         })
     }
 

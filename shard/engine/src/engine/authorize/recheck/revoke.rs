@@ -28,8 +28,8 @@ impl Engine {
     }
 
     /// Rechecks a connected client, ignoring earlier decisions, as when its identity has changed.
-    pub(crate) fn recheck_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        self.recheck.external.discard_answer(key);
+    pub(crate) fn force_recheck(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        self.recheck.external.invalidate_request(key);
         self.recheck_session(key, NEVER_AUTHORIZED, now, out);
     }
 
@@ -107,7 +107,7 @@ impl Engine {
             let Some((text, qos)) = self.recheck_handler().filter_and_qos(key, *id) else {
                 continue;
             };
-            let filter = self.clients.visible(key, &text).into();
+            let filter = self.clients.acl_topic(key, &text).into();
             let denied = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
             let reason = ReasonCode::NotAuthorized;
             self.clients.deny(key, denied, reason, out);

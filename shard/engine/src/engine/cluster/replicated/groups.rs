@@ -111,7 +111,7 @@ impl OutboxWriter<'_> {
         if let Some(partition) = self.clients.stored(session).and_then(Number::partition)
             && !self.clients.groups_of(session).is_empty()
         {
-            for (message, group) in self.internal.take_offers(session) {
+            for (message, group) in self.internal.cancel_redispatches(session) {
                 self.clients.counters.delivery_redispatched += 1;
                 self.write_for_group(partition, group, None, &message);
             }

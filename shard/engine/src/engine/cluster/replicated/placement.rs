@@ -70,7 +70,7 @@ impl Engine {
         let is_hosted = expected.is_some() || !is_clean;
         pending.partition = is_hosted.then_some(partition);
         if home != here {
-            return Some(self.send_home(key, home, out));
+            return Some(self.hand_over_to_home(key, home, out));
         }
         if !is_hosted || state.serves(partition) {
             return None;

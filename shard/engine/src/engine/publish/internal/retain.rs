@@ -47,23 +47,23 @@ impl Engine {
         let before = self.clients.store.journal().operations();
         let stored = self.store_retained(&message, retaining, now, out);
         let stored = stored.map(|()| self.clients.waits_since(before));
-        self.note_stored(key, stored, now)
+        self.apply_retain_result(key, stored, now)
     }
 
-    /// The owner on another shard has answered.
+    /// Handles the reply of an owner on another shard.
     pub(crate) fn item_stored(
         &mut self,
         key: InternalKey,
         stored: Result<Watermarks, NotRetained>,
         now: Instant,
     ) {
-        if self.note_stored(key, stored, now) {
+        if self.apply_retain_result(key, stored, now) {
             self.internal.make_ready(key);
         }
     }
 
     /// Applies the owner's answer; true if the item can be routed now.
-    fn note_stored(
+    fn apply_retain_result(
         &mut self,
         key: InternalKey,
         stored: Result<Watermarks, NotRetained>,

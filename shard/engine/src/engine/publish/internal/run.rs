@@ -118,7 +118,7 @@ impl Engine {
                         self.clients.write_after(waits, after);
                     }
                 }
-                self.note_published(envelope.message(), any);
+                self.record_published(envelope.message(), any);
             }
             Routed::NoRoom(_) | Routed::Behind => {
                 if let Some(item) = self.internal.items.get_mut(key) {
@@ -169,7 +169,7 @@ impl Engine {
     }
 
     /// Counts a routed internal publish. `any` is whether it had a subscriber.
-    fn note_published(&mut self, message: &MessageRef<'_>, any: bool) {
+    fn record_published(&mut self, message: &MessageRef<'_>, any: bool) {
         let topic = message.topic;
         let is_system = topic.as_str().starts_with("$SYS/");
         // A `$SYS` message without subscribers does not count as dropped.
