@@ -72,8 +72,8 @@ Examples:
   loadgen run fan-out-5-to-1000 --scale 0.1 --json result.json
   loadgen report before.json after.json
 
-Exit codes: 0 fine, 1 could not run, 2 the broker broke a promise,
-3 the generator was the limit (only with --strict).";
+Exit codes: 0 success, 1 could not run, 2 the broker violated a guarantee,
+3 the generator was the bottleneck (only with --strict).";
 
 /// What to do.
 #[derive(Debug, Subcommand)]
@@ -109,11 +109,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_contradicts_itself_nowhere() {
+    fn the_clap_definition_is_valid() {
         inapplicable::hide(Cli::command()).debug_assert();
     }
 
-    /// Clap takes `{n}` for the end of a line, and a topic may hold `${n}`.
+    /// Clap renders `{n}` as a line break, which would garble `${n}`.
     #[test]
     fn no_help_breaks_in_the_middle_of_a_variable() {
         let mut command = inapplicable::hide(Cli::command());
@@ -124,7 +124,7 @@ mod tests {
         }
     }
 
-    /// What a shell would make of an example's line; without what follows the command.
+    /// Splits an example into arguments, ignoring shell comments and operators.
     fn words(line: &str) -> Option<Vec<String>> {
         let command = line.trim().trim_start_matches("$ ");
         let command = command.starts_with("loadgen ").then_some(command)?;
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_takes_only_what_has_a_meaning_for_it() {
+    fn scenarios_refuse_inapplicable_options() {
         let read = |words: &str| {
             let words = format!("loadgen {words}");
             Cli::read(words.split(' ')).map(|_| ())
@@ -172,7 +172,7 @@ mod tests {
         ] {
             let error = read(refused).expect_err(refused).to_string();
             assert!(
-                error.contains(&format!("{option} has no meaning")),
+                error.contains(&format!("{option} does not apply")),
                 "{error}"
             );
         }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_takes_only_what_has_a_meaning_for_it() {
+    fn files_refuse_inapplicable_options() {
         let parse = |arguments: &[&str]| {
             let words = ["loadgen", "run", "idle-1m"].iter().chain(arguments);
             Cli::read(words).map(|_| ())

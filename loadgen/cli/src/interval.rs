@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn intervals_are_neither_too_short_to_be_led_nor_endless() {
+    fn intervals_are_bounded() {
         assert_eq!(parse("10ms"), Ok(Duration::from_millis(10)));
         assert_eq!(parse("1h"), Ok(Duration::from_hours(1)));
         for text in ["0", "9ms", "1.1h", "x"] {

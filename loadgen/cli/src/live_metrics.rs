@@ -117,7 +117,7 @@ fn answer(stream: &TcpStream, text: &Mutex<String>) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// Longer than anything here may take.
+    /// Test timeout.
     const LONG: Duration = Duration::from_secs(20);
 
     fn page(text: &str) -> SocketAddr {
@@ -128,7 +128,7 @@ mod tests {
         address
     }
 
-    /// Sends one byte after the other; whether the server has hung up by then.
+    /// Sends a request byte by byte. Returns whether the server closed the connection.
     fn drip(mut stream: TcpStream, since: Instant) -> bool {
         stream
             .set_read_timeout(Some(Duration::from_millis(20)))
@@ -157,10 +157,10 @@ mod tests {
     }
 
     #[test]
-    fn those_who_drip_hold_nobody_up_and_are_cut_off() {
+    fn slow_clients_time_out_without_blocking_scrapes() {
         let address = page("delivered 5\n");
         let start = Instant::now();
-        // One more than are answered at once.
+        // Exceed the number of concurrent scrapes.
         let drippers = (0..=SCRAPES_MAX).map(|_| {
             let stream = TcpStream::connect(address).unwrap();
             thread::spawn(move || drip(stream, start))
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_without_end_is_answered_when_it_is_long_enough() {
+    fn an_oversized_request_is_truncated() {
         let address = page("delivered 5\n");
         let mut request = b"GET /metrics HTTP/1.1\r\n".to_vec();
         request.resize(usize::try_from(REQUEST_BYTES_MAX).unwrap(), b'x');

@@ -18,13 +18,13 @@ const STOP_POLL: Duration = Duration::from_millis(100);
 pub(crate) fn relay(of: &RelayArguments) -> anyhow::Result<()> {
     let settings = of.link.settings(of.seed).unwrap_or_default();
     let relay = Relay::start(of.listen, of.to, settings)?;
-    writeln!(io::stdout(), "{}", relay.address()).context("say where it listens")?;
+    writeln!(io::stdout(), "{}", relay.address()).context("print the listen address")?;
     let stop = signals::stop_flag()?;
     while !stop.load(Ordering::Relaxed) {
         std::thread::sleep(STOP_POLL);
     }
     let (passed, lost) = relay.datagrams();
-    writeln!(io::stdout(), "passed {passed} datagrams, lost {lost}").context("say what it did")
+    writeln!(io::stdout(), "passed {passed} datagrams, lost {lost}").context("print the statistics")
 }
 
 /// Runs a link emulation device until interrupted.
@@ -38,8 +38,8 @@ pub(crate) fn link(of: &LinkArguments) -> anyhow::Result<()> {
     let stop = signals::stop_flag()?;
     // The reader may have exited; a closed output must not stop the link.
     let ready = || drop(writeln!(io::stdout(), "{}", of.far));
-    let (passed, lost) = link.carry(settings, &stop, ready)?;
-    writeln!(io::stdout(), "passed {passed} packets, lost {lost}").context("say what it did")
+    let (passed, lost) = link.run(settings, &stop, ready)?;
+    writeln!(io::stdout(), "passed {passed} packets, lost {lost}").context("print the statistics")
 }
 
 /// Routes the plan's clients through relays if impairments are configured. The relays stop when

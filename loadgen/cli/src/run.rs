@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_limits_of_the_generator_end_with_a_code_of_their_own() {
+    fn strict_mode_fails_only_if_the_generator_was_the_bottleneck() {
         let code = |verdict, generator_limited| {
             let report = Report {
                 verdict,

@@ -1,4 +1,4 @@
-//! The program against the naive broker of `loadgen/work`: runs anywhere, without any other binary.
+//! Tests against the in-memory broker, which need no other binary.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use loadgen_plan::{Audience, Plan, RunId, Verb};
 use loadgen_report::{Checks, Report, Run, Stage, Tally};
-use loadgen_work::{Account, Progress, Uncertain};
+use loadgen_work::{Progress, Totals, Uncertain};
 use wire_message::Instant;
 
 use crate::capacity;
@@ -54,7 +54,7 @@ pub fn execute(
         io: execution.io,
     };
     let monitor = ProcessMonitor::new(&execution.broker_pids)
-        .map_err(|(pid, error)| RunError::Watch { pid, error })?;
+        .map_err(|(pid, error)| RunError::Monitor { pid, error })?;
     let worker_set = WorkerSet::start(&setup, &audience, execution.processes)?;
     let mut coordinator = Coordinator {
         plan,
@@ -69,7 +69,7 @@ pub fn execute(
         settled: 0,
         interrupted: None,
         stalls: 0,
-        unfinished: Vec::new(),
+        warnings: Vec::new(),
         ended: BTreeSet::new(),
         drops: packet_drops(),
         late: BTreeMap::new(),
@@ -99,7 +99,7 @@ struct Coordinator<'a> {
     /// Number of closed-loop stalls.
     stalls: u64,
     /// Warnings about stages that timed out and broker processes that exited.
-    unfinished: Vec<String>,
+    warnings: Vec<String>,
     /// Broker processes whose exit has been reported.
     ended: BTreeSet<u32>,
     /// Packets that the machine had dropped when the run began.
@@ -113,9 +113,9 @@ struct Coordinator<'a> {
 /// The merged final results of all workers.
 #[derive(Debug, Default)]
 struct FinalResults {
-    account: Account,
+    totals: Totals,
     uncertain: Arc<Uncertain>,
-    troubles: ErrorCounts,
+    errors: ErrorCounts,
     /// Transport connections established, regardless of the MQTT outcome.
     opened: u64,
 }
@@ -125,35 +125,35 @@ impl Coordinator<'_> {
         let mut report = Report::new(run);
         let mut begin = self.start;
         self.usage = self.monitor.read(Memory::Exact);
-        let mut places = Vec::new();
+        let mut indices = Vec::new();
         for index in 0..self.plan.stages.len() {
             if self.interrupted.is_some() && !self.stops(index) && !self.has_stopped(index) {
                 continue;
             }
             let (stage, end) = self.run_stage(index, begin)?;
             report.stages.push(stage);
-            places.push(index);
+            indices.push(index);
             begin = end;
             self.check_connections(&report)?;
         }
-        for (stage, place) in report.stages.iter_mut().zip(places) {
-            let place = u16::try_from(place).expect("plans have few stages");
-            if let Some(late) = self.late.get(&place) {
+        for (stage, index) in report.stages.iter_mut().zip(indices) {
+            let index = u16::try_from(index).expect("plans have few stages");
+            if let Some(late) = self.late.get(&index) {
                 let added = stage.add_late(late);
                 added.expect("the stage's own histograms can be read");
             }
         }
         let FinalResults {
-            mut account,
+            mut totals,
             uncertain,
-            troubles,
+            errors,
             ..
-        } = self.account()?;
+        } = self.totals()?;
         if self.interrupted.is_some() {
-            account.mark_interrupted();
+            totals.mark_interrupted();
         }
-        report.checks = account.judge(&self.plan, &self.audience, &uncertain);
-        self.add_warnings(&mut report, &troubles);
+        report.checks = totals.evaluate(&self.plan, &self.audience, &uncertain);
+        self.add_warnings(&mut report, &errors);
         Ok(report)
     }
 
@@ -183,10 +183,8 @@ impl Coordinator<'_> {
         if attempted == 0 || sum(|stage| stage.connections.connected) > 0 {
             return Ok(());
         }
-        let FinalResults {
-            troubles, opened, ..
-        } = self.account()?;
-        let reason = if let Some(most_frequent) = troubles.most_frequent() {
+        let FinalResults { errors, opened, .. } = self.totals()?;
+        let reason = if let Some(most_frequent) = errors.most_frequent() {
             most_frequent.to_owned()
         } else {
             let seconds = report.stages.iter().map(|stage| stage.seconds).sum::<f64>();
@@ -196,7 +194,7 @@ impl Coordinator<'_> {
         };
         let dropped = match self.dropped() {
             0 => String::new(),
-            drops => format!(", while this machine dropped {drops} packets of its own queue"),
+            drops => format!(", while this machine dropped {drops} packets from its input backlog"),
         };
         let broker = self.plan.target.brokers.first();
         Err(RunError::NoConnection {
@@ -210,21 +208,21 @@ impl Coordinator<'_> {
         packet_drops().saturating_sub(self.drops)
     }
 
-    fn account(&mut self) -> Result<FinalResults, RunError> {
-        let answers = self.query(&Command::Uncertain, |notice| {
+    fn totals(&mut self) -> Result<FinalResults, RunError> {
+        let replies = self.query(&Command::Uncertain, |notice| {
             if let Notice::Uncertain(uncertain) = notice {
                 return Ok(uncertain);
             }
             Err(notice)
         })?;
         let mut uncertain = Uncertain::default();
-        for answer in &answers {
-            uncertain.merge(answer);
+        for reply in &replies {
+            uncertain.merge(reply);
         }
         let uncertain = Arc::new(uncertain);
-        let answers = self.query(&Command::Account(Arc::clone(&uncertain)), |notice| {
-            if let Notice::Accounted(accounted) = notice {
-                return Ok(*accounted);
+        let replies = self.query(&Command::Totals(Arc::clone(&uncertain)), |notice| {
+            if let Notice::WorkerTotals(worker_totals) = notice {
+                return Ok(*worker_totals);
             }
             Err(notice)
         })?;
@@ -232,25 +230,25 @@ impl Coordinator<'_> {
             uncertain,
             ..FinalResults::default()
         };
-        for answer in answers {
-            sum.account.merge(&answer.account);
-            for (text, times) in answer.troubles {
-                sum.troubles.add(text, times);
+        for reply in replies {
+            sum.totals.merge(&reply.totals);
+            for (text, times) in reply.errors {
+                sum.errors.add(text, times);
             }
-            sum.opened += answer.opened;
+            sum.opened += reply.opened;
         }
         Ok(sum)
     }
 
     fn progress(&mut self) -> Result<Progress, RunError> {
-        let answers = self.query(&Command::Progress, |notice| {
+        let replies = self.query(&Command::Progress, |notice| {
             if let Notice::Progressed(progress) = notice {
                 return Ok(progress);
             }
             Err(notice)
         })?;
         let mut sum = Progress::default();
-        for progress in answers {
+        for progress in replies {
             sum.add(progress);
         }
         Ok(sum)
@@ -264,42 +262,42 @@ impl Coordinator<'_> {
     ) -> Result<Vec<T>, RunError> {
         self.worker_set.broadcast(command)?;
         let deadline = clock::now() + REPLY_TIMEOUT;
-        let mut answers = Vec::new();
-        while answers.len() < usize::from(self.worker_set.workers()) {
+        let mut replies = Vec::new();
+        while replies.len() < usize::from(self.worker_set.workers()) {
             let Some((worker, notice)) = self.worker_set.next_notice(deadline)? else {
                 let missing = format!("no answer to {command:?} in {REPLY_TIMEOUT:?}");
                 return Err(RunError::Worker(missing));
             };
             match pick(notice) {
-                Ok(answer) => answers.push(answer),
+                Ok(reply) => replies.push(reply),
                 Err(Notice::Settled { .. }) => self.settled += 1,
                 Err(other) => {
-                    let unexpected = format!("worker {worker} said {other:?} to {command:?}");
+                    let unexpected = format!("worker {worker} replied {other:?} to {command:?}");
                     return Err(RunError::Worker(unexpected));
                 }
             }
         }
-        Ok(answers)
+        Ok(replies)
     }
 
     /// Adds the warnings that cannot be derived from the report's figures.
-    fn add_warnings(&self, report: &mut Report, troubles: &ErrorCounts) {
+    fn add_warnings(&self, report: &mut Report, errors: &ErrorCounts) {
         let Checks { lost, .. } = report.checks;
-        report.warnings.extend(self.unfinished.iter().cloned());
+        report.warnings.extend(self.warnings.iter().cloned());
         let drops = self.dropped();
         if drops > 0 {
             report.generator_limited = true;
             report.warnings.push(format!(
-                "this machine dropped {drops} packets of its own queue, which stops connections for \
+                "this machine dropped {drops} packets from its input backlog, which stops connections for \
                  200 ms or more: raise net.core.netdev_max_backlog"
             ));
         }
-        for (text, times) in troubles.list() {
+        for (text, times) in errors.list() {
             report.warnings.push(format!("{text} ({times} times)"));
         }
         if self.stalls > 0 {
             report.warnings.push(format!(
-                "a closed loop stood still for a second {} times, {lost} deliveries were lost",
+                "a closed loop stalled for a second {} times, {lost} deliveries were lost",
                 self.stalls
             ));
         }

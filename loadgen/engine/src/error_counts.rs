@@ -41,15 +41,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_are_few_and_nothing_goes_uncounted() {
-        let mut troubles = ErrorCounts::default();
+    fn error_kinds_are_bounded_without_losing_counts() {
+        let mut errors = ErrorCounts::default();
         for kind in 0..ERROR_KINDS_MAX * 2 {
-            troubles.count(format!("kind {kind:03}"));
+            errors.count(format!("kind {kind:03}"));
         }
-        troubles.add("kind 001".to_owned(), 100);
-        assert_eq!(troubles.list().len(), ERROR_KINDS_MAX);
-        let sum: u64 = troubles.list().iter().map(|(_, times)| times).sum();
+        errors.add("kind 001".to_owned(), 100);
+        assert_eq!(errors.list().len(), ERROR_KINDS_MAX);
+        let sum: u64 = errors.list().iter().map(|(_, times)| times).sum();
         assert_eq!(sum, ERROR_KINDS_MAX as u64 * 2 + 100);
-        assert_eq!(troubles.most_frequent(), Some("kind 001"));
+        assert_eq!(errors.most_frequent(), Some("kind 001"));
     }
 }

@@ -56,8 +56,8 @@ pub struct IntervalUpdate<'a> {
     pub late: &'a [(&'a str, &'a Tally)],
     /// CPU seconds of all workers since the run began.
     pub generator_cpu_s: f64,
-    /// CPU seconds of the broker since the run began; `None` if it is not watched.
+    /// CPU seconds of the broker since the run began; `None` if it is not monitored.
     pub broker_cpu_s: Option<f64>,
-    /// The broker's resident memory; `None` if it is not watched.
+    /// The broker's resident memory; `None` if it is not monitored.
     pub broker_resident_bytes: Option<u64>,
 }

@@ -25,7 +25,7 @@ pub(crate) const WAKEUP_LATENCY_MAX: Duration = Duration::from_micros(50);
 /// Distinct connection errors per worker. Full: others are added to the last entry.
 pub(crate) const ERROR_KINDS_MAX: usize = 16;
 
-/// Memory that glommio pins for its own input and output. Full: never, a worker makes none.
+/// Memory that glommio pins for I/O. Full: never, because workers do not use glommio's I/O.
 pub(crate) const GLOMMIO_IO_BYTES: usize = 64 * 1024;
 
 /// Depth of glommio's own rings. Full: glommio submits what is there and goes on.

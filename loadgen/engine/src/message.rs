@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use loadgen_plan::{Plan, RunId};
-use loadgen_work::{Account, Progress, Sample, Uncertain};
+use loadgen_work::{Progress, Sample, Totals, Uncertain};
 use serde::{Deserialize, Serialize};
 
 /// A command to a worker. Times are `CLOCK_MONOTONIC` nanoseconds; a past time means immediately.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) enum Command {
-    /// Requests [`Notice::Accounted`], given the uncertain messages of all workers.
-    Account(Arc<Uncertain>),
+    /// Requests [`Notice::WorkerTotals`], given the uncertain messages of all workers.
+    Totals(Arc<Uncertain>),
     /// Begin a stage.
     Begin { stage: u16, at_ns: u64 },
     /// Close all connections and exit.
@@ -26,8 +26,8 @@ pub(crate) enum Command {
 /// A reply or event from a worker.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum Notice {
-    /// The answer to [`Command::Account`].
-    Accounted(Box<Accounted>),
+    /// The answer to [`Command::Totals`].
+    WorkerTotals(Box<WorkerTotals>),
     /// A fatal error.
     Failed(String),
     /// The answer to [`Command::Progress`].
@@ -38,8 +38,7 @@ pub(crate) enum Notice {
     Sampled(Box<Sampled>),
     /// The worker has no pending operations; sent once per stage.
     Settled { stage: u16 },
-    /// The answer to [`Command::Uncertain`]: messages of its publishers that may never have got to the
-    /// broker.
+    /// The reply to [`Command::Uncertain`].
     Uncertain(Uncertain),
 }
 
@@ -56,10 +55,10 @@ pub(crate) struct Sampled {
 
 /// One worker's final results.
 #[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct Accounted {
-    pub(crate) account: Account,
+pub(crate) struct WorkerTotals {
+    pub(crate) totals: Totals,
     /// Connection errors and their counts.
-    pub(crate) troubles: Vec<(String, u64)>,
+    pub(crate) errors: Vec<(String, u64)>,
     /// Transport connections established, regardless of the MQTT outcome.
     pub(crate) opened: u64,
 }

@@ -163,7 +163,7 @@ impl Process {
 }
 
 impl Counters {
-    /// Reads those of one thread.
+    /// Reads the counters of the thread with this `/proc` directory.
     fn read(folder: &Path) -> Result<Self> {
         let text = fs::read_to_string(folder.join("schedstat"))?;
         let cpu_ns = text.split(' ').next().and_then(|first| first.parse().ok());
@@ -177,7 +177,7 @@ impl Counters {
                 },
             })
         };
-        read().ok_or_else(|| Error::new(ErrorKind::InvalidData, "this is no thread's folder"))
+        read().ok_or_else(|| Error::new(ErrorKind::InvalidData, "malformed thread status"))
     }
 }
 
@@ -206,11 +206,11 @@ fn start_of(folder: &Path) -> Result<u64> {
         _ => fields
             .nth(18)
             .and_then(|ticks| ticks.parse().ok())
-            .ok_or_else(|| Error::new(ErrorKind::InvalidData, "this is no process's folder")),
+            .ok_or_else(|| Error::new(ErrorKind::InvalidData, "malformed process status")),
     }
 }
 
-/// The number behind `name` at the start of a line.
+/// The number after `name` at the start of a line.
 fn field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
@@ -221,14 +221,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_this_process_uses_is_seen_in_all_its_threads() {
+    fn cpu_time_includes_exited_threads() {
         let mut monitor = ProcessMonitor::new(&[std::process::id()]).unwrap();
         let before = monitor.read(Memory::Exact);
         let burn = || {
             let start = clock::thread_cpu_ns();
             while clock::thread_cpu_ns() - start < 30_000_000 {}
         };
-        // This thread comes and goes between two looks.
+        // This thread starts and exits between two readings.
         std::thread::spawn(burn).join().unwrap();
         burn();
         let after = monitor.read(Memory::Quick);
@@ -238,13 +238,13 @@ mod tests {
 
     #[test]
     fn a_process_that_is_not_there_is_an_error() {
-        // Above the largest number that Linux gives to processes.
+        // Above the maximum process id.
         let error = ProcessMonitor::new(&[u32::MAX]).unwrap_err();
         assert_eq!(error.0, u32::MAX);
     }
 
     #[test]
-    fn a_process_that_ends_keeps_its_last_word_and_is_named() {
+    fn an_exited_process_keeps_its_last_reading() {
         let mut child = std::process::Command::new("sleep")
             .arg("60")
             .spawn()
@@ -254,7 +254,7 @@ mod tests {
         let before = monitor.read(Memory::Quick);
         assert_eq!(monitor.ended().count(), 0);
         child.kill().unwrap();
-        // Before and after somebody has asked how it ended.
+        // The exit must be detected both for a zombie and after reaping.
         while monitor.ended().next().is_none() {
             monitor.read(Memory::Quick);
         }
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_used_again_counts_from_zero() {
+    fn a_reused_thread_id_counts_from_zero() {
         let counters = |count| Counters {
             cpu_ns: count,
             switches: Switches {

@@ -224,7 +224,7 @@ impl Quic {
         };
         connection.write(packets);
         connection.pending_events.wrote = true;
-        self.announce(number);
+        self.queue_events(number);
         self.queue(number);
     }
 
@@ -243,17 +243,17 @@ impl Quic {
     pub(crate) fn next_events(&mut self) -> Option<(ClientNumber, PendingEvents)> {
         let number = self.pending_events.pop_front()?;
         let connection = self.connections[number as usize].as_mut()?;
-        connection.announced = false;
+        connection.has_queued_events = false;
         let pending_events = core::mem::take(&mut connection.pending_events);
         (connection.phase != Phase::Over).then_some((connection.client, pending_events))
     }
 
     /// Queues a connection for event delivery.
-    fn announce(&mut self, number: u32) {
+    fn queue_events(&mut self, number: u32) {
         if let Some(connection) = &mut self.connections[number as usize]
-            && !connection.announced
+            && !connection.has_queued_events
         {
-            connection.announced = true;
+            connection.has_queued_events = true;
             self.pending_events.push_back(number);
         }
     }

@@ -54,10 +54,10 @@ impl Relay {
         let shared = Arc::new(Shared::default());
         let (ready, started) = mpsc::channel();
         let theirs = Arc::clone(&shared);
-        let run = move || match Relaying::new(listen, broker, link, theirs) {
-            Ok((mut relaying, address)) => {
-                _ = ready.send(Ok((address, relaying.driver.waker())));
-                relaying.run();
+        let run = move || match RelayLoop::new(listen, broker, link, theirs) {
+            Ok((mut relay_loop, address)) => {
+                _ = ready.send(Ok((address, relay_loop.driver.waker())));
+                relay_loop.run();
             }
             Err(error) => _ = ready.send(Err(error)),
         };
@@ -107,19 +107,19 @@ struct QueuedDatagram {
     bytes: Vec<u8>,
 }
 
-struct Relaying {
+struct RelayLoop {
     driver: Driver,
     broker: SocketAddr,
     /// The listening socket.
-    front: DatagramKey,
+    listener: DatagramKey,
     /// Upstream sockets and their client addresses.
-    backs: Vec<(DatagramKey, SocketAddr)>,
+    upstreams: Vec<(DatagramKey, SocketAddr)>,
     clients: BTreeMap<SocketAddr, DatagramKey>,
     link: Link<QueuedDatagram>,
     shared: Arc<Shared>,
 }
 
-impl Relaying {
+impl RelayLoop {
     fn new(
         listen: SocketAddr,
         broker: SocketAddr,
@@ -133,17 +133,17 @@ impl Relaying {
             })
         });
         let mut driver = driver.map_err(|error| error.to_string())?;
-        let (front, address) = open(&mut driver, listen).map_err(|error| error.to_string())?;
-        let relaying = Self {
+        let (listener, address) = open(&mut driver, listen).map_err(|error| error.to_string())?;
+        let relay_loop = Self {
             driver,
             broker,
-            front,
-            backs: Vec::new(),
+            listener,
+            upstreams: Vec::new(),
             clients: BTreeMap::new(),
             link: Link::new(link),
             shared,
         };
-        Ok((relaying, address))
+        Ok((relay_loop, address))
     }
 
     fn run(&mut self) {
@@ -165,28 +165,28 @@ impl Relaying {
     fn take_from_clients(&mut self, now: Instant) {
         let mut arrived = Vec::new();
         self.driver
-            .take_datagrams(self.front, QUIC_ARRIVALS_PER_TURN_MAX, |datagrams| {
+            .take_datagrams(self.listener, QUIC_ARRIVALS_PER_TURN_MAX, |datagrams| {
                 let peer = datagrams.header.peer;
                 arrived.extend(datagrams.iter().map(|bytes| (peer, bytes.to_vec())));
             });
         for (client, bytes) in arrived {
             // Drop the datagram if no socket is available; the client retransmits.
-            if let Some(socket) = self.back(client) {
+            if let Some(socket) = self.upstream(client) {
                 self.send(socket, self.broker, bytes, now);
             }
         }
     }
 
     fn take_from_broker(&mut self, now: Instant) {
-        for at in 0..self.backs.len() {
-            let (back, client) = self.backs[at];
+        for at in 0..self.upstreams.len() {
+            let (upstream, client) = self.upstreams[at];
             let mut arrived = Vec::new();
             self.driver
-                .take_datagrams(back, QUIC_ARRIVALS_PER_TURN_MAX, |datagrams| {
+                .take_datagrams(upstream, QUIC_ARRIVALS_PER_TURN_MAX, |datagrams| {
                     arrived.extend(datagrams.iter().map(<[u8]>::to_vec));
                 });
             for bytes in arrived {
-                self.send(self.front, client, bytes, now);
+                self.send(self.listener, client, bytes, now);
             }
         }
     }
@@ -226,11 +226,11 @@ impl Relaying {
     }
 
     /// The socket on the broker's side for `client`.
-    fn back(&mut self, client: SocketAddr) -> Option<DatagramKey> {
-        if let Some(back) = self.clients.get(&client) {
-            return Some(*back);
+    fn upstream(&mut self, client: SocketAddr) -> Option<DatagramKey> {
+        if let Some(upstream) = self.clients.get(&client) {
+            return Some(*upstream);
         }
-        if self.backs.len() >= RELAY_CLIENTS_MAX {
+        if self.upstreams.len() >= RELAY_CLIENTS_MAX {
             return None;
         }
         let mut any = self.broker;
@@ -239,10 +239,10 @@ impl Relaying {
             SocketAddr::V4(_) => std::net::Ipv4Addr::UNSPECIFIED.into(),
             SocketAddr::V6(_) => std::net::Ipv6Addr::UNSPECIFIED.into(),
         });
-        let (back, _) = open(&mut self.driver, any).ok()?;
-        self.clients.insert(client, back);
-        self.backs.push((back, client));
-        Some(back)
+        let (upstream, _) = open(&mut self.driver, any).ok()?;
+        self.clients.insert(client, upstream);
+        self.upstreams.push((upstream, client));
+        Some(upstream)
     }
 }
 

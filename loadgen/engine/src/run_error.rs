@@ -40,6 +40,6 @@ pub enum RunError {
     Process(String),
     #[error("no client could connect to {broker}: {reason}")]
     NoConnection { broker: String, reason: String },
-    #[error("watch process {pid}: {error}")]
-    Watch { pid: u32, error: std::io::Error },
+    #[error("monitor process {pid}: {error}")]
+    Monitor { pid: u32, error: std::io::Error },
 }

@@ -11,7 +11,7 @@ use shard_uring::SocketKey;
 )]
 pub(crate) struct ClientSlot {
     pub(crate) socket: Option<SocketKey>,
-    /// Something waits to be received.
+    /// Whether the socket may have unread data.
     pub(crate) readable: bool,
     /// Whether the client is in the ready queue.
     pub(crate) queued: bool,

@@ -97,14 +97,14 @@ impl Transport {
     /// Copies a partial TLS record to the front of `buffer` and returns its length. The next read
     /// must append to it.
     #[inline]
-    pub(crate) fn put_held(&self, client: ClientNumber, buffer: &mut [u8]) -> usize {
+    pub(crate) fn restore_partial(&self, client: ClientNumber, buffer: &mut [u8]) -> usize {
         let slot = self.slots.get(client.0 as usize);
         let Some(layers) = slot.and_then(|slot| slot.layers.as_ref()) else {
             return 0;
         };
-        let held = layers.held();
-        buffer[..held.len()].copy_from_slice(held);
-        held.len()
+        let partial = layers.partial();
+        buffer[..partial.len()].copy_from_slice(partial);
+        partial.len()
     }
 
     /// Decodes `bytes`, which start with any partial record. May append to [`Self::plain`] and

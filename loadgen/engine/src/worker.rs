@@ -31,7 +31,7 @@ use wakeup_latency::WakeupLatency;
 
 /// Everything that a worker's thread owns.
 pub(crate) struct Worker {
-    pub(crate) place: WorkerId,
+    pub(crate) id: WorkerId,
     pub(crate) plan: Arc<Plan>,
     pub(crate) pool: ClientPool,
     pub(crate) driver: Driver,
@@ -57,7 +57,7 @@ pub(crate) struct State {
     ready: Vec<ClientNumber>,
     serving: Vec<ClientNumber>,
     /// Immediate connect failures, reported to the pool in the next turn.
-    unconnected: Vec<ClientNumber>,
+    failed_connects: Vec<ClientNumber>,
     /// Closed connections, reported to the pool in the next turn.
     closed: Vec<ClientNumber>,
     /// Deadlines of graceful closes, in order.
@@ -75,11 +75,11 @@ pub(crate) struct State {
     /// The thread's CPU time at the last sample; `waited_ns` is its run queue wait.
     cpu_ns: u64,
     waited_ns: u64,
-    troubles: ErrorCounts,
+    errors: ErrorCounts,
     /// Transport connections established, regardless of the MQTT outcome.
     opened: u64,
     wakeup_latency: WakeupLatency,
-    over: bool,
+    is_stopped: bool,
 }
 
 impl State {
@@ -98,7 +98,7 @@ impl State {
             events: Vec::new(),
             ready: Vec::new(),
             serving: Vec::new(),
-            unconnected: Vec::new(),
+            failed_connects: Vec::new(),
             closed: Vec::new(),
             closing: VecDeque::new(),
             credits: vec![Vec::new(); peers],
@@ -109,10 +109,10 @@ impl State {
             turns: histogram::empty(),
             cpu_ns: 0,
             waited_ns: 0,
-            troubles: ErrorCounts::default(),
+            errors: ErrorCounts::default(),
             opened: 0,
             wakeup_latency: WakeupLatency::default(),
-            over: false,
+            is_stopped: false,
         }
     }
 }
@@ -121,11 +121,11 @@ impl Worker {
     /// Runs the event loop until stopped, yielding to glommio once per turn.
     pub(crate) async fn run(mut self) {
         self.notify_coordinator(Notice::Ready);
-        while !self.state.over {
+        while !self.state.is_stopped {
             self.turn();
             futures_lite::future::yield_now().await;
             if let Err(error) = self.wait() {
-                self.notify_coordinator(Notice::Failed(format!("the ring is broken: {error}")));
+                self.notify_coordinator(Notice::Failed(format!("the I/O driver failed: {error}")));
                 return;
             }
         }
@@ -140,7 +140,7 @@ impl Worker {
         self.take_mail();
         self.run_planned();
         self.run_timers();
-        self.serve_ready();
+        self.read_ready();
         self.run_pool();
         self.send_credits();
         self.send_datagrams();
@@ -157,7 +157,7 @@ impl Worker {
         let state = &self.state;
         let has_events = state.datagrams.as_ref().is_some_and(|of| of.has_events());
         let is_idle =
-            state.ready.is_empty() && state.unconnected.is_empty() && state.closed.is_empty();
+            state.ready.is_empty() && state.failed_connects.is_empty() && state.closed.is_empty();
         if !is_idle || has_events {
             return self.driver.submit();
         }
@@ -165,7 +165,7 @@ impl Worker {
         let result = if !sleep_time.is_zero() && self.mailbox.prepare_sleep() {
             let end = self.state.now + sleep_time;
             let result = self.driver.submit_and_wait(Some(sleep_time));
-            self.state.wakeup_latency.learn(end, clock::now());
+            self.state.wakeup_latency.update(end, clock::now());
             result
         } else {
             self.driver.submit()
@@ -247,6 +247,6 @@ impl Worker {
 
     fn notify_coordinator(&self, notice: Notice) {
         // If the coordinator is gone, the process is about to exit.
-        _ = self.notices.send((self.place.index, notice));
+        _ = self.notices.send((self.id.index, notice));
     }
 }

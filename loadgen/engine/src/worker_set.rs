@@ -52,7 +52,7 @@ impl WorkerSet {
             match worker_set.next_notice(deadline)? {
                 Some((_, Notice::Ready)) => {}
                 other => {
-                    let what = format!("no worker was ready in time but {other:?}");
+                    let what = format!("expected a ready worker, got {other:?}");
                     return Err(RunError::Worker(what));
                 }
             }

@@ -34,26 +34,26 @@ pub(crate) struct WorkerArguments {
 /// Spawns the thread. It reports its address, and enters the event loop once it has those of its
 /// peers.
 pub(crate) fn spawn(
-    seed: WorkerArguments,
-    hello: Sender<Startup>,
+    arguments: WorkerArguments,
+    startup: Sender<Startup>,
     peers: Receiver<Vec<MailboxSender>>,
 ) -> Result<JoinHandle<()>, RunError> {
-    let thread = thread::Builder::new().name(format!("worker-{}", seed.index));
+    let thread = thread::Builder::new().name(format!("worker-{}", arguments.index));
     thread
-        .spawn(move || run(seed, hello, &peers))
+        .spawn(move || run(arguments, startup, &peers))
         .map_err(|error| RunError::Worker(error.to_string()))
 }
 
-fn run(seed: WorkerArguments, hello: Sender<Startup>, peers: &Receiver<Vec<MailboxSender>>) {
-    let index = seed.index;
-    let made = executor(&seed).and_then(|executor| {
+fn run(arguments: WorkerArguments, startup: Sender<Startup>, peers: &Receiver<Vec<MailboxSender>>) {
+    let index = arguments.index;
+    let resources = executor(&arguments).and_then(|executor| {
         let settings = DriverSettings {
-            backend: seed.backend,
+            backend: arguments.backend,
             ..DriverSettings::default()
         };
         let driver = Driver::new(settings).map_err(|error| RunError::Machine(error.to_string()))?;
-        let plan = &seed.setup.plan;
-        let transport = Transport::new(plan, seed.setup.run)?;
+        let plan = &arguments.setup.plan;
+        let transport = Transport::new(plan, arguments.setup.run)?;
         let datagrams = if plan.target.transport.quic {
             let quic = Quic::new(&plan.target, plan.clients(), clock::start())?;
             Some(Datagrams::new(quic))
@@ -62,34 +62,39 @@ fn run(seed: WorkerArguments, hello: Sender<Startup>, peers: &Receiver<Vec<Mailb
         };
         Ok((executor, driver, transport, datagrams))
     });
-    let (executor, driver, transport, datagrams) = match made {
-        Ok(made) => made,
+    let (executor, driver, transport, datagrams) = match resources {
+        Ok(resources) => resources,
         Err(error) => {
-            _ = hello.send((index, Err(error)));
+            _ = startup.send((index, Err(error)));
             return;
         }
     };
     let (address, mailbox) = mailbox(driver.waker());
-    _ = hello.send((index, Ok(address)));
-    drop(hello);
+    _ = startup.send((index, Ok(address)));
+    drop(startup);
     let Ok(peers) = peers.recv() else {
         return;
     };
-    let state = State::new(seed.setup.plan.clients(), peers.len(), transport, datagrams);
-    let setup = seed.setup;
-    let place = WorkerId {
+    let state = State::new(
+        arguments.setup.plan.clients(),
+        peers.len(),
+        transport,
+        datagrams,
+    );
+    let setup = arguments.setup;
+    let id = WorkerId {
         index,
         count: setup.workers,
     };
     let worker = Worker {
-        place,
-        pool: ClientPool::new(Arc::clone(&setup.plan), seed.audience, place, setup.run),
+        id,
+        pool: ClientPool::new(Arc::clone(&setup.plan), arguments.audience, id, setup.run),
         plan: setup.plan,
         driver,
         mailbox,
         peers,
         first_peer: setup.first,
-        notices: seed.notices,
+        notices: arguments.notices,
         state,
     };
     match executor {
@@ -103,14 +108,19 @@ fn run(seed: WorkerArguments, hello: Sender<Startup>, peers: &Receiver<Vec<Mailb
 /// The executor must never park. If the preemption timer fires before a task has run, glommio 0.9
 /// considers the thread idle and sleeps in its own ring, where nothing wakes it. That timer is
 /// therefore set beyond any run, and this thread must use no other glommio timer.
-fn executor(seed: &WorkerArguments) -> Result<Option<LocalExecutor>, RunError> {
+fn executor(arguments: &WorkerArguments) -> Result<Option<LocalExecutor>, RunError> {
     let worker = |error: String| RunError::Worker(error);
-    let cpu = seed.setup.cpus.iter().cycle().nth(seed.index.into());
+    let cpu = arguments
+        .setup
+        .cpus
+        .iter()
+        .cycle()
+        .nth(arguments.index.into());
     if let Some(&cpu) = cpu {
         set_affinity(&[cpu])
             .map_err(|error| worker(format!("pin a thread to CPU {cpu}: {error}")))?;
     }
-    if seed.backend == IoBackend::Epoll {
+    if arguments.backend == IoBackend::Epoll {
         return Ok(None);
     }
     // The builder assumes that this call succeeds.

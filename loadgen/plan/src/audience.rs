@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire_message::{FilterTarget, Qos};
 
 pub use hash::topic_hash;
-pub use numbers::StreamSet;
+pub use numbers::RangeSet;
 
 use crate::{Load, PAIRS_MAX, Plan, PlanError, RunId, Subscription};
 use topics::Topics;
@@ -24,9 +24,9 @@ pub struct EntryId(pub u32);
 #[derive(Clone, Debug)]
 pub struct Entry {
     /// The numbers of the clients.
-    pub clients: StreamSet,
+    pub clients: RangeSet,
     /// The streams that the filter matches.
-    pub streams: StreamSet,
+    pub streams: RangeSet,
     /// Requested QoS; for a shared group, the minimum over its members.
     pub qos: Qos,
     /// Whether the clients are one shared group, so that only one of them gets each message.
@@ -216,7 +216,7 @@ impl Audience {
 }
 
 impl Lists {
-    fn new(entries: &[Entry], numbers: u32, set: impl Fn(&Entry) -> &StreamSet) -> Self {
+    fn new(entries: &[Entry], numbers: u32, set: impl Fn(&Entry) -> &RangeSet) -> Self {
         if entries.is_empty() {
             return Self::default();
         }
@@ -264,14 +264,14 @@ fn entries(plan: &Plan, run: RunId, topics: &Topics) -> Result<Vec<Entry>, PlanE
             } else {
                 (1, usize::MAX)
             };
-            for place in group.places(run, plan.seed).take(count) {
-                let text = subscription.filter.text(&place);
+            for variables in group.template_contexts(run, plan.seed).take(count) {
+                let text = subscription.filter.text(&variables);
                 let Some(at) = find(subscription, &text, topics, &mut found, &mut entries)? else {
                     continue;
                 };
                 let entry = &mut entries[at];
                 entry.qos = entry.qos.min(subscription.qos);
-                if !entry.clients.push(place.number, step) {
+                if !entry.clients.push(variables.number, step) {
                     return Err(PlanError::FilterTwice { filter: text });
                 }
             }
@@ -288,11 +288,11 @@ fn find(
     found: &mut BTreeMap<Key, Option<usize>>,
     entries: &mut Vec<Entry>,
 ) -> Result<Option<usize>, PlanError> {
-    let wrong = |error| PlanError::Filter {
+    let invalid = |error| PlanError::Filter {
         filter: text.to_owned(),
         error,
     };
-    let (filter, shared) = match FilterTarget::parse(text).map_err(wrong)? {
+    let (filter, shared) = match FilterTarget::parse(text).map_err(invalid)? {
         FilterTarget::Plain(filter) | FilterTarget::Exclusive(filter) => (filter, false),
         FilterTarget::Shared(_, filter) => (filter, true),
     };
@@ -305,7 +305,7 @@ fn find(
     let at = (!streams.is_empty()).then_some(entries.len());
     if at.is_some() {
         entries.push(Entry {
-            clients: StreamSet::default(),
+            clients: RangeSet::default(),
             streams,
             qos: subscription.qos,
             shared,

@@ -78,11 +78,11 @@ pub enum PlanError {
         of: &'static str,
         least: u32,
     },
-    #[error("{_0} has topics of its own, so --topic has no place there")]
+    #[error("{_0} uses fixed topics and does not accept --topic")]
     OwnTopics(&'static str),
-    #[error("{_0} is about TLS handshakes: use --ssl, or a URL with mqtts:// or wss://")]
+    #[error("{_0} requires TLS: use --ssl, or a URL with mqtts:// or wss://")]
     NeedsTls(&'static str),
-    #[error("{_0} is about QUIC: use --quic, or a URL with quic://")]
+    #[error("{_0} requires QUIC: use --quic, or a URL with quic://")]
     NeedsQuic(&'static str),
     #[error("no broker to connect to")]
     NoBroker,
@@ -127,7 +127,7 @@ impl Plan {
             if self.target.raw {
                 check_raw(group)?;
                 if self.target.transport.quic_streams > 0 {
-                    return Err(PlanError::Raw("nothing says which stream bytes belong on"));
+                    return Err(PlanError::Raw("--quic-streams is not supported"));
                 }
             }
             check_quic(group, &self.target.transport)?;
@@ -282,7 +282,7 @@ fn check_quic(group: &Group, transport: &Transport) -> Result<(), PlanError> {
 fn check_raw(group: &Group) -> Result<(), PlanError> {
     let publishes = group.publish.as_ref();
     if publishes.is_some_and(|publishing| publishing.qos == Qos::ExactlyOnce) {
-        return Err(PlanError::Raw("QoS 2 can't be imitated"));
+        return Err(PlanError::Raw("QoS 2 is not supported"));
     }
     let acknowledged = publishes.filter(|publishing| publishing.qos == Qos::AtLeastOnce);
     if acknowledged.is_some_and(|publishing| publishing.size.min() != publishing.size.max()) {
@@ -290,10 +290,10 @@ fn check_raw(group: &Group) -> Result<(), PlanError> {
         return Err(PlanError::Raw(what));
     }
     if publishes.is_some_and(|publishing| publishing.response.is_some()) {
-        return Err(PlanError::Raw("nothing answers requests"));
+        return Err(PlanError::Raw("requests are not supported"));
     }
     if publishes.is_some() && !group.subscribe.is_empty() {
-        return Err(PlanError::Raw("a connection is a source or a sink"));
+        return Err(PlanError::Raw("a client cannot both publish and subscribe"));
     }
     Ok(())
 }

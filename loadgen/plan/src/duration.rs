@@ -6,7 +6,7 @@ use thiserror::Error;
 
 /// An invalid duration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("a time is a number with ms, s, m or h behind it, such as 10s, not `{_0}`")]
+#[error("a duration is a number followed by ms, s, m or h, such as 10s, not `{_0}`")]
 pub struct DurationError(String);
 
 /// Reads `500ms`, `10s`, `1.5m` or `2h`; a number alone is seconds.
@@ -15,7 +15,7 @@ pub struct DurationError(String);
 ///
 /// [`DurationError`].
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
-    let wrong = || DurationError(text.to_owned());
+    let invalid = || DurationError(text.to_owned());
     let text = text.trim();
     let unit_at = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
     let (number, unit) = text.split_at(unit_at.unwrap_or(text.len()));
@@ -24,10 +24,10 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
         "" | "s" => 1.0,
         "m" => 60.0,
         "h" => 3600.0,
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
-    let number = number.parse::<f64>().map_err(|_| wrong())?;
-    Duration::try_from_secs_f64(number * factor).map_err(|_| wrong())
+    let number = number.parse::<f64>().map_err(|_| invalid())?;
+    Duration::try_from_secs_f64(number * factor).map_err(|_| invalid())
 }
 
 #[cfg(test)]

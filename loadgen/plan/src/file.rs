@@ -6,9 +6,9 @@ mod built_in;
 mod groups;
 mod overrides;
 mod scale;
+mod schema;
 mod stages;
 mod suggestion;
-mod written;
 
 use thiserror::Error;
 
@@ -17,7 +17,7 @@ pub use overrides::Overrides;
 
 use crate::scenario::build;
 use crate::{Options, Plan, PlanError, TransportChoices};
-use written::File;
+use schema::File;
 
 /// An invalid scenario file.
 #[derive(Clone, Debug, PartialEq, Error)]
@@ -29,7 +29,7 @@ pub enum FileError {
     Group { group: String, rule: &'static str },
     #[error("stage `{stage}`: {rule}")]
     Stage { stage: String, rule: String },
-    #[error("[run]: the stages of the file say themselves what `{key}` says")]
+    #[error("[run]: `{key}` is only valid in a file without stages")]
     Run { key: &'static str },
     #[error("{option}: {rule}")]
     Override {
@@ -80,7 +80,7 @@ pub fn parse_with_overrides(
     let stages = if file.stage.is_empty() {
         stages::standard(options, &groups)
     } else {
-        stages::written(&file.stage, &groups, scale)?
+        stages::explicit(&file.stage, &groups, scale)?
     };
     let scenario = file.scenario.as_deref().unwrap_or("mixed");
     let plan = build::named_plan(&file.name, scenario, options, groups, stages)?;

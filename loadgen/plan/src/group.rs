@@ -34,7 +34,7 @@ pub struct Group {
 
 impl Group {
     /// The template variables of each client, in order, with sequence number 0.
-    pub(crate) fn places(
+    pub(crate) fn template_contexts(
         &self,
         run: RunId,
         seed: u64,
@@ -178,16 +178,23 @@ mod tests {
     use crate::{Options, scenario};
 
     #[test]
-    fn clients_have_places_of_their_own_in_order() {
+    fn template_contexts_follow_client_order() {
         let options = Options::default();
-        let plan = scenario::p2p(&options, 3).expect("the plan is fine");
-        let places = plan.groups[1].places(RunId(7), 5);
-        let places = places.map(|place| (place.index, place.number, place.run, place.seed));
+        let plan = scenario::p2p(&options, 3).expect("valid plan");
+        let template_contexts = plan.groups[1].template_contexts(RunId(7), 5);
+        let template_contexts = template_contexts.map(|variables| {
+            (
+                variables.index,
+                variables.number,
+                variables.run,
+                variables.seed,
+            )
+        });
         let expected = [
             (0, 3, RunId(7), 5),
             (1, 4, RunId(7), 5),
             (2, 5, RunId(7), 5),
         ];
-        assert_eq!(places.collect::<Vec<_>>(), expected);
+        assert_eq!(template_contexts.collect::<Vec<_>>(), expected);
     }
 }

@@ -28,7 +28,7 @@ mod template;
 mod transport;
 mod worker;
 
-pub use audience::{Audience, Entry, EntryId, StreamSet, topic_hash};
+pub use audience::{Audience, Entry, EntryId, RangeSet, topic_hash};
 pub use check::PlanError;
 pub use duration::{DurationError, parse_duration};
 pub use group::{Churn, Connect, Group, Publishing, Reading, Responding, Subscription, Will};

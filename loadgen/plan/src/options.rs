@@ -58,7 +58,8 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// 5.0, QoS 0, 256 bytes, 1,000 messages per second for 10 s after 2 s of warm-up.
+    /// A local broker, MQTT 5.0, QoS 0, 256 bytes and 1,000 messages per second, for 10 s after 2 s
+    /// of warm-up.
     fn default() -> Self {
         Self {
             target: Target {

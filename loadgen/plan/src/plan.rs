@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn clients_stay_from_their_connection_to_the_last_stage_that_settles() {
         let options = Options::default();
-        let plan = scenario::p2p(&options, 1).expect("the plan is fine");
+        let plan = scenario::p2p(&options, 1).expect("valid plan");
         let names = plan.stages.iter().map(|stage| stage.name.as_str());
         let stays = names
             .enumerate()

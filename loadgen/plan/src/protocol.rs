@@ -30,7 +30,7 @@ pub(crate) mod version {
 
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Written {
+    enum NumberOrText {
         Number(u8),
         Text(String),
     }
@@ -46,9 +46,9 @@ pub(crate) mod version {
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Version, D::Error> {
-        let text = match Written::deserialize(deserializer)? {
-            Written::Number(level) => level.to_string(),
-            Written::Text(text) => text,
+        let text = match NumberOrText::deserialize(deserializer)? {
+            NumberOrText::Number(level) => level.to_string(),
+            NumberOrText::Text(text) => text,
         };
         match text.as_str() {
             "3" | "3.1" => Ok(Version::V31),

@@ -20,7 +20,6 @@ pub fn next(state: &mut u64) -> u64 {
 /// A random number above zero and at most one.
 #[must_use]
 pub fn unit(draw: u64) -> f64 {
-    // 53 bits are what an f64 holds exactly.
     #[expect(clippy::cast_precision_loss, reason = "the number has 53 bits")]
     let numerator = ((draw >> 11) + 1) as f64;
     numerator / 9_007_199_254_740_992.0

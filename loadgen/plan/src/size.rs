@@ -28,9 +28,9 @@ pub enum SizeError {
     /// The text has none of the three forms.
     #[error("size is `256`, `64..1024` or `64:9,1024:1`, not `{_0}`")]
     Form(String),
-    /// No room for the stamp, or more than a packet should hold.
+    /// The size is outside the supported range.
     #[error(
-        "payloads have {PAYLOAD_BYTES_MIN} to {PAYLOAD_BYTES_MAX} bytes (the stamp stands in the \
+        "payloads have {PAYLOAD_BYTES_MIN} to {PAYLOAD_BYTES_MAX} bytes (the stamp takes the \
          first {PAYLOAD_BYTES_MIN}), not {_0}"
     )]
     Bounds(u32),
@@ -38,7 +38,7 @@ pub enum SizeError {
     #[error("size range {_0}..{_1} is empty")]
     Empty(u32, u32),
     /// A weight is zero, or all together do not fit 32 bits.
-    #[error("weights of sizes are above zero and below four thousand million together")]
+    #[error("size weights must be positive, and their sum must fit in 32 bits")]
     Weights,
 }
 
@@ -117,13 +117,13 @@ impl FromStr for Size {
     type Err = SizeError;
 
     fn from_str(text: &str) -> Result<Self, SizeError> {
-        let wrong = || SizeError::Form(text.to_owned());
-        let number = |text: &str| text.trim().parse::<u32>().map_err(|_| wrong());
+        let invalid = || SizeError::Form(text.to_owned());
+        let number = |text: &str| text.trim().parse::<u32>().map_err(|_| invalid());
         let size = if let Some((min, max)) = text.split_once("..") {
             Self::Range(number(min)?, number(max)?)
         } else if text.contains(':') {
             let pair = |pair: &str| {
-                let (bytes, weight) = pair.split_once(':').ok_or_else(wrong)?;
+                let (bytes, weight) = pair.split_once(':').ok_or_else(invalid)?;
                 Ok((number(bytes)?, number(weight)?))
             };
             Self::Weighted(
@@ -163,13 +163,13 @@ impl<'de> Deserialize<'de> for Size {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged)]
-        enum Written {
+        enum NumberOrText {
             Number(u32),
             Text(String),
         }
-        let text = match Written::deserialize(deserializer)? {
-            Written::Number(bytes) => bytes.to_string(),
-            Written::Text(text) => text,
+        let text = match NumberOrText::deserialize(deserializer)? {
+            NumberOrText::Number(bytes) => bytes.to_string(),
+            NumberOrText::Text(text) => text,
         };
         text.parse().map_err(serde::de::Error::custom)
     }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_for_a_stamp_or_no_sense_is_refused() {
+    fn invalid_sizes_are_refused() {
         let parse = str::parse::<Size>;
         assert_eq!(parse("15"), Err(SizeError::Bounds(15)));
         assert_eq!(parse("64:1,8:1"), Err(SizeError::Bounds(8)));

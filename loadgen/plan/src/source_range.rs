@@ -28,7 +28,7 @@ pub enum SourceRangeError {
 }
 
 impl SourceRange {
-    /// How many addresses there are; one at least.
+    /// The number of addresses; at least 1.
     #[must_use]
     pub fn count(self) -> u32 {
         u32::from(self.last) - u32::from(self.first) + 1
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_is_refused() {
+    fn invalid_ranges_are_refused() {
         let parse = str::parse::<SourceRange>;
         assert!(matches!(
             parse("127.0.1.9-127.0.1.1"),

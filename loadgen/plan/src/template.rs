@@ -106,7 +106,7 @@ impl Template {
     pub fn bytes_max(&self) -> usize {
         let bytes = |part: &Part| match part {
             Part::Literal(text) => text.len(),
-            // As many digits as the largest number has.
+            // The digits of `u32::MAX`.
             Part::Index(_) | Part::Number(_) | Part::Run | Part::Random(_) | Part::Sequence => 10,
         };
         self.parts.iter().map(bytes).sum()
@@ -114,7 +114,7 @@ impl Template {
 
     /// Expands the variables.
     #[must_use]
-    pub fn text(&self, place: &TemplateContext) -> String {
+    pub fn text(&self, variables: &TemplateContext) -> String {
         let mut out = String::with_capacity(self.bytes_max());
         for (at, part) in (0..).zip(&self.parts) {
             let number = match part {
@@ -123,16 +123,16 @@ impl Template {
                     continue;
                 }
                 Part::Run => {
-                    let _ = write!(out, "{}", place.run);
+                    let _ = write!(out, "{}", variables.run);
                     continue;
                 }
-                Part::Index(reduce) => reduce.apply(place.index),
-                Part::Number(reduce) => reduce.apply(place.number),
+                Part::Index(reduce) => reduce.apply(variables.index),
+                Part::Number(reduce) => reduce.apply(variables.number),
                 Part::Random(bound) => {
-                    let client = u64::from(place.number) << 8 | at;
-                    (mix(place.seed ^ mix(client)) >> 32) as u32 % bound
+                    let client = u64::from(variables.number) << 8 | at;
+                    (mix(variables.seed ^ mix(client)) >> 32) as u32 % bound
                 }
-                Part::Sequence => place.sequence,
+                Part::Sequence => variables.sequence,
             };
             let _ = write!(out, "{number}");
         }
@@ -151,7 +151,7 @@ impl Reduce {
 }
 
 fn variable(name: &str) -> Result<Part, TemplateError> {
-    let wrong = || TemplateError::Variable(name.to_owned());
+    let invalid = || TemplateError::Variable(name.to_owned());
     let above_zero = |text: &str| text.parse().ok().filter(|&number: &u32| number > 0);
     let reduced = |rest: &str| match rest.split_at_checked(1) {
         None => Some(Reduce::Whole),
@@ -174,7 +174,7 @@ fn variable(name: &str) -> Result<Part, TemplateError> {
             }
         }
     };
-    part.ok_or_else(wrong)
+    part.ok_or_else(invalid)
 }
 
 impl FromStr for Template {
@@ -188,9 +188,9 @@ impl FromStr for Template {
                 parts.push(Part::Literal(literal.into()));
             }
             let closed = after.split_once('}');
-            let (name, behind) = closed.ok_or_else(|| TemplateError::Open(text.to_owned()))?;
+            let (name, tail) = closed.ok_or_else(|| TemplateError::Open(text.to_owned()))?;
             parts.push(variable(name)?);
-            rest = behind;
+            rest = tail;
         }
         if !rest.is_empty() {
             parts.push(Part::Literal(rest.into()));
@@ -225,47 +225,49 @@ impl<'de> Deserialize<'de> for Template {
 mod tests {
     use super::*;
 
-    fn text(template: &str, place: &TemplateContext) -> String {
+    fn text(template: &str, variables: &TemplateContext) -> String {
         template
             .parse::<Template>()
             .expect("a template")
-            .text(place)
+            .text(variables)
     }
 
     #[test]
     fn variables_are_filled_in() {
-        let place = TemplateContext {
+        let variables = TemplateContext {
             index: 7,
             number: 1007,
             run: RunId(0xbeef),
             seed: 3,
             sequence: 5,
         };
-        assert_eq!(text("dev/${i}/t", &place), "dev/7/t");
-        assert_eq!(text("${i%3}/${i/3}${n}", &place), "1/21007");
-        assert_eq!(text("${r}-${n%10}/${n/10}", &place), "0000beef-7/100");
-        assert_eq!(text("a${s}", &place), "a5");
-        assert_eq!(text("$SYS/{i}$", &place), "$SYS/{i}$");
+        assert_eq!(text("dev/${i}/t", &variables), "dev/7/t");
+        assert_eq!(text("${i%3}/${i/3}${n}", &variables), "1/21007");
+        assert_eq!(text("${r}-${n%10}/${n/10}", &variables), "0000beef-7/100");
+        assert_eq!(text("a${s}", &variables), "a5");
+        assert_eq!(text("$SYS/{i}$", &variables), "$SYS/{i}$");
     }
 
     #[test]
-    fn random_numbers_last_as_long_as_the_client() {
+    fn random_variables_are_constant_per_client() {
         let drawn = |number, sequence| {
-            let place = TemplateContext {
+            let variables = TemplateContext {
                 number,
                 sequence,
                 ..TemplateContext::default()
             };
-            text("${rand:1000000}", &place)
+            text("${rand:1000000}", &variables)
         };
         assert_eq!(drawn(1, 0), drawn(1, 9));
         assert_ne!(drawn(1, 0), drawn(2, 0));
         let below = (0..200).map(|number| {
-            let place = TemplateContext {
+            let variables = TemplateContext {
                 number,
                 ..TemplateContext::default()
             };
-            text("${rand:4}", &place).parse::<u32>().expect("a number")
+            text("${rand:4}", &variables)
+                .parse::<u32>()
+                .expect("a number")
         });
         let seen = below.fold([0; 4], |mut seen, drawn| {
             seen[drawn as usize] += 1;
@@ -275,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_template_is_refused() {
+    fn invalid_templates_are_refused() {
         let parse = str::parse::<Template>;
         assert!(matches!(parse("a${i"), Err(TemplateError::Open(_))));
         for name in [

@@ -103,19 +103,19 @@ pub struct TransportChoices {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[expect(missing_docs, reason = "the messages say what is wrong")]
 pub enum TransportError {
-    #[error("`{option}` has no meaning without `{missing}`")]
-    Lacks {
+    #[error("`{option}` requires `{missing}`")]
+    Requires {
         option: &'static str,
         missing: &'static str,
     },
-    #[error("`{option}` has no meaning with `{present}`")]
-    Contradicts {
+    #[error("`{option}` conflicts with `{present}`")]
+    Conflicts {
         option: &'static str,
         present: &'static str,
     },
     #[error("`quic-streams` is 0 to {QUIC_STREAMS_MAX}, not {_0}")]
     Streams(u16),
-    #[error("`quic-datagram` is {QUIC_DATAGRAM_MIN} bytes at the least, not {_0}")]
+    #[error("`quic-datagram` must be at least {QUIC_DATAGRAM_MIN} bytes, not {_0}")]
     Datagram(u16),
 }
 
@@ -145,8 +145,8 @@ impl TransportChoices {
     /// # Errors
     ///
     /// [`TransportError`] if an option is invalid or would be ignored.
-    pub fn decide(self) -> Result<Transport, TransportError> {
-        let lacks = |option, missing| Err(TransportError::Lacks { option, missing });
+    pub fn resolve(self) -> Result<Transport, TransportError> {
+        let requires = |option, missing| Err(TransportError::Requires { option, missing });
         let quic = self.quic == Some(true);
         if quic {
             self.check_quic()?;
@@ -157,18 +157,18 @@ impl TransportChoices {
             return Err(TransportError::Streams(quic_streams));
         }
         if quic_streams > 0 && !quic {
-            return lacks("quic-streams", "quic");
+            return requires("quic-streams", "quic");
         }
         if let Some(bytes) = self.quic_datagram {
             if !quic {
-                return lacks("quic-datagram", "quic");
+                return requires("quic-datagram", "quic");
             }
             if bytes < QUIC_DATAGRAM_MIN {
                 return Err(TransportError::Datagram(bytes));
             }
         }
         if quic_own_streams && quic_streams == 0 {
-            return lacks("quic-own-streams", "quic-streams");
+            return requires("quic-own-streams", "quic-streams");
         }
         let about_tls = [
             ("cafile", self.cafile.is_some()),
@@ -177,23 +177,23 @@ impl TransportChoices {
             ("insecure", self.insecure == Some(true)),
             ("tls-version", self.tls_version.is_some()),
         ];
-        let about_tls = about_tls.into_iter().find(|(_, said)| *said);
+        let about_tls = about_tls.into_iter().find(|(_, is_set)| *is_set);
         if let (Some(false), Some((option, _))) = (self.ssl, about_tls) {
-            return lacks(option, "ssl");
+            return requires(option, "ssl");
         }
         let has_tls = quic || self.ssl.unwrap_or(about_tls.is_some());
         if self.tls_resumption.is_some() && !has_tls {
-            return lacks("tls-resumption", "ssl");
+            return requires("tls-resumption", "ssl");
         }
         let identity = match (self.cert, self.key) {
             (Some(chain), Some(key)) => Some(Identity { chain, key }),
             (None, None) => None,
-            (Some(_), None) => return lacks("cert", "key"),
-            (None, Some(_)) => return lacks("key", "cert"),
+            (Some(_), None) => return requires("cert", "key"),
+            (None, Some(_)) => return requires("key", "cert"),
         };
         let has_web_socket = self.ws == Some(true);
         if self.path.is_some() && !has_web_socket {
-            return lacks("path", "ws");
+            return requires("path", "ws");
         }
         let path = self.path.unwrap_or_else(|| DEFAULT_PATH.to_owned());
         Ok(Transport {
@@ -219,9 +219,9 @@ impl TransportChoices {
             ("ssl=false", self.ssl == Some(false)),
             ("tls-version=1.2", self.tls_version == Some(TlsVersion::V12)),
         ];
-        match choices.into_iter().find(|(_, said)| *said) {
+        match choices.into_iter().find(|(_, is_set)| *is_set) {
             None => Ok(()),
-            Some((option, _)) => Err(TransportError::Contradicts {
+            Some((option, _)) => Err(TransportError::Conflicts {
                 option,
                 present: "quic",
             }),
@@ -263,30 +263,30 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn decide(text: &str) -> Result<Transport, String> {
+    fn resolve(text: &str) -> Result<Transport, String> {
         let choices = toml::from_str::<TransportChoices>(text).unwrap();
-        choices.decide().map_err(|error| error.to_string())
+        choices.resolve().map_err(|error| error.to_string())
     }
 
     #[test]
-    fn nothing_said_means_plain_tcp() {
-        let transport = decide("").unwrap();
+    fn the_default_is_plain_tcp() {
+        let transport = resolve("").unwrap();
         assert!(transport.is_plain() && transport.default_port() == 1883);
     }
 
     #[test]
-    fn whoever_names_a_certificate_wants_tls() {
-        let transport = decide("cafile = 'ca.pem'").unwrap();
+    fn tls_options_imply_tls() {
+        let transport = resolve("cafile = 'ca.pem'").unwrap();
         let tls = transport.tls.as_ref().unwrap();
         assert!(tls.resumption && !tls.insecure && tls.version.is_none());
         assert_eq!(transport.default_port(), 8883);
-        let transport = decide("ws = true\ntls_version = 'tlsv1.2'").unwrap();
+        let transport = resolve("ws = true\ntls_version = 'tlsv1.2'").unwrap();
         assert_eq!(transport.tls.unwrap().version, Some(TlsVersion::V12));
         assert_eq!(transport.web_socket.as_deref(), Some("/mqtt"));
     }
 
     #[test]
-    fn a_choice_without_a_meaning_is_refused() {
+    fn an_option_without_its_prerequisite_is_refused() {
         for (text, option, missing) in [
             ("cert = 'c.pem'", "cert", "key"),
             ("key = 'k.pem'", "key", "cert"),
@@ -301,14 +301,14 @@ mod tests {
                 "quic-streams",
             ),
         ] {
-            let reason = format!("`{option}` has no meaning without `{missing}`");
-            assert_eq!(decide(text), Err(reason));
+            let reason = format!("`{option}` requires `{missing}`");
+            assert_eq!(resolve(text), Err(reason));
         }
     }
 
     #[test]
-    fn quic_brings_tls_along_and_nothing_else() {
-        let transport = decide("quic = true\ncafile = 'ca.pem'").unwrap();
+    fn quic_implies_tls_and_refuses_conflicting_options() {
+        let transport = resolve("quic = true\ncafile = 'ca.pem'").unwrap();
         assert!(transport.tls.as_ref().unwrap().resumption && !transport.is_plain());
         assert_eq!(transport.default_port(), 14567);
         for (text, option) in [
@@ -316,14 +316,14 @@ mod tests {
             ("ssl = false", "ssl=false"),
             ("tls_version = 'tlsv1.2'", "tls-version=1.2"),
         ] {
-            let reason = format!("`{option}` has no meaning with `quic`");
-            assert_eq!(decide(&format!("quic = true\n{text}")), Err(reason));
+            let reason = format!("`{option}` conflicts with `quic`");
+            assert_eq!(resolve(&format!("quic = true\n{text}")), Err(reason));
         }
     }
 
     #[test]
     fn only_messages_of_one_stream_have_an_order() {
-        let lanes = |text| decide(text).map(|transport| transport.lanes());
+        let lanes = |text| resolve(text).map(|transport| transport.lanes());
         assert_eq!(lanes("quic = true"), Ok(1));
         assert_eq!(lanes("quic = true\nquic_streams = 4"), Ok(4));
         let reason = "`quic-streams` is 0 to 64, not 65".to_owned();
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_above_wins_choice_by_choice() {
+    fn options_are_overridden_individually() {
         let read = |text| toml::from_str::<TransportChoices>(text).unwrap();
         let below = read("ws = true\npath = '/a'\ncafile = 'below.pem'");
         let both = read("path = '/b'\ninsecure = true").over(below);

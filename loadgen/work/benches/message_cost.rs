@@ -1,7 +1,7 @@
-//! What a message costs the generator: publish, bytes, delivery, acknowledgements, without sockets.
+//! Measures the generator's cost per message, without sockets.
 //!
-//! Prints the time per message; for instructions run it under callgrind twice and take the
-//! difference: `valgrind --tool=callgrind BINARY --messages 10000`, then with 110000.
+//! Prints the time per message. To count instructions, run it under callgrind with two values of
+//! `--messages` and take the difference.
 
 #![allow(
     clippy::disallowed_methods,
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use core::time::Duration;
 
 use loadgen_plan::{Audience, Load, Options, Plan, RunId, Schedule, Size, Worker, scenario};
-use loadgen_work::{Account, Action, ClientNumber, ClientPool, Input, Out};
+use loadgen_work::{Action, ClientNumber, ClientPool, Input, Out, Totals};
 use wire_message::{Instant, Qos};
 
 /// Pairs of a publisher and a subscriber.
@@ -30,7 +30,7 @@ struct Arguments {
 fn main() {
     let arguments = arguments();
     let plan = Arc::new(plan(&arguments));
-    let audience = Arc::new(Audience::new(&plan, RunId(7)).expect("the plan is fine"));
+    let audience = Arc::new(Audience::new(&plan, RunId(7)).expect("valid plan"));
     let pool = ClientPool::new(
         Arc::clone(&plan),
         Arc::clone(&audience),
@@ -47,10 +47,10 @@ fn main() {
     let begun = std::time::Instant::now();
     let sent = bench.run(arguments.messages);
     let elapsed = begun.elapsed();
-    let mut account = Account::default();
+    let mut totals = Totals::default();
     let uncertain = bench.pool.uncertain();
-    account.merge(&bench.pool.account(&uncertain, bench.now));
-    let checks = account.judge(&plan, &audience, &uncertain);
+    totals.merge(&bench.pool.totals(&uncertain, bench.now));
+    let checks = totals.evaluate(&plan, &audience, &uncertain);
     assert!(checks.violations.is_empty(), "{:?}", checks.violations);
     let each = elapsed.as_nanos() / u128::from(sent.max(1));
     println!(
@@ -107,7 +107,7 @@ fn plan(arguments: &Arguments) -> Plan {
         keep_alive_s: 0,
         ..Options::default()
     };
-    scenario::p2p(&options, PAIRS).expect("the plan is fine")
+    scenario::p2p(&options, PAIRS).expect("valid plan")
 }
 
 /// A pool whose publishers are wired to its subscribers.
@@ -115,7 +115,7 @@ struct Bench {
     pool: ClientPool,
     now: Instant,
     qos: Qos,
-    /// Bytes on their way, and for whom.
+    /// Bytes in transit, by receiver.
     pending: Vec<(ClientNumber, Vec<u8>)>,
 }
 
@@ -165,15 +165,15 @@ impl Bench {
         self.pool.progress().delivered
     }
 
-    /// Takes what is to be sent to the other end of each pair.
+    /// Forwards the output of each client to its partner.
     fn collect(&mut self, out: &Out, buffers: &mut Vec<Vec<u8>>) {
         let mut rest = out.bytes.as_slice();
         for action in &out.actions {
             let Action::Send { client, bytes } = *action else {
                 continue;
             };
-            let (now, behind) = rest.split_at(bytes);
-            rest = behind;
+            let (now, tail) = rest.split_at(bytes);
+            rest = tail;
             let other = if client.0 < PAIRS {
                 client.0 + PAIRS
             } else {

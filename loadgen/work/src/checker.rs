@@ -39,7 +39,7 @@ struct Record {
     /// The sequence number that comes next.
     next: u32,
     /// Messages before `next` that the broker was not required to deliver.
-    excused: u32,
+    exempted: u32,
     /// Missing messages before `next` that did not fit in the gap table.
     untracked: u32,
     /// Connection epoch of the last delivery.
@@ -85,7 +85,7 @@ impl Tracker {
     /// Maps `sequence` to a record index and a per-lane sequence number; `at` is the stream's first
     /// record.
     #[inline]
-    pub(crate) const fn place(&self, at: u32, sequence: u32) -> (u32, u32) {
+    pub(crate) const fn locate(&self, at: u32, sequence: u32) -> (u32, u32) {
         // Avoid the division in the common case.
         if self.lanes == 1 {
             return (at, sequence);
@@ -112,7 +112,7 @@ impl Checker {
     /// Allocates tracking state for a subscription.
     pub(crate) fn track(&mut self, audience: &Audience, id: EntryId, bitmap_base: u32) -> Tracker {
         let entry = audience.entry(id);
-        let (start, len) = entry.streams.single_run().unwrap_or((0, 0));
+        let (start, len) = entry.streams.single_range().unwrap_or((0, 0));
         let is_unordered = entry.shared || entry.retained;
         let (mut base, mut lanes) = (bitmap_base, 1);
         if is_unordered && !entry.shared {
@@ -120,7 +120,7 @@ impl Checker {
             base = self.allocate_bitmaps(entry.streams.len());
         }
         if !is_unordered {
-            base = place(self.records.len());
+            base = to_index(self.records.len());
             lanes = 1 + self.extra_lanes;
             let end = self.records.len() + entry.streams.len() as usize * lanes as usize;
             self.records.resize(end, Record::default());
@@ -139,7 +139,7 @@ impl Checker {
 
     /// Allocates `streams` bitmaps and returns the index of the first.
     pub(crate) fn allocate_bitmaps(&mut self, streams: u32) -> u32 {
-        let base = place(self.counts.len());
+        let base = to_index(self.counts.len());
         let end = self.counts.len() + streams as usize;
         self.counts.resize(end, Bitmap::default());
         base
@@ -203,7 +203,7 @@ impl Checker {
         if sequence >= record.next {
             let gap = sequence - record.next;
             if observation.may_skip && record.epoch != observation.epoch {
-                record.excused += gap;
+                record.exempted += gap;
             } else if gap > 0 && !self.missing.insert(at, record.next, sequence) {
                 record.untracked += gap;
             }
@@ -215,7 +215,7 @@ impl Checker {
             // [v5 4.6.0-1] orders first deliveries only.
             if !observation.dup && observation.ordered {
                 self.faults.reordered += 1;
-                self.example(observation, "came late");
+                self.example(observation, "arrived out of order");
             }
             return true;
         }
@@ -230,7 +230,7 @@ impl Checker {
             self.faults.duplicates_allowed += 1;
         } else {
             self.faults.duplicates += 1;
-            self.example(observation, "came again");
+            self.example(observation, "was duplicated");
         }
     }
 
@@ -267,7 +267,10 @@ impl Checker {
     #[cold]
     pub(crate) fn corrupt(&mut self, client: ClientNumber, bytes: usize) {
         self.faults.corrupt += 1;
-        let text = format!("client {} got {bytes} bytes with a wrong check", client.0);
+        let text = format!(
+            "client {} got {bytes} bytes with a corrupt payload",
+            client.0
+        );
         self.faults.example(text);
     }
 
@@ -294,14 +297,14 @@ impl Checker {
     }
 
     /// Allocates a record for a publisher's responses and returns its index.
-    pub(crate) fn answers(&mut self) -> u32 {
-        let at = place(self.records.len());
+    pub(crate) fn responses(&mut self) -> u32 {
+        let at = to_index(self.records.len());
         self.records.push(Record::default());
         at
     }
 }
 
-fn place(index: usize) -> u32 {
+fn to_index(index: usize) -> u32 {
     u32::try_from(index).expect("a plan's pairs are limited")
 }
 

@@ -170,8 +170,8 @@ impl Inflight {
     fn find(&mut self, packet_id: PacketId, waits_for: WaitsFor) -> Option<&mut Sent> {
         let oldest = usize::from(self.sent.front()?.packet_id);
         let id = packet_id.value();
-        let behind = usize::from(id).checked_sub(oldest);
-        let at = behind.unwrap_or_else(|| usize::from(IDS) + usize::from(id) - oldest);
+        let tail = usize::from(id).checked_sub(oldest);
+        let at = tail.unwrap_or_else(|| usize::from(IDS) + usize::from(id) - oldest);
         let sent = self.sent.get_mut(at)?;
         (sent.packet_id == id && sent.waits_for == waits_for).then_some(sent)
     }
@@ -186,13 +186,13 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_found_by_their_ids_also_around_the_end_of_the_numbers() {
+    fn packet_ids_wrap_around() {
         let mut inflight = Inflight::default();
         for sequence in 0..100_000_u32 {
             let id = push(&mut inflight, sequence);
             assert!(id.value() >= FIRST);
             if sequence >= 5 {
-                // The newest but one before the oldest.
+                // Acknowledge out of order.
                 let ids = inflight
                     .iter()
                     .map(|sent| sent.packet_id())

@@ -24,7 +24,7 @@ use subscribing::Subscribing;
 pub struct Lanes {
     all: Vec<Lane>,
     /// Number of client-initiated data lanes.
-    own: u32,
+    data_lanes: u32,
     /// Whether the broker is asked to open lanes for subscriptions.
     requests_broker_streams: bool,
     version: Version,
@@ -47,7 +47,7 @@ struct Lane {
     /// Whether anything was written to the lane.
     is_used: bool,
     /// Whether the broker has finished its side.
-    is_over: bool,
+    is_peer_finished: bool,
 }
 
 /// A protocol violation by the broker on a QUIC stream; the connection must be closed.
@@ -58,10 +58,10 @@ impl Lanes {
     /// Creates the lanes for a new connection; `None` in single-stream mode.
     #[must_use]
     pub fn new(transport: &Transport) -> Option<Self> {
-        let own = u32::from(transport.quic_streams);
-        (own > 0).then(|| Self {
-            all: (0..=own).map(|_| Lane::default()).collect(),
-            own,
+        let data_lanes = u32::from(transport.quic_streams);
+        (data_lanes > 0).then(|| Self {
+            all: (0..=data_lanes).map(|_| Lane::default()).collect(),
+            data_lanes,
             requests_broker_streams: transport.quic_own_streams,
             version: Version::V5,
             deliveries: Deliveries::default(),
@@ -98,9 +98,9 @@ impl Lanes {
     pub fn write(&mut self, packets: &[u8]) {
         let mut rest = packets;
         while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
-            let (packet, behind) = rest.split_at(size as usize);
-            self.put(packet);
-            rest = behind;
+            let (packet, tail) = rest.split_at(size as usize);
+            self.route(packet);
+            rest = tail;
         }
         assert!(rest.is_empty(), "a pool writes whole packets");
     }
@@ -147,9 +147,9 @@ impl Lanes {
         pending.extend_from_slice(bytes);
         let mut rest = pending.as_slice();
         while let Frame::Whole { size } = frame(rest, PACKET_BYTES_MAX).map_err(|_| LaneError)? {
-            let (packet, behind) = rest.split_at(size as usize);
+            let (packet, tail) = rest.split_at(size as usize);
             self.take(lane, packet)?;
-            rest = behind;
+            rest = tail;
         }
         self.all[lane].pending = rest.to_vec();
         Ok(())
@@ -158,7 +158,7 @@ impl Lanes {
     /// Records that the broker finished a lane. If the client finished first, the broker has read
     /// all of it.
     pub fn end(&mut self, lane: usize) {
-        self.all[lane].is_over = true;
+        self.all[lane].is_peer_finished = true;
         self.flush_disconnect();
     }
 
@@ -182,7 +182,7 @@ impl Lanes {
         bytes
     }
 
-    fn put(&mut self, packet: &[u8]) {
+    fn route(&mut self, packet: &[u8]) {
         let kind = packet.first().and_then(|first| PacketType::of(*first));
         match kind {
             Some(PacketType::Connect) => {
@@ -217,7 +217,7 @@ impl Lanes {
         let publish = Publish::decode(packet, self.version, Side::Server).ok();
         let stamp = publish.and_then(|publish| Stamp::parse(publish.payload, 0));
         // A payload without a stamp clears a retained message.
-        stamp.map_or(0, |stamp| 1 + (stamp.sequence % self.own) as usize)
+        stamp.map_or(0, |stamp| 1 + (stamp.sequence % self.data_lanes) as usize)
     }
 
     /// Sends an acknowledgement on the lane of its PUBLISH, with the original packet id.
@@ -225,17 +225,17 @@ impl Lanes {
         let Some((at, id)) = body(packet).and_then(|at| Some((at, id_at(packet, at)?))) else {
             return;
         };
-        let (lane, given) = self.deliveries.place(id, is_last);
+        let (lane, original_id) = self.deliveries.route(id, is_last);
         let start = self.all[lane].unsent.len();
         self.push(lane, packet);
-        set_id(&mut self.all[lane].unsent[start..], at, given);
+        set_id(&mut self.all[lane].unsent[start..], at, original_id);
     }
 
     /// Sends DISCONNECT once the broker has read all data lanes, because it ignores them
     /// afterwards.
     fn flush_disconnect(&mut self) {
         let mut others = self.all.iter().skip(1);
-        if self.is_disconnecting() && others.all(|lane| lane.is_over || !lane.is_used) {
+        if self.is_disconnecting() && others.all(|lane| lane.is_peer_finished || !lane.is_used) {
             let deferred_disconnect = core::mem::take(&mut self.deferred_disconnect);
             self.push(0, &deferred_disconnect);
         }
@@ -264,8 +264,11 @@ impl Lanes {
         let first = self.arrived.len();
         self.arrived.extend_from_slice(packet);
         if let Some(at) = place {
-            let given = id_at(packet, at).ok_or(LaneError)?;
-            let id = self.deliveries.name(lane, given).ok_or(LaneError)?;
+            let original_id = id_at(packet, at).ok_or(LaneError)?;
+            let id = self
+                .deliveries
+                .client_side_id(lane, original_id)
+                .ok_or(LaneError)?;
             set_id(&mut self.arrived[first..], at, id);
         }
         Ok(())

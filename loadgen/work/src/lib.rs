@@ -9,7 +9,6 @@
 //!
 //! Start with [`ClientPool`], then [`stamp`].
 
-mod account;
 mod checker;
 mod faults;
 mod inflight;
@@ -22,10 +21,10 @@ mod pool;
 mod refusal;
 mod sample;
 pub mod stamp;
+mod totals;
 mod uncertain;
 mod window;
 
-pub use account::{Account, EntryCount, StreamCount};
 pub use faults::Faults;
 pub use input::{ClientNumber, Credit, Input};
 pub use lanes::{LaneError, Lanes};
@@ -33,4 +32,5 @@ pub use out::{Action, Out};
 pub use pool::ClientPool;
 pub use refusal::{Refusal, RefusingPacket};
 pub use sample::{Progress, Sample};
+pub use totals::{EntryCount, StreamCount, Totals};
 pub use uncertain::Uncertain;

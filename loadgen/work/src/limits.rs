@@ -28,7 +28,7 @@ pub(crate) const GAPS_MAX: usize = 1_000_000;
 
 /// Ranges of uncertain messages per publisher.
 /// Full: the last range is extended, which also marks the messages in between.
-pub(crate) const UNCERTAIN_RUNS_MAX: usize = 4096;
+pub(crate) const UNCERTAIN_RANGES_MAX: usize = 4096;
 
 /// Stored fault descriptions.
 /// Full: further faults are only counted.

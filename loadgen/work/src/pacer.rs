@@ -183,7 +183,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_kth_time_is_k_distances_after_the_start(
+        fn a_constant_schedule_has_equal_intervals(
             per_s in 0.001..2e6_f64,
             start in 0..1_u64 << 60,
             phase in 0.0..1.0_f64,
@@ -224,12 +224,12 @@ mod tests {
     }
 
     #[test]
-    fn independent_times_have_the_rate_and_the_spread_they_should() {
+    fn a_poisson_schedule_has_the_expected_mean_and_variance() {
         let count = 100_000;
         let times = times(Schedule::Poisson, 1000.0, 42, count);
         let seconds = times[count - 1] as f64 / 1e9;
         assert!((99.0..101.0).contains(&seconds), "{seconds}");
-        // The numbers in equal intervals have a variance equal to their mean.
+        // For a Poisson process, the variance of the count per interval equals its mean.
         let mut per_interval = vec![0.0_f64; 10_000];
         for time in times {
             if let Some(count) = per_interval.get_mut((time / 10_000_000) as usize) {
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_overdue_is_what_would_be_taken() {
+    fn overdue_counts_the_due_events() {
         let over = Duration::from_secs(2);
         let schedules = [
             Schedule::Constant,

@@ -10,7 +10,7 @@ mod closing;
 mod connect;
 mod counters;
 mod deliver;
-mod final_account;
+mod final_totals;
 mod group;
 mod header;
 mod keep_alive;

@@ -1,10 +1,8 @@
-//! What a broker refused, and the reason that it gave.
+//! Refusals by the broker.
 
 use wire_mqtt::ReasonCode;
 
-/// A packet of the broker's that ends or refuses something, and its reason.
-///
-/// Return codes of 3.x brokers count as the reason codes of 5.0 that mean the same.
+/// A refusal or disconnect by the broker. MQTT 3.x return codes are mapped to 5.0 reason codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Refusal {
     /// The packet type.
@@ -13,7 +11,7 @@ pub struct Refusal {
     pub reason: ReasonCode,
 }
 
-/// A packet by which a broker refuses.
+/// The packet type of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefusingPacket {
     /// A rejected connect.
@@ -33,7 +31,7 @@ impl core::fmt::Display for Refusal {
             RefusingPacket::Suback => "SUBACK refuses",
         };
         write!(f, "{what}: ")?;
-        // `NotAuthorized` as words.
+        // Split the variant name into lowercase words.
         for (at, letter) in format!("{:?}", self.reason).char_indices() {
             if letter.is_uppercase() && at > 0 {
                 write!(f, " ")?;
@@ -49,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_told_in_words_and_as_a_number() {
+    fn a_refusal_displays_its_reason_and_code() {
         let refusal = |packet, reason| Refusal { packet, reason }.to_string();
         assert_eq!(
             refusal(RefusingPacket::Connack, ReasonCode::NotAuthorized),

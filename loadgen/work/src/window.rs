@@ -122,7 +122,7 @@ mod tests {
     const NOW: Instant = Instant::from_secs(9);
 
     #[test]
-    fn a_place_is_free_when_all_copies_of_the_oldest_message_arrived() {
+    fn a_slot_is_released_when_the_oldest_message_is_confirmed() {
         let mut window = Window::new(2, 3);
         window.sent(1, NOW);
         window.sent(1, NOW);
@@ -131,7 +131,7 @@ mod tests {
         assert!(!window.confirm(0..1, 2, NOW) && !window.has_room());
         assert!(window.confirm(0..1, 1, NOW));
         assert!(window.has_room() && !window.is_open());
-        // The places are as good as new.
+        // Released slots start without confirmations.
         window.sent(1, NOW);
         assert!(!window.confirm(2..3, 2, NOW) && window.confirm(2..3, 1, NOW));
     }
@@ -153,19 +153,19 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_messages_is_confirmed_as_far_as_it_is_under_way() {
+    fn only_outstanding_messages_are_confirmed() {
         let mut window = Window::new(4, 2);
         window.sent(4, NOW);
         assert!(!window.confirm(0..4, 1, NOW) && !window.has_room());
         assert!(window.confirm(0..3, 1, NOW) && window.room() == 3);
         window.sent(1, NOW);
-        // The first three are over, the last two not sent.
+        // Messages 0 to 2 are already confirmed, and 5 and 6 are unsent.
         assert!(window.confirm(0..7, 1, NOW) && window.room() == 3);
         assert!(window.confirm(4..5, 1, NOW) && !window.is_open());
     }
 
     #[test]
-    fn a_window_that_stands_still_is_opened_anew_and_late_copies_do_no_harm() {
+    fn a_reset_window_ignores_late_confirmations() {
         let mut window = Window::new(1, 1);
         window.sent(1, NOW);
         assert!(window.is_stalled_since(NOW) && !window.is_stalled_since(Instant::from_secs(8)));

@@ -49,7 +49,7 @@ impl FileArguments {
     }
 }
 
-/// What stands above the file.
+/// Options that override the file.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Overrides for all groups of the file")]
 pub(crate) struct OverrideOptions {

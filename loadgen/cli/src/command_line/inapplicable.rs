@@ -55,7 +55,7 @@ pub(super) fn refuse(command: &mut Command, matches: &ArgMatches) -> Result<(), 
         None => Ok(()),
         Some(option) => {
             let option = option.replace('_', "-");
-            let text = format!("--{option} has no meaning for `{chosen}`");
+            let text = format!("--{option} does not apply to `{chosen}`");
             Err(command.error(ErrorKind::ArgumentConflict, text))
         }
     }

@@ -7,7 +7,7 @@ use clap::Args;
 use loadgen_engine::LinkSettings;
 use loadgen_plan::parse_duration;
 
-/// What happens to datagrams on their way.
+/// Link impairment options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Link impairments")]
 pub(crate) struct LinkOptions {

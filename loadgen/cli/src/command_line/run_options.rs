@@ -54,7 +54,7 @@ impl RunOptions {
     }
 }
 
-/// Whom the load is for.
+/// Broker options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Broker")]
 pub(crate) struct BrokerOptions {
@@ -86,7 +86,7 @@ pub(crate) struct BrokerOptions {
     pub(crate) link: LinkOptions,
 }
 
-/// What the clients are like.
+/// Client options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients")]
 pub(crate) struct ClientOptions {
@@ -113,7 +113,7 @@ pub(crate) struct ClientOptions {
     pub(crate) connect_rate: f64,
 }
 
-/// What is sent, and how fast.
+/// Message and rate options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Messages")]
 pub(crate) struct LoadOptions {
@@ -159,7 +159,7 @@ pub(crate) struct LoadOptions {
     pub(crate) message_expiry: Option<u32>,
 }
 
-/// How long it takes. Times are numbers with ms, s, m or h; seconds without a unit.
+/// Stage durations.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Time (500ms, 10s, 5m; plain numbers are seconds)")]
 pub(crate) struct TimeOptions {
@@ -174,7 +174,7 @@ pub(crate) struct TimeOptions {
     pub(crate) drain: Duration,
 }
 
-/// What is wrong, and what is not.
+/// Verification options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Checks")]
 pub(crate) struct CheckOptions {
@@ -189,7 +189,7 @@ pub(crate) struct CheckOptions {
     pub(crate) seed: Option<u64>,
 }
 
-/// The generator's own threads.
+/// Thread, process and I/O options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Generator")]
 pub(crate) struct GeneratorOptions {
@@ -213,7 +213,7 @@ pub(crate) struct GeneratorOptions {
     pub(crate) io: Io,
 }
 
-/// Where the results go.
+/// Output options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Output")]
 pub(crate) struct OutputOptions {
@@ -262,7 +262,7 @@ impl clap::ValueEnum for VersionNumber {
     }
 }
 
-/// A kind of what usually is a violation.
+/// A violation that `--allow` can tolerate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Allowed {
     /// Lost deliveries.

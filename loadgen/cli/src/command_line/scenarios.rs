@@ -7,7 +7,7 @@ use loadgen_plan::parse_duration;
 
 use super::{FileArguments, RunOptions, SharedOptions};
 
-/// What load to make.
+/// The scenario subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scenario {
     /// Connect clients: at a rate, all at once, in a reconnect storm, or in cycles
@@ -80,7 +80,7 @@ pub(crate) struct ConnectArguments {
     pub(crate) run: RunOptions,
 }
 
-/// How clients come.
+/// The connection pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Mode {
     /// At --connect-rate

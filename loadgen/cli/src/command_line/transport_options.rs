@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::PossibleValue;
 use loadgen_plan::{TlsVersion, TransportChoices};
 
-/// What clients speak below MQTT.
+/// Transport options.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Transport (also by URL)")]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]

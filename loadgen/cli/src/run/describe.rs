@@ -44,10 +44,10 @@ fn transport(of: &Transport) -> String {
         let resumption = if tls.resumption {
             ""
         } else {
-            ", nothing resumed"
+            ", no resumption"
         };
         let insecure = if tls.insecure {
-            "; INSECURE: nobody checks who answers"
+            "; INSECURE: certificate not verified"
         } else {
             ""
         };

@@ -22,24 +22,24 @@ pub(super) fn target(
     transport: &TransportOptions,
     file: TransportChoices,
 ) -> anyhow::Result<Target> {
-    let written = of.host.iter().map(|text| split_url(text));
-    let written = written.collect::<anyhow::Result<Vec<_>>>()?;
-    let first = written.first().context("no broker to connect to")?;
+    let urls = of.host.iter().map(|text| split_url(text));
+    let urls = urls.collect::<anyhow::Result<Vec<_>>>()?;
+    let first = urls.first().context("no broker to connect to")?;
     let is_alike = |other: &BrokerUrl<'_>| (other.scheme, other.path) == (first.scheme, first.path);
     ensure!(
-        written.iter().all(is_alike),
-        "all brokers of a run are reached in the same way: use one scheme and one path"
+        urls.iter().all(is_alike),
+        "all broker URLs must have the same scheme and path"
     );
     let choices = transport.choices().over(choices(first)?).over(file);
-    let transport = choices.decide()?;
-    let usual = match first.scheme {
+    let transport = choices.resolve()?;
+    let default_port = match first.scheme {
         // WebSocket URLs default to the HTTP ports.
         Some("ws") => 80,
         Some("wss") => 443,
         _ => transport.default_port(),
     };
-    let port = of.port.unwrap_or(usual);
-    let hosts = written.iter().map(|written| written.host);
+    let port = of.port.unwrap_or(default_port);
+    let hosts = urls.iter().map(|url| url.host);
     Ok(Target {
         brokers: resolve(hosts.clone(), port)?,
         names: hosts.map(|host| name(host).to_owned()).collect(),
@@ -60,7 +60,7 @@ fn split_url(text: &str) -> anyhow::Result<BrokerUrl<'_>> {
     };
     ensure!(
         !host.contains('@'),
-        "a URL here has no user name: use --username and --password"
+        "credentials in URLs are not supported: use --username and --password"
     );
     Ok(BrokerUrl { scheme, host, path })
 }
@@ -126,17 +126,18 @@ mod tests {
 
     #[derive(clap::Parser)]
     #[command(disable_help_flag = true)]
-    struct Words {
+    struct Arguments {
         #[command(flatten)]
         broker: BrokerOptions,
         #[command(flatten)]
         transport: TransportOptions,
     }
 
-    fn read(words: &str) -> Result<Target, String> {
-        let words = Words::try_parse_from(format!("x {words}").split_whitespace()).unwrap();
+    fn read(arguments: &str) -> Result<Target, String> {
+        let arguments =
+            Arguments::try_parse_from(format!("x {arguments}").split_whitespace()).unwrap();
         let file = TransportChoices::default();
-        let target = target(&words.broker, &words.transport, file);
+        let target = target(&arguments.broker, &arguments.transport, file);
         target.map_err(|error| format!("{error:#}"))
     }
 
@@ -162,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_url_says_how_to_reach_the_broker() {
-        let port = |words| read(words).unwrap().brokers[0].port();
+        let port = |arguments| read(arguments).unwrap().brokers[0].port();
         assert_eq!(port("-h mqtt://127.0.0.1"), 1883);
         assert_eq!(port("-h mqtts://127.0.0.1"), 8883);
         assert_eq!(port("--url ws://127.0.0.1/"), 80);
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn options_say_the_same_and_stand_above() {
+    fn options_override_the_url() {
         let target = read("--ws --cafile ca.pem").unwrap();
         assert_eq!(target.brokers[0].port(), 8084);
         assert_eq!(target.transport.web_socket.as_deref(), Some("/mqtt"));
@@ -185,27 +186,24 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_in_a_sentence() {
-        for (words, reason) in [
+    fn invalid_arguments_are_refused() {
+        for (arguments, reason) in [
             (
                 "-h http://127.0.0.1",
                 "a broker's URL is mqtt, mqtts, ws, wss or quic, not http",
             ),
             (
                 "-h mqtt://a:b@127.0.0.1",
-                "a URL here has no user name: use --username and --password",
+                "credentials in URLs are not supported: use --username and --password",
             ),
             (
                 "-h mqtts://127.0.0.1,ws://127.0.0.2",
-                "all brokers of a run are reached in the same way: use one scheme and one path",
+                "all broker URLs must have the same scheme and path",
             ),
-            (
-                "-h mqtt://127.0.0.1/topic",
-                "`path` has no meaning without `ws`",
-            ),
-            ("--cert a.pem", "`cert` has no meaning without `key`"),
+            ("-h mqtt://127.0.0.1/topic", "`path` requires `ws`"),
+            ("--cert a.pem", "`cert` requires `key`"),
         ] {
-            assert_eq!(read(words), Err(reason.to_owned()), "{words}");
+            assert_eq!(read(arguments), Err(reason.to_owned()), "{arguments}");
         }
     }
 }

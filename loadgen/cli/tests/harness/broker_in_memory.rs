@@ -1,4 +1,4 @@
-//! The naive broker of `loadgen/work`'s tests behind real sockets.
+//! The test broker of `loadgen/work`, served over TCP.
 
 #[path = "../../../work/tests/pool/broker.rs"]
 mod broker;
@@ -21,14 +21,14 @@ pub use peer::{Identity, ServerTransport};
 /// First byte of DISCONNECT, after which a broker closes.
 const DISCONNECT: u8 = 0xe0;
 
-/// Serves whoever connects through `transport`.
+/// Starts a broker with this transport.
 pub(super) fn serve(transport: ServerTransport) -> ServingThread {
     ServingThread::start(|| {
         let mut driver = Driver::new(DriverSettings::default()).unwrap();
         let settings = ListenerSettings::new(([127, 0, 0, 1], 0).into());
         let (_, address) = driver.listen(&settings).unwrap();
         let waker = driver.waker();
-        let served = Served {
+        let event_loop = EventLoop {
             driver,
             transport,
             broker: Broker::new(),
@@ -36,11 +36,11 @@ pub(super) fn serve(transport: ServerTransport) -> ServingThread {
             next: 0,
             buffer: vec![0; 64 * 1024],
         };
-        (served, address, waker)
+        (event_loop, address, waker)
     })
 }
 
-struct Served {
+struct EventLoop {
     driver: Driver,
     transport: ServerTransport,
     broker: Broker,
@@ -52,11 +52,11 @@ struct Served {
 struct Peer {
     socket: SocketKey,
     transport: peer::Peer,
-    /// Bytes of a packet that has not arrived whole.
+    /// A partially received packet.
     pending: Vec<u8>,
 }
 
-impl Serve for Served {
+impl Serve for EventLoop {
     fn turn(&mut self) {
         let mut events = Vec::new();
         self.driver.reap(&mut events);
@@ -79,7 +79,7 @@ impl Serve for Served {
     }
 }
 
-impl Served {
+impl EventLoop {
     fn accept(&mut self, socket: std::os::fd::OwnedFd) {
         let client = ClientNumber(self.next);
         self.next += 1;
@@ -109,10 +109,10 @@ impl Served {
                         self.driver.flush();
                         return self.close(tag);
                     };
-                    let says_goodbye = peer.take(&packets);
+                    let has_disconnect = peer.take(&packets);
                     self.broker.receive(client, &packets);
                     self.send();
-                    if says_goodbye {
+                    if has_disconnect {
                         self.close(tag);
                     }
                 }
@@ -149,12 +149,12 @@ impl Peer {
     fn take(&mut self, bytes: &[u8]) -> bool {
         self.pending.extend_from_slice(bytes);
         let mut rest = self.pending.as_slice();
-        let mut says_goodbye = false;
+        let mut has_disconnect = false;
         while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
-            says_goodbye |= rest[0] == DISCONNECT;
+            has_disconnect |= rest[0] == DISCONNECT;
             rest = &rest[size as usize..];
         }
         self.pending = rest.to_vec();
-        says_goodbye
+        has_disconnect
     }
 }

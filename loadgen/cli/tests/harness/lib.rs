@@ -1,4 +1,4 @@
-//! What the tests of the binary share: brokers to talk to, a relay that does harm, and the program itself.
+//! Test fixtures: brokers, a fault-injecting relay, and the `loadgen` process.
 #![allow(
     dead_code,
     unreachable_pub,
@@ -17,7 +17,7 @@ mod serving_thread;
 pub use broker_in_memory::{Identity, ServerTransport};
 pub use observe::{free_address, scrape_until, stage, until, wait_for_stage};
 pub use program::{Program, SHORT, loadgen, scratch, signal};
-pub use relay::{Harm, Relay};
+pub use relay::{Fault, Relay};
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,26 +27,26 @@ use serving_thread::ServingThread;
 
 /// A broker for one test.
 pub enum Server {
-    /// One thread of the test around the naive broker of `loadgen/work`.
+    /// The test broker of `loadgen/work`, in a thread.
     InMemory(ServingThread),
-    /// The same behind QUIC.
+    /// The test broker over QUIC.
     Quic(ServingThread),
     /// The broker that `SKEIN_BIN` names.
     Real(RealBroker),
 }
 
 impl Server {
-    /// A broker that is naive and slow, and always there.
+    /// Starts the test broker over plain TCP.
     pub fn in_memory() -> Self {
         Self::through(ServerTransport::default())
     }
 
-    /// The same behind TLS, WebSocket, or both.
+    /// Starts the test broker over TLS, WebSocket, or both.
     pub fn through(transport: ServerTransport) -> Self {
         Self::InMemory(broker_in_memory::serve(transport))
     }
 
-    /// The same behind QUIC, with the certificate and the rules of `tls`.
+    /// Starts the test broker over QUIC.
     pub fn quic(tls: Arc<rustls::ServerConfig>) -> Self {
         Self::Quic(quic_broker::serve(tls))
     }
@@ -56,12 +56,12 @@ impl Server {
         Self::Real(RealBroker::start(None))
     }
 
-    /// The same, for clients that come over QUIC.
+    /// Starts the real broker with a QUIC listener.
     pub fn real_quic(identity: &Identity) -> Self {
         Self::Real(RealBroker::start(Some(identity)))
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn address(&self) -> SocketAddr {
         match self {
             Self::InMemory(broker) | Self::Quic(broker) => broker.address(),
@@ -69,7 +69,7 @@ impl Server {
         }
     }
 
-    /// Its process.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         match self {
             Self::InMemory(_) | Self::Quic(_) => std::process::id(),

@@ -1,4 +1,4 @@
-//! What an idle connection costs the generator.
+//! The generator's memory per idle connection.
 
 use std::fs;
 
@@ -10,8 +10,8 @@ const BYTES_MAX: u64 = 600;
 
 /// The program's resident memory while it holds this many connections.
 fn resident_bytes(server: &Server, connections: u64) -> u64 {
-    let words = format!("idle -c {connections} -R 0 --hold 60s");
-    let (program, _) = Program::start_until("hold", &words, server.address());
+    let arguments = format!("idle -c {connections} -R 0 --hold 60s");
+    let (program, _) = Program::start_until("hold", &arguments, server.address());
     let rollup = fs::read_to_string(format!("/proc/{}/smaps_rollup", program.pid())).unwrap();
     let line = rollup
         .lines()

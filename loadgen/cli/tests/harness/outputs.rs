@@ -1,4 +1,4 @@
-//! What the program leaves behind, and how it ends.
+//! Output files, live metrics, signals and error messages.
 
 use std::fs;
 use std::net::TcpListener;
@@ -15,12 +15,12 @@ fn all_files_are_written_and_read_again() {
     let server = server();
     let folder = scratch("outputs");
     let at = |name: &str| folder.join(name).display().to_string();
-    // What another run has left is replaced.
+    // Existing files are overwritten.
     fs::create_dir(folder.join("logs")).unwrap();
     for old in ["a.json", "logs/measure.intended.hlog"] {
         fs::write(folder.join(old), "Tag=old\n".repeat(99_999)).unwrap();
     }
-    let words = format!(
+    let arguments = format!(
         "p2p --pairs 2 -r 200 --warm-up 0 -d 3s --interval 250ms --broker-pid {} --json {} \
          --html {} --hdr {}",
         server.pid(),
@@ -28,7 +28,7 @@ fn all_files_are_written_and_read_again() {
         at("a.html"),
         at("logs")
     );
-    let finished = loadgen(&words, server.address());
+    let finished = loadgen(&arguments, server.address());
     assert_eq!(finished.code, 0, "{}", finished.errors);
     assert!(finished.output.contains("p2p"), "{}", finished.output);
     assert_eq!(finished.errors, "", "no progress without a terminal");
@@ -60,7 +60,7 @@ fn all_files_are_written_and_read_again() {
         at("a.json"),
         at("b.html")
     );
-    let finished = Program::start_words(&comparison).finish();
+    let finished = Program::spawn(&comparison).finish();
     assert_eq!(finished.code, 0, "{}", finished.errors);
     assert!(finished.output.contains("p2p"), "{}", finished.output);
     assert!(fs::read_to_string(at("b.html")).unwrap().contains("<svg"));
@@ -70,8 +70,8 @@ fn all_files_are_written_and_read_again() {
 #[test]
 fn metrics_are_served_during_a_run() {
     let server = server();
-    let words = "p2p --pairs 2 -r 200 --warm-up 0 -d 60s";
-    let (_program, metrics) = Program::start_until("measure", words, server.address());
+    let arguments = "p2p --pairs 2 -r 200 --warm-up 0 -d 60s";
+    let (_program, metrics) = Program::start_until("measure", arguments, server.address());
     let response = scrape_until(metrics, "/metrics", "delivered");
     assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
     assert!(scrape_until(metrics, "/other", "HTTP").starts_with("HTTP/1.1 404"));
@@ -82,8 +82,8 @@ fn a_watched_process_that_dies_is_named_in_the_report() {
     let server = server();
     let mut watched = Command::new("sleep").arg("60").spawn().unwrap();
     let pid = watched.id();
-    let words = format!("p2p --pairs 2 -r 500 --warm-up 0 -d 4s --broker-pid {pid}");
-    let (program, _) = Program::start_until("measure", &words, server.address());
+    let arguments = format!("p2p --pairs 2 -r 500 --warm-up 0 -d 4s --broker-pid {pid}");
+    let (program, _) = Program::start_until("measure", &arguments, server.address());
     watched.kill().unwrap();
     watched.wait().unwrap();
     let report = program.finish().report(0);
@@ -118,10 +118,10 @@ fn ctrl_c_ends_early_with_a_report_that_says_so() {
 }
 
 #[test]
-fn what_cannot_run_says_why_in_one_sentence() {
+fn startup_errors_are_one_line() {
     let server = server();
     let closed = free_address();
-    for (words, address, reason) in [
+    for (arguments, address, reason) in [
         ("p2p -d 1s", closed, "Connection refused"),
         ("p2p --pairs 3000000", server.address(), "--processes"),
         (
@@ -133,7 +133,7 @@ fn what_cannot_run_says_why_in_one_sentence() {
         (
             "p2p --broker-pid 4194305",
             server.address(),
-            "watch process 4194305",
+            "monitor process 4194305",
         ),
         (
             "run no-such-file.toml",
@@ -151,8 +151,8 @@ fn what_cannot_run_says_why_in_one_sentence() {
             "/no/such/folder/a.html",
         ),
     ] {
-        let finished = loadgen(words, address);
-        assert_eq!(finished.code, 1, "{words}: {}", finished.output);
+        let finished = loadgen(arguments, address);
+        assert_eq!(finished.code, 1, "{arguments}: {}", finished.output);
         let errors = finished.errors;
         assert!(
             errors.contains(reason) && errors.lines().count() == 1,
@@ -165,13 +165,13 @@ fn what_cannot_run_says_why_in_one_sentence() {
     let finished = loadgen("run idle-1m --rate 5", server.address());
     assert_eq!(finished.code, 1, "{}", finished.errors);
     assert!(finished.errors.contains("--rate"), "{}", finished.errors);
-    let finished = Program::start_words("p2p --help").finish();
+    let finished = Program::spawn("p2p --help").finish();
     assert!(finished.code == 0 && finished.output.contains("--pairs"));
 }
 
 #[test]
-fn a_broker_that_never_answers_is_told_from_one_that_is_not_reached() {
-    // The kernel opens the connections; nobody takes them.
+fn a_silent_broker_is_distinguished_from_an_unreachable_one() {
+    // The kernel completes the TCP handshakes, but nothing accepts the connections.
     let silent = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let address = silent.local_addr().unwrap();
     let finished = loadgen("connect -c 7 --mode cycle --warm-up 300ms", address);
@@ -186,14 +186,14 @@ fn a_broker_that_never_answers_is_told_from_one_that_is_not_reached() {
 }
 
 #[test]
-fn a_run_that_comes_to_nothing_leaves_older_results_alone() {
+fn a_failed_run_preserves_existing_files() {
     let folder = scratch("older");
     let (older, new) = (folder.join("older.json"), folder.join("new.json"));
     fs::write(&older, "older").unwrap();
     let closed = free_address();
     for path in [&older, &new] {
-        let words = format!("p2p -d 1s --json {}", path.display());
-        assert_eq!(loadgen(&words, closed).code, 1);
+        let arguments = format!("p2p -d 1s --json {}", path.display());
+        assert_eq!(loadgen(&arguments, closed).code, 1);
     }
     assert_eq!(fs::read_to_string(&older).unwrap(), "older");
     assert!(!new.exists());
@@ -201,8 +201,8 @@ fn a_run_that_comes_to_nothing_leaves_older_results_alone() {
 }
 
 #[test]
-fn the_list_names_what_run_takes() {
-    let finished = Program::start_words("list").finish();
+fn list_shows_the_built_in_scenarios() {
+    let finished = Program::spawn("list").finish();
     assert_eq!(finished.code, 0);
     assert!(
         finished.output.contains("fan-out-5-to-1000\n"),

@@ -1,4 +1,4 @@
-//! A broker that stands still for a second: an open loop sees it, a closed loop hides it.
+//! A broker stall shows in the latencies of an open loop, but not in those of a closed loop.
 
 use std::net::SocketAddr;
 use std::thread::sleep;
@@ -15,8 +15,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The latencies of a four-second stage, during which the broker is stopped until `pause` returns.
 fn latencies(load: &str, pause: impl FnOnce(SocketAddr)) -> Value {
     let server = server();
-    let words = format!("p2p --pairs 2 {load} --warm-up 0 -d 4s --drain 9s");
-    let (program, metrics) = Program::start_until("measure", &words, server.address());
+    let arguments = format!("p2p --pairs 2 {load} --warm-up 0 -d 4s --drain 9s");
+    let (program, metrics) = Program::start_until("measure", &arguments, server.address());
     signal(server.pid(), Signal::SIGSTOP);
     pause(metrics);
     signal(server.pid(), Signal::SIGCONT);

@@ -1,4 +1,4 @@
-//! Child processes end with their parent, and take it with them when they die.
+//! Multi-process runs end when any of their processes dies.
 
 use std::fs;
 
@@ -7,10 +7,10 @@ use nix::sys::signal::Signal;
 use super::harness::{Program, Server, signal, until};
 use super::server;
 
-/// A run of two processes that would go on for minutes, and its children.
+/// Starts a long run with two child processes, and returns their ids.
 fn start(server: &Server) -> (Program, Vec<u32>) {
-    let words = "idle -c 10 --hold 300s --processes 2";
-    let program = Program::start(words, server.address());
+    let arguments = "idle -c 10 --hold 300s --processes 2";
+    let program = Program::start(arguments, server.address());
     let pid = program.pid();
     let list = format!("/proc/{pid}/task/{pid}/children");
     let mut children = Vec::new();
@@ -20,7 +20,7 @@ fn start(server: &Server) -> (Program, Vec<u32>) {
             .split_whitespace()
             .map(|pid| pid.parse().unwrap())
             .collect();
-        // Both have got further than the start of a program.
+        // Wait until both have started their threads.
         children.len() == 2 && children.iter().all(|pid| threads(*pid) > 2)
     });
     (program, children)
@@ -30,8 +30,8 @@ fn threads(pid: u32) -> usize {
     fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count)
 }
 
-/// Whether the process is there, and no mere entry that nobody has asked for.
-fn lives(pid: u32) -> bool {
+/// Whether the process exists and is not a zombie.
+fn is_alive(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = stat
         .rsplit(") ")
@@ -44,10 +44,10 @@ fn lives(pid: u32) -> bool {
 fn children_end_when_their_parent_is_killed() {
     let server = server();
     let (program, children) = start(&server);
-    // Dropping it kills it with a signal that it can't see.
+    // Sends SIGKILL.
     drop(program);
     until("the children are gone", || {
-        !children.iter().any(|pid| lives(*pid))
+        !children.iter().any(|pid| is_alive(*pid))
     });
 }
 
@@ -58,7 +58,7 @@ fn a_child_that_dies_ends_the_run_with_a_reason() {
     signal(children[1], Signal::SIGKILL);
     let finished = program.finish();
     assert_eq!(finished.code, 1, "{}", finished.output);
-    let reason = "loadgen: a process of the run failed: process 1: it ended before its time\n";
+    let reason = "loadgen: a process of the run failed: process 1: exited unexpectedly\n";
     assert_eq!(finished.errors, reason);
-    until("the other child is gone", || !lives(children[0]));
+    until("the other child is gone", || !is_alive(children[0]));
 }

@@ -1,4 +1,4 @@
-//! The program `loadgen`, run to its end.
+//! Runs the `loadgen` binary.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,10 +15,10 @@ use super::{free_address, wait_for_stage};
 /// Arguments for a short run with a JSON report.
 pub const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 5s";
 
-/// The program while it runs; killed when this is dropped.
+/// A running process, which is killed on drop.
 pub struct Program(Option<Child>);
 
-/// What it left.
+/// The exit code and output of a process.
 pub struct Finished {
     /// Exit code.
     pub code: i32,
@@ -28,12 +28,12 @@ pub struct Finished {
     pub errors: String,
 }
 
-/// Runs the program to its end; `words` are separated by blanks.
-pub fn loadgen(words: &str, broker: SocketAddr) -> Finished {
-    Program::start(words, broker).finish()
+/// Runs `loadgen` to completion with whitespace-separated arguments.
+pub fn loadgen(arguments: &str, broker: SocketAddr) -> Finished {
+    Program::start(arguments, broker).finish()
 }
 
-/// A folder of its own for whoever asks; left behind only by tests that fail.
+/// Creates a unique temporary directory.
 pub fn scratch(name: &str) -> PathBuf {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -50,25 +50,25 @@ pub fn signal(pid: u32, signal: Signal) {
 
 impl Program {
     /// Starts it against `broker`.
-    pub fn start(words: &str, broker: SocketAddr) -> Self {
-        let target = format!("{words} --host {broker}");
-        Self::start_words(&target)
+    pub fn start(arguments: &str, broker: SocketAddr) -> Self {
+        let target = format!("{arguments} --host {broker}");
+        Self::spawn(&target)
     }
 
     /// Starts a run with a JSON report, and waits for `stage`. Also returns the metrics address.
-    pub fn start_until(stage: &str, words: &str, broker: SocketAddr) -> (Self, SocketAddr) {
+    pub fn start_until(stage: &str, arguments: &str, broker: SocketAddr) -> (Self, SocketAddr) {
         let metrics = free_address();
-        let words = format!("{words} --interval 250ms --json - --prometheus {metrics}");
-        let program = Self::start(&words, broker);
+        let arguments = format!("{arguments} --interval 250ms --json - --prometheus {metrics}");
+        let program = Self::start(&arguments, broker);
         wait_for_stage(metrics, stage);
         (program, metrics)
     }
 
-    /// Starts it with nothing but these words: that of this build, unless `LOADGEN_BIN` names another.
-    pub fn start_words(words: &str) -> Self {
+    /// Starts `loadgen` with exactly these arguments. `LOADGEN_BIN` overrides the binary.
+    pub fn spawn(arguments: &str) -> Self {
         let built = || env!("CARGO_BIN_EXE_loadgen").into();
         let child = Command::new(std::env::var_os("LOADGEN_BIN").unwrap_or_else(built))
-            .args(words.split_whitespace())
+            .args(arguments.split_whitespace())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -76,12 +76,12 @@ impl Program {
         Self(Some(child.unwrap()))
     }
 
-    /// Its process.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.0.as_ref().unwrap().id()
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn finish(mut self) -> Finished {
         let output = self.0.take().unwrap().wait_with_output().unwrap();
         Finished {
@@ -95,7 +95,7 @@ impl Program {
 impl Drop for Program {
     fn drop(&mut self) {
         if let Some(child) = &mut self.0 {
-            // It may have ended by itself.
+            // The process may have exited already.
             _ = child.kill();
             _ = child.wait();
         }

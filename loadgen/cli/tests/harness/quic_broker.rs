@@ -1,4 +1,4 @@
-//! The naive broker of `loadgen/work`'s tests behind QUIC.
+//! The test broker of `loadgen/work`, served over QUIC.
 
 #[path = "../../../engine/src/quic/tests/server.rs"]
 mod server;
@@ -12,9 +12,9 @@ use shard_uring::{DatagramHeader, DatagramKey, DatagramSettings, Driver, DriverS
 
 use super::broker_in_memory::Broker;
 use super::serving_thread::{Serve, ServingThread};
-use server::{Heard, QuicServer};
+use server::{QuicServer, ServerEvent};
 
-/// Serves whoever connects, with the certificate and the rules of `tls`.
+/// Starts a broker with this TLS configuration.
 pub(super) fn serve(tls: Arc<ServerConfig>) -> ServingThread {
     ServingThread::start(move || {
         let mut driver = Driver::new(DriverSettings::default()).unwrap();
@@ -22,36 +22,36 @@ pub(super) fn serve(tls: Arc<ServerConfig>) -> ServingThread {
         let (socket, address) = settings.open().unwrap();
         let socket = driver.attach_datagrams(socket).unwrap();
         let waker = driver.waker();
-        let served = Served {
+        let event_loop = EventLoop {
             driver,
             socket,
             server: QuicServer::new(&tls),
             broker: Broker::new(),
         };
-        (served, address, waker)
+        (event_loop, address, waker)
     })
 }
 
-struct Served {
+struct EventLoop {
     driver: Driver,
     socket: DatagramKey,
     server: QuicServer,
     broker: Broker,
 }
 
-impl Serve for Served {
+impl Serve for EventLoop {
     fn turn(&mut self) {
         self.driver.reap(&mut Vec::new());
         let (server, now) = (&mut self.server, Instant::now());
-        let mut heard = server.handle_timeout(now);
+        let mut server_events = server.handle_timeout(now);
         self.driver
             .take_datagrams(self.socket, usize::MAX, |datagrams| {
                 for datagram in datagrams.iter() {
-                    heard.extend(server.receive(datagrams.header.peer, datagram, now));
+                    server_events.extend(server.receive(datagrams.header.peer, datagram, now));
                 }
             });
-        for heard in heard {
-            self.hear(heard, now);
+        for event in server_events {
+            self.handle_event(event, now);
         }
         let server = &mut self.server;
         while self.driver.send_datagrams(self.socket, |_, buffer| {
@@ -69,14 +69,13 @@ impl Serve for Served {
     }
 }
 
-impl Served {
-    fn hear(&mut self, heard: Heard, now: Instant) {
+impl EventLoop {
+    fn handle_event(&mut self, event: ServerEvent, now: Instant) {
         let client = |number: usize| ClientNumber(u32::try_from(number).unwrap());
-        match heard {
-            Heard::Opened(number) => self.broker.open(client(number)),
-            Heard::Bytes(number, bytes) => self.broker.receive(client(number), &bytes),
-            // It has said goodbye, or is gone.
-            Heard::Over(number) => {
+        match event {
+            ServerEvent::Opened(number) => self.broker.open(client(number)),
+            ServerEvent::Bytes(number, bytes) => self.broker.receive(client(number), &bytes),
+            ServerEvent::Over(number) => {
                 self.server.close(number, now);
                 self.broker.close(client(number));
             }

@@ -1,4 +1,4 @@
-//! The broker's binary, with a folder and ports of its own.
+//! Runs the `skein` binary with a temporary directory and free ports.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
@@ -11,9 +11,9 @@ use super::{Identity, free_address, scratch};
 /// A running broker; killed when this is dropped.
 pub struct RealBroker {
     child: Child,
-    /// Where it listens for TCP.
-    door: SocketAddr,
-    /// Where its clients are to go.
+    /// The TCP listener, used to detect readiness.
+    tcp_address: SocketAddr,
+    /// The listener under test.
     address: SocketAddr,
     folder: PathBuf,
 }
@@ -23,7 +23,7 @@ impl RealBroker {
     pub(super) fn start(quic: Option<&Identity>) -> Self {
         let binary = std::env::var("SKEIN_BIN").expect("SKEIN_BIN names the binary `skein`");
         let folder = scratch("broker");
-        // Somebody else may take the port in between; then the broker ends and another one is tried.
+        // Retry, because another process may take a port before the broker binds it.
         for _ in 0..10 {
             let (port, api) = (free_address().port(), free_address().port());
             let config = folder.join("skein.conf");
@@ -55,7 +55,7 @@ impl RealBroker {
                 .spawn();
             let mut broker = Self {
                 child: child.expect("SKEIN_BIN can be run"),
-                door: ([127, 0, 0, 1], port).into(),
+                tcp_address: ([127, 0, 0, 1], port).into(),
                 address,
                 folder: folder.clone(),
             };
@@ -78,7 +78,7 @@ impl RealBroker {
     fn listens(&mut self) -> bool {
         let deadline = Instant::now() + Duration::from_secs(20);
         while Instant::now() < deadline && matches!(self.child.try_wait(), Ok(None)) {
-            if TcpStream::connect(self.door).is_ok() {
+            if TcpStream::connect(self.tcp_address).is_ok() {
                 return true;
             }
             std::thread::yield_now();
@@ -89,7 +89,7 @@ impl RealBroker {
 
 impl Drop for RealBroker {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         _ = self.child.kill();
         _ = self.child.wait();
         _ = fs::remove_dir_all(&self.folder);

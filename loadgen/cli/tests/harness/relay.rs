@@ -1,5 +1,4 @@
-//! A TCP relay between generator and broker that loses, swaps and spoils some of the messages on their
-//! way to subscribers.
+//! A TCP relay that injects faults into deliveries.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -9,32 +8,32 @@ use std::thread;
 
 use wire_mqtt::{Frame, frame};
 
-/// What the relay does to one in `every` messages of a connection.
+/// A fault injected into a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Harm {
-    /// Sends it on with a flipped bit near its end, in the payload.
+pub enum Fault {
+    /// Flips a payload bit.
     Corrupt,
-    /// Sends it on twice.
-    Double,
-    /// Keeps it.
+    /// Forwards the message twice.
+    Duplicate,
+    /// Discards the message.
     Drop,
-    /// Sends it on behind the next one.
+    /// Forwards the message after the next one.
     Swap,
 }
 
 /// A relay; its threads end with their connections, and the listener with the test.
 pub struct Relay {
     address: SocketAddr,
-    harmed: Arc<AtomicU64>,
+    injected: Arc<AtomicU64>,
 }
 
 impl Relay {
-    /// A relay to `broker` that does `harm` to one in `every` messages, at random by `seed`.
-    pub fn start(broker: SocketAddr, harm: Harm, every: u64, seed: u64) -> Self {
+    /// Starts a relay that injects `fault` into a random one in `every` deliveries.
+    pub fn start(broker: SocketAddr, fault: Fault, every: u64, seed: u64) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let address = listener.local_addr().unwrap();
-        let harmed = Arc::new(AtomicU64::new(0));
-        let counter = Arc::clone(&harmed);
+        let injected = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&injected);
         thread::spawn(move || {
             for (number, client) in listener.incoming().enumerate() {
                 let client = client.unwrap();
@@ -42,60 +41,60 @@ impl Relay {
                 client.set_nodelay(true).unwrap();
                 server.set_nodelay(true).unwrap();
                 let (from, to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-                thread::spawn(move || carry(from, to));
-                let mangler = Mangler {
-                    harm,
+                thread::spawn(move || forward(from, to));
+                let injector = Injector {
+                    fault,
                     every,
                     state: seed ^ (number as u64) << 32,
                     pending: Vec::new(),
                     held: Vec::new(),
-                    harmed: Arc::clone(&counter),
+                    injected: Arc::clone(&counter),
                 };
-                thread::spawn(move || mangler.carry(server, client));
+                thread::spawn(move || injector.forward(server, client));
             }
         });
-        Self { address, harmed }
+        Self { address, injected }
     }
 
-    /// Messages that have come to harm: for a swap, those sent on behind a later one.
-    pub fn harmed(&self) -> u64 {
-        self.harmed.load(Ordering::Relaxed)
+    /// The number of injected faults. A swap counts once it is complete.
+    pub fn injected(&self) -> u64 {
+        self.injected.load(Ordering::Relaxed)
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
 
-fn carry(mut from: TcpStream, mut to: TcpStream) {
+fn forward(mut from: TcpStream, mut to: TcpStream) {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(bytes @ 1..) = from.read(&mut buffer) {
         if to.write_all(&buffer[..bytes]).is_err() {
             break;
         }
     }
-    // The other side may have gone first.
+    // The peer may have closed already.
     _ = to.shutdown(Shutdown::Write);
 }
 
-struct Mangler {
-    harm: Harm,
+struct Injector {
+    fault: Fault,
     every: u64,
     state: u64,
     pending: Vec<u8>,
     held: Vec<u8>,
-    harmed: Arc<AtomicU64>,
+    injected: Arc<AtomicU64>,
 }
 
-impl Mangler {
-    fn carry(mut self, mut from: TcpStream, mut to: TcpStream) {
+impl Injector {
+    fn forward(mut self, mut from: TcpStream, mut to: TcpStream) {
         let mut buffer = vec![0; 64 * 1024];
         let mut out = Vec::new();
         while let Ok(bytes @ 1..) = from.read(&mut buffer) {
             self.pending.extend_from_slice(&buffer[..bytes]);
             out.clear();
-            self.mangle(&mut out);
+            self.process(&mut out);
             if to.write_all(&out).is_err() {
                 break;
             }
@@ -104,14 +103,14 @@ impl Mangler {
         _ = to.shutdown(Shutdown::Write);
     }
 
-    fn mangle(&mut self, out: &mut Vec<u8>) {
+    fn process(&mut self, out: &mut Vec<u8>) {
         let pending = core::mem::take(&mut self.pending);
         let mut rest = pending.as_slice();
         while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
-            let (packet, behind) = rest.split_at(size as usize);
-            rest = behind;
+            let (packet, tail) = rest.split_at(size as usize);
+            rest = tail;
             if packet[0] >> 4 == 3 && self.is_chosen() {
-                self.harm(packet, out);
+                self.inject(packet, out);
             } else {
                 out.extend_from_slice(packet);
                 let is_overtaken = !self.held.is_empty() && packet[0] >> 4 == 3;
@@ -122,26 +121,27 @@ impl Mangler {
         self.pending = rest.to_vec();
     }
 
-    fn count(&self, is_harmed: bool) {
-        self.harmed.fetch_add(is_harmed.into(), Ordering::Relaxed);
+    fn count(&self, is_injected: bool) {
+        self.injected
+            .fetch_add(is_injected.into(), Ordering::Relaxed);
     }
 
-    fn harm(&mut self, packet: &[u8], out: &mut Vec<u8>) {
-        // One that is held may yet be overtaken by nothing.
-        self.count(self.harm != Harm::Swap || !self.held.is_empty());
-        match self.harm {
-            Harm::Corrupt => {
+    fn inject(&mut self, packet: &[u8], out: &mut Vec<u8>) {
+        // A held message is not reordered until another follows.
+        self.count(self.fault != Fault::Swap || !self.held.is_empty());
+        match self.fault {
+            Fault::Corrupt => {
                 out.extend_from_slice(packet);
                 let at = out.len() - 3;
                 out[at] ^= 0x10;
             }
-            Harm::Double => {
+            Fault::Duplicate => {
                 out.extend_from_slice(packet);
                 out.extend_from_slice(packet);
             }
-            Harm::Drop => {}
-            Harm::Swap if self.held.is_empty() => self.held.extend_from_slice(packet),
-            Harm::Swap => {
+            Fault::Drop => {}
+            Fault::Swap if self.held.is_empty() => self.held.extend_from_slice(packet),
+            Fault::Swap => {
                 out.extend_from_slice(packet);
                 out.append(&mut self.held);
             }

@@ -1,21 +1,21 @@
-//! Every scenario, small: it ends well, its numbers make sense, and nothing is missing.
+//! Runs every scenario at a small scale, and checks its report.
 
 use serde_json::Value;
 
 use super::harness::{SHORT, Server, loadgen, scratch, stage};
 use super::server;
 
-/// Runs the program against a broker of its own and gives back the report of a run without fault.
+/// Like [`run_verbatim`], with short stages.
 #[track_caller]
-fn run(words: &str) -> Value {
-    run_as_it_is(&format!("{words} {SHORT}"))
+fn run(arguments: &str) -> Value {
+    run_verbatim(&format!("{arguments} {SHORT}"))
 }
 
-/// The same without anything added but the broker's address.
+/// Runs against a new broker, asserts that there are no faults, and returns the report.
 #[track_caller]
-fn run_as_it_is(words: &str) -> Value {
+fn run_verbatim(arguments: &str) -> Value {
     let server: Server = server();
-    let report = loadgen(words, server.address()).report(0);
+    let report = loadgen(arguments, server.address()).report(0);
     let checks = &report["checks"];
     assert_eq!(checks["violations"], Value::Array(Vec::new()), "{checks}");
     for wrong in ["lost", "duplicates", "reordered", "corrupt", "stray"] {
@@ -73,8 +73,8 @@ fn assert_rate(report: &Value, rate: f64, copies: u32) {
 #[test]
 fn p2p_delivers_at_every_quality_of_service_and_version() {
     for (qos, version) in [(0, 3), (1, 4), (2, 5)] {
-        let words = format!("p2p --pairs 5 -r 500 -q {qos} -V {version}");
-        let report = run(&words);
+        let arguments = format!("p2p --pairs 5 -r 500 -q {qos} -V {version}");
+        let report = run(&arguments);
         assert_rate(&report, 500.0, 1);
         let messages = &stage(&report, "measure")["messages"];
         let acknowledged = number(&messages["acknowledged"]);
@@ -85,10 +85,10 @@ fn p2p_delivers_at_every_quality_of_service_and_version() {
 
 #[test]
 fn a_stage_may_be_shorter_than_a_command_round_trip() {
-    let report = run_as_it_is("p2p --pairs 1 -r 100 --json - --warm-up 1ms -d 1s");
+    let report = run_verbatim("p2p --pairs 1 -r 100 --json - --warm-up 1ms -d 1s");
     assert_rate(&report, 100.0, 1);
     // The only message is sent at the start, so none is in flight at the end.
-    let report = run_as_it_is("p2p --pairs 1 -r 0.01 --json - -d 1s --drain 0");
+    let report = run_verbatim("p2p --pairs 1 -r 0.01 --json - -d 1s --drain 0");
     assert_eq!(report["checks"]["delivered"], 1);
 }
 
@@ -185,9 +185,9 @@ fn requests_are_answered() {
 
 #[test]
 fn slow_subscribers_do_not_spoil_the_figures_of_fast_ones() {
-    let words = "slow --subscribers 3 --slow 2 --read-rate 2000 -r 200 -s 1000";
-    let report = run(words);
-    // The slow ones had not read all by the end of the drain, and that is no news.
+    let arguments = "slow --subscribers 3 --slow 2 --read-rate 2000 -r 200 -s 1000";
+    let report = run(arguments);
+    // Slow readers use the whole drain time, which must not cause a warning.
     let drain = number(&stage(&report, "drain")["seconds"]);
     assert!(drain > 4.9, "{drain}");
     let warnings = report["warnings"].to_string();
@@ -240,18 +240,18 @@ fn connections_cycle() {
 
 #[test]
 fn scenario_files_run_at_any_scale() {
-    let report = run_as_it_is("run persistent-sessions --scale 0.001 --json -");
+    let report = run_verbatim("run persistent-sessions --scale 0.001 --json -");
     assert_eq!(report["run"]["scenario"], "session");
     assert_eq!(stage(&report, "resume")["messages"]["delivered"], 200);
     let folder = scratch("mixed");
     let file = folder.join("mixed.toml");
     std::fs::write(&file, MIXED).unwrap();
-    let words = format!("mixed {} --scale 0.5 --json -", file.display());
-    let report = run_as_it_is(&words);
+    let arguments = format!("mixed {} --scale 0.5 --json -", file.display());
+    let report = run_verbatim(&arguments);
     assert_eq!(report["run"]["groups"][0]["clients"], 10);
     // An abrupt disconnect may lose the messages in flight.
     assert_deliveries(&report, 300.0, 60.0);
-    let report = run_as_it_is(&format!("{words} -d 1500ms --warm-up 0 -q 0 -s 99"));
+    let report = run_verbatim(&format!("{arguments} -d 1500ms --warm-up 0 -q 0 -s 99"));
     let (count, seconds) = measured(&report);
     assert!(
         seconds >= 1.5 && (400.0..=450.0).contains(&count),
@@ -262,7 +262,7 @@ fn scenario_files_run_at_any_scale() {
     std::fs::remove_dir_all(folder).unwrap();
 }
 
-/// Sensors that come and go, and two who watch them.
+/// Sensors with churn, and one subscriber.
 const MIXED: &str = r#"
 name = "small mix"
 description = "Sensors that come and go, and somebody who watches them."

@@ -8,13 +8,13 @@ use std::thread::{self, JoinHandle};
 
 use shard_uring::Waker;
 
-/// What serves: a driver and what it needs for a turn.
+/// The event loop of a test server.
 pub(super) trait Serve {
-    /// Does what is to be done, and sleeps until there is more.
+    /// Handles pending events and waits for more.
     fn turn(&mut self);
 }
 
-/// Ends when it is dropped.
+/// A server thread, which stops on drop.
 pub struct ServingThread {
     address: SocketAddr,
     stop: Arc<AtomicBool>,
@@ -23,7 +23,7 @@ pub struct ServingThread {
 }
 
 impl ServingThread {
-    /// `open` runs on the thread, and tells where it listens and what wakes it.
+    /// Starts the thread. `open` runs on it, and returns the server, its address and its waker.
     pub(super) fn start<S: Serve>(
         open: impl FnOnce() -> (S, SocketAddr, Waker) + Send + 'static,
     ) -> Self {
@@ -31,10 +31,10 @@ impl ServingThread {
         let stopped = Arc::clone(&stop);
         let (ready, started) = mpsc::channel();
         let thread = thread::spawn(move || {
-            let (mut served, address, waker) = open();
+            let (mut event_loop, address, waker) = open();
             ready.send((address, waker)).unwrap();
             while !stopped.load(Ordering::Relaxed) {
-                served.turn();
+                event_loop.turn();
             }
         });
         let (address, waker) = started.recv().unwrap();

@@ -1,23 +1,23 @@
-//! Several streams of QUIC for each client, against the broker that knows them.
+//! Multi-stream QUIC against the real broker.
 
 use super::harness::{Identity, Server, loadgen, scratch};
 
 #[test]
-fn streams_of_clients_and_of_the_broker_keep_what_is_promised() {
+fn multi_stream_clients_receive_every_message() {
     let identity = Identity::new(&scratch("streams"), "127.0.0.1");
     let server = Server::real_quic(&identity);
     let trust = identity.certificate.display();
-    for words in [
+    for arguments in [
         "p2p --pairs 5 -q 0 -r 2000",
         "p2p --pairs 5 -q 1 -r 2000 --quic-own-streams",
         "p2p --pairs 5 -q 2 --window 20",
         "head-of-line -q 1 -r 500 --link-loss 2% --link-delay 2ms",
     ] {
-        let words = format!(
-            "{words} --quic --quic-streams 4 --cafile {trust} \
+        let arguments = format!(
+            "{arguments} --quic --quic-streams 4 --cafile {trust} \
              --json - --warm-up 200ms --duration 1s --drain 5s"
         );
-        let report = loadgen(&words, server.address()).report(0);
+        let report = loadgen(&arguments, server.address()).report(0);
         assert_eq!(
             report["run"]["transport"],
             "QUIC with 4 streams for messages"

@@ -6,7 +6,7 @@ use wire_framing::WebSocketSettings;
 
 use super::harness::{Identity, SHORT, Server, ServerTransport, loadgen, scratch, stage};
 
-/// A broker with a certificate for the address that tests connect to, and the words that name it.
+/// Starts a TLS broker, and returns the arguments that trust its certificate.
 fn secure(web_socket: bool) -> (Server, String) {
     let folder = scratch("transports");
     let identity = Identity::new(&folder, "127.0.0.1");
@@ -14,16 +14,16 @@ fn secure(web_socket: bool) -> (Server, String) {
         tls: Some(identity.serve(None)),
         web_socket: web_socket.then(WebSocketSettings::default),
     });
-    let words = format!("--cafile {}", identity.certificate.display());
-    (server, words)
+    let arguments = format!("--cafile {}", identity.certificate.display());
+    (server, arguments)
 }
 
 /// The same over QUIC.
 fn quic() -> (Server, String) {
     let folder = scratch("quic");
     let identity = Identity::new(&folder, "127.0.0.1");
-    let words = format!("--cafile {}", identity.certificate.display());
-    (Server::quic(identity.serve(None)), words)
+    let arguments = format!("--cafile {}", identity.certificate.display());
+    (Server::quic(identity.serve(None)), arguments)
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn through_every_transport(io: &str) {
         web_socket: Some(WebSocketSettings::default()),
     });
     let (quic, trust_quic) = quic();
-    for (server, words, transport) in [
+    for (server, arguments, transport) in [
         (tls, trust, "TLS"),
         (quic, format!("--quic {trust_quic}"), "QUIC"),
         (web_socket, "--ws".to_owned(), "WebSocket at /mqtt"),
@@ -51,8 +51,9 @@ fn through_every_transport(io: &str) {
             "WebSocket at /mqtt over TLS",
         ),
     ] {
-        let words = format!("p2p --pairs 5 -r 500 -q 1 -s 16..20000 --io {io} {SHORT} {words}");
-        let report = loadgen(&words, server.address()).report(0);
+        let arguments =
+            format!("p2p --pairs 5 -r 500 -q 1 -s 16..20000 --io {io} {SHORT} {arguments}");
+        let report = loadgen(&arguments, server.address()).report(0);
         assert_eq!(report["run"]["transport"], transport);
         let checks = &report["checks"];
         assert!(checks["delivered"].as_u64() > Some(400), "{checks}");
@@ -73,14 +74,14 @@ fn storm(server: &Server, trust: &str) {
     let quic = matches!(server, Server::Quic(_));
     let trust = format!("{trust} {}", if quic { "--quic" } else { "" });
     let storm = format!("tls-storm --pairs 2 -r 200 -c 20 --handshakes 100 {SHORT} {trust}");
-    for (words, kind, other) in [
+    for (arguments, kind, other) in [
         ("", "tls_resumed", "tls_full"),
         ("--tls-resumption false", "tls_full", "tls_resumed"),
     ] {
-        let report = loadgen(&format!("{storm} {words}"), server.address()).report(0);
+        let report = loadgen(&format!("{storm} {arguments}"), server.address()).report(0);
         let stage = stage(&report, "measure");
         let of = &stage["connections"];
-        // A busy machine has no time for all hundred.
+        // Fewer than the scheduled 100 may complete on a busy machine.
         assert!(of[kind].as_u64() > Some(10), "{of}");
         assert_eq!(of[other], 0, "{of}");
         assert!(
@@ -91,31 +92,31 @@ fn storm(server: &Server, trust: &str) {
 }
 
 #[test]
-fn whoever_is_not_trusted_ends_the_run_with_a_sentence() {
+fn certificate_errors_are_explained() {
     let (server, _) = secure(false);
     let finished = loadgen("p2p --pairs 1 --ssl --cafile /nowhere", server.address());
     assert_eq!(finished.code, 1);
     assert!(
         finished
             .errors
-            .starts_with("loadgen: read authorities /nowhere: "),
+            .starts_with("loadgen: read CA file /nowhere: "),
         "{}",
         finished.errors
     );
     let (_, other) = secure(false);
     let finished = loadgen(&format!("p2p --pairs 1 {other}"), server.address());
-    let reason = "the broker's certificate is not trusted: name its authority with --cafile\n";
+    let reason = "the broker's certificate is not trusted: specify its CA with --cafile\n";
     assert_eq!(finished.code, 1);
     assert!(finished.errors.ends_with(reason), "{}", finished.errors);
 }
 
 #[test]
-fn trusting_anybody_is_possible_and_stands_in_the_report() {
+fn the_report_warns_about_insecure_tls() {
     let (server, _) = secure(false);
-    let words = "idle -c 3 --hold 100ms --insecure --tls-version tlsv1.2";
-    let finished = loadgen(words, server.address());
+    let arguments = "idle -c 3 --hold 100ms --insecure --tls-version tlsv1.2";
+    let finished = loadgen(arguments, server.address());
     assert_eq!(finished.code, 0, "{}", finished.errors);
-    let warning = "over TLS 1.2; INSECURE: nobody checks who answers";
+    let warning = "over TLS 1.2; INSECURE: certificate not verified";
     assert!(finished.output.contains(warning), "{}", finished.output);
 }
 
@@ -128,8 +129,8 @@ fn a_file_may_name_the_transport() {
     let file = scratch("transport-file").join("fleet.toml");
     let text = "name = \"fleet\"\n[transport]\nws = true\n[[group]]\nname = \"one\"\nclients = 2\n";
     fs::write(&file, text).unwrap();
-    let words = format!("run {} {SHORT}", file.display());
-    let report = loadgen(&words, server.address()).report(0);
+    let arguments = format!("run {} {SHORT}", file.display());
+    let report = loadgen(&arguments, server.address()).report(0);
     assert_eq!(report["run"]["transport"], "WebSocket at /mqtt");
 }
 
@@ -137,21 +138,21 @@ fn a_file_may_name_the_transport() {
 fn over_a_bad_link_quic_loses_nothing() {
     let (server, trust) = quic();
     let link = "--link-loss 3% --link-delay 2ms --link-jitter 1ms";
-    let words = format!("p2p --pairs 5 -r 500 {SHORT} --quic {trust} {link}");
-    let report = loadgen(&words, server.address()).report(0);
+    let arguments = format!("p2p --pairs 5 -r 500 {SHORT} --quic {trust} {link}");
+    let report = loadgen(&arguments, server.address()).report(0);
     let checks = &report["checks"];
     assert!(checks["delivered"].as_u64() > Some(400), "{checks}");
     assert_eq!(checks["expected"], checks["delivered"], "{checks}");
-    // Two ways to the broker and two back.
+    // The link delays both the publish and the delivery.
     let sent = &stage(&report, "measure")["latency"]["sent"];
     assert!(sent["min_ns"].as_u64() >= Some(4_000_000), "{sent}");
 }
 
 #[test]
-fn connections_outlive_their_addresses() {
+fn quic_connections_survive_rebinding() {
     let (server, trust) = quic();
-    let words = format!("quic-rebind --pairs 5 --moves 50 -r 500 {SHORT} --quic {trust}");
-    let report = loadgen(&words, server.address()).report(0);
+    let arguments = format!("quic-rebind --pairs 5 --moves 50 -r 500 {SHORT} --quic {trust}");
+    let report = loadgen(&arguments, server.address()).report(0);
     let checks = &report["checks"];
     assert_eq!(checks["expected"], checks["delivered"], "{checks}");
     assert_eq!(checks["disconnected"], 0, "{checks}");

@@ -64,7 +64,7 @@ impl Coordinator<'_> {
             // never detect the end of the stage.
             let next = recorder.last() + self.execution.interval;
             let tick = latest.min(next.max(clock::now()));
-            let outcome = self.listen(tick - COMMAND_LEAD, stage.until, &mut settling)?;
+            let outcome = self.wait_for_workers(tick - COMMAND_LEAD, stage.until, &mut settling)?;
             let boundary = match outcome {
                 WaitOutcome::Time => tick,
                 WaitOutcome::Done | WaitOutcome::Stop => clock::now(),
@@ -74,7 +74,7 @@ impl Coordinator<'_> {
             for (former, late) in recorder.last_late() {
                 self.late.entry(*former).or_default().add(late);
             }
-            self.show(stage, begin, length, &recorder);
+            self.notify_observer(stage, begin, length, &recorder);
             if over {
                 if boundary >= latest {
                     self.note_unfinished(stage, &settling)?;
@@ -98,9 +98,9 @@ impl Coordinator<'_> {
         let name = &self.plan.stages[index].name;
         for pid in self.monitor.ended() {
             if self.ended.insert(pid) {
-                self.unfinished.push(format!(
-                    "{name}: process {pid} of the broker ended; what it used is known up to the \
-                     last look at it"
+                self.warnings.push(format!(
+                    "{name}: process {pid} of the broker ended; its usage is reported up to the \
+                     last reading"
                 ));
             }
         }
@@ -132,9 +132,9 @@ impl Coordinator<'_> {
             ..
         } = progress;
         let name = &stage.name;
-        self.unfinished.push(format!(
-            "{name}: not done in time, {open} things were under way, and of {expected} deliveries \
-             expected until then {delivered} had come"
+        self.warnings.push(format!(
+            "{name}: not done in time, {open} operations were pending, and of {expected} deliveries \
+             expected, {delivered} had arrived"
         ));
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Coordinator<'_> {
     }
 
     /// Passes the last interval to the observer.
-    fn show(
+    fn notify_observer(
         &mut self,
         stage: &PlannedStage,
         begin: Instant,
@@ -194,7 +194,7 @@ impl Coordinator<'_> {
     }
 
     /// Processes worker events until `deadline`, completion or interruption.
-    fn listen(
+    fn wait_for_workers(
         &mut self,
         deadline: Instant,
         until: Until,
@@ -216,7 +216,7 @@ impl Coordinator<'_> {
             match self.worker_set.next_notice(deadline.min(now + pause))? {
                 Some((_, Notice::Settled { .. })) => self.settled += 1,
                 Some((worker, other)) => {
-                    let unexpected = format!("worker {worker} said {other:?} unasked");
+                    let unexpected = format!("worker {worker} sent an unexpected {other:?}");
                     return Err(RunError::Worker(unexpected));
                 }
                 None => {}

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn losses_leave_as_much_room_as_there_was_at_first_unless_nothing_gets_through() {
+    fn only_persistent_congestion_shrinks_the_initial_window() {
         let start = crate::clock::start();
         let at = |second| start + Duration::from_secs(second);
         let mut window = Arc::new(Windows::default()).build(start, 1200);

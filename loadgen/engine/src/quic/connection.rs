@@ -34,7 +34,7 @@ pub(super) struct Connection {
     /// Whether it is in the send queue.
     pub(super) queued: bool,
     /// Whether it is in the event queue.
-    pub(super) announced: bool,
+    pub(super) has_queued_events: bool,
     /// The connection is drained, but its client has not released it.
     pub(super) is_drained: bool,
     /// Events not yet delivered to the client.
@@ -109,7 +109,7 @@ impl Connection {
             is_full: false,
             has_moved: false,
             queued: false,
-            announced: false,
+            has_queued_events: false,
             is_drained: false,
             pending_events: PendingEvents::default(),
         }

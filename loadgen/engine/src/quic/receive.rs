@@ -45,13 +45,13 @@ impl Quic {
             }
             connection.quic.handle_event(event);
             if let Some(before) = touched.filter(|before| *before != number) {
-                self.settle(before, now);
+                self.poll_events(before, now);
             }
             self.keep_session(number);
             touched = Some(number);
         }
         if let Some(number) = touched {
-            self.settle(number, now);
+            self.poll_events(number, now);
         }
     }
 
@@ -82,7 +82,7 @@ impl Quic {
                 connection.pending_events.lost = Some(reason.into());
             }
             connection.quic.handle_timeout(system_now);
-            self.settle(number, now);
+            self.poll_events(number, now);
         }
     }
 
@@ -99,7 +99,7 @@ impl Quic {
     }
 
     /// Polls the events of a connection and queues it for sending.
-    fn settle(&mut self, number: u32, now: Instant) {
+    fn poll_events(&mut self, number: u32, now: Instant) {
         let Some(connection) = &mut self.connections[number as usize] else {
             return;
         };
@@ -150,7 +150,7 @@ impl Quic {
             return self.forget(number);
         }
         if connection.pending_events != PendingEvents::default() {
-            self.announce(number);
+            self.queue_events(number);
         }
         self.queue(number);
     }

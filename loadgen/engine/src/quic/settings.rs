@@ -129,10 +129,12 @@ pub(super) fn explain(reason: &ConnectionError, is_opening: bool) -> String {
     let alert = code.map(u64::from).and_then(|code| code.checked_sub(0x100));
     let text = match alert {
         Some(UNKNOWN_CA | DECRYPT_ERROR) if is_ours => {
-            "the broker's certificate is not trusted: name its authority with --cafile"
+            "the broker's certificate is not trusted: specify its CA with --cafile"
         }
-        Some(CERTIFICATE_REQUIRED) => "the broker wants a certificate: use --cert and --key",
-        Some(NO_APPLICATION_PROTOCOL) => "what answers does not speak MQTT",
+        Some(CERTIFICATE_REQUIRED) => {
+            "the broker requires a client certificate: use --cert and --key"
+        }
+        Some(NO_APPLICATION_PROTOCOL) => "the server does not support ALPN `mqtt`",
         _ if code == Some(TransportErrorCode::CONNECTION_REFUSED) => "the broker refuses",
         _ => {
             return format!(

@@ -149,10 +149,10 @@ impl Streams {
             let piece = read_stream(quic, stream, buffer);
             has_credit |= piece.has_credit;
             let taken = self.lanes.receive(lane, &buffer[..piece.bytes]);
-            taken.map_err(|_broken| "the broker broke a rule on a stream")?;
+            taken.map_err(|_broken| "protocol violation on a QUIC stream")?;
             match piece.end {
                 Some(_) if lane == 0 => self.is_over = true,
-                Some(End::Reset) if !self.is_closing => return Err("the broker gave up a stream"),
+                Some(End::Reset) if !self.is_closing => return Err("the broker reset a stream"),
                 Some(_) => self.lanes.end(lane),
                 None => {}
             }

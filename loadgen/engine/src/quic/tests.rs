@@ -1,4 +1,4 @@
-//! Clients against a small server on a link that loses datagrams, in simulated time.
+//! QUIC clients against a test server over a lossy link, in virtual time.
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 #[allow(unreachable_pub, reason = "the tests of the binary use it, too")]
@@ -15,27 +15,27 @@ use tempfile::TempDir;
 use super::*;
 use crate::transport::tests::peer::Identity;
 use crate::transport::tests::trusting;
-use server::{Heard, QuicServer};
+use server::{QuicServer, ServerEvent};
 
 const BROKER: &str = "127.0.0.1:14567";
 
-/// Clients and their server, with what is under way between them.
+/// Clients, a server and the network between them.
 struct World {
     quic: Quic,
     server: QuicServer,
     now: Instant,
-    /// One in so many datagrams is lost; 0 for none.
-    loses: u64,
+    /// One in this many datagrams is lost; 0 disables loss.
+    loss_one_in: u64,
     random: u64,
-    /// Datagrams by the time of their arrival: to the server from a socket, or back to it.
+    /// Datagrams by arrival time: whether bound for the server, the client socket, and the bytes.
     in_flight: BTreeMap<(Instant, u64), (bool, u16, Vec<u8>)>,
     datagrams: u64,
     /// Bytes of the largest datagram to the server.
     largest: usize,
     /// Sockets whose datagrams the server does not get.
-    deaf_to: Vec<u16>,
-    heard: Vec<Heard>,
-    told: Vec<(ClientNumber, PendingEvents)>,
+    blocked_sockets: Vec<u16>,
+    server_events: Vec<ServerEvent>,
+    client_events: Vec<(ClientNumber, PendingEvents)>,
 }
 
 impl World {
@@ -47,21 +47,21 @@ impl World {
         let target = Target {
             brokers: vec![BROKER.parse().unwrap()],
             names: vec!["localhost".to_owned()],
-            transport: choices.decide().unwrap(),
+            transport: choices.resolve().unwrap(),
             ..Target::default()
         };
         Self {
             quic: Quic::new(&target, 3, crate::clock::start()).unwrap(),
             server: QuicServer::new(server),
             now: Instant::from_secs(1),
-            loses: 0,
+            loss_one_in: 0,
             random: 1,
             in_flight: BTreeMap::new(),
             datagrams: 0,
             largest: 0,
-            deaf_to: Vec::new(),
-            heard: Vec::new(),
-            told: Vec::new(),
+            blocked_sockets: Vec::new(),
+            server_events: Vec::new(),
+            client_events: Vec::new(),
         }
     }
 
@@ -79,7 +79,7 @@ impl World {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
-        if self.loses == 0 || !(self.random >> 20).is_multiple_of(self.loses) {
+        if self.loss_one_in == 0 || !(self.random >> 20).is_multiple_of(self.loss_one_in) {
             self.datagrams += 1;
             let delay = Duration::from_micros(5000 + (self.random >> 40) % 2000);
             let key = (self.now + delay, self.datagrams);
@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// Sends all that both sides have to say.
+    /// Sends the pending datagrams of both sides.
     fn flush(&mut self) {
         let mut buffer = Vec::new();
         while let Some(socket) = self.quic.next_socket() {
@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// Goes on to when something happens next; lets that happen.
+    /// Advances to the next event and processes it.
     fn step(&mut self) {
         self.flush();
         let start = self.quic.start;
@@ -136,29 +136,29 @@ impl World {
                 let bytes = &bytes;
                 let datagrams = Datagrams { header, bytes };
                 self.quic.receive(socket, &datagrams, self.now);
-            } else if !self.deaf_to.contains(&socket) {
+            } else if !self.blocked_sockets.contains(&socket) {
                 let now = self.system_now();
-                let heard = self.server.receive(Self::address(socket), &bytes, now);
-                self.heard.extend(heard);
+                let server_events = self.server.receive(Self::address(socket), &bytes, now);
+                self.server_events.extend(server_events);
             }
         }
-        self.heard
+        self.server_events
             .extend(self.server.handle_timeout(self.system_now()));
         self.quic.handle_timeout(self.now);
         for _ in 0..self.quic.pending_events() {
-            self.told.extend(self.quic.next_events());
+            self.client_events.extend(self.quic.next_events());
         }
     }
 
-    /// Connects a client from a socket; why not, if not.
+    /// Runs a handshake to completion or failure.
     fn connect(&mut self, client: u32, socket: u16) -> Result<(), String> {
         let client = ClientNumber(client);
         let broker = BROKER.parse().unwrap();
         self.quic.open(client, broker, socket, self.now)?;
         loop {
             self.step();
-            for (whose, pending_events) in core::mem::take(&mut self.told) {
-                assert_eq!(whose, client);
+            for (owner, pending_events) in core::mem::take(&mut self.client_events) {
+                assert_eq!(owner, client);
                 if let Some(reason) = pending_events.lost {
                     self.quic.end(client, 0, self.now);
                     return Err(reason.into());
@@ -184,12 +184,12 @@ impl World {
 fn packets_pass_in_both_directions_whatever_the_link_loses() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
-    // More than a window, so that some of it has to wait.
+    // Exceeds the flow control window.
     let large = (0..3_000_000_u32).map(|at| (at / 3).to_le_bytes()[0]);
     let large = large.collect::<Vec<_>>();
-    for loses in [0, 20] {
+    for loss_one_in in [0, 20] {
         let mut world = World::new(trusting(&identity), &identity.serve(None));
-        world.loses = loses;
+        world.loss_one_in = loss_one_in;
         world.connect(2, 1).unwrap();
         let client = ClientNumber(2);
         world.quic.write(client, &large);
@@ -197,8 +197,8 @@ fn packets_pass_in_both_directions_whatever_the_link_loses() {
         let (mut arrived, mut back) = (Vec::new(), Vec::new());
         while back.len() < large.len() {
             world.step();
-            for heard in core::mem::take(&mut world.heard) {
-                if let Heard::Bytes(connection, bytes) = heard {
+            for event in core::mem::take(&mut world.server_events) {
+                if let ServerEvent::Bytes(connection, bytes) = event {
                     world.server.send(connection, &bytes);
                     arrived.extend(bytes);
                 }
@@ -208,7 +208,7 @@ fn packets_pass_in_both_directions_whatever_the_link_loses() {
                 back.extend_from_slice(&buffer[..bytes]);
             }
         }
-        assert!(arrived == large && back == large, "with loss {loses}");
+        assert!(arrived == large && back == large, "with loss {loss_one_in}");
         assert_eq!(world.quic.unsent(client), 0);
     }
 }
@@ -232,7 +232,7 @@ fn larger_datagrams_are_tried_if_they_are_wanted() {
 }
 
 #[test]
-fn a_client_resumes_its_own_session_and_nobody_elses() {
+fn a_client_resumes_only_its_own_session() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     for resumption in [true, false] {
@@ -242,7 +242,7 @@ fn a_client_resumes_its_own_session_and_nobody_elses() {
         };
         let mut world = World::new(choices, &identity.serve(None));
         world.connect(0, 0).unwrap();
-        // Tickets come behind the handshake.
+        // Session tickets follow the handshake.
         for _ in 0..10 {
             world.step();
         }
@@ -256,24 +256,24 @@ fn a_client_resumes_its_own_session_and_nobody_elses() {
 }
 
 #[test]
-fn whoever_is_not_trusted_or_known_gets_a_sentence() {
+fn certificate_errors_are_explained() {
     let folder = TempDir::new().unwrap();
     let [identity, other] = ["localhost", "device"].map(|name| Identity::new(folder.path(), name));
     let refusal = |choices, server: &ServerConfig| {
         let mut world = World::new(choices, server);
         let result = world.connect(0, 0);
-        // A client may speak before the broker has looked at its certificate.
+        // The client's handshake completes before the server verifies its certificate.
         result.err().or_else(|| {
             (0..20).for_each(|_| world.step());
-            let (_, pending_events) = world.told.pop()?;
+            let (_, pending_events) = world.client_events.pop()?;
             pending_events.lost.map(String::from)
         })
     };
-    let reason = "QUIC: the broker's certificate is not trusted: name its authority with --cafile";
+    let reason = "QUIC: the broker's certificate is not trusted: specify its CA with --cafile";
     let refused = refusal(trusting(&other), &identity.serve(None));
     assert_eq!(refused.as_deref(), Some(reason));
     let server = identity.serve(Some(&other));
-    let reason = "QUIC: the broker wants a certificate: use --cert and --key";
+    let reason = "QUIC: the broker requires a client certificate: use --cert and --key";
     let refused = refusal(trusting(&identity), &server);
     assert_eq!(refused.as_deref(), Some(reason));
     let shown = TransportChoices {
@@ -285,11 +285,11 @@ fn whoever_is_not_trusted_or_known_gets_a_sentence() {
 }
 
 #[test]
-fn nobody_waits_for_ever_for_a_broker_that_is_not_there() {
+fn a_handshake_times_out_if_the_broker_is_silent() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     let mut world = World::new(trusting(&identity), &identity.serve(None));
-    world.deaf_to = vec![0];
+    world.blocked_sockets = vec![0];
     let began = world.now;
     let reason = "QUIC handshake: no answer".to_owned();
     assert_eq!(world.connect(0, 0), Err(reason));
@@ -297,32 +297,35 @@ fn nobody_waits_for_ever_for_a_broker_that_is_not_there() {
 }
 
 #[test]
-fn who_answers_others_is_waited_for_longer() {
+fn a_responsive_broker_extends_the_handshake_timeout() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     let mut world = World::new(trusting(&identity), &identity.serve(None));
     let (waiting, talking) = (ClientNumber(0), ClientNumber(1));
     world.connect(talking.0, 1).unwrap();
-    world.deaf_to = vec![0];
+    world.blocked_sockets = vec![0];
     let broker = BROKER.parse().unwrap();
     world.quic.open(waiting, broker, 0, world.now).unwrap();
     let began = world.now;
     let pending_events = loop {
         world.step();
-        let told = core::mem::take(&mut world.told).into_iter();
-        if let Some((_, pending_events)) = told.into_iter().find(|(whose, _)| *whose == waiting) {
+        let client_events = core::mem::take(&mut world.client_events).into_iter();
+        if let Some((_, pending_events)) = client_events
+            .into_iter()
+            .find(|(owner, _)| *owner == waiting)
+        {
             break pending_events;
         }
         world.quic.write(talking, b"hello");
         if world.now.since(began) > 2 * QUIC_SILENCE_MAX {
-            world.deaf_to.clear();
+            world.blocked_sockets.clear();
         }
     };
     assert!(pending_events.opened, "{pending_events:?}");
 }
 
 #[test]
-fn nothing_is_left_of_a_connection_after_goodbye() {
+fn a_closed_connection_is_freed() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     let mut world = World::new(trusting(&identity), &identity.serve(None));
@@ -334,16 +337,16 @@ fn nothing_is_left_of_a_connection_after_goodbye() {
         let mut reason = None;
         while reason.is_none() {
             world.step();
-            for heard in core::mem::take(&mut world.heard) {
-                if let Heard::Over(connection) = heard
+            for event in core::mem::take(&mut world.server_events) {
+                if let ServerEvent::Over(connection) = event
                     && broker_closes
                 {
                     let now = world.system_now();
                     world.server.close(connection, now);
                 }
             }
-            let told = core::mem::take(&mut world.told);
-            reason = told
+            let client_events = core::mem::take(&mut world.client_events);
+            reason = client_events
                 .into_iter()
                 .find_map(|(_, pending_events)| pending_events.lost);
         }
@@ -370,7 +373,7 @@ fn message(sequence: u32) -> Vec<u8> {
     packet
 }
 
-const GOODBYE: &[u8] = &[0xe0, 0];
+const DISCONNECT: &[u8] = &[0xe0, 0];
 
 #[test]
 fn messages_take_several_streams_each_of_which_keeps_its_order() {
@@ -380,9 +383,9 @@ fn messages_take_several_streams_each_of_which_keeps_its_order() {
         quic_streams: Some(4),
         ..trusting(&identity)
     };
-    for loses in [0, 20] {
+    for loss_one_in in [0, 20] {
         let mut world = World::new(choices.clone(), &identity.serve(None));
-        world.loses = loses;
+        world.loss_one_in = loss_one_in;
         world.connect(0, 0).unwrap();
         let client = ClientNumber(0);
         for sequence in 0..5000 {
@@ -404,28 +407,33 @@ fn messages_take_several_streams_each_of_which_keeps_its_order() {
         assert!(!sequences.is_sorted(), "one stream overtakes another");
         for stream in 0..4 {
             let own = sequences.iter().copied().filter(|it| it % 4 == stream);
-            assert!(own.eq((stream..5000).step_by(4)), "with loss {loses}");
+            assert!(own.eq((stream..5000).step_by(4)), "with loss {loss_one_in}");
         }
         assert!(
-            matches!(world.heard[..], [Heard::Opened(_)]),
+            matches!(world.server_events[..], [ServerEvent::Opened(_)]),
             "the first stream had nothing"
         );
-        // All streams are read to their ends before the broker hears that this was all.
-        world.quic.write(client, GOODBYE);
+        // DISCONNECT must follow the end of all data streams.
+        world.quic.write(client, DISCONNECT);
         world.quic.close(client, world.now);
-        while !world.heard.iter().any(|it| matches!(it, Heard::Over(_))) {
+        while !world
+            .server_events
+            .iter()
+            .any(|it| matches!(it, ServerEvent::Over(_)))
+        {
             world.step();
             world.quic.read(client, &mut buffer);
         }
-        let [_, Heard::Bytes(_, last), Heard::Over(_)] = &world.heard[..] else {
-            unreachable!("{:?}", world.heard);
+        let [_, ServerEvent::Bytes(_, last), ServerEvent::Over(_)] = &world.server_events[..]
+        else {
+            unreachable!("{:?}", world.server_events);
         };
-        assert_eq!(last, GOODBYE);
+        assert_eq!(last, DISCONNECT);
     }
 }
 
 #[test]
-fn a_broker_that_allows_too_few_streams_is_given_up() {
+fn a_low_stream_limit_fails_the_connection() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     let choices = TransportChoices {
@@ -439,8 +447,8 @@ fn a_broker_that_allows_too_few_streams_is_given_up() {
     }
     let reason = loop {
         world.step();
-        let told = core::mem::take(&mut world.told);
-        if let Some(reason) = told
+        let client_events = core::mem::take(&mut world.client_events);
+        if let Some(reason) = client_events
             .into_iter()
             .find_map(|(_, pending_events)| pending_events.lost)
         {

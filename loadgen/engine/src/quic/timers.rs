@@ -49,13 +49,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_stands_once_and_comes_no_later_than_it_asked() {
+    fn a_timer_keeps_its_earliest_deadline() {
         let at = Instant::from_secs;
         let (mut timers, mut first, mut second) = (Timers::default(), NEVER, NEVER);
         timers.schedule_earlier(1, &mut first, at(60));
         timers.schedule_earlier(2, &mut second, at(30));
         timers.schedule_earlier(1, &mut first, at(10));
-        // Later than it stands already.
+        // A later deadline is ignored.
         timers.schedule_earlier(1, &mut first, at(20));
         assert_eq!((timers.next(), timers.0.len()), (Some(at(10)), 2));
         assert_eq!(timers.take_due(at(9)), None);

@@ -42,7 +42,7 @@ impl LinkEmulator {
     /// # Errors
     ///
     /// [`RunError::Machine`], usually for lack of `CAP_NET_ADMIN`.
-    pub fn carry(
+    pub fn run(
         &self,
         settings: LinkSettings,
         stop: &AtomicBool,
@@ -55,7 +55,8 @@ impl LinkEmulator {
         configure(&["address", "add", &near, "peer", &far, "dev", &self.device])?;
         configure(&["link", "set", &self.device, "up"])?;
         let reader = device.try_clone();
-        let reader = reader.map_err(|error| failed("open it twice", error.to_string()))?;
+        let reader =
+            reader.map_err(|error| failed("duplicate the device handle", error.to_string()))?;
         let (packets, arriving) = mpsc::channel();
         // It ends with the device, or with the process.
         thread::spawn(move || read(reader, &packets));
@@ -82,15 +83,15 @@ impl LinkEmulator {
 }
 
 /// Runs `ip` with the given arguments.
-fn configure(words: &[&str]) -> Result<(), RunError> {
-    let done = Command::new("ip").args(words).output();
+fn configure(arguments: &[&str]) -> Result<(), RunError> {
+    let done = Command::new("ip").args(arguments).output();
     let refusal = match done {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
-    let words = words.join(" ");
-    Err(RunError::Machine(format!("ip {words}: {refusal}")))
+    let arguments = arguments.join(" ");
+    Err(RunError::Machine(format!("ip {arguments}: {refusal}")))
 }
 
 /// Passes on what is routed to the device.
@@ -116,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sender_and_receiver_change_places_and_nothing_else() {
+    fn only_the_addresses_are_swapped() {
         let packet = (0..40).collect::<Vec<u8>>();
         let swapped = swap_addresses(packet.clone());
         assert_eq!(swapped[12..20], [16, 17, 18, 19, 12, 13, 14, 15]);

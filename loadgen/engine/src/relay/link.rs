@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_loses_delays_and_reorders_as_it_is_told_and_repeatably() {
+    fn impairments_follow_the_settings_and_the_seed() {
         let settings = LinkSettings {
             loss: 0.1,
             delay: Duration::from_millis(20),
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_is_told_nothing_changes_nothing() {
+    fn the_default_link_has_no_impairments() {
         let arrived = carry(LinkSettings::default());
         let numbers = arrived.iter().map(|(_, number)| *number);
         assert!(numbers.eq(0..10_000));

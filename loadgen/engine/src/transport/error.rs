@@ -16,7 +16,7 @@ pub enum TransportError {
         path: PathBuf,
         error: pem::Error,
     },
-    #[error("this machine knows no certificate authorities: name one with --cafile")]
+    #[error("the system trust store is empty: specify a CA with --cafile")]
     NoAuthorities,
     #[error("use {what} {}: {error}", path.display())]
     Certificate {
@@ -24,7 +24,7 @@ pub enum TransportError {
         path: PathBuf,
         error: Error,
     },
-    #[error("host {0} is no name that a certificate could have")]
+    #[error("host {0} is not a valid TLS server name")]
     Name(String),
     #[error("set up TLS: {0}")]
     Tls(#[from] Error),
@@ -42,15 +42,15 @@ pub(super) fn explain(error: &Error) -> String {
             CertificateError::UnknownIssuer
             | CertificateError::BadSignature
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-        ) => "the broker's certificate is not trusted: name its authority with --cafile".to_owned(),
+        ) => "the broker's certificate is not trusted: specify its CA with --cafile".to_owned(),
         Error::InvalidCertificate(error) => {
             format!("the broker's certificate is refused: {error}")
         }
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            "the broker wants a certificate: use --cert and --key".to_owned()
+            "the broker requires a client certificate: use --cert and --key".to_owned()
         }
         Error::AlertReceived(alert) => format!("the broker refuses with alert {alert:?}"),
-        Error::InvalidMessage(_) => "what answers does not speak TLS".to_owned(),
+        Error::InvalidMessage(_) => "the server's response is not TLS".to_owned(),
         other => other.to_string(),
     };
     format!("TLS: {reason}")

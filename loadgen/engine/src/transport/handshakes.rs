@@ -21,7 +21,7 @@ impl Default for Handshakes {
 }
 
 impl Handshakes {
-    /// Counts one from `began` to `now`; `is_resumed` is `None` without TLS.
+    /// Records a handshake; `is_resumed` is `None` without TLS.
     pub(crate) fn count(&mut self, began: Instant, now: Instant, is_resumed: Option<bool>) {
         let took = now.since(began).as_nanos();
         self.took

@@ -118,8 +118,8 @@ impl Layers {
     }
 
     /// The partial TLS record that must precede the next input.
-    pub(super) fn held(&self) -> &[u8] {
-        self.tls.as_ref().map_or(&[], |tls| tls.held())
+    pub(super) fn partial(&self) -> &[u8] {
+        self.tls.as_ref().map_or(&[], |tls| tls.partial())
     }
 
     pub(super) fn began(&self) -> Instant {

@@ -1,4 +1,4 @@
-//! Clients against small servers, without sockets.
+//! TLS and WebSocket clients against test servers, without sockets.
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 #[allow(unreachable_pub, reason = "the tests of the binary use it, too")]
@@ -13,11 +13,10 @@ use wire_framing::WebSocketSettings;
 use super::*;
 use peer::{Identity, Peer, ServerTransport};
 
-/// Clients and their server, with what is under way between them.
 struct World {
     transport: Transport,
     server: ServerTransport,
-    /// Bytes that arrive at once.
+    /// Fragment size of received data.
     step: usize,
 }
 
@@ -31,16 +30,16 @@ impl World {
         }
     }
 
-    /// Connects a client, and hands over what both sides have to say until MQTT can begin.
+    /// Runs a handshake to completion or failure.
     fn connect(&mut self, client: u32) -> Result<Peer, String> {
         let (client, mut peer) = (ClientNumber(client), Peer::new(&self.server));
         self.transport.open(client, Instant::ZERO)?;
         let mut progress = Progress::Same;
         while progress != Progress::Opened {
             let mut answer = Vec::new();
-            let said = core::mem::take(&mut self.transport.wire);
-            assert!(!said.is_empty(), "the client waits for what never comes");
-            let refused = peer.receive(&said, &mut answer).is_err();
+            let sent = core::mem::take(&mut self.transport.wire);
+            assert!(!sent.is_empty(), "the client waits for what never comes");
+            let refused = peer.receive(&sent, &mut answer).is_err();
             assert!(refused || !answer.is_empty(), "the server waits for ever");
             progress = self.arrive(client, &answer)?;
         }
@@ -48,14 +47,14 @@ impl World {
         Ok(peer)
     }
 
-    /// Lets `bytes` arrive as the network may cut them.
+    /// Passes `bytes` to the client in fragments.
     fn arrive(&mut self, client: ClientNumber, bytes: &[u8]) -> Result<Progress, String> {
         let mut buffer = vec![0; 64 * 1024];
         let mut progress = Progress::Same;
         for piece in bytes.chunks(self.step.min(32 * 1024)) {
-            let held = self.transport.put_held(client, &mut buffer);
-            buffer[held..held + piece.len()].copy_from_slice(piece);
-            let end = held + piece.len();
+            let partial = self.transport.restore_partial(client, &mut buffer);
+            buffer[partial..partial + piece.len()].copy_from_slice(piece);
+            let end = partial + piece.len();
             match self.transport.receive(client, &mut buffer[..end])? {
                 Progress::Same => {}
                 other @ (Progress::Opened | Progress::Over) => progress = other,
@@ -79,7 +78,7 @@ fn plan(choices: TransportChoices) -> Plan {
         target: Target {
             brokers: vec!["127.0.0.1:8883".parse().unwrap()],
             names: vec!["localhost".to_owned()],
-            transport: choices.decide().unwrap(),
+            transport: choices.resolve().unwrap(),
             ..Target::default()
         },
         ..Options::default()
@@ -124,7 +123,7 @@ fn packets_pass_through_every_transport_however_they_are_cut() {
                 let (sent, mut answer) = (core::mem::take(&mut world.transport.wire), Vec::new());
                 assert_eq!(peer.receive(&sent, &mut answer).unwrap(), packets);
                 peer.send(packets, &mut answer);
-                // The client speaks while half of an answer is there.
+                // The client sends while it holds a partial record.
                 let (first, second) = answer.split_at(answer.len() / 2);
                 assert_eq!(world.arrive(client, first), Ok(Progress::Same));
                 world.transport.send(client, b"between");
@@ -138,7 +137,7 @@ fn packets_pass_through_every_transport_however_they_are_cut() {
 }
 
 #[test]
-fn a_client_resumes_its_own_session_and_nobody_elses() {
+fn a_client_resumes_only_its_own_session() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     for (version, resumption) in [
@@ -159,9 +158,9 @@ fn a_client_resumes_its_own_session_and_nobody_elses() {
         let mut world = World::new(choices, server);
         let connect = |world: &mut World, client: u32| {
             let mut peer = world.connect(client).unwrap();
-            // Tickets may come behind the handshake.
-            let (said, mut answer) = (core::mem::take(&mut world.transport.wire), Vec::new());
-            peer.receive(&said, &mut answer).unwrap();
+            // Session tickets may follow the handshake.
+            let (sent, mut answer) = (core::mem::take(&mut world.transport.wire), Vec::new());
+            peer.receive(&sent, &mut answer).unwrap();
             world.arrive(ClientNumber(client), &answer).unwrap();
             world.transport.forget(ClientNumber(client));
         };
@@ -177,7 +176,7 @@ fn a_client_resumes_its_own_session_and_nobody_elses() {
 }
 
 #[test]
-fn a_handshake_that_fails_says_why_in_a_sentence() {
+fn handshake_errors_are_explained() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     let other = Identity::new(folder.path(), "elsewhere");
@@ -190,7 +189,7 @@ fn a_handshake_that_fails_says_why_in_a_sentence() {
     };
     let untrusted = fails(trusting(&other), &identity).unwrap();
     assert!(
-        untrusted.ends_with("name its authority with --cafile"),
+        untrusted.ends_with("specify its CA with --cafile"),
         "{untrusted}"
     );
     let misnamed = fails(trusting(&other), &other).unwrap();
@@ -222,18 +221,18 @@ fn a_server_may_demand_a_certificate() {
     let refusal = |choices| {
         let mut world = World::new(choices, server.clone());
         let mut peer = world.connect(0).unwrap();
-        // In TLS 1.3 the client may speak before its certificate was looked at.
-        let (said, mut answer) = (core::mem::take(&mut world.transport.wire), Vec::new());
-        let _ = peer.receive(&said, &mut answer);
+        // In TLS 1.3, the client's handshake completes before the server verifies its certificate.
+        let (sent, mut answer) = (core::mem::take(&mut world.transport.wire), Vec::new());
+        let _ = peer.receive(&sent, &mut answer);
         world.arrive(ClientNumber(0), &answer).err()
     };
     assert_eq!(refusal(shown), None);
-    let reason = "TLS: the broker wants a certificate: use --cert and --key";
+    let reason = "TLS: the broker requires a client certificate: use --cert and --key";
     assert_eq!(refusal(trusting(&identity)).as_deref(), Some(reason));
 }
 
 #[test]
-fn a_refused_upgrade_is_told_with_its_status() {
+fn a_refused_upgrade_reports_its_status() {
     let choices = TransportChoices {
         ws: Some(true),
         path: Some("/elsewhere".to_owned()),
@@ -249,7 +248,7 @@ fn a_refused_upgrade_is_told_with_its_status() {
 }
 
 #[test]
-fn what_does_not_speak_tls_is_recognized() {
+fn a_non_tls_response_is_explained() {
     let folder = TempDir::new().unwrap();
     let identity = Identity::new(folder.path(), "localhost");
     let mut world = World::new(trusting(&identity), ServerTransport::default());
@@ -258,7 +257,7 @@ fn what_does_not_speak_tls_is_recognized() {
     let answer = world.arrive(client, b"HTTP/1.1 400 Bad Request\r\n\r\n");
     assert_eq!(
         answer,
-        Err("TLS: what answers does not speak TLS".to_owned())
+        Err("TLS: the server's response is not TLS".to_owned())
     );
 }
 
@@ -270,8 +269,5 @@ fn a_file_that_is_not_there_is_named() {
     };
     let error = Transport::new(&plan(choices), RunId(7)).err().unwrap();
     let text = error.to_string();
-    assert!(
-        text.starts_with("read authorities /nowhere/ca.pem: "),
-        "{text}"
-    );
+    assert!(text.starts_with("read CA file /nowhere/ca.pem: "), "{text}");
 }

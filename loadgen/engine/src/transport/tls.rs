@@ -18,7 +18,7 @@ const RECORD_CONTENT: usize = 16 * 1024;
 pub(super) struct TlsClient {
     connection: UnbufferedClientConnection,
     /// A partial record. rustls keeps offsets into it, so it must start the input of every call.
-    held: Vec<u8>,
+    partial: Vec<u8>,
     /// Set after an error; rustls must not be called again.
     is_broken: bool,
 }
@@ -32,7 +32,7 @@ impl TlsClient {
     ) -> Result<Self, Error> {
         let mut client = Self {
             connection: UnbufferedClientConnection::new(Arc::clone(config), name)?,
-            held: Vec::new(),
+            partial: Vec::new(),
             is_broken: false,
         };
         client.receive(&mut [], &mut Vec::new(), wire)?;
@@ -40,8 +40,8 @@ impl TlsClient {
     }
 
     /// The partial TLS record that must precede the next input.
-    pub(super) fn held(&self) -> &[u8] {
-        &self.held
+    pub(super) fn partial(&self) -> &[u8] {
+        &self.partial
     }
 
     /// Decrypts `bytes`, which start with any partial record, into `plain`, and appends replies to
@@ -52,7 +52,7 @@ impl TlsClient {
         plain: &mut Vec<u8>,
         wire: &mut Vec<u8>,
     ) -> Result<bool, Error> {
-        self.held = Vec::new();
+        self.partial = Vec::new();
         let (mut taken, mut is_over) = (0, false);
         loop {
             let UnbufferedStatus { discard, state } =
@@ -77,7 +77,7 @@ impl TlsClient {
                 }
             }
         }
-        self.held = bytes[taken..].to_vec();
+        self.partial = bytes[taken..].to_vec();
         Ok(is_over)
     }
 
@@ -111,8 +111,9 @@ impl TlsClient {
     ) {
         let mut taken = 0;
         while !self.is_broken {
-            let UnbufferedStatus { discard, state } =
-                self.connection.process_tls_records(&mut self.held[taken..]);
+            let UnbufferedStatus { discard, state } = self
+                .connection
+                .process_tls_records(&mut self.partial[taken..]);
             taken += discard;
             match state {
                 Ok(ConnectionState::WriteTraffic(mut traffic)) => {
@@ -128,7 +129,7 @@ impl TlsClient {
                 Ok(_) | Err(_) => break,
             }
         }
-        self.held.drain(..taken);
+        self.partial.drain(..taken);
     }
 
     /// Appends the alert for an error to `wire`. `rest` is the unconsumed input.

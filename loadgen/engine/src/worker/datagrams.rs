@@ -14,7 +14,7 @@ use crate::limits::{QUIC_ARRIVALS_PER_TURN_MAX, QUIC_RECEIVE_BYTES, QUIC_SOCKETS
 use crate::quic::{PendingEvents, Quic, Reading};
 use crate::sockets::ClientSlot;
 
-/// QUIC, and the sockets under it.
+/// The QUIC endpoint and its UDP sockets.
 pub(crate) struct Datagrams {
     quic: Quic,
     sockets: Vec<DatagramKey>,
@@ -125,7 +125,7 @@ impl Worker {
             return;
         };
         if !self.quic().is_established(client) {
-            self.state.troubles.count(reason.into());
+            self.state.errors.count(reason.into());
             let now = self.state.now;
             self.quic().end(client, 0, now);
             return self.dispatch(Input::ConnectFailed(client));
@@ -161,8 +161,8 @@ impl Worker {
                 };
             }
             Err(reason) => {
-                self.state.troubles.count(reason);
-                self.state.unconnected.push(client);
+                self.state.errors.count(reason);
+                self.state.failed_connects.push(client);
             }
         }
     }

@@ -8,7 +8,7 @@ use super::Worker;
 impl Worker {
     pub(super) fn take_events(&mut self) {
         // The pool may react with further failures or closes; those wait for the next turn.
-        for client in core::mem::take(&mut self.state.unconnected) {
+        for client in core::mem::take(&mut self.state.failed_connects) {
             self.dispatch(Input::ConnectFailed(client));
         }
         for client in core::mem::take(&mut self.state.closed) {
@@ -33,7 +33,7 @@ impl Worker {
             Event::ConnectFailed { socket, tag, error } => {
                 if let Some(client) = self.owner(tag, socket) {
                     self.state.sockets.slot(client).socket = None;
-                    self.state.troubles.count(format!("connect: {error}"));
+                    self.state.errors.count(format!("connect: {error}"));
                     self.driver.close(socket);
                     self.dispatch(Input::ConnectFailed(client));
                 }
@@ -44,7 +44,7 @@ impl Worker {
                 }
             }
             Event::SendFailed { socket, tag, .. } => {
-                // What has arrived before the connection broke is still there to be received.
+                // Data received before the failure can still be read.
                 if let Some(client) = self.owner(tag, socket) {
                     self.readable(client, true);
                 }

@@ -73,7 +73,7 @@ impl Worker {
 
     /// Fails a connection during its handshake.
     fn fail_connect(&mut self, client: ClientNumber, reason: String) {
-        self.state.troubles.count(reason);
+        self.state.errors.count(reason);
         self.state.transport.forget(client);
         if let Some(socket) = self.state.sockets.slot(client).socket.take() {
             // Flush any alert before closing.

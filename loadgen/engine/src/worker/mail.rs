@@ -7,7 +7,7 @@ use super::Worker;
 use crate::clock;
 use crate::limits::MAIL_PER_TURN_MAX;
 use crate::mailbox::Mail;
-use crate::message::{Accounted, Command, Notice, Sampled};
+use crate::message::{Command, Notice, Sampled, WorkerTotals};
 
 impl Worker {
     pub(super) fn take_mail(&mut self) {
@@ -22,22 +22,22 @@ impl Worker {
 
     fn take_command(&mut self, command: Command) {
         match command {
-            Command::Account(uncertain) => {
+            Command::Totals(uncertain) => {
                 let refusals = self.pool.refusals();
-                let mut troubles = self.state.troubles.list();
-                troubles.extend(refusals.map(|(refusal, times)| (refusal.to_string(), times)));
-                let accounted = Accounted {
-                    account: self.pool.account(&uncertain, self.state.now),
-                    troubles,
+                let mut errors = self.state.errors.list();
+                errors.extend(refusals.map(|(refusal, times)| (refusal.to_string(), times)));
+                let worker_totals = WorkerTotals {
+                    totals: self.pool.totals(&uncertain, self.state.now),
+                    errors,
                     opened: self.state.opened,
                 };
-                self.notify_coordinator(Notice::Accounted(Box::new(accounted)));
+                self.notify_coordinator(Notice::WorkerTotals(Box::new(worker_totals)));
             }
             Command::Begin { at_ns, .. } | Command::Sample { at_ns } => {
                 let at = Instant::from_nanos(at_ns);
                 self.state.planned.push_back((at, command));
             }
-            Command::End => self.state.over = true,
+            Command::End => self.state.is_stopped = true,
             Command::Progress => self.notify_coordinator(Notice::Progressed(self.pool.progress())),
             Command::Uncertain => self.notify_coordinator(Notice::Uncertain(self.pool.uncertain())),
         }
@@ -67,7 +67,7 @@ impl Worker {
         }
         let (cpu_ns, waited_ns) = (clock::thread_cpu_ns(), clock::thread_waited_ns());
         let sampled = Sampled {
-            worker: self.place.index,
+            worker: self.id.index,
             sample,
             cpu_ns: cpu_ns - self.state.cpu_ns,
             waited_ns: waited_ns.saturating_sub(self.state.waited_ns),

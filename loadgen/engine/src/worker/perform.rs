@@ -65,8 +65,8 @@ impl Worker {
                 };
             }
             Err(error) => {
-                self.state.troubles.count(format!("connect: {error}"));
-                self.state.unconnected.push(client);
+                self.state.errors.count(format!("connect: {error}"));
+                self.state.failed_connects.push(client);
             }
         }
     }

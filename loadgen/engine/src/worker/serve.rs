@@ -10,7 +10,7 @@ use crate::limits::HANDSHAKES_PER_TURN_MAX;
 impl Worker {
     /// Reads once from each ready client, limiting TLS handshakes. The rest waits for the next
     /// turn.
-    pub(super) fn serve_ready(&mut self) {
+    pub(super) fn read_ready(&mut self) {
         let mut serving = core::mem::take(&mut self.state.serving);
         core::mem::swap(&mut serving, &mut self.state.ready);
         let mut handshakes = 0;
@@ -23,7 +23,7 @@ impl Worker {
                 handshakes += 1;
             }
             self.serve(client);
-            self.keep_schedule();
+            self.send_due();
         }
         self.state.serving = serving;
     }
@@ -45,10 +45,10 @@ impl Worker {
             return;
         };
         let buffer = &mut self.state.buffer;
-        let held = self.state.transport.put_held(client, buffer);
-        match self.driver.receive(socket, &mut buffer[held..]) {
+        let partial = self.state.transport.restore_partial(client, buffer);
+        match self.driver.receive(socket, &mut buffer[partial..]) {
             Ok(received) => {
-                let bytes = held + received;
+                let bytes = partial + received;
                 slot.readable = slot.ended || bytes == self.state.buffer.len();
                 let (more, closing) = (slot.readable, slot.closing);
                 if more {
@@ -80,11 +80,11 @@ impl Worker {
     pub(super) fn handle_closed(&mut self, client: ClientNumber, reason: Option<&str>) {
         if !self.state.sockets.slot(client).closing {
             let reason = reason.unwrap_or("closed by the broker");
-            let trouble = match self.state.transport.waits_for(client) {
+            let message = match self.state.transport.waits_for(client) {
                 Some(step) => format!("{step}: {reason}"),
                 None => format!("connection lost: {reason}"),
             };
-            self.state.troubles.count(trouble);
+            self.state.errors.count(message);
         }
         self.state.now = clock::now();
         self.finish(client);
@@ -105,7 +105,7 @@ impl Worker {
 
     /// Sends messages that fall due in the middle of a turn, so that they leave on time and while
     /// still in the CPU cache.
-    fn keep_schedule(&mut self) {
+    fn send_due(&mut self) {
         let now = self.state.now;
         if self.pool.next_timeout().is_some_and(|due| due <= now) {
             self.run_pool();

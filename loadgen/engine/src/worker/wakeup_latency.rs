@@ -20,7 +20,7 @@ impl WakeupLatency {
     }
 
     /// Updates the estimate from a sleep that was due to end at `end`. Early wakeups are ignored.
-    pub(super) fn learn(&mut self, end: Instant, now: Instant) {
+    pub(super) fn update(&mut self, end: Instant, now: Instant) {
         if now < end {
             return;
         }
@@ -38,20 +38,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_usual_oversleep_is_learnt_and_a_rare_one_hardly_matters() {
+    fn the_estimate_converges_and_ignores_outliers() {
         let mut wakeup_latency = WakeupLatency::default();
         let end = Instant::from_secs(1);
         let micros = Duration::from_micros;
         for _ in 0..1000 {
-            wakeup_latency.learn(end, end + micros(20));
+            wakeup_latency.update(end, end + micros(20));
         }
         let learnt = wakeup_latency.estimate();
         assert!((micros(19)..=micros(20)).contains(&learnt), "{learnt:?}");
-        wakeup_latency.learn(end, end + micros(9000));
+        wakeup_latency.update(end, end + micros(9000));
         assert!(wakeup_latency.estimate() < micros(21));
-        wakeup_latency.learn(end, end - micros(500));
+        wakeup_latency.update(end, end - micros(500));
         assert!(wakeup_latency.estimate() >= learnt);
-        wakeup_latency.learn(end, end + micros(7));
+        wakeup_latency.update(end, end + micros(7));
         assert_eq!(wakeup_latency.estimate(), micros(7));
     }
 }

@@ -92,7 +92,7 @@ impl WorkerProcess {
         line.push(b'\n');
         commands
             .write_all(&line)
-            .map_err(|error| failed("tell it something", &error))
+            .map_err(|error| failed("send a command", &error))
     }
 }
 
@@ -112,7 +112,7 @@ fn spawn() -> std::io::Result<(WorkerProcess, ChildStdout)> {
 
 /// Forwards a child's notices, and reports a failure when its output ends.
 fn listen(number: u16, first: u16, output: ChildStdout, notices: &Sender<(u16, Notice)>) {
-    let mut reason = "it ended before its time".to_owned();
+    let mut reason = "exited unexpectedly".to_owned();
     for line in BufReader::new(output).lines() {
         let notice = line
             .map_err(|error| error.to_string())

@@ -27,24 +27,24 @@ impl Threads {
         let machine = |error: shard_uring::ProbeError| RunError::Machine(error.to_string());
         let backend = setup.io.select(setup.threads).map_err(machine)?;
         shard_uring::raise_open_files().map_err(machine)?;
-        let (hello, hellos) = channel();
+        let (startup, startups) = channel();
         let mut handles = Vec::new();
         let mut peer_senders = Vec::new();
         for index in setup.first..setup.first + setup.threads {
             let (peer_sender, peers) = channel();
-            let seed = WorkerArguments {
+            let arguments = WorkerArguments {
                 setup: setup.clone(),
                 audience: Arc::clone(audience),
                 index,
                 backend,
                 notices: notices.clone(),
             };
-            handles.push(worker_thread::spawn(seed, hello.clone(), peers)?);
+            handles.push(worker_thread::spawn(arguments, startup.clone(), peers)?);
             peer_senders.push(peer_sender);
         }
-        drop(hello);
+        drop(startup);
         let mut addresses = Vec::new();
-        for (index, address) in hellos {
+        for (index, address) in startups {
             addresses.push((index, address?));
         }
         addresses.sort_by_key(|(index, _)| *index);

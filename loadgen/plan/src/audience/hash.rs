@@ -9,11 +9,11 @@ pub fn topic_hash(topic: &[u8]) -> u32 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let mut sum = topic.len() as u64;
     let mut rest = topic;
-    while let Some((word, behind)) = rest.split_first_chunk::<8>()
-        && !behind.is_empty()
+    while let Some((word, tail)) = rest.split_first_chunk::<8>()
+        && !tail.is_empty()
     {
         sum = (sum ^ u64::from_le_bytes(*word)).wrapping_mul(FACTOR);
-        rest = behind;
+        rest = tail;
     }
     sum = (sum ^ last_word(topic)).wrapping_mul(FACTOR);
     (sum >> 32) as u32 | 1
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_that_differ_in_a_letter_or_in_length_have_other_marks() {
+    fn similar_topics_have_different_hashes() {
         for topic in [
             "",
             "a",

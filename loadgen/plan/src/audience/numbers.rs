@@ -2,7 +2,7 @@
 
 /// A sorted set of numbers, stored as contiguous runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StreamSet {
+pub struct RangeSet {
     /// Stored inline, because most sets have a single run.
     first: Run,
     more: Vec<Run>,
@@ -17,7 +17,7 @@ struct Run {
     before: u32,
 }
 
-impl StreamSet {
+impl RangeSet {
     /// Appends `start..start + len`. Returns `false` unless it lies above all existing numbers.
     #[must_use]
     pub(crate) fn push(&mut self, start: u32, len: u32) -> bool {
@@ -72,7 +72,7 @@ impl StreamSet {
 
     /// The only run, as start and length, if there is no second one.
     #[must_use]
-    pub fn single_run(&self) -> Option<(u32, u32)> {
+    pub fn single_range(&self) -> Option<(u32, u32)> {
         self.more
             .is_empty()
             .then_some((self.first.start, self.first.len))
@@ -116,8 +116,8 @@ mod tests {
 
     use super::*;
 
-    fn set(numbers: &BTreeSet<u32>) -> StreamSet {
-        let mut set = StreamSet::default();
+    fn set(numbers: &BTreeSet<u32>) -> RangeSet {
+        let mut set = RangeSet::default();
         for &number in numbers {
             assert!(set.push(number, 1), "in order");
         }
@@ -143,8 +143,8 @@ mod tests {
 
     #[test]
     fn numbers_out_of_order_are_refused() {
-        let mut set = StreamSet::default();
+        let mut set = RangeSet::default();
         assert!(set.push(5, 3) && !set.push(7, 1) && !set.push(0, 1) && set.push(8, 1));
-        assert_eq!(set.single_run(), Some((5, 4)));
+        assert_eq!(set.single_range(), Some((5, 4)));
     }
 }

@@ -1,4 +1,4 @@
-//! The audience against one that looks at every pair.
+//! Tests of the audience, including a comparison with brute force.
 
 use proptest::prelude::*;
 use wire_message::{FilterTarget, Qos, TopicRef};
@@ -35,7 +35,7 @@ const FILTERS: [&str; 14] = [
 ];
 
 fn groups() -> impl Strategy<Value = Vec<Group>> {
-    let base = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
+    let base = scenario::p2p(&Options::default(), 1).expect("valid plan");
     let group = (
         0..6_u32,
         prop::option::of(0..TOPICS.len()),
@@ -66,8 +66,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn an_audience_is_what_looking_at_every_pair_finds(groups in groups()) {
-        let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
+    fn the_audience_matches_brute_force(groups in groups()) {
+        let mut plan = scenario::p2p(&Options::default(), 1).expect("valid plan");
         plan.groups = groups;
         plan.stages.clear();
         prop_assume!(plan.check().is_ok());
@@ -76,14 +76,14 @@ proptest! {
         for stream in 0..plan.streams() {
             let (group, index) = plan.find_stream(stream).expect("it exists");
             let group = &plan.groups[usize::from(group)];
-            let place = |first: u32, index| TemplateContext {
+            let variables = |first: u32, index| TemplateContext {
                 index,
                 number: first + index,
                 run: RunId(5),
                 seed: plan.seed,
                 sequence: 0,
             };
-            let topic = group.publish.as_ref().expect("it publishes").topic.text(&place(group.first, index));
+            let topic = group.publish.as_ref().expect("it publishes").topic.text(&variables(group.first, index));
             let topic = TopicRef::new(&topic).expect("a topic");
             let mut copies = 0;
             let mut shared = BTreeSet::new();
@@ -91,7 +91,7 @@ proptest! {
                 for index in 0..subscriber.clients {
                     let mut expected = false;
                     for subscription in &subscriber.subscribe {
-                        let text = subscription.filter.text(&place(subscriber.first, index));
+                        let text = subscription.filter.text(&variables(subscriber.first, index));
                         match FilterTarget::parse(&text).expect("a filter") {
                             FilterTarget::Shared(_, filter) if filter.matches(topic) => {
                                 expected = true;
@@ -116,8 +116,8 @@ proptest! {
 }
 
 #[test]
-fn two_ways_to_the_same_message_are_refused() {
-    let mut plan = scenario::fan_in(&Options::default(), 3, 2).expect("the plan is fine");
+fn overlapping_subscriptions_are_refused() {
+    let mut plan = scenario::fan_in(&Options::default(), 3, 2).expect("valid plan");
     let mut second = plan.groups[0].subscribe[0].clone();
     for (filter, refused) in [
         ("fan-in/${r}/1", true),
@@ -144,13 +144,13 @@ fn two_ways_to_the_same_message_are_refused() {
 }
 
 #[test]
-fn a_group_has_the_lowest_quality_of_its_members() {
-    let mut plan = scenario::shared(&Options::default(), 1, 2, 1).expect("the plan is fine");
+fn a_shared_group_has_the_lowest_qos_of_its_members() {
+    let mut plan = scenario::shared(&Options::default(), 1, 2, 1).expect("valid plan");
     let mut other = plan.groups[0].clone();
     plan.groups[0].subscribe[0].qos = Qos::ExactlyOnce;
     other.subscribe[0].qos = Qos::AtLeastOnce;
     plan.groups.push(other);
-    plan.check().expect("the plan is fine");
+    plan.check().expect("valid plan");
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
     let [entry] = audience.entries() else {
         panic!("one entry");
@@ -164,8 +164,8 @@ fn a_group_has_the_lowest_quality_of_its_members() {
 
 #[test]
 fn wrong_topics_and_filters_are_named() {
-    let wrong = |topic: &str, filter: &str| {
-        let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
+    let invalid = |topic: &str, filter: &str| {
+        let mut plan = scenario::p2p(&Options::default(), 1).expect("valid plan");
         let parse = |text: &str| text.parse().expect("a template");
         plan.groups[0].subscribe[0].filter = parse(filter);
         if let Some(publishing) = &mut plan.groups[1].publish {
@@ -175,21 +175,21 @@ fn wrong_topics_and_filters_are_named() {
             .expect_err("it is wrong")
             .to_string()
     };
-    assert!(wrong("a/#", "a").starts_with("topic `a/#`"));
-    assert!(wrong("a", "a#").starts_with("filter `a#`"));
-    assert!(wrong("a", "$share//a").starts_with("filter `$share//a`"));
+    assert!(invalid("a/#", "a").starts_with("topic `a/#`"));
+    assert!(invalid("a", "a#").starts_with("filter `a#`"));
+    assert!(invalid("a", "$share//a").starts_with("filter `$share//a`"));
 }
 
 #[test]
 fn fifty_thousand_pairs_do_not_take_long() {
-    let plan = scenario::p2p(&Options::default(), 50_000).expect("the plan is fine");
+    let plan = scenario::p2p(&Options::default(), 50_000).expect("valid plan");
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
     assert!((0..50_000).all(|stream| audience.copies(stream) == 1));
     assert!(audience.expects(49_999, 49_999) && !audience.expects(49_999, 49_998));
 }
 
 #[test]
-fn wills_are_promised_to_those_who_stay_and_once_to_each() {
+fn wills_are_expected_once_per_online_subscriber() {
     let text = r#"
         name = "wills"
         [[group]]
@@ -214,7 +214,7 @@ fn wills_are_promised_to_those_who_stay_and_once_to_each() {
         clients = 1
         will = { topic = "gone/1/b", delay_s = 5 }
     "#;
-    let plan = crate::file::parse(text, &Options::default(), 1.0).expect("the file is fine");
+    let plan = crate::file::parse(text, &Options::default(), 1.0).expect("valid file");
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
     let copies = (10..15).map(|client| audience.will_copies(client));
     assert_eq!(copies.collect::<Vec<_>>(), [4, 4, 3, 3, 0]);

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::{FilterRef, TopicName};
 
-use super::{StreamSet, topic_hash};
+use super::{RangeSet, topic_hash};
 use crate::{Plan, PlanError, RunId};
 
 /// Topics and the streams that use them.
 #[derive(Default)]
 pub(super) struct Topics {
-    streams: BTreeMap<Box<str>, (TopicName, StreamSet)>,
+    streams: BTreeMap<Box<str>, (TopicName, RangeSet)>,
     /// Topic hash per stream; zero if the topic contains the sequence number.
     hashes: Vec<u32>,
 }
@@ -24,8 +24,8 @@ impl Topics {
             let Some(publishing) = &group.publish else {
                 continue;
             };
-            for place in group.places(run, plan.seed) {
-                let text = publishing.topic.text(&place);
+            for variables in group.template_contexts(run, plan.seed) {
+                let text = publishing.topic.text(&variables);
                 let is_one = !publishing.topic.has_sequence();
                 topics.hashes.push(if is_one {
                     topic_hash(text.as_bytes())
@@ -48,8 +48,8 @@ impl Topics {
             let Some(will) = will else {
                 continue;
             };
-            for place in group.places(run, plan.seed) {
-                topics.add(will.topic.text(&place), place.number)?;
+            for variables in group.template_contexts(run, plan.seed) {
+                topics.add(will.topic.text(&variables), variables.number)?;
             }
         }
         Ok(topics)
@@ -62,7 +62,7 @@ impl Topics {
             error,
         })?;
         let entry = self.streams.entry(text.into());
-        let (_, set) = entry.or_insert_with(|| (topic, StreamSet::default()));
+        let (_, set) = entry.or_insert_with(|| (topic, RangeSet::default()));
         assert!(set.push(stream, 1), "streams are visited in order");
         Ok(())
     }
@@ -79,7 +79,7 @@ impl Topics {
     /// The streams whose topics match `filter`.
     ///
     /// Topics with `${s}` are indexed with sequence number 0, so filters must not depend on it.
-    pub(super) fn matching(&self, filter: FilterRef<'_>) -> StreamSet {
+    pub(super) fn matching(&self, filter: FilterRef<'_>) -> RangeSet {
         if !filter.is_wildcard() {
             let found = self.streams.get(filter.as_str());
             return found.map(|(_, set)| set.clone()).unwrap_or_default();
@@ -92,7 +92,7 @@ impl Topics {
         let matching = near.filter(|(_, (topic, _))| filter.matches(topic.as_ref()));
         // Topic order differs from stream order, so sort the runs.
         let runs = matching.flat_map(|(_, (_, set))| set.runs());
-        let mut all = StreamSet::default();
+        let mut all = RangeSet::default();
         for (start, len) in runs.collect::<BTreeSet<_>>() {
             assert!(all.push(start, len), "a stream has one topic");
         }

@@ -65,13 +65,16 @@ fn copies(
 ) -> Vec<u32> {
     let mut copies = vec![0; plan.clients() as usize];
     // A constant filter is evaluated once for the whole group.
-    let (each, places) = if subscription.filter.is_constant() {
+    let (each, template_contexts) = if subscription.filter.is_constant() {
         (group.clients, 1)
     } else {
         (1, usize::MAX)
     };
-    for place in group.places(run, plan.seed).take(places) {
-        let text = subscription.filter.text(&place);
+    for variables in group
+        .template_contexts(run, plan.seed)
+        .take(template_contexts)
+    {
+        let text = subscription.filter.text(&variables);
         if let Ok(FilterTarget::Plain(filter) | FilterTarget::Exclusive(filter)) =
             FilterTarget::parse(&text)
         {

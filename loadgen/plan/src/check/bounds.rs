@@ -5,7 +5,7 @@ use core::time::Duration;
 use wire_message::{TopicError, TopicName};
 
 use super::{PlanError, require};
-use crate::limits::{HEAD_BYTES_MAX, RATE_MAX, RATE_MIN, TEXT_BYTES_MAX, TIME_MAX};
+use crate::limits::{HEADER_BYTES_MAX, RATE_MAX, RATE_MIN, TEXT_BYTES_MAX, TIME_MAX};
 use crate::{Group, Publishing, Template, TemplateContext};
 
 /// Rejects NaN and rates outside the supported range.
@@ -58,11 +58,11 @@ pub(super) fn check_texts(group: &Group) -> Result<(), PlanError> {
     group
         .publish
         .as_ref()
-        .map_or(Ok(()), |publishing| check_head(group, publishing))
+        .map_or(Ok(()), |publishing| check_header(group, publishing))
 }
 
 /// Validates the topic and properties of a PUBLISH.
-fn check_head(group: &Group, publishing: &Publishing) -> Result<(), PlanError> {
+fn check_header(group: &Group, publishing: &Publishing) -> Result<(), PlanError> {
     let pairs = publishing.user_properties.iter();
     // One identifier byte and two length prefixes.
     let pairs = pairs.map(|(name, value)| 5 + name.len() + value.len());
@@ -71,7 +71,7 @@ fn check_head(group: &Group, publishing: &Publishing) -> Result<(), PlanError> {
         + response.map_or(0, Template::bytes_max)
         + pairs.sum::<usize>();
     let what = "topic and properties of a message together";
-    check_length(group, what, bytes, HEAD_BYTES_MAX)?;
+    check_length(group, what, bytes, HEADER_BYTES_MAX)?;
     let mut texts = publishing.user_properties.iter();
     let has_null = texts.any(|(name, value)| name.contains('\0') || value.contains('\0'));
     require(group, !has_null, "user properties cannot contain U+0000")?;
@@ -83,14 +83,14 @@ fn check_topic(group: &Group, template: Option<&Template>) -> Result<(), PlanErr
     let Some(template) = template else {
         return Ok(());
     };
-    let place = TemplateContext {
+    let variables = TemplateContext {
         number: group.first,
         ..TemplateContext::default()
     };
-    let topic = template.text(&place);
+    let topic = template.text(&variables);
     let valid = TopicName::try_from(topic.as_str());
-    let wrong = |error: TopicError| PlanError::Topic { topic, error };
-    valid.map(drop).map_err(wrong)
+    let invalid = |error: TopicError| PlanError::Topic { topic, error };
+    valid.map(drop).map_err(invalid)
 }
 
 fn check_length(

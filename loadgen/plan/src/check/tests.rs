@@ -1,4 +1,4 @@
-//! Plans that can't be carried out are refused.
+//! Tests of plan validation.
 
 use wire_message::Qos;
 use wire_mqtt::Version;
@@ -9,18 +9,18 @@ use crate::{
     Action, Churn, Group, Options, Responding, Size, Template, TransportChoices, Verb, Will,
 };
 
-/// What the check says after `change` to the publishers of a plan for pairs.
+/// The validation error after applying `change` to the publishers of a `p2p` plan.
 fn refused(options: &Options, change: impl Fn(&mut Group)) -> String {
-    let mut plan = scenario::p2p(options, 2).expect("the plan is fine");
+    let mut plan = scenario::p2p(options, 2).expect("valid plan");
     change(&mut plan.groups[1]);
     plan.check().expect_err("it is wrong").to_string()
 }
 
 #[test]
 fn clients_are_numbered_over_all_groups() {
-    let mut plan = scenario::p2p(&Options::default(), 7).expect("the plan is fine");
+    let mut plan = scenario::p2p(&Options::default(), 7).expect("valid plan");
     plan.groups[0].clients = 5;
-    plan.check().expect("the plan is fine");
+    plan.check().expect("valid plan");
     assert_eq!((plan.groups[0].first, plan.groups[1].first), (0, 5));
     assert_eq!((plan.clients(), plan.streams()), (12, 7));
     assert_eq!(plan.find_client(6), Some((1, 1)));
@@ -29,7 +29,7 @@ fn clients_are_numbered_over_all_groups() {
 }
 
 #[test]
-fn what_a_version_lacks_is_named() {
+fn mqtt_5_features_are_refused_in_older_versions() {
     let old = Options {
         version: Version::V311,
         ..Options::default()
@@ -53,7 +53,7 @@ fn what_a_version_lacks_is_named() {
 }
 
 #[test]
-fn rules_are_kept() {
+fn invalid_group_settings_are_refused() {
     let options = Options::default();
     let will = |bytes, topic: &str| Will {
         topic: topic.parse().expect("a template"),
@@ -90,7 +90,7 @@ fn rules_are_kept() {
 }
 
 #[test]
-fn several_streams_have_no_alias_and_are_asked_for_by_5_0_only() {
+fn quic_streams_restrict_aliases_and_versions() {
     let mut options = Options::default();
     let choices = TransportChoices {
         quic: Some(true),
@@ -98,7 +98,7 @@ fn several_streams_have_no_alias_and_are_asked_for_by_5_0_only() {
         quic_own_streams: Some(true),
         ..TransportChoices::default()
     };
-    options.target.transport = choices.decide().expect("it makes sense");
+    options.target.transport = choices.resolve().expect("valid options");
     let aliased = refused(&options, |group| {
         group.publish.as_mut().expect("it publishes").alias = true;
     });
@@ -108,7 +108,7 @@ fn several_streams_have_no_alias_and_are_asked_for_by_5_0_only() {
 }
 
 #[test]
-fn a_relay_is_not_asked_for_what_it_can_not_do() {
+fn raw_mode_refuses_unsupported_features() {
     let mut raw = Options::default();
     raw.target.raw = true;
     raw.qos = Qos::ExactlyOnce;
@@ -128,7 +128,7 @@ fn a_relay_is_not_asked_for_what_it_can_not_do() {
 
 #[test]
 fn stages_name_groups_that_exist() {
-    let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
+    let mut plan = scenario::p2p(&Options::default(), 1).expect("valid plan");
     plan.stages[0].actions.push(Action {
         group: 2,
         verb: Verb::Stop,
@@ -140,8 +140,8 @@ fn stages_name_groups_that_exist() {
 }
 
 #[test]
-fn more_groups_and_stages_than_have_numbers_are_refused() {
-    let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
+fn too_many_groups_or_stages_are_refused() {
+    let mut plan = scenario::p2p(&Options::default(), 1).expect("valid plan");
     let fine = plan.clone();
     plan.stages = vec![plan.stages[0].clone(); 1_001];
     assert_eq!(plan.check(), Err(PlanError::Stages(1_001)));
@@ -152,7 +152,7 @@ fn more_groups_and_stages_than_have_numbers_are_refused() {
 }
 
 #[test]
-fn rates_that_nobody_keeps_are_refused_in_one_sentence() {
+fn out_of_range_rates_are_refused() {
     let options = Options::default();
     let numbers = [
         0.0,
@@ -206,7 +206,7 @@ fn rates_that_nobody_keeps_are_refused_in_one_sentence() {
 }
 
 #[test]
-fn times_without_end_are_refused() {
+fn excessive_durations_are_refused() {
     let options = Options {
         duration: Duration::MAX,
         ..Options::default()
@@ -218,7 +218,7 @@ fn times_without_end_are_refused() {
 }
 
 #[test]
-fn texts_that_fit_no_packet_are_refused() {
+fn oversized_strings_are_refused() {
     let options = Options::default();
     let long = "x".repeat(65_536);
     let template = || Some(long.parse::<Template>().expect("a template"));
@@ -241,8 +241,8 @@ fn texts_that_fit_no_packet_are_refused() {
     }
     assert!(publishing(&|p| p.user_properties = vec![pair("a\0")]).contains("U+0000"));
     assert!(publishing(&|p| p.response = Some("a/#".parse().expect("a template"))).contains("a/#"));
-    // As long as may be.
-    let mut plan = scenario::p2p(&options, 2).expect("the plan is fine");
+    // The maximum length is accepted.
+    let mut plan = scenario::p2p(&options, 2).expect("valid plan");
     plan.groups[1].connect.password = Some(long[..65_535].to_owned());
     plan.groups[1].connect.username = long[..65_535].parse().ok();
     assert_eq!(plan.check(), Ok(()));

@@ -2,7 +2,7 @@
 
 use super::FileError;
 use super::scale::{scaled, scaled_clients};
-use super::written::{self, Schedule as WrittenSchedule};
+use super::schema::{self, Schedule as ScheduleName};
 use crate::{
     Churn, Connect, Group, Load, Options, Publishing, Reading, Responding, Schedule, Subscription,
     Template, Will,
@@ -11,7 +11,7 @@ use crate::{
 /// Default will payload size.
 const WILL_BYTES: u16 = 64;
 
-impl written::Group {
+impl schema::Group {
     pub(super) fn build(&self, options: &Options, scale: f64) -> Result<Group, FileError> {
         let clients = if self.fixed {
             self.clients
@@ -77,7 +77,7 @@ impl written::Group {
 
     fn publishing(
         &self,
-        publish: &written::Publish,
+        publish: &schema::Publish,
         options: &Options,
         scale: f64,
     ) -> Result<Publishing, FileError> {
@@ -98,19 +98,21 @@ impl written::Group {
         })
     }
 
-    fn load(&self, publish: &written::Publish, scale: f64) -> Result<Load, FileError> {
-        let wrong = |rule| {
+    fn load(&self, publish: &schema::Publish, scale: f64) -> Result<Load, FileError> {
+        let invalid = |rule| {
             Err(FileError::Group {
                 group: self.name.clone(),
                 rule,
             })
         };
-        let ramps = publish.schedule == WrittenSchedule::Ramp;
+        let ramps = publish.schedule == ScheduleName::Ramp;
         if [publish.to_rate.is_some(), publish.over.is_some()] != [ramps; 2] {
-            return wrong("`to_rate` and `over` belong to schedule = \"ramp\", which needs both");
+            return invalid("`to_rate` and `over` belong to schedule = \"ramp\", which needs both");
         }
         let closed = match (publish.window, publish.unacknowledged) {
-            (Some(_), Some(_)) => return wrong("`window` and `unacknowledged` exclude each other"),
+            (Some(_), Some(_)) => {
+                return invalid("`window` and `unacknowledged` exclude each other");
+            }
             (window, unacknowledged) => {
                 let window = window.map(Load::Window);
                 window.or(unacknowledged.map(Load::Unacknowledged))
@@ -119,21 +121,21 @@ impl written::Group {
         match (publish.rate, closed) {
             (Some(rate), None) => {
                 let schedule = match (publish.schedule, publish.to_rate, publish.over) {
-                    (WrittenSchedule::Ramp, Some(to_rate), Some(over)) => Schedule::Ramp {
+                    (ScheduleName::Ramp, Some(to_rate), Some(over)) => Schedule::Ramp {
                         to_per_s: self.rescaled(to_rate, scale),
                         over: over.0,
                     },
-                    (WrittenSchedule::Poisson, ..) => Schedule::Poisson,
-                    (WrittenSchedule::Constant | WrittenSchedule::Ramp, ..) => Schedule::Constant,
+                    (ScheduleName::Poisson, ..) => Schedule::Poisson,
+                    (ScheduleName::Constant | ScheduleName::Ramp, ..) => Schedule::Constant,
                 };
                 Ok(Load::Rate {
                     per_s: self.rescaled(rate, scale),
                     schedule,
                 })
             }
-            (None, Some(closed)) if publish.schedule == WrittenSchedule::Constant => Ok(closed),
-            (None, Some(_)) => wrong("a `schedule` belongs to a `rate`, not to a `window`"),
-            _ => wrong("`publish` needs either `rate` or `window`"),
+            (None, Some(closed)) if publish.schedule == ScheduleName::Constant => Ok(closed),
+            (None, Some(_)) => invalid("a `schedule` belongs to a `rate`, not to a `window`"),
+            _ => invalid("`publish` needs either `rate` or `window`"),
         }
     }
 }

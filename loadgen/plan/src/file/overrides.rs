@@ -104,10 +104,10 @@ impl Overrides {
         ];
         let refuse = |option, rule| Err(FileError::Override { option, rule });
         if has_stages && let Some((option, _)) = of_stages.into_iter().find(|(_, given)| *given) {
-            return refuse(option, "the stages of the file say that themselves");
+            return refuse(option, "only valid for a file without stages");
         }
         if let Some((option, _)) = of_messages.into_iter().find(|(_, unused)| *unused) {
-            return refuse(option, "no group of the file has a use for it");
+            return refuse(option, "does not apply to any group of the file");
         }
         Ok(())
     }

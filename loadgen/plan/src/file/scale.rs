@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_remains_where_something_was() {
+    fn scaling_stops_at_one() {
         assert_eq!(scaled_clients(50_000, 0.01), 500);
         assert_eq!(scaled_clients(5, 0.01), 1);
         assert_eq!(scaled_clients(0, 0.01), 0);

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::FileError;
 use super::scale::scaled;
-use super::written::{self, Verb as WrittenVerb};
+use super::schema::{self, Verb as VerbName};
 use crate::scenario::stages::{connect, traffic};
 use crate::{Action, Group, Options, Stage, Until, Verb, parse_duration};
 
@@ -38,8 +38,8 @@ pub(super) fn standard(options: &Options, groups: &[Group]) -> Vec<Stage> {
     stages
 }
 
-pub(super) fn written(
-    stages: &[written::Stage],
+pub(super) fn explicit(
+    stages: &[schema::Stage],
     groups: &[Group],
     scale: f64,
 ) -> Result<Vec<Stage>, FileError> {
@@ -49,8 +49,8 @@ pub(super) fn written(
         .collect()
 }
 
-fn build(stage: &written::Stage, groups: &[Group], scale: f64) -> Result<Stage, FileError> {
-    let wrong = |rule: String| FileError::Stage {
+fn build(stage: &schema::Stage, groups: &[Group], scale: f64) -> Result<Stage, FileError> {
+    let invalid = |rule: String| FileError::Stage {
         stage: stage.name.clone(),
         rule,
     };
@@ -59,22 +59,22 @@ fn build(stage: &written::Stage, groups: &[Group], scale: f64) -> Result<Stage, 
         "sent" => Until::Sent { at_most },
         "settled" => Until::Settled { at_most },
         time => Until::Elapsed(parse_duration(time).map_err(|_| {
-            wrong(format!(
+            invalid(format!(
                 "`until` is \"sent\", \"settled\" or a time, not `{time}`"
             ))
         })?),
     };
     if matches!(until, Until::Elapsed(_)) && stage.at_most.is_some() {
         let rule = "`at_most` belongs to until = \"sent\" and \"settled\"";
-        return Err(wrong(rule.to_owned()));
+        return Err(invalid(rule.to_owned()));
     }
     let mut actions = Vec::new();
     for act in &stage.actions {
-        let verb = verb(act, scale).map_err(&wrong)?;
+        let verb = verb(act, scale).map_err(&invalid)?;
         for name in &act.groups {
             let at = groups.iter().position(|group| group.name == *name);
             let at = at.and_then(|at| u16::try_from(at).ok());
-            let group = at.ok_or_else(|| wrong(format!("there is no group `{name}`")))?;
+            let group = at.ok_or_else(|| invalid(format!("there is no group `{name}`")))?;
             actions.push(Action { group, verb });
         }
     }
@@ -86,12 +86,12 @@ fn build(stage: &written::Stage, groups: &[Group], scale: f64) -> Result<Stage, 
     })
 }
 
-fn verb(act: &written::Act, scale: f64) -> Result<Verb, String> {
-    let connects = act.verb == WrittenVerb::Connect;
+fn verb(act: &schema::Action, scale: f64) -> Result<Verb, String> {
+    let connects = act.verb == VerbName::Connect;
     if !connects && (act.rate.is_some() || act.subscribe.is_some()) {
         return Err("`rate` and `subscribe` belong to the verb \"connect\"".to_owned());
     }
-    if act.verb != WrittenVerb::Disconnect && act.forget.is_some() {
+    if act.verb != VerbName::Disconnect && act.forget.is_some() {
         return Err("`forget` belongs to the verb \"disconnect\"".to_owned());
     }
     if act
@@ -101,18 +101,18 @@ fn verb(act: &written::Act, scale: f64) -> Result<Verb, String> {
         return Err("`rate` must be above zero".to_owned());
     }
     Ok(match act.verb {
-        WrittenVerb::Churn => Verb::Churn,
-        WrittenVerb::Clear => Verb::Clear,
-        WrittenVerb::Connect => Verb::Connect {
+        VerbName::Churn => Verb::Churn,
+        VerbName::Clear => Verb::Clear,
+        VerbName::Connect => Verb::Connect {
             rate_per_s: act.rate.map(|rate| scaled(rate, scale)),
             subscribe: act.subscribe.unwrap_or(true),
         },
-        WrittenVerb::Cycle => Verb::Cycle,
-        WrittenVerb::Disconnect => Verb::Disconnect {
+        VerbName::Cycle => Verb::Cycle,
+        VerbName::Disconnect => Verb::Disconnect {
             forget: act.forget.unwrap_or(true),
         },
-        WrittenVerb::Drop => Verb::Drop,
-        WrittenVerb::Publish => Verb::Publish,
-        WrittenVerb::Stop => Verb::Stop,
+        VerbName::Drop => Verb::Drop,
+        VerbName::Publish => Verb::Publish,
+        VerbName::Stop => Verb::Stop,
     })
 }

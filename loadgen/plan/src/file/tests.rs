@@ -1,4 +1,4 @@
-//! Scenario files are read, and wrong ones refused with a hint.
+//! Tests of scenario file parsing.
 
 use core::time::Duration;
 
@@ -60,7 +60,7 @@ fn a_group_is_read_as_it_is_written() {
         limit = 5
         "#,
     );
-    let plan = read(&text).expect("the file is fine");
+    let plan = read(&text).expect("valid file");
     let group = &plan.groups[0];
     assert_eq!(group.connect.version, wire_mqtt::Version::V31);
     assert_eq!(
@@ -109,12 +109,12 @@ fn a_group_is_read_as_it_is_written() {
 #[test]
 fn a_plan_is_named_by_its_file_and_mixed_unless_the_file_says_more() {
     let text = group("");
-    let plan = read(&text).expect("the file is fine");
+    let plan = read(&text).expect("valid file");
     assert_eq!(
         (plan.name.as_str(), plan.scenario.as_str()),
         ("test", "mixed")
     );
-    let plan = read(&format!("scenario = \"idle\"\n{text}")).expect("the file is fine");
+    let plan = read(&format!("scenario = \"idle\"\n{text}")).expect("valid file");
     assert_eq!(
         (plan.name.as_str(), plan.scenario.as_str()),
         ("test", "idle")
@@ -180,7 +180,7 @@ fn contradictions_are_refused() {
         ),
         (
             group("[[stage]]\nname = \"s\"\nuntil = \"1s\"\n[run]\nduration = \"1s\""),
-            "what `duration` says",
+            "`duration` is only valid",
         ),
         (group("read_bytes_per_s = 0"), "above zero"),
     ] {
@@ -196,7 +196,7 @@ fn stages_are_read_and_wrong_ones_refused() {
         "do = [{ verb = \"connect\", groups = [\"one\"], rate = 5, subscribe = false }]\n\
          until = \"settled\"\nat_most = \"3s\"\nmeasured = true",
     );
-    let plan = read(&text).expect("the file is fine");
+    let plan = read(&text).expect("valid file");
     let [stage_read] = &plan.stages[..] else {
         panic!("one stage");
     };
@@ -262,7 +262,7 @@ fn a_scale_multiplies_clients_and_rates() {
         churn = { rate = 20, offline = "1s" }
         publish = { topic = "b", rate = 7 }
     "#;
-    let plan = parse(text, &Options::default(), 0.1).expect("the file is fine");
+    let plan = parse(text, &Options::default(), 0.1).expect("valid file");
     assert_eq!((plan.groups[0].clients, plan.groups[1].clients), (100, 3));
     let rate = |at: usize| match plan.groups[at].publish.as_ref().map(|publish| publish.load) {
         Some(Load::Rate { per_s, .. }) => per_s,
@@ -304,7 +304,7 @@ fn without_stages_subscribers_come_first_and_churn_lasts_as_long_as_messages() {
         subscribe = [{ filter = "a" }]
         churn = { rate = 1, offline = "1s" }
     "#;
-    let plan = read(text).expect("the file is fine");
+    let plan = read(text).expect("valid file");
     let shape = plan.stages.iter().map(|stage| {
         let actions = stage.actions.iter();
         let actions =
@@ -323,10 +323,10 @@ fn without_stages_subscribers_come_first_and_churn_lasts_as_long_as_messages() {
 }
 
 #[test]
-fn a_file_may_say_what_stands_below_mqtt() {
+fn the_transport_section_is_parsed() {
     let text = group("[transport]\nws = true\ntls_version = \"tlsv1.3\"");
-    let transport = transport(&text).expect("it is read").decide();
-    let transport = transport.expect("it makes sense");
+    let transport = transport(&text).expect("it is read").resolve();
+    let transport = transport.expect("valid options");
     assert_eq!(transport.default_port(), 8084);
     let error = super::transport(&group("[transport]\ncafille = \"a\"")).unwrap_err();
     assert!(

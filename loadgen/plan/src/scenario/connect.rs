@@ -16,7 +16,7 @@ pub enum ConnectMode {
     Storm,
     /// At the configured rate; then all clients drop their connections and reconnect at once.
     ReconnectStorm,
-    /// Each connects, disconnects when it is accepted, and begins anew.
+    /// Each client connects and disconnects in a loop.
     Cycle,
 }
 
@@ -37,7 +37,7 @@ pub fn connect(
     let groups = vec![build::group(options, "clients", clients)];
     let all = |verb| vec![Action { group: 0, verb }];
     let rate = options.connect_rate;
-    let come = |rate_per_s| {
+    let connect_at = |rate_per_s| {
         all(Verb::Connect {
             rate_per_s,
             subscribe: true,
@@ -46,12 +46,12 @@ pub fn connect(
     let (paced, at_once) = (sent_within(rate, clients), sent_within(None, clients));
     let mut plan = Vec::new();
     match mode {
-        ConnectMode::Ramp => plan.push(stage("ramp", come(rate), paced, true)),
-        ConnectMode::Storm => plan.push(stage("storm", come(None), at_once, true)),
+        ConnectMode::Ramp => plan.push(stage("ramp", connect_at(rate), paced, true)),
+        ConnectMode::Storm => plan.push(stage("storm", connect_at(None), at_once, true)),
         ConnectMode::ReconnectStorm => {
-            plan.push(stage("ramp", come(rate), paced, false));
+            plan.push(stage("ramp", connect_at(rate), paced, false));
             plan.push(stage("drop", all(Verb::Drop), at_once, false));
-            plan.push(stage("reconnect storm", come(None), at_once, true));
+            plan.push(stage("reconnect storm", connect_at(None), at_once, true));
         }
         ConnectMode::Cycle => {
             if !options.warm_up.is_zero() {

@@ -109,22 +109,22 @@ pub fn request_response(
     build::at_least("request-response", "requesters", 1, requesters)?;
     build::at_least("request-response", "responders", 1, responders)?;
     build::reject_topic_override("request-response", options)?;
-    let mut answering = build::subscribers(options, "responders", responders, "request/${r}/${i}");
+    let mut responding = build::subscribers(options, "responders", responders, "request/${r}/${i}");
     let qos = options.qos.min(Qos::AtLeastOnce);
-    answering.respond = Some(Responding { qos });
+    responding.respond = Some(Responding { qos });
     let topic = format!("request/${{r}}/${{i%{responders}}}");
-    let mut asking = build::publishers(options, requesters, &topic);
-    "requesters".clone_into(&mut asking.name);
-    let answers = build::template("response/${r}/${n}");
-    asking.subscribe = vec![Subscription {
-        filter: answers.clone(),
+    let mut requesting = build::publishers(options, requesters, &topic);
+    "requesters".clone_into(&mut requesting.name);
+    let response_topic = build::template("response/${r}/${n}");
+    requesting.subscribe = vec![Subscription {
+        filter: response_topic.clone(),
         qos,
         retained: false,
     }];
-    if let Some(publishing) = &mut asking.publish {
-        publishing.response = Some(answers);
+    if let Some(publishing) = &mut requesting.publish {
+        publishing.response = Some(response_topic);
     }
-    build::messaging("request-response", options, vec![answering, asking])
+    build::messaging("request-response", options, vec![responding, requesting])
 }
 
 /// One publisher, `fast` subscribers whose latency is measured, and `slow` ones that read no more

@@ -1,4 +1,4 @@
-//! What scenarios promise about their plans.
+//! Tests of the scenario builders.
 
 use core::time::Duration;
 
@@ -11,14 +11,14 @@ use crate::{
 };
 
 fn audience(plan: &Plan) -> Audience {
-    Audience::new(plan, RunId(1)).expect("the plan is fine")
+    Audience::new(plan, RunId(1)).expect("valid plan")
 }
 
 #[test]
 fn each_scenario_has_the_audience_that_its_name_says() {
     let options = Options::default();
     let copies = |plan: Result<Plan, PlanError>| {
-        let plan = plan.expect("the plan is fine");
+        let plan = plan.expect("valid plan");
         let audience = audience(&plan);
         let copies = (0..plan.streams()).map(|stream| audience.copies(stream));
         copies.collect::<Vec<_>>()
@@ -34,7 +34,7 @@ fn each_scenario_has_the_audience_that_its_name_says() {
 }
 
 #[test]
-fn in_a_storm_clients_come_and_go_while_messages_are_measured() {
+fn tls_storm_churns_during_the_measurement() {
     let mut options = Options::default();
     let refused = tls_storm(&options, 2, 50, 100.0);
     assert_eq!(refused, Err(PlanError::NeedsTls("tls-storm")));
@@ -42,8 +42,8 @@ fn in_a_storm_clients_come_and_go_while_messages_are_measured() {
         ssl: Some(true),
         ..TransportChoices::default()
     };
-    options.target.transport = tls.decide().expect("it is enough to want it");
-    let plan = tls_storm(&options, 2, 50, 100.0).expect("the plan is fine");
+    options.target.transport = tls.resolve().expect("valid options");
+    let plan = tls_storm(&options, 2, 50, 100.0).expect("valid plan");
     assert_eq!(plan.clients(), 54);
     let storm = |verb| Action { group: 2, verb };
     let at = |verb| {
@@ -64,8 +64,8 @@ fn addresses_change_while_messages_are_measured_and_over_quic_only() {
         quic: Some(true),
         ..TransportChoices::default()
     };
-    options.target.transport = quic.decide().expect("it is enough to want it");
-    let plan = quic_rebind(&options, 2, 10.0).expect("the plan is fine");
+    options.target.transport = quic.resolve().expect("valid options");
+    let plan = quic_rebind(&options, 2, 10.0).expect("valid plan");
     let act = |group, verb| Action { group, verb };
     let mut stages = plan.stages.iter();
     let moving = stages.find(|stage| stage.actions.contains(&act(0, Verb::Churn)));
@@ -79,7 +79,7 @@ fn addresses_change_while_messages_are_measured_and_over_quic_only() {
 
 #[test]
 fn each_topic_has_a_filter_of_its_own_that_can_have_its_own_stream() {
-    let plan = head_of_line(&Options::default(), 8).expect("the plan is fine");
+    let plan = head_of_line(&Options::default(), 8).expect("valid plan");
     let [subscriber, publishers] = plan.groups.as_slice() else {
         panic!("{:?}", plan.groups);
     };
@@ -93,7 +93,7 @@ fn each_topic_has_a_filter_of_its_own_that_can_have_its_own_stream() {
 }
 
 #[test]
-fn two_runs_of_a_scenario_do_not_meet() {
+fn default_topics_contain_the_run_id() {
     let options = Options::default();
     let hold = Duration::from_secs(1);
     for plan in [
@@ -108,7 +108,7 @@ fn two_runs_of_a_scenario_do_not_meet() {
         slow(&options, 1, 1, 1000),
         idle(&options, 3, hold, true),
     ] {
-        let plan = plan.expect("the plan is fine");
+        let plan = plan.expect("valid plan");
         for group in &plan.groups {
             let topic = group.publish.as_ref().map(|publishing| &publishing.topic);
             let filters = group.subscribe.iter().map(|of| &of.filter);
@@ -121,19 +121,19 @@ fn two_runs_of_a_scenario_do_not_meet() {
 }
 
 #[test]
-fn a_topic_of_the_users_is_taken_as_it_is() {
+fn a_custom_topic_is_used_verbatim() {
     let options = Options {
         topic: Some("a/b-${i}".parse().expect("a template")),
         ..Options::default()
     };
-    let plan = p2p(&options, 3).expect("the plan is fine");
+    let plan = p2p(&options, 3).expect("valid plan");
     let published = plan.groups[1].publish.as_ref().map(|of| of.topic.as_str());
     let filter = plan.groups[0].subscribe[0].filter.as_str();
     assert_eq!((published, filter), (Some("a/b-${i}"), "a/b-${i}"));
 }
 
 #[test]
-fn a_topic_of_the_users_reaches_the_subscribers_of_the_scenario() {
+fn subscribers_match_a_custom_topic() {
     let topic = "plant/${i%3}/x-${i}/t".parse().expect("a template");
     let options = Options {
         topic: Some(topic),
@@ -146,7 +146,7 @@ fn a_topic_of_the_users_reaches_the_subscribers_of_the_scenario() {
         shared(&options, 9, 4, 2),
         slow(&options, 1, 1, 1),
     ] {
-        let plan = plan.expect("the plan is fine");
+        let plan = plan.expect("valid plan");
         let audience = audience(&plan);
         let reached = (0..plan.streams()).all(|stream| audience.copies(stream) > 0);
         assert!(reached, "{}", plan.scenario);
@@ -180,7 +180,7 @@ fn sessions_outlive_their_connections_in_every_version() {
             version,
             ..Options::default()
         };
-        let plan = session(&options, 2, 3).expect("the plan is fine");
+        let plan = session(&options, 2, 3).expect("valid plan");
         assert!(plan.groups[0].connect.keeps_session());
         assert_eq!(plan.groups[0].subscribe[0].qos, Qos::AtLeastOnce);
         assert!(!plan.groups[1].connect.keeps_session());
@@ -189,7 +189,7 @@ fn sessions_outlive_their_connections_in_every_version() {
 
 #[test]
 fn warm_up_and_measured_time_are_stages_of_their_own() {
-    let plan = p2p(&Options::default(), 1).expect("the plan is fine");
+    let plan = p2p(&Options::default(), 1).expect("valid plan");
     let measured = plan.stages.iter().filter(|stage| stage.measured);
     let measured = measured
         .map(|stage| (stage.name.as_str(), stage.until))
@@ -202,12 +202,12 @@ fn warm_up_and_measured_time_are_stages_of_their_own() {
         warm_up: Duration::ZERO,
         ..Options::default()
     };
-    let plan = p2p(&without, 1).expect("the plan is fine");
+    let plan = p2p(&without, 1).expect("valid plan");
     assert!(plan.stages.iter().all(|stage| stage.name != "warm-up"));
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_arguments_are_refused() {
     let none = |plan: Result<Plan, PlanError>| matches!(plan, Err(PlanError::TooFew { .. }));
     let options = Options::default();
     assert!(none(p2p(&options, 0)));
@@ -237,7 +237,7 @@ fn closed_loops_stay_within_a_process() {
         ..Options::default()
     };
     let check = |plan: Result<Plan, PlanError>, threads, processes| {
-        let plan = plan.expect("the plan is fine");
+        let plan = plan.expect("valid plan");
         audience(&plan).check_loops(&plan, threads, processes)
     };
     // Both ends of a pair are on one worker, so pairs may be anywhere.
@@ -251,8 +251,8 @@ fn closed_loops_stay_within_a_process() {
 }
 
 #[test]
-fn a_plan_survives_the_way_to_another_process() {
-    let plan = shared(&Options::default(), 3, 4, 2).expect("the plan is fine");
+fn a_plan_round_trips_through_json() {
+    let plan = shared(&Options::default(), 3, 4, 2).expect("valid plan");
     let text = serde_json::to_string(&plan).expect("it is written");
     assert_eq!(serde_json::from_str::<Plan>(&text).ok(), Some(plan));
 }

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_without_end_take_no_memory_without_end() {
+    fn large_sequence_numbers_do_not_allocate() {
         let mut bits = Bitmap::default();
         assert!(bits.insert(u32::MAX) && bits.insert(7));
         assert_eq!((bits.len(), bits.more.len()), (2, 0));

@@ -45,17 +45,17 @@ impl Missing {
         true
     }
 
-    /// How many messages of `run` are missing in `record`.
-    pub(super) fn count_within(&self, record: u32, run: &Range<u32>) -> u64 {
-        if run.is_empty() {
+    /// How many messages of `range` are missing in `record`.
+    pub(super) fn count_within(&self, record: u32, range: &Range<u32>) -> u64 {
+        if range.is_empty() {
             return 0;
         }
-        let mut before = self.gaps.range((record, 0)..(record, run.start));
-        let inside = self.gaps.range((record, run.start)..(record, run.end));
+        let mut before = self.gaps.range((record, 0)..(record, range.start));
+        let inside = self.gaps.range((record, range.start)..(record, range.end));
         let gaps = before.next_back().into_iter().chain(inside);
         let common = gaps.map(|(&(_, start), &end)| {
-            let end = end.min(run.end);
-            u64::from(end.saturating_sub(start.max(run.start)))
+            let end = end.min(range.end);
+            u64::from(end.saturating_sub(start.max(range.start)))
         });
         common.sum()
     }

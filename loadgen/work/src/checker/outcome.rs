@@ -18,7 +18,7 @@ pub(crate) struct Received {
     /// Sequence number of the first skipped message.
     pub(crate) first_missed: Option<u32>,
     /// Missing messages that may not have reached the broker.
-    pub(crate) excused: u64,
+    pub(crate) exempted: u64,
 }
 
 impl Checker {
@@ -40,49 +40,49 @@ impl Checker {
                 let mut sequences = numbers.map(|number| number * lanes + lane);
                 sequences.find(|sequence| !uncertain.has(stream, *sequence))
             });
-            let (between, behind) = self.count_missing(first, lanes, uncertain.of(stream));
+            let (between, tail) = self.count_missing(first, lanes, uncertain.of(stream));
             Received {
                 stream,
                 first_missed: missing.min(),
                 missed: all.clone().map(|at| self.missed(at)).sum::<u64>() - between,
                 messages: all.map(|at| self.messages(at)).sum(),
-                excused: between + behind,
+                exempted: between + tail,
             }
         })
     }
 
-    /// Counts the missing messages in `runs`: those in gaps, and those after the last delivery.
+    /// Counts the missing messages in `ranges`: those in gaps, and those after the last delivery.
     /// `first` is the stream's first record.
     fn count_missing(
         &self,
         first: u32,
         lanes: u32,
-        runs: impl Iterator<Item = Range<u32>>,
+        ranges: impl Iterator<Item = Range<u32>>,
     ) -> (u64, u64) {
-        let (mut between, mut behind) = (0, 0);
-        for run in runs {
+        let (mut between, mut tail) = (0, 0);
+        for range in ranges {
             for lane in 0..lanes {
                 let at = first + lane;
                 let number = |sequence: u32| sequence.saturating_sub(lane).div_ceil(lanes);
-                let own = number(run.start)..number(run.end);
+                let own = number(range.start)..number(range.end);
                 between += self.missing.count_within(at, &own);
                 let next = self.records[at as usize].next;
-                behind += u64::from(own.end.saturating_sub(own.start.max(next)));
+                tail += u64::from(own.end.saturating_sub(own.start.max(next)));
             }
         }
-        (between, behind)
+        (between, tail)
     }
 
-    /// Counts the requests in `runs` that have no response in record `at`.
-    pub(crate) fn unanswered(&self, at: u32, runs: impl Iterator<Item = Range<u32>>) -> u64 {
-        let (between, behind) = self.count_missing(at, 1, runs);
-        between + behind
+    /// Counts the requests in `ranges` that have no response in record `at`.
+    pub(crate) fn unanswered(&self, at: u32, ranges: impl Iterator<Item = Range<u32>>) -> u64 {
+        let (between, tail) = self.count_missing(at, 1, ranges);
+        between + tail
     }
 
     /// Unique deliveries in record `at`.
     pub(crate) fn messages(&self, at: u32) -> u64 {
         let record = &self.records[at as usize];
-        u64::from(record.next) - u64::from(record.excused) - self.missed(at)
+        u64::from(record.next) - u64::from(record.exempted) - self.missed(at)
     }
 
     /// Skipped messages in record `at`.
@@ -105,15 +105,15 @@ impl Checker {
         counts.filter_map(move |(stream, bits)| {
             let received = bits.len();
             // Members of a shared group in other pools may have received them.
-            let runs = uncertain.of(stream).filter(|_| !entry.shared);
-            let lacked = runs.flatten().filter(|sequence| !bits.has(*sequence));
-            let excused = lacked.count() as u64;
-            (received + excused > 0).then(|| EntryCount {
+            let ranges = uncertain.of(stream).filter(|_| !entry.shared);
+            let missing = ranges.flatten().filter(|sequence| !bits.has(*sequence));
+            let exempted = missing.count() as u64;
+            (received + exempted > 0).then(|| EntryCount {
                 entry: id.0,
                 stream,
                 received,
-                excused,
-                again: 0,
+                exempted,
+                duplicates: 0,
                 // Needed to detect duplicates across pools.
                 words: if entry.shared {
                     bits.words()

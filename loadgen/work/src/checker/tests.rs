@@ -1,4 +1,4 @@
-//! The checker against a model, and what it makes of single faults.
+//! Tests of the checker, against a model and with single faults.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use proptest::prelude::*;
 use super::*;
 use crate::Uncertain;
 use crate::limits::EXAMPLES_MAX;
-use crate::uncertain::Runs;
+use crate::uncertain::Ranges;
 
 fn plan(publishers: u32) -> (Plan, Arc<Audience>) {
     let options = Options::default();
-    let plan = scenario::fan_in(&options, publishers, 1).expect("the plan is fine");
+    let plan = scenario::fan_in(&options, publishers, 1).expect("valid plan");
     let audience = Arc::new(Audience::new(&plan, RunId(1)).expect("nothing overlaps"));
     (plan, audience)
 }
@@ -58,7 +58,7 @@ impl Fixture {
     fn see(&mut self, observation: &Observation) -> bool {
         let found = Checker::find(&[self.tracker], observation.stream, &self.audience);
         let (tracker, at) = found.expect("the client subscribes to all streams");
-        let (at, number) = tracker.place(at, observation.sequence);
+        let (at, number) = tracker.locate(at, observation.sequence);
         let observation = Observation {
             number,
             ..*observation
@@ -68,10 +68,10 @@ impl Fixture {
     }
 
     fn received(&self, stream: u32) -> Received {
-        self.received_but(stream, &Uncertain::default())
+        self.received_with(stream, &Uncertain::default())
     }
 
-    fn received_but(&self, stream: u32, uncertain: &Uncertain) -> Received {
+    fn received_with(&self, stream: u32, uncertain: &Uncertain) -> Received {
         let mut all = self
             .checker
             .received(self.tracker, &self.audience, uncertain);
@@ -80,49 +80,49 @@ impl Fixture {
     }
 }
 
-/// What happens to a message on its way.
+/// The fault injected into a delivery.
 #[derive(Clone, Copy, Debug)]
-enum Fate {
+enum Fault {
     Arrives,
-    IsLost,
-    /// Comes again after so many others.
-    ComesAgain(usize),
-    /// Comes after so many others.
-    ComesLate(usize),
+    Lost,
+    /// Duplicated after this many other messages.
+    Duplicated(usize),
+    /// Delayed by this many messages.
+    Delayed(usize),
 }
 
-fn fates() -> impl Strategy<Value = Vec<(u32, Fate)>> {
-    let fate = prop_oneof![
-        12 => Just(Fate::Arrives),
-        2 => Just(Fate::IsLost),
-        1 => (0..30_usize).prop_map(Fate::ComesAgain),
-        2 => (1..90_usize).prop_map(Fate::ComesLate),
+fn faults() -> impl Strategy<Value = Vec<(u32, Fault)>> {
+    let fault = prop_oneof![
+        12 => Just(Fault::Arrives),
+        2 => Just(Fault::Lost),
+        1 => (0..30_usize).prop_map(Fault::Duplicated),
+        2 => (1..90_usize).prop_map(Fault::Delayed),
     ];
-    prop::collection::vec((0..3_u32, fate), 0..400)
+    prop::collection::vec((0..3_u32, fault), 0..400)
 }
 
 proptest! {
     #[test]
-    fn every_loss_duplicate_and_late_message_is_counted_exactly(fates in fates()) {
+    fn every_loss_duplicate_and_late_message_is_counted_exactly(faults in faults()) {
         let mut fixture = Fixture::new(3);
-        // The order of arrival: by where each copy comes out.
+        // Deliveries with their arrival positions.
         let mut copies = Vec::new();
         let mut sent = [0_u32; 3];
-        for (at, (stream, fate)) in fates.iter().enumerate() {
+        for (at, (stream, fault)) in faults.iter().enumerate() {
             let sequence = sent[*stream as usize];
             sent[*stream as usize] += 1;
-            match fate {
-                Fate::Arrives => copies.push((at * 2, *stream, sequence)),
-                Fate::IsLost => {}
-                Fate::ComesAgain(later) => {
+            match fault {
+                Fault::Arrives => copies.push((at * 2, *stream, sequence)),
+                Fault::Lost => {}
+                Fault::Duplicated(later) => {
                     copies.push((at * 2, *stream, sequence));
                     copies.push(((at + later) * 2 + 1, *stream, sequence));
                 }
-                Fate::ComesLate(later) => copies.push(((at + later) * 2 + 1, *stream, sequence)),
+                Fault::Delayed(later) => copies.push(((at + later) * 2 + 1, *stream, sequence)),
             }
         }
         copies.sort_by_key(|(place, ..)| *place);
-        // The model: all that was seen, and the highest number, of each stream.
+        // The model tracks all received messages, and the highest sequence number per stream.
         let mut seen = std::collections::BTreeSet::new();
         let mut highest = [None; 3];
         let (mut duplicates, mut reordered) = (0, 0);
@@ -152,7 +152,7 @@ proptest! {
 }
 
 #[test]
-fn a_message_that_comes_again_is_fine_if_the_quality_allows_it() {
+fn a_permitted_duplicate_is_counted_separately() {
     let mut fixture = Fixture::new(1);
     let twice = Observation {
         may_repeat: true,
@@ -165,7 +165,7 @@ fn a_message_that_comes_again_is_fine_if_the_quality_allows_it() {
 }
 
 #[test]
-fn what_is_sent_again_after_others_is_not_out_of_order() {
+fn a_retransmission_is_not_reordering() {
     let mut fixture = Fixture::new(1);
     assert!(fixture.see(&observation(0, 1)));
     assert!(fixture.see(&Observation {
@@ -187,7 +187,7 @@ fn a_new_connection_excuses_a_gap_only_without_a_session() {
             ..observation(0, 5)
         };
         assert!(fixture.see(&next));
-        // The same connection is not excused twice.
+        // A later gap on the same connection is a loss.
         let later = Observation {
             epoch: 1,
             may_skip,
@@ -201,9 +201,9 @@ fn a_new_connection_excuses_a_gap_only_without_a_session() {
 }
 
 #[test]
-fn messages_of_several_quic_streams_may_overtake_each_other_but_not_their_own_kind() {
+fn order_is_checked_per_lane() {
     let mut fixture = Fixture::with_lanes(2, 3);
-    // Of both publishers the second stream is ahead, and the third one stands still at first.
+    // For both publishers, lane 1 leads and lane 2 lags.
     for stream in [0, 1] {
         for sequence in [1, 4, 7, 0, 3, 2, 6] {
             assert!(fixture.see(&observation(stream, sequence)));
@@ -212,7 +212,7 @@ fn messages_of_several_quic_streams_may_overtake_each_other_but_not_their_own_ki
     }
     let faults = &fixture.checker.faults;
     assert_eq!((faults.reordered, faults.duplicates), (0, 2));
-    // Message 5 is overtaken by 8, which goes the same way.
+    // Messages 5 and 8 share a lane.
     assert!(fixture.see(&observation(1, 8)));
     let received = fixture.received(1);
     assert_eq!((received.messages, received.missed), (8, 1));
@@ -225,14 +225,14 @@ fn messages_of_several_quic_streams_may_overtake_each_other_but_not_their_own_ki
 }
 
 #[test]
-fn a_stream_that_is_not_watched_is_not_found() {
+fn an_unsubscribed_stream_is_not_found() {
     let fixture = Fixture::new(2);
     assert!(Checker::find(&[fixture.tracker], 2, &fixture.audience).is_none());
     assert!(Checker::find(&[], 0, &fixture.audience).is_none());
 }
 
 #[test]
-fn examples_are_few() {
+fn fault_examples_are_bounded() {
     let mut fixture = Fixture::new(1);
     for client in 0..50 {
         fixture.checker.corrupt(ClientNumber(client), 7);
@@ -252,20 +252,20 @@ fn examples_are_few() {
 }
 
 #[test]
-fn messages_that_the_broker_may_never_have_got_are_told_from_those_that_it_lost() {
-    let mut runs = Runs::default();
-    for run in [5..6, 8..12] {
-        runs.add(run);
+fn uncertain_messages_are_distinguished_from_lost_ones() {
+    let mut ranges = Ranges::default();
+    for range in [5..6, 8..12] {
+        ranges.add(range);
     }
-    let uncertain = Uncertain::new([(0, &runs)].into_iter());
+    let uncertain = Uncertain::new([(0, &ranges)].into_iter());
     for lanes in [1, 4] {
         let mut fixture = Fixture::with_lanes(1, lanes);
-        // 8 and 9 came after all.
+        // Messages 8 and 9 are uncertain, but arrive.
         for sequence in [0, 1, 2, 4, 6, 7, 8, 9] {
             assert!(fixture.see(&observation(0, sequence)));
         }
-        let received = fixture.received_but(0, &uncertain);
-        assert_eq!((received.messages, received.excused), (8, 3), "{lanes}");
+        let received = fixture.received_with(0, &uncertain);
+        assert_eq!((received.messages, received.exempted), (8, 3), "{lanes}");
         assert_eq!((received.missed, received.first_missed), (1, Some(3)));
     }
 }

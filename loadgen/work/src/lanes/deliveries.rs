@@ -6,41 +6,45 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Deliveries {
     /// Maps the client-side id to the lane and original id.
-    places: BTreeMap<u16, (usize, u16)>,
+    routes: BTreeMap<u16, (usize, u16)>,
     /// Replacement ids, by lane and original id.
     renamed: BTreeMap<(usize, u16), u16>,
 }
 
 impl Deliveries {
-    /// Returns the client-side id for id `given` on `lane`; `None` if no id is free.
-    pub(super) fn name(&mut self, lane: usize, given: u16) -> Option<u16> {
-        let place = (lane, given);
-        if let Some(id) = self.renamed.get(&place) {
+    /// Returns the client-side id for id `original_id` on `lane`; `None` if no id is free.
+    pub(super) fn client_side_id(&mut self, lane: usize, original_id: u16) -> Option<u16> {
+        let route = (lane, original_id);
+        if let Some(id) = self.renamed.get(&route) {
             return Some(*id);
         }
-        let mut id = given;
-        if self.places.get(&given).is_some_and(|other| *other != place) {
+        let mut id = original_id;
+        if self
+            .routes
+            .get(&original_id)
+            .is_some_and(|other| *other != route)
+        {
             // Brokers allocate ids in ascending order, so search from the top.
             let mut free = (1..=u16::MAX).rev();
-            id = free.find(|id| !self.places.contains_key(id))?;
-            self.renamed.insert(place, id);
+            id = free.find(|id| !self.routes.contains_key(id))?;
+            self.renamed.insert(route, id);
         }
-        self.places.insert(id, place);
+        self.routes.insert(id, route);
         Some(id)
     }
 
     /// Returns the lane and original id for an acknowledgement, or lane 0 for an unknown id. Frees
     /// the id if `is_last`.
-    pub(super) fn place(&mut self, id: u16, is_last: bool) -> (usize, u16) {
-        let place = if is_last {
-            self.places.remove(&id)
+    pub(super) fn route(&mut self, id: u16, is_last: bool) -> (usize, u16) {
+        let route = if is_last {
+            self.routes.remove(&id)
         } else {
-            self.places.get(&id).copied()
+            self.routes.get(&id).copied()
         };
-        let place = place.unwrap_or((0, id));
+        let route = route.unwrap_or((0, id));
         if is_last {
-            self.renamed.remove(&place);
+            self.renamed.remove(&route);
         }
-        place
+        route
     }
 }

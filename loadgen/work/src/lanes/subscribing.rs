@@ -36,18 +36,19 @@ impl Lanes {
             };
         }
         let requests = subscribe.requests.iter().collect::<Vec<_>>();
-        let parts = requests.len().min(self.own as usize);
+        let parts = requests.len().min(self.data_lanes as usize);
         for part in 0..parts {
             let requests = requests.iter().copied().skip(part);
-            let requests: Vec<FilterRequest<'_>> = requests.step_by(self.own as usize).collect();
-            let part_of_it = Packet::Subscribe(Subscribe {
+            let requests: Vec<FilterRequest<'_>> =
+                requests.step_by(self.data_lanes as usize).collect();
+            let packet = Packet::Subscribe(Subscribe {
                 properties,
                 requests: FilterRequests::new(&requests),
                 ..subscribe
             });
             let lane = &mut self.all[1 + part];
             lane.is_used = true;
-            let encoded = part_of_it.encode(self.version, &mut lane.unsent);
+            let encoded = packet.encode(self.version, &mut lane.unsent);
             encoded.expect("a part exceeds the original by at most one property");
         }
         self.subscribing = Some(Subscribing {
@@ -65,8 +66,11 @@ impl Lanes {
             return Err(LaneError);
         };
         let part = lane.checked_sub(1).ok_or(LaneError)?;
-        let places = subscribing.codes.iter_mut().skip(part);
-        for (place, code) in places.step_by(self.own as usize).zip(suback.codes.iter()) {
+        let slots = subscribing.codes.iter_mut().skip(part);
+        for (place, code) in slots
+            .step_by(self.data_lanes as usize)
+            .zip(suback.codes.iter())
+        {
             *place = code;
         }
         subscribing.left = subscribing.left.saturating_sub(1);

@@ -1,4 +1,4 @@
-//! What takes which lane, and how it comes back.
+//! Tests of packet routing over QUIC streams.
 
 use loadgen_plan::TransportChoices;
 use wire_message::{Instant, Qos, TopicName};
@@ -18,7 +18,7 @@ fn lanes(streams: u16, own_streams: bool) -> Lanes {
         quic_own_streams: Some(own_streams),
         ..TransportChoices::default()
     };
-    let transport = choices.decide().expect("it makes sense");
+    let transport = choices.resolve().expect("valid options");
     let mut lanes = Lanes::new(&transport).expect("there are several");
     lanes.write(&bytes(&Packet::Connect(Connect::new(
         Version::V5,
@@ -59,16 +59,15 @@ fn ack(kind: AckKind, id: u16) -> Vec<u8> {
     bytes
 }
 
-/// Takes what a lane has to send.
+/// Drains the send buffer of a lane.
 fn take(lanes: &mut Lanes, lane: usize) -> Vec<u8> {
     let bytes = lanes.unsent(lane).to_vec();
     lanes.sent(lane, bytes.len());
     bytes
 }
 
-/// Brings something to the client, and returns what it reads.
-fn bring(lanes: &mut Lanes, lane: usize, bytes: &[u8]) -> Vec<u8> {
-    // Cut in the middle.
+/// Receives `bytes` in two fragments, and returns what the client reads.
+fn deliver(lanes: &mut Lanes, lane: usize, bytes: &[u8]) -> Vec<u8> {
     let (start, end) = bytes.split_at(bytes.len() / 2);
     assert_eq!(lanes.receive(lane, start), Ok(()));
     assert_eq!(lanes.receive(lane, end), Ok(()));
@@ -78,16 +77,16 @@ fn bring(lanes: &mut Lanes, lane: usize, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn one_stream_for_all_needs_no_lanes() {
+fn single_stream_mode_has_no_lanes() {
     let choices = TransportChoices {
         quic: Some(true),
         ..TransportChoices::default()
     };
-    assert!(Lanes::new(&choices.decide().expect("it makes sense")).is_none());
+    assert!(Lanes::new(&choices.resolve().expect("valid options")).is_none());
 }
 
 #[test]
-fn messages_take_their_lanes_in_turn_and_pings_the_first() {
+fn messages_use_data_lanes_and_pings_the_control_lane() {
     let mut lanes = lanes(3, false);
     let messages = (0..8).map(|sequence| message(sequence, Qos::AtMostOnce, 0));
     let messages = messages.collect::<Vec<_>>();
@@ -101,15 +100,15 @@ fn messages_take_their_lanes_in_turn_and_pings_the_first() {
 }
 
 #[test]
-fn a_release_goes_where_its_message_went() {
+fn pubrel_uses_the_lane_of_its_publish() {
     let mut lanes = lanes(3, false);
     lanes.write(&message(4, Qos::ExactlyOnce, 9));
     assert_eq!(take(&mut lanes, 2), message(4, Qos::ExactlyOnce, 9));
     let received = ack(AckKind::Pubrec, 9);
-    assert_eq!(bring(&mut lanes, 2, &received), received);
+    assert_eq!(deliver(&mut lanes, 2, &received), received);
     lanes.write(&ack(AckKind::Pubrel, 9));
     assert_eq!(take(&mut lanes, 2), ack(AckKind::Pubrel, 9));
-    // Again, on the next connection.
+    // A retransmission after a reconnect uses the control stream.
     lanes.write(&ack(AckKind::Pubrel, 9));
     assert_eq!(take(&mut lanes, 0), ack(AckKind::Pubrel, 9));
 }
@@ -120,7 +119,7 @@ fn the_same_id_on_two_lanes_means_two_messages() {
     let opened = lanes.grow();
     let mut ids = Vec::new();
     for lane in [1, opened] {
-        let seen = bring(&mut lanes, lane, &message(0, Qos::ExactlyOnce, 5));
+        let seen = deliver(&mut lanes, lane, &message(0, Qos::ExactlyOnce, 5));
         let seen = Publish::decode(&seen, Version::V5, Side::Client).expect("it is whole");
         ids.push(seen.packet_id.expect("it has one").value());
     }
@@ -128,18 +127,18 @@ fn the_same_id_on_two_lanes_means_two_messages() {
     for (lane, id) in [(opened, ids[1]), (1, ids[0])] {
         lanes.write(&ack(AckKind::Pubrec, id));
         assert_eq!(take(&mut lanes, lane), ack(AckKind::Pubrec, 5));
-        let released = bring(&mut lanes, lane, &ack(AckKind::Pubrel, 5));
+        let released = deliver(&mut lanes, lane, &ack(AckKind::Pubrel, 5));
         assert_eq!(released, ack(AckKind::Pubrel, id));
         lanes.write(&ack(AckKind::Pubcomp, id));
         assert_eq!(take(&mut lanes, lane), ack(AckKind::Pubcomp, 5));
     }
     // Both are free again.
     let again = message(1, Qos::ExactlyOnce, 5);
-    assert_eq!(bring(&mut lanes, opened, &again), again);
+    assert_eq!(deliver(&mut lanes, opened, &again), again);
 }
 
 #[test]
-fn filters_are_spread_and_answered_at_once() {
+fn subscribe_is_split_and_subacks_are_merged() {
     let mut lanes = lanes(2, true);
     let requests = ["a", "b", "c"].map(|filter| FilterRequest::new(filter, Qos::AtLeastOnce));
     let packet_id = PacketId::new(1).expect("it is above zero");
@@ -148,7 +147,7 @@ fn filters_are_spread_and_answered_at_once() {
         properties: SubscribeProperties::default(),
         requests: FilterRequests::new(&requests),
     })));
-    let answer = |codes: &[ReasonCode]| {
+    let response = |codes: &[ReasonCode]| {
         bytes(&Packet::Suback(Suback {
             packet_id,
             properties: ReasonProperties::default(),
@@ -167,31 +166,31 @@ fn filters_are_spread_and_answered_at_once() {
         assert_eq!(own_stream.collect::<Vec<_>>(), [("quic-stream", "own")]);
     }
     let [granted, less] = [ReasonCode::GrantedQos1, ReasonCode::Success];
-    assert!(bring(&mut lanes, 2, &answer(&[less])).is_empty());
-    let whole = bring(
+    assert!(deliver(&mut lanes, 2, &response(&[less])).is_empty());
+    let whole = deliver(
         &mut lanes,
         1,
-        &answer(&[granted, ReasonCode::NotAuthorized]),
+        &response(&[granted, ReasonCode::NotAuthorized]),
     );
-    assert_eq!(whole, answer(&[granted, less, ReasonCode::NotAuthorized]));
+    assert_eq!(whole, response(&[granted, less, ReasonCode::NotAuthorized]));
     assert_eq!(
-        lanes.receive(1, &answer(&[less])),
+        lanes.receive(1, &response(&[less])),
         Err(LaneError),
-        "nobody asked"
+        "unsolicited SUBACK"
     );
 }
 
 #[test]
-fn goodbye_waits_until_the_broker_has_read_everything() {
+fn disconnect_waits_for_all_data_lanes() {
     let mut lanes = lanes(3, false);
     lanes.write(&message(0, Qos::AtMostOnce, 0));
     lanes.write(&message(1, Qos::AtMostOnce, 0));
     assert!(!lanes.is_finished(1), "there may be more");
-    let goodbye = bytes(&Packet::Disconnect(Disconnect {
+    let disconnect = bytes(&Packet::Disconnect(Disconnect {
         reason: ReasonCode::Success,
         properties: DisconnectProperties::default(),
     }));
-    lanes.write(&goodbye);
+    lanes.write(&disconnect);
     assert!(!lanes.is_finished(1), "it is not sent");
     take(&mut lanes, 1);
     take(&mut lanes, 2);
@@ -199,14 +198,14 @@ fn goodbye_waits_until_the_broker_has_read_everything() {
     assert_eq!(finished, [false, true, true, false]);
     lanes.end(1);
     assert!(lanes.is_disconnecting() && lanes.unsent(0).is_empty());
-    assert_eq!(lanes.left(), goodbye.len());
+    assert_eq!(lanes.left(), disconnect.len());
     lanes.end(2);
-    assert_eq!(take(&mut lanes, 0), goodbye);
+    assert_eq!(take(&mut lanes, 0), disconnect);
     assert!(!lanes.is_disconnecting() && lanes.is_finished(0));
 }
 
 #[test]
-fn what_is_no_packet_breaks_the_connection() {
+fn a_malformed_packet_is_an_error() {
     let mut lanes = lanes(1, false);
     assert_eq!(lanes.receive(1, &[0, 0]), Err(LaneError));
 }

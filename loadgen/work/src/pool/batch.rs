@@ -111,18 +111,18 @@ impl ClientPool {
         delivery: &Delivery<'_>,
         stamp: &Stamp,
     ) -> bool {
-        let Some(known) = &mut batch.0 else {
+        let Some(state) = &mut batch.0 else {
             return false;
         };
-        let origin = &known.origin;
-        let continues = known.is_continued_by(delivery, stamp)
+        let origin = &state.origin;
+        let continues = state.is_continued_by(delivery, stamp)
             && self
                 .checker
                 .try_advance(origin.at, stamp.sequence, origin.epoch);
         if continues {
-            known.next = known.next.wrapping_add(1);
-            known.messages += 1;
-            known.bytes += u64::from(delivery.bytes);
+            state.next = state.next.wrapping_add(1);
+            state.messages += 1;
+            state.bytes += u64::from(delivery.bytes);
         }
         continues
     }
@@ -140,23 +140,23 @@ impl ClientPool {
         bytes: &[u8],
         out: &mut Out,
     ) -> usize {
-        let Some(known) = batch.0.as_mut().filter(|_| bytes.len() >= packet.len()) else {
+        let Some(state) = batch.0.as_mut().filter(|_| bytes.len() >= packet.len()) else {
             return 0;
         };
         let header = &packet[..packet.len() - payload.len()];
         let sizes = (header.len(), packet.len());
-        let series = self.filler.series(payload.len(), &known.stamp);
-        let id_at = (known.qos != Qos::AtMostOnce).then(|| packet_id_at(packet, known.topic));
+        let series = self.filler.series(payload.len(), &state.stamp);
+        let id_at = (state.qos != Qos::AtMostOnce).then(|| packet_id_at(packet, state.topic));
         let messages = match id_at {
-            None => known.count_successors(&series, bytes, sizes, |next| are_same(next, header)),
-            Some(at) => known.count_successors(&series, bytes, sizes, |next| {
+            None => state.count_successors(&series, bytes, sizes, |next| are_same(next, header)),
+            Some(at) => state.count_successors(&series, bytes, sizes, |next| {
                 are_same(&next[..at], &header[..at])
                     && next[at..at + 2] != [0, 0]
                     && next[at + 2..].iter().eq(&header[at + 2..])
             }),
         };
-        let Origin { at, epoch, .. } = known.origin;
-        if !self.checker.try_advance_by(at, known.next, messages, epoch) {
+        let Origin { at, epoch, .. } = state.origin;
+        if !self.checker.try_advance_by(at, state.next, messages, epoch) {
             return 0;
         }
         let taken = messages as usize * packet.len();
@@ -166,29 +166,29 @@ impl ClientPool {
                     .extend_from_slice(&[PUBACK, 2, next[at], next[at + 1]]);
             }
         }
-        known.next = known.next.wrapping_add(messages);
-        known.messages += messages;
-        known.bytes += taken as u64;
+        state.next = state.next.wrapping_add(messages);
+        state.messages += messages;
+        state.bytes += taken as u64;
         taken
     }
 
     /// Ends the batch and accounts for its messages.
     #[inline]
     pub(super) fn end_batch(&mut self, batch: &mut Batch<'_>, now: Instant) {
-        let Some(known) = batch.0.take() else {
+        let Some(state) = batch.0.take() else {
             return;
         };
-        if known.messages == 0 {
+        if state.messages == 0 {
             return;
         }
         let counts = &mut self.counters.tally.messages;
-        counts.delivered += u64::from(known.messages);
-        counts.delivered_bytes += known.bytes;
+        counts.delivered += u64::from(state.messages);
+        counts.delivered_bytes += state.bytes;
         let first = Stamp {
-            sequence: known.next - known.messages,
-            ..known.stamp
+            sequence: state.next - state.messages,
+            ..state.stamp
         };
-        self.arrived(&known.origin, &first, known.messages, now);
+        self.arrived(&state.origin, &first, state.messages, now);
     }
 
     /// Counts, measures and confirms `messages` unique deliveries that start at `first` and share

@@ -23,8 +23,8 @@ impl ClientPool {
         let plan = Arc::clone(&self.plan);
         let number = u16::try_from(stage).expect("plans have few stages");
         self.counters.begin(number, plan.stages[stage].until, now);
-        let mut watchers = self.audience.will_subscribers().iter();
-        self.awaits_wills = watchers.all(|group| plan.stays_until_settled(*group, stage));
+        let mut subscribers = self.audience.will_subscribers().iter();
+        self.awaits_wills = subscribers.all(|group| plan.stays_until_settled(*group, stage));
         let stage = plan
             .stages
             .get(stage)

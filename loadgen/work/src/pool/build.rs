@@ -91,8 +91,11 @@ fn payload_bytes_max(group: &Group) -> u32 {
 }
 
 fn add_group(pool: &mut ClientPool, at: u16, group: &Group) {
-    let place = |length: usize| u32::try_from(length).expect("a plan's clients are limited");
-    let (members, publishers) = (place(pool.members.len()), place(pool.publishers.len()));
+    let to_index = |length: usize| u32::try_from(length).expect("a plan's clients are limited");
+    let (members, publishers) = (
+        to_index(pool.members.len()),
+        to_index(pool.publishers.len()),
+    );
     let worker = pool.worker;
     let state = GroupState::new(&pool.plan, at, group, worker, members, publishers);
     let audience = Arc::clone(&pool.audience);
@@ -106,25 +109,25 @@ fn add_group(pool: &mut ClientPool, at: u16, group: &Group) {
         }
         let publisher = group.publish.as_ref().map(|publishing| {
             let stream = state.first_stream + index;
-            let place = TemplateContext {
+            let variables = TemplateContext {
                 index,
                 number,
                 run: pool.run,
                 seed: pool.plan.seed,
                 sequence: 0,
             };
-            let head = PublishHeader::new(publishing, &place, state.version);
+            let header = PublishHeader::new(publishing, &variables, state.version);
             let copies = audience.copies(stream);
-            let mut publisher = Publisher::new(members + local, stream, at, copies, head);
+            let mut publisher = Publisher::new(members + local, stream, at, copies, header);
             if let Some(response) = &publishing.response {
-                publisher.response_topic_hash = topic_hash(response.text(&place).as_bytes());
+                publisher.response_topic_hash = topic_hash(response.text(&variables).as_bytes());
                 // Duplicates cannot be detected if a request has several responders.
-                publisher.response_record = (copies == 1).then(|| pool.checker.answers());
+                publisher.response_record = (copies == 1).then(|| pool.checker.responses());
             }
             pool.publishers.push(publisher);
             publishers + local
         });
-        let mut member = Member::new(at, publisher, place(pool.trackers.len()));
+        let mut member = Member::new(at, publisher, to_index(pool.trackers.len()));
         member.flags.set(Flags::MEASURED, state.is_measured);
         pool.members.push(member);
     }

@@ -72,29 +72,30 @@ impl ClientPool {
     /// Starts the connects that are due.
     pub(super) fn run_connects(&mut self, now: Instant, out: &mut Out) {
         let mut pending_connects = core::mem::take(&mut self.pending_connects);
-        for row in &mut pending_connects {
-            while row.next < row.end {
-                let due = match &mut row.pacer {
+        for pending in &mut pending_connects {
+            while pending.next < pending.end {
+                let due = match &mut pending.pacer {
                     Some(pacer) => pacer.take_due(now).is_some(),
                     None => true,
                 };
                 if !due {
                     break;
                 }
-                let local = row.next;
-                row.next += 1;
+                let local = pending.next;
+                pending.next += 1;
                 if self.members[local as usize].phase == Phase::Offline {
-                    self.open(local, row.subscribe, now, out);
+                    self.open(local, pending.subscribe, now, out);
                 }
             }
         }
-        pending_connects.retain(|row| row.next < row.end);
+        pending_connects.retain(|pending| pending.next < pending.end);
         self.pending_connects = pending_connects;
     }
 
     /// Cancels the pending connects of `group`.
     pub(super) fn cancel_connects(&mut self, group: u16) {
-        self.pending_connects.retain(|row| row.group != group);
+        self.pending_connects
+            .retain(|pending| pending.group != group);
     }
 
     pub(super) fn open(&mut self, local: u32, subscribe: bool, now: Instant, out: &mut Out) {

@@ -88,7 +88,7 @@ impl ClientPool {
                 let is_first = if tracker.is_unordered {
                     self.count(local, at, delivery, &stamp)
                 } else {
-                    self.check(local, tracker.place(at, stamp.sequence), delivery, &stamp)
+                    self.check(local, tracker.locate(at, stamp.sequence), delivery, &stamp)
                 };
                 if is_first && let Some(origin) = self.origin(local, at, stamp.stream) {
                     self.check_qos(
@@ -122,14 +122,14 @@ impl ClientPool {
             return false;
         };
         let group = &self.plan.groups[usize::from(group)];
-        let place = TemplateContext {
+        let variables = TemplateContext {
             index,
             number: group.first + index,
             run: self.run,
             seed: self.plan.seed,
             sequence: stamp.sequence,
         };
-        let topic = group.publish.as_ref().map(|of| of.topic.text(&place));
+        let topic = group.publish.as_ref().map(|of| of.topic.text(&variables));
         topic.is_some_and(|topic| topic.as_bytes() == delivery.topic)
     }
 
@@ -147,13 +147,13 @@ impl ClientPool {
 
     /// Records a delivery with an unexpected QoS.
     #[cold]
-    fn downgraded(&mut self, local: u32, delivery: &Delivery<'_>, asked: Qos, stamp: &Stamp) {
+    fn downgraded(&mut self, local: u32, delivery: &Delivery<'_>, requested: Qos, stamp: &Stamp) {
         let (client, _) = self.number(local);
         let Stamp {
             stream, sequence, ..
         } = stamp;
-        let (got, asked) = (delivery.qos.bits(), asked.bits());
-        let what = format!("message {sequence} of stream {stream} with QoS {got}, not {asked}");
+        let (got, requested) = (delivery.qos.bits(), requested.bits());
+        let what = format!("message {sequence} of stream {stream} with QoS {got}, not {requested}");
         self.checker.downgraded(client, &what, 1);
     }
 
@@ -219,10 +219,10 @@ impl ClientPool {
             return None;
         }
         let once = [delivery.qos, settings.qos].contains(&Qos::AtLeastOnce);
-        let kept = group.keeps_session && delivery.qos != Qos::AtMostOnce;
+        let is_queued_offline = group.keeps_session && delivery.qos != Qos::AtMostOnce;
         // Queued messages arrive on the first QUIC stream, new ones on the stream that
         // resubscribed.
-        let ordered = !(kept && self.has_lanes());
+        let ordered = !(is_queued_offline && self.has_lanes());
         Some(Observation {
             client,
             stream: stamp.stream,
@@ -232,7 +232,7 @@ impl ClientPool {
             may_repeat: once && (delivery.dup || self.may_be_resent(publishers)),
             dup: delivery.dup,
             ordered,
-            may_skip: !kept || member.flags.has(Flags::LATE),
+            may_skip: !is_queued_offline || member.flags.has(Flags::LATE),
         })
     }
 
@@ -315,7 +315,7 @@ impl ClientPool {
                 let is_first = if let Some(at) = publisher.response_record {
                     self.check_response(local, at, delivery, stamp)
                 } else {
-                    publisher.answers += 1;
+                    publisher.responses += 1;
                     true
                 };
                 if is_first && let Some(origin) = self.origin(local, 0, stamp.stream) {
@@ -328,8 +328,8 @@ impl ClientPool {
             // Only tracked groups have an expected count, and a retained copy is of an earlier
             // will.
             let group = self.members[local as usize].group;
-            let is_owed = !delivery.retain && self.audience.will_subscribers().contains(&group);
-            self.counters.wills += u64::from(is_owed);
+            let is_expected = !delivery.retain && self.audience.will_subscribers().contains(&group);
+            self.counters.wills += u64::from(is_expected);
             return true;
         }
         let what = format!("message {} of stream {}", stamp.sequence, stamp.stream);
@@ -337,7 +337,7 @@ impl ClientPool {
         false
     }
 
-    /// Verifies the QoS of a first delivery. `asked` holds the subscription's QoS and whether it is
+    /// Verifies the QoS of a first delivery. `requested` holds the subscription's QoS and whether it is
     /// shared.
     #[inline]
     fn check_qos(
@@ -345,14 +345,14 @@ impl ClientPool {
         local: u32,
         delivery: &Delivery<'_>,
         origin: &Origin,
-        asked: (Qos, bool),
+        requested: (Qos, bool),
         stamp: &Stamp,
     ) {
-        let (highest, is_shared) = asked;
+        let (highest, is_shared) = requested;
         // [v5 3.8.4-8]; members of a shared group may have asked for more than the least of them.
-        let asked = origin.source.qos.min(highest);
-        if delivery.qos != asked && (delivery.qos < asked || !is_shared) {
-            self.downgraded(local, delivery, asked, stamp);
+        let requested = origin.source.qos.min(highest);
+        if delivery.qos != requested && (delivery.qos < requested || !is_shared) {
+            self.downgraded(local, delivery, requested, stamp);
         }
     }
 

@@ -36,21 +36,25 @@ pub(super) struct PublishHeader {
 
 impl PublishHeader {
     /// Encodes the header for one publisher.
-    pub(super) fn new(publishing: &Publishing, place: &TemplateContext, version: Version) -> Self {
-        Self::with_alias(publishing, place, version, None)
+    pub(super) fn new(
+        publishing: &Publishing,
+        variables: &TemplateContext,
+        version: Version,
+    ) -> Self {
+        Self::with_alias(publishing, variables, version, None)
     }
 
     fn with_alias(
         publishing: &Publishing,
-        place: &TemplateContext,
+        variables: &TemplateContext,
         version: Version,
         alias: Option<(u16, bool)>,
     ) -> Self {
-        let topic = publishing.topic.text(place);
+        let topic = publishing.topic.text(variables);
         let response = publishing
             .response
             .as_ref()
-            .map(|response| response.text(place));
+            .map(|response| response.text(variables));
         let pairs = publishing.user_properties.iter();
         let pairs = pairs
             .map(|(name, value)| (name.as_str(), value.as_str()))
@@ -98,9 +102,9 @@ impl PublishHeader {
         )
     }
 
-    /// The same header with the topic expanded for `place`.
-    pub(super) fn with_topic(&self, publishing: &Publishing, place: &TemplateContext) -> Self {
-        let topic = publishing.topic.text(place);
+    /// The same header with the topic expanded for `variables`.
+    pub(super) fn with_topic(&self, publishing: &Publishing, variables: &TemplateContext) -> Self {
+        let topic = publishing.topic.text(variables);
         let rest = &self.bytes[self.packet_id_at()..];
         Self::assemble(
             publishing,
@@ -116,7 +120,7 @@ impl PublishHeader {
         let variable = 2 + topic.len() + rest.len();
         let mut bytes = Vec::new();
         if let Size::Fixed(payload) = publishing.size {
-            let remaining = short(variable) + payload;
+            let remaining = length_u32(variable) + payload;
             bytes.reserve_exact(1 + varint_size(remaining) as usize + variable);
             put_fixed_header(
                 first_byte(publishing.qos, publishing.retain),
@@ -144,7 +148,7 @@ impl PublishHeader {
 
     /// Bytes of a PUBLISH with a payload of `payload` bytes.
     pub(super) fn packet_bytes(&self, payload: u32) -> u32 {
-        let remaining = short(self.bytes.len()) - u32::from(self.topic_at) + payload;
+        let remaining = length_u32(self.bytes.len()) - u32::from(self.topic_at) + payload;
         1 + varint_size(remaining) + remaining
     }
 
@@ -153,7 +157,7 @@ impl PublishHeader {
         let topic = &self.bytes[usize::from(self.topic_at)..usize::from(self.packet_id_at)];
         let properties: &[u8] = if version == Version::V5 { &[0] } else { &[] };
         let first = first_byte(Qos::AtMostOnce, true);
-        put_fixed_header(first, short(topic.len() + properties.len()), out);
+        put_fixed_header(first, length_u32(topic.len() + properties.len()), out);
         out.extend_from_slice(topic);
         out.extend_from_slice(properties);
     }
@@ -183,7 +187,7 @@ impl PublishHeader {
         let packet = out.len();
         if self.topic_at == 0 {
             let first = first_byte(settings.qos, settings.retain);
-            put_fixed_header(first, short(self.bytes.len()) + payload, out);
+            put_fixed_header(first, length_u32(self.bytes.len()) + payload, out);
         }
         let start = out.len();
         out.extend_from_slice(&self.bytes);
@@ -209,7 +213,7 @@ fn first_byte(qos: Qos, retain: bool) -> u8 {
 
 /// Narrows a header length to `u32`.
 #[inline]
-fn short(bytes: usize) -> u32 {
+fn length_u32(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("header sizes are validated")
 }
 
@@ -237,13 +241,17 @@ const fn low7(number: u32) -> u8 {
 
 impl Alias {
     /// Alias 1 for the topic of a publisher.
-    pub(super) fn new(publishing: &Publishing, place: &TemplateContext, version: Version) -> Self {
-        let head = |with_topic| {
-            PublishHeader::with_alias(publishing, place, version, Some((1, with_topic)))
+    pub(super) fn new(
+        publishing: &Publishing,
+        variables: &TemplateContext,
+        version: Version,
+    ) -> Self {
+        let header = |with_topic| {
+            PublishHeader::with_alias(publishing, variables, version, Some((1, with_topic)))
         };
         Self {
-            introduce: head(true),
-            after: head(false),
+            introduce: header(true),
+            after: header(false),
             is_known: false,
         }
     }

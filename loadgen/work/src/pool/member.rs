@@ -67,7 +67,7 @@ pub(super) struct Member {
     pub(super) flags: Flags,
 }
 
-/// An idle client is at most this large; hundreds of thousands fit in a load generator.
+/// Bounds the memory of an idle client.
 const _: () = assert!(size_of::<Member>() <= 240, "an idle client is small");
 
 /// Per-client bit flags.

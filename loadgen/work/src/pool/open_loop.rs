@@ -50,13 +50,13 @@ impl ClientPool {
         let state = &mut self.groups[group];
         let limit = state.settings.as_ref()?.limit;
         for _ in 0..state.share {
-            let place = state.turn;
-            state.turn = if place + 1 == state.share {
+            let offset = state.turn;
+            state.turn = if offset + 1 == state.share {
                 0
             } else {
-                place + 1
+                offset + 1
             };
-            let at = (state.publishers + place) as usize;
+            let at = (state.publishers + offset) as usize;
             let publisher = &self.publishers[at];
             let backlog_len = u32::try_from(publisher.backlog.len()).unwrap_or(u32::MAX);
             let ready = self.members[publisher.member as usize].phase == Phase::Ready;

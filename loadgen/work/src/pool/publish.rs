@@ -50,7 +50,7 @@ impl ClientPool {
                 self.rebuild_header(at, publisher.sequence);
                 room = 1;
             }
-            match self.send_run(at, room.min(count - sent), intended, now, out) {
+            match self.send_batch(at, room.min(count - sent), intended, now, out) {
                 0 => break,
                 more => sent += more,
             }
@@ -68,7 +68,7 @@ impl ClientPool {
     /// Writes up to `count` messages and returns how many, which is fewer if they are large. The
     /// publisher must have capacity for all of them, and a current header.
     #[inline]
-    fn send_run(
+    fn send_batch(
         &mut self,
         at: usize,
         count: u32,
@@ -151,11 +151,11 @@ impl ClientPool {
 
     /// Rebuilds the header for a topic that contains the sequence number.
     fn rebuild_header(&mut self, at: usize, sequence: u32) {
-        let mut place = self.place(self.publishers[at].member);
-        place.sequence = sequence;
+        let mut variables = self.variables(self.publishers[at].member);
+        variables.sequence = sequence;
         let publisher = &mut self.publishers[at];
         if let Some(publishing) = &self.plan.groups[usize::from(publisher.group)].publish {
-            publisher.head = publisher.head.with_topic(publishing, &place);
+            publisher.header = publisher.header.with_topic(publishing, &variables);
         }
     }
 
@@ -231,11 +231,11 @@ impl ClientPool {
     ) {
         let publisher = &self.publishers[at as usize];
         let group = usize::from(publisher.group);
-        let place = self.place(publisher.member);
+        let variables = self.variables(publisher.member);
         let version = self.groups[group].version;
         let publishing = self.plan.groups[group].publish.as_ref();
         let aliased = publishing.filter(|publishing| publishing.alias && allows_aliases);
-        let alias = aliased.map(|publishing| Box::new(Alias::new(publishing, &place, version)));
+        let alias = aliased.map(|publishing| Box::new(Alias::new(publishing, &variables, version)));
         let publisher = &mut self.publishers[at as usize];
         publisher.receive_maximum = receive_maximum;
         publisher.alias = alias;
@@ -307,7 +307,7 @@ impl ClientPool {
                 self.rebuild_header(at, sequence);
             }
             self.publishers[at]
-                .head
+                .header
                 .write_empty(version, &mut out.bytes);
             self.assign(local, now, out);
         }

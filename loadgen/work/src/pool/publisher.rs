@@ -12,7 +12,7 @@ use super::header::{Alias, PublishHeader};
 use crate::inflight::{Inflight, WaitsFor};
 use crate::limits::RECENT_NANOS;
 use crate::stamp::{Filler, Stamp};
-use crate::uncertain::Runs;
+use crate::uncertain::Ranges;
 use crate::window::Window;
 
 /// A client that publishes.
@@ -27,15 +27,15 @@ pub(super) struct Publisher {
     pub(super) group: u16,
     /// The broker's Receive Maximum.
     pub(super) receive_maximum: u16,
-    pub(super) head: PublishHeader,
+    pub(super) header: PublishHeader,
     pub(super) alias: Option<Box<Alias>>,
     pub(super) inflight: Option<Box<Inflight>>,
     /// Intended times of messages that are due but could not be sent.
     pub(super) backlog: VecDeque<Instant>,
     pub(super) window: Option<Box<Window>>,
     /// Messages that may not have reached the broker.
-    pub(super) uncertain: Runs,
-    pub(super) answers: u64,
+    pub(super) uncertain: Ranges,
+    pub(super) responses: u64,
     /// Index of the response record, if each request gets exactly one response.
     pub(super) response_record: Option<u32>,
     /// Hash of the response topic, if any.
@@ -80,7 +80,7 @@ impl Publisher {
         stream: u32,
         group: u16,
         copies: u32,
-        head: PublishHeader,
+        header: PublishHeader,
     ) -> Self {
         Self {
             member,
@@ -89,13 +89,13 @@ impl Publisher {
             copies,
             group,
             receive_maximum: u16::MAX,
-            head,
+            header,
             alias: None,
             inflight: None,
             backlog: VecDeque::new(),
             window: None,
-            uncertain: Runs::default(),
-            answers: 0,
+            uncertain: Ranges::default(),
+            responses: 0,
             response_record: None,
             response_topic_hash: 0,
             recent: Recent::default(),
@@ -113,14 +113,14 @@ impl Publisher {
         message: &Outgoing,
         out: &mut Vec<u8>,
     ) {
-        let Self { head, alias, .. } = self;
-        let head = match alias {
+        let Self { header, alias, .. } = self;
+        let header = match alias {
             Some(alias) if !message.dup => alias.next(),
-            _ => &*head,
+            _ => &*header,
         };
         let payload = settings.payload_bytes(self.stream, message.sequence, context.seed);
-        head.write(settings, message, payload, out);
-        if let Some(from_end) = head.correlation_from_end() {
+        header.write(settings, message, payload, out);
+        if let Some(from_end) = header.correlation_from_end() {
             let at = out.len() - from_end;
             out[at..at + 8].copy_from_slice(&correlation(self.stream, message.sequence));
         }
@@ -139,24 +139,24 @@ impl Publisher {
         bytes_max: usize,
         out: &mut Vec<u8>,
     ) -> u32 {
-        let head = self
+        let header = self
             .alias
             .as_deref()
-            .map_or(Some(&self.head), Alias::established);
-        let (&Size::Fixed(payload), Some(head), false) =
-            (&settings.size, head, settings.is_request)
+            .map_or(Some(&self.header), Alias::established);
+        let (&Size::Fixed(payload), Some(header), false) =
+            (&settings.size, header, settings.is_request)
         else {
             return 0;
         };
-        let size = head.bytes().len() + payload as usize;
+        let size = header.bytes().len() + payload as usize;
         let fitting = u32::try_from(bytes_max / size).unwrap_or(u32::MAX);
         let messages = count.min(fitting.saturating_add(1));
         let sequences = first.sequence..first.sequence + messages;
-        let (start, id_at) = (out.len(), head.packet_id_at());
+        let (start, id_at) = (out.len(), header.packet_id_at());
         let series = context
             .filler
             .series(payload as usize, &self.stamp(context, first));
-        series.append_packets(head.bytes(), sequences.clone(), out);
+        series.append_packets(header.bytes(), sequences.clone(), out);
         if settings.qos != Qos::AtMostOnce {
             for (sequence, packet) in sequences.zip(out[start..].chunks_exact_mut(size)) {
                 let id =

@@ -28,12 +28,12 @@ impl ClientPool {
                 let acknowledged = |settings: &&MessageSettings| settings.qos != Qos::AtMostOnce;
                 let frame = settings.filter(acknowledged).map_or(0, |settings| {
                     let bytes = settings.payload_bytes(publisher.stream, 0, self.plan.seed);
-                    publisher.head.packet_bytes(bytes)
+                    publisher.header.packet_bytes(bytes)
                 });
                 (SOURCE, self.audience.of_stream(publisher.stream), frame)
             }
         };
-        // A pair has a channel of its own, all others share one.
+        // Each pair has its own channel; other scenarios share channel 0.
         let entry = entries.first().map(|id| self.audience.entry(*id));
         let pair = entry.is_some_and(|entry| entry.clients.len() == 1 && entry.streams.len() == 1);
         let channel = if pair { index } else { 0 };

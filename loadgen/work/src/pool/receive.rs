@@ -40,7 +40,7 @@ impl ClientPool {
             self.read_slowly(local, bytes.len(), now, out);
         }
         let result = if pending.is_empty() {
-            let taken = self.take(local, bytes, now, out);
+            let taken = self.process(local, bytes, now, out);
             taken.map(|taken| bytes[taken..].to_vec())
         } else {
             self.handle_partial(local, pending, bytes, now, out)
@@ -76,8 +76,8 @@ impl ClientPool {
             pending.extend_from_slice(part);
             bytes = rest;
         }
-        self.take(local, &pending, now, out)?;
-        let taken = self.take(local, bytes, now, out)?;
+        self.process(local, &pending, now, out)?;
+        let taken = self.process(local, bytes, now, out)?;
         if taken == bytes.len() {
             return Ok(Vec::new());
         }
@@ -87,7 +87,7 @@ impl ClientPool {
     }
 
     /// Processes the complete packets in `bytes` and returns the number of bytes consumed.
-    fn take(
+    fn process(
         &mut self,
         local: u32,
         bytes: &[u8],
@@ -114,17 +114,17 @@ impl ClientPool {
             match self.members[local as usize].phase {
                 Phase::Subscribing | Phase::Ready => {
                     if let Some((plain, size)) = PlainPublish::parse(rest, version) {
-                        let (packet, behind) = rest.split_at(size as usize);
-                        rest = behind;
+                        let (packet, tail) = rest.split_at(size as usize);
+                        rest = tail;
                         let is_first = plain.packet_id.is_none_or(|(_, id)| {
-                            self.is_first(local, plain.qos, id, false, version, out)
+                            self.acknowledge_delivery(local, plain.qos, id, false, version, out)
                         });
                         if is_first {
                             self.deliver(local, &Delivery::plain(&plain, size), batch, now);
                         }
                         if plain.qos != Qos::ExactlyOnce {
                             let last = (packet, plain.payload);
-                            rest = &rest[self.extend_batch_from_bytes(batch, last, behind, out)..];
+                            rest = &rest[self.extend_batch_from_bytes(batch, last, tail, out)..];
                         }
                         continue;
                     }
@@ -154,8 +154,8 @@ impl ClientPool {
             let Frame::Whole { size } = frame(rest, PACKET_BYTES_MAX)? else {
                 break;
             };
-            let (packet, behind) = rest.split_at(size as usize);
-            rest = &behind[self.handle_packet(local, (packet, behind), batch, now, out)?..];
+            let (packet, tail) = rest.split_at(size as usize);
+            rest = &tail[self.handle_packet(local, (packet, tail), batch, now, out)?..];
         }
         Ok(bytes.len() - rest.len())
     }
@@ -202,7 +202,7 @@ impl ClientPool {
     }
 
     /// Acknowledges a QoS 1 or 2 message. Returns `false` for a QoS 2 retransmission.
-    fn is_first(
+    fn acknowledge_delivery(
         &mut self,
         local: u32,
         qos: Qos,
@@ -253,9 +253,9 @@ impl ClientPool {
             .filter(|_| publish.properties.topic_alias.is_none());
         let topic = topic.ok_or(ProtocolViolation)?;
         let version = self.group_of(local).version;
-        let is_first = publish
-            .packet_id
-            .is_none_or(|id| self.is_first(local, publish.qos, id, publish.dup, version, out));
+        let is_first = publish.packet_id.is_none_or(|id| {
+            self.acknowledge_delivery(local, publish.qos, id, publish.dup, version, out)
+        });
         if is_first {
             let delivery = Delivery {
                 topic: topic.as_str().as_bytes(),
@@ -266,8 +266,8 @@ impl ClientPool {
                 retain: publish.retain,
                 correlation: publish.properties.correlation_data,
             };
-            let is_whole = self.deliver(local, &delivery, batch, now);
-            if is_whole {
+            let is_valid = self.deliver(local, &delivery, batch, now);
+            if is_valid {
                 self.respond(local, publish, out);
             }
         }

@@ -73,7 +73,7 @@ impl ClientPool {
         let Some(topic) = request.properties.response_topic else {
             return;
         };
-        let answer = Publish {
+        let response = Publish {
             qos,
             packet_id: PacketId::new(1),
             properties: PublishProperties {
@@ -82,7 +82,7 @@ impl ClientPool {
             },
             ..Publish::new(topic, request.payload)
         };
-        let packet = Packet::Publish(answer);
+        let packet = Packet::Publish(response);
         // Encoding cannot fail: the same fields fitted in the request.
         if qos == Qos::AtMostOnce {
             let _ = packet.encode(Version::V5, &mut out.bytes);

@@ -1,4 +1,4 @@
-//! Stamps read as they were written, or not at all.
+//! Tests of payload encoding and corruption detection.
 
 use proptest::prelude::*;
 
@@ -24,7 +24,7 @@ fn stamps() -> impl Strategy<Value = Stamp> {
 
 proptest! {
     #[test]
-    fn a_stamp_reads_as_it_was_written_and_each_flipped_bit_is_noticed(
+    fn stamps_round_trip_and_detect_bit_flips(
         stamp in stamps(),
         size in prop_oneof![16..32_u32, 32..300_u32, Just(256)],
         seed in any::<u64>(),
@@ -45,7 +45,7 @@ proptest! {
             prop_assert_eq!(filler.read(&payload, stamp.run), None, "bit {}", bit);
             payload[bit / 8] ^= 1 << (bit % 8);
         }
-        // Cut or grown; sixteen bits of a check let one in 65,536 of these pass.
+        // Truncation and extension. The short form misses one case in 65,536, so it is skipped.
         if size > 32 {
             prop_assert_eq!(filler.read(&payload[..payload.len() - 1], stamp.run), None);
             payload.push(0);
@@ -56,7 +56,7 @@ proptest! {
 
 proptest! {
     #[test]
-    fn a_series_has_the_payloads_that_are_written_one_by_one_and_no_others(
+    fn a_series_matches_only_its_own_payloads(
         stamp in stamps(),
         size in prop_oneof![16..34_u32, Just(256)],
         seed in any::<u64>(),
@@ -78,7 +78,7 @@ proptest! {
 }
 
 #[test]
-fn another_run_shows() {
+fn a_stamp_of_another_run_is_detected() {
     let stamp = Stamp {
         stream: 1,
         sequence: 2,

@@ -1,4 +1,4 @@
-//! A naive MQTT broker without sockets and clock.
+//! A minimal MQTT broker without I/O, with fault injection.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,28 +9,27 @@ use wire_mqtt::{
     ReasonCode, ReasonProperties, Side, Suback, UserProperties, Version, frame,
 };
 
-/// What happens to a delivery.
+/// A fault injected into a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     None,
     Drop,
     Duplicate,
-    /// Comes again, marked as such.
+    /// A duplicate with the DUP flag.
     DuplicateMarked,
     /// Flips this bit of the payload.
     Corrupt(u32),
-    /// Comes after the next one to the same client.
+    /// Swapped with the next delivery to the same client.
     Swap,
-    /// Comes under another topic.
+    /// Delivered on the wrong topic.
     Misroute,
-    /// Comes with QoS 0.
+    /// Delivered with QoS 0.
     Downgrade,
 }
 
-/// Decides what happens to a delivery.
-pub(crate) type Judge = dyn FnMut(ClientNumber, &Message) -> Fault;
+/// Selects the fault for a delivery.
+pub(crate) type FaultSelector = dyn FnMut(ClientNumber, &Message) -> Fault;
 
-/// A message on its way through the broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
     pub(crate) topic: String,
@@ -63,7 +62,7 @@ struct Connection {
     session: Option<String>,
     version: Version,
     will: Option<Message>,
-    /// A delivery that comes after the next one.
+    /// A delivery delayed by [`Fault::Swap`].
     held: Option<Vec<u8>>,
     aliases: BTreeMap<u16, String>,
 }
@@ -72,11 +71,11 @@ pub(crate) struct Broker {
     connections: BTreeMap<ClientNumber, Connection>,
     sessions: BTreeMap<String, Session>,
     retained: BTreeMap<String, Message>,
-    /// Whose turn it is in each shared group.
+    /// Round-robin cursor of each shared group.
     turns: BTreeMap<String, usize>,
     /// Bytes to clients, in order.
     pub(crate) out: Vec<(ClientNumber, Vec<u8>)>,
-    pub(crate) fault: Box<Judge>,
+    pub(crate) fault: Box<FaultSelector>,
     pub(crate) receive_maximum: Option<u16>,
     /// The highest QoS that it grants.
     pub(crate) maximum_qos: Qos,
@@ -145,7 +144,7 @@ impl Broker {
         self.connections.insert(client, connection);
     }
 
-    /// The transport is gone; without DISCONNECT the will is published.
+    /// Closes a connection, publishing its will unless it sent DISCONNECT.
     pub(crate) fn close(&mut self, client: ClientNumber) {
         let Some(connection) = self.connections.remove(&client) else {
             return;
@@ -175,8 +174,8 @@ impl Broker {
         pending.extend_from_slice(bytes);
         let mut rest = pending.as_slice();
         while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
-            let (packet, behind) = rest.split_at(size as usize);
-            rest = behind;
+            let (packet, tail) = rest.split_at(size as usize);
+            rest = tail;
             let Some(connection) = self.connections.get(&client) else {
                 return;
             };
@@ -341,7 +340,7 @@ impl Broker {
         if let Ok(FilterTarget::Plain(plain)) = FilterTarget::parse(filter) {
             let matching =
                 |message: &&Message| plain.matches(TopicRef::new(&message.topic).expect("a topic"));
-            // In another order than they were stored.
+            // Retained messages have no defined order, so reverse them.
             let stored = self
                 .retained
                 .values()

@@ -103,6 +103,6 @@ fn faults_within_a_burst_are_counted_exactly() {
 #[test]
 fn the_last_burst_stops_at_the_message_limit() {
     let plan = scenario::retained(&bursts(Qos::AtLeastOnce), 47, 1);
-    let checks = World::new(plan.expect("the plan is fine"), 1).run();
+    let checks = World::new(plan.expect("valid plan"), 1).run();
     assert_eq!((checks.expected, checks.delivered), (47, 47));
 }

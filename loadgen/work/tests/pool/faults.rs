@@ -1,4 +1,4 @@
-//! A broker that loses, repeats, swaps and corrupts is caught.
+//! Detection of loss, duplicates, reordering and corruption.
 
 use core::time::Duration;
 
@@ -11,7 +11,7 @@ use wire_message::Qos;
 use crate::broker::{Fault, Message};
 use crate::world::{World, options};
 
-/// Runs pairs with QoS `qos`, where every `each`-th delivery suffers `fault`; the number of faults.
+/// Injects `fault` into every `each`-th delivery. Returns the checks and the number of faults.
 fn run(qos: Qos, fault: Fault, each: u64) -> (Checks, u64) {
     let options = Options {
         qos,
@@ -21,11 +21,11 @@ fn run(qos: Qos, fault: Fault, each: u64) -> (Checks, u64) {
     let mut world = World::pairs(&options, 3, 1);
     let counted = std::rc::Rc::new(core::cell::Cell::new(0_u64));
     let count = std::rc::Rc::clone(&counted);
-    // The last ones stay whole, so that each swap finds a next message.
+    // Spare the last messages, so that every swap has a successor.
     world.broker.fault = Box::new(move |_, _| {
         count.set(count.get() + 1);
-        let strikes = count.get().is_multiple_of(each) && count.get() < 1100;
-        if strikes { fault } else { Fault::None }
+        let is_selected = count.get().is_multiple_of(each) && count.get() < 1100;
+        if is_selected { fault } else { Fault::None }
     });
     let checks = world.run();
     let faults = counted.get().min(1099) / each;
@@ -56,10 +56,10 @@ fn loss_is_counted_exactly() {
 }
 
 #[test]
-fn duplicates_are_counted_as_the_quality_allows() {
+fn duplicates_are_classified_by_qos() {
     for (qos, fault, allowed) in [
         (Qos::AtMostOnce, Fault::Duplicate, false),
-        // Without the mark and without a reconnection there is no reason for a second copy.
+        // A duplicate needs the DUP flag or a reconnect.
         (Qos::AtLeastOnce, Fault::Duplicate, false),
         (Qos::AtLeastOnce, Fault::DuplicateMarked, true),
         // The same packet id on the same connection.
@@ -84,7 +84,7 @@ fn duplicates_and_loss_are_counted_exactly_in_every_scenario() {
         scenario::retained(&options, 200, 10),
         scenario::request_response(&options, 5, 2),
     ] {
-        let plan = plan.expect("the plan is fine");
+        let plan = plan.expect("valid plan");
         let what = plan.scenario.clone();
         let is_request = move |client: ClientNumber| what == "request-response" && client.0 < 2;
         let what = plan.scenario.clone();
@@ -109,14 +109,14 @@ fn duplicates_and_loss_are_counted_exactly_in_every_scenario() {
 
 #[test]
 fn a_request_that_comes_twice_is_answered_once() {
-    let plan = scenario::request_response(&options(), 5, 2).expect("the plan is fine");
+    let plan = scenario::request_response(&options(), 5, 2).expect("valid plan");
     let checks = faulty(plan, Fault::Duplicate, |client, _| client.0 < 2);
     assert_eq!((checks.duplicates, checks.lost), (7, 0));
 }
 
 #[test]
 fn answers_out_of_order_are_noticed() {
-    let plan = scenario::request_response(&options(), 2, 1).expect("the plan is fine");
+    let plan = scenario::request_response(&options(), 2, 1).expect("valid plan");
     let checks = faulty(plan, Fault::Swap, |client, _| client.0 >= 1);
     assert_eq!(
         (checks.reordered, checks.lost, checks.duplicates),
@@ -163,8 +163,8 @@ fn faults_amid_the_messages_of_a_window_are_counted_exactly() {
         let mut count = 0_u64;
         world.broker.fault = Box::new(move |_, _| {
             count += 1;
-            let strikes = count.is_multiple_of(203) && count <= FAULTS * 203;
-            if strikes { fault } else { Fault::None }
+            let is_selected = count.is_multiple_of(203) && count <= FAULTS * 203;
+            if is_selected { fault } else { Fault::None }
         });
         let checks = world.run();
         let found = [
@@ -185,10 +185,10 @@ fn a_message_under_another_topic_is_a_stray_and_missing() {
         (scenario::p2p(&options, 3), 7),
         (scenario::shared(&options, 3, 4, 2), 7),
         (scenario::request_response(&options, 3, 1), 7),
-        // One message in 64 is looked at.
+        // Numbered topics are verified for one message in 64.
         (scenario::retained(&options, 1280, 7), 70),
     ] {
-        let plan = plan.expect("the plan is fine");
+        let plan = plan.expect("valid plan");
         let what = plan.scenario.clone();
         let checks = faulty(plan, Fault::Misroute, move |_, message| {
             strays == 7 || message.payload[8].is_multiple_of(64)
@@ -203,7 +203,7 @@ fn a_message_under_another_topic_is_a_stray_and_missing() {
 }
 
 #[test]
-fn a_broker_that_delivers_with_less_than_was_asked_for_is_caught() {
+fn a_qos_downgrade_is_detected() {
     for qos in [Qos::AtLeastOnce, Qos::ExactlyOnce] {
         let options = Options { qos, ..options() };
         for plan in [
@@ -211,13 +211,13 @@ fn a_broker_that_delivers_with_less_than_was_asked_for_is_caught() {
             scenario::shared(&options, 3, 4, 2),
             scenario::retained(&options, 100, 10),
         ] {
-            let plan = plan.expect("the plan is fine");
+            let plan = plan.expect("valid plan");
             let mut world = World::new(plan.clone(), 2);
             world.broker.maximum_qos = Qos::AtMostOnce;
             let checks = world.run();
             let subscribers = u64::from(plan.groups[0].clients.max(plan.groups[1].clients));
             assert!(checks.downgraded > subscribers, "{}", checks.downgraded);
-            assert!(checks.violations[0].contains("of another QoS"));
+            assert!(checks.violations[0].contains("downgraded"));
             let checks = faulty(plan, Fault::Downgrade, |_, _| true);
             assert_eq!(checks.downgraded, 7);
         }
@@ -229,7 +229,7 @@ fn shared_groups_hide_no_fault() {
     for (fault, lost, duplicates) in [(Fault::Drop, 1, 0), (Fault::Duplicate, 0, 1)] {
         let drain = Duration::from_millis(500);
         let options = Options { drain, ..options() };
-        let plan = scenario::shared(&options, 2, 4, 2).expect("the plan is fine");
+        let plan = scenario::shared(&options, 2, 4, 2).expect("valid plan");
         let mut world = World::new(plan, 2);
         world.broker.inject(fault, |count| count == 100);
         let checks = world.run();
@@ -239,7 +239,7 @@ fn shared_groups_hide_no_fault() {
 
 #[test]
 fn one_lost_and_another_twice_do_not_cancel_out_in_a_shared_group() {
-    let plan = scenario::shared(&options(), 1, 3, 1).expect("the plan is fine");
+    let plan = scenario::shared(&options(), 1, 3, 1).expect("valid plan");
     let mut world = World::new(plan, 1);
     let mut count = 0;
     world.broker.fault = Box::new(move |_, _| {
@@ -260,7 +260,7 @@ fn one_lost_and_another_twice_do_not_cancel_out_in_a_shared_group() {
 }
 
 #[test]
-fn what_is_allowed_is_no_violation() {
+fn allowed_faults_are_counted_but_not_violations() {
     let allow = Allow {
         loss: true,
         ..Allow::default()
@@ -297,7 +297,7 @@ fn messages_for_others_and_from_other_runs_are_strays() {
         world.input(0, Input::Bytes(ClientNumber(0), &packet));
     }
     assert_eq!(world.checks().stray, 3);
-    // What an earlier run left at the broker is no stray.
+    // A retained message of an earlier run is not a stray.
     let stamp = loadgen_work::stamp::Stamp {
         stream: 0,
         sequence: 0,
@@ -324,7 +324,7 @@ fn a_connection_that_the_broker_ends_is_lost_and_so_are_its_messages() {
     let checks = world.checks();
     assert!((495..=501).contains(&checks.lost), "{}", checks.lost);
     assert_eq!(checks.disconnected, 1);
-    let first = "1 connection was lost that the plan did not end";
+    let first = "1 connection was closed unexpectedly";
     assert_eq!(checks.violations[0], first);
 }
 
@@ -337,16 +337,16 @@ fn a_broker_that_dies_is_a_violation_even_if_no_message_is_certain() {
         };
         let options = Options { allow, ..options() };
         let plan = scenario::idle(&options, 6, Duration::from_secs(1), true);
-        let mut world = World::new(plan.expect("the plan is fine"), 2);
+        let mut world = World::new(plan.expect("valid plan"), 2);
         world.run_stage(0);
         (0..6).for_each(|client| world.drop_transport(ClientNumber(client)));
         world.run_stage(1);
         world.run_stage(2);
         let checks = world.checks();
         assert_eq!(checks.disconnected, 6);
-        let told = checks.violations.first();
-        let told = told.is_some_and(|text| text.starts_with("6 connections were lost"));
-        assert_eq!(told, !disconnects, "{:?}", checks.violations);
+        let violation = checks.violations.first();
+        let violation = violation.is_some_and(|text| text.starts_with("6 connections were closed"));
+        assert_eq!(violation, !disconnects, "{:?}", checks.violations);
         assert_eq!(checks.violations.is_empty(), disconnects);
     }
 }
@@ -367,12 +367,12 @@ fn garbage_ends_the_connection() {
     }
 }
 
-/// Runs the plan with a broker that loses seven deliveries, and returns what the account says.
+/// Runs the plan with seven lost deliveries.
 fn lossy(plan: Plan, is_counted: fn(ClientNumber, &Message) -> bool) -> Checks {
     faulty(plan, Fault::Drop, is_counted)
 }
 
-/// Runs the plan with a broker that treats seven deliveries like this.
+/// Runs the plan with `fault` injected into seven deliveries.
 fn faulty(
     mut plan: Plan,
     fault: Fault,
@@ -415,9 +415,10 @@ fn loss_shows_in_every_scenario() {
             scenario::request_response(&options, 5, 2),
         ];
         for plan in plans {
-            let plan = plan.expect("the plan is fine");
+            let plan = plan.expect("valid plan");
             let what = format!("{} {qos:?}", plan.scenario);
-            // Answers, because nobody answers a request that is lost; and not slow clients.
+            // Spare requests, whose loss would count twice, and slow readers, whose loss is
+            // allowed.
             let checks = match plan.scenario.as_str() {
                 "request-response" => lossy(plan, |client, _| client.0 >= 2),
                 "slow" => lossy(plan, |client, _| client.0 < 2),
@@ -463,7 +464,7 @@ fn loss_shows_in_files_without_a_stop() {
         do = [{ verb = "disconnect", groups = ["publishers", "fetchers"] }]
         until = "sent"
     "#;
-    let plan = loadgen_plan::file::parse(text, &options(), 1.0).expect("the file is fine");
+    let plan = loadgen_plan::file::parse(text, &options(), 1.0).expect("valid file");
     let checks = lossy(plan, |_, _| true);
     assert_eq!((checks.expected, checks.lost), (160, 7));
 }

@@ -1,4 +1,4 @@
-//! Clients whose packets take several streams of QUIC, which overtake each other.
+//! Clients with several QUIC streams of different delay.
 
 use loadgen_plan::{Load, Options, TransportChoices, scenario};
 use loadgen_work::Lanes;
@@ -7,12 +7,12 @@ use wire_mqtt::{Frame, PacketType, frame};
 
 use crate::world::{World, options};
 
-/// Packets of a client on their lanes, and how many times longer than usual they are on their way.
-pub(crate) fn apart(lanes: &mut Lanes, packets: &[u8]) -> Vec<(u32, Vec<u8>)> {
+/// Splits packets over lanes. Returns each lane's delay factor and bytes.
+pub(crate) fn split_lanes(lanes: &mut Lanes, packets: &[u8]) -> Vec<(u32, Vec<u8>)> {
     lanes.write(packets);
     let last = u32::try_from(lanes.count()).expect("there are few");
     let mut sent = Vec::new();
-    // The lower ones take longer.
+    // Lower lanes are slower.
     for (lane, delay) in (1..lanes.count()).zip((1..last).rev()) {
         sent.push((delay, take(lanes, lane)));
     }
@@ -33,14 +33,14 @@ fn take(lanes: &mut Lanes, lane: usize) -> Vec<u8> {
     bytes
 }
 
-/// Whole packets for a client; those that answer its only filter come where that went.
-pub(crate) fn together(lanes: &mut Lanes, packets: &[u8]) -> Vec<u8> {
+/// Passes the broker's packets through the lanes. SUBACK uses the lane that subscribed.
+pub(crate) fn merge_lanes(lanes: &mut Lanes, packets: &[u8]) -> Vec<u8> {
     let mut rest = packets;
     while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
-        let (packet, behind) = rest.split_at(size as usize);
+        let (packet, tail) = rest.split_at(size as usize);
         let is_suback = PacketType::of(packet[0]) == Some(PacketType::Suback);
         assert_eq!(lanes.receive(usize::from(is_suback), packet), Ok(()));
-        rest = behind;
+        rest = tail;
     }
     assert!(rest.is_empty(), "the broker writes whole packets");
     let mut bytes = vec![0; lanes.arrived()];
@@ -55,7 +55,7 @@ fn streams_that_overtake_each_other_are_no_violation() {
         quic_streams: Some(4),
         ..TransportChoices::default()
     };
-    let transport = choices.decide().expect("it makes sense");
+    let transport = choices.resolve().expect("valid options");
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
         for load in [options().load, Load::Window(20)] {
             let mut options = Options {
@@ -64,10 +64,10 @@ fn streams_that_overtake_each_other_are_no_violation() {
                 ..options()
             };
             options.target.transport = transport.clone();
-            let plan = scenario::p2p(&options, 3).expect("the plan is fine");
+            let plan = scenario::p2p(&options, 3).expect("valid plan");
             for workers in [1, 3] {
                 let mut world = World::new(plan.clone(), workers);
-                // Longer than from one message to the next.
+                // The delay must exceed the message interval to cause reordering.
                 world.latency = core::time::Duration::from_millis(2);
                 let checks = world.run();
                 assert_eq!(checks.violations, Vec::<String>::new(), "{qos:?} {load:?}");

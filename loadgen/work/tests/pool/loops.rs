@@ -1,4 +1,4 @@
-//! Open and closed loops, and what a broker that stands still does to their figures.
+//! Open and closed loops, and their latencies when the broker stalls.
 
 use core::time::Duration;
 
@@ -9,7 +9,7 @@ use wire_message::Qos;
 use crate::broker::Fault;
 use crate::world::{World, options};
 
-/// Runs pairs for 10 s with a broker that stands still for a second in the middle.
+/// Runs pairs for 10 s, with a broker stall of one second.
 fn frozen(load: Load, qos: Qos) -> World {
     let options = Options {
         load,
@@ -28,7 +28,7 @@ fn frozen(load: Load, qos: Qos) -> World {
 }
 
 #[test]
-fn an_open_loop_shows_that_the_broker_stood_still() {
+fn an_open_loop_shows_a_broker_stall() {
     for (qos, schedule) in [
         (Qos::AtMostOnce, Schedule::Constant),
         (Qos::AtLeastOnce, Schedule::Poisson),
@@ -59,7 +59,7 @@ fn a_message_counts_in_the_stage_that_it_was_due_in() {
         let mut world = World::pairs(&Options { qos, ..options() }, 5, 2);
         world.run_stage(0);
         world.run_stage(1);
-        // The broker stands still over the beginning of the measured stage.
+        // The stall spans the start of the measured stage.
         let begin = world.now + Duration::from_millis(200);
         world.freeze = Some((
             begin - Duration::from_millis(100),
@@ -96,7 +96,7 @@ fn a_stall_over_the_end_of_the_measured_stage_shows_in_it() {
     // A tenth of the messages waited for 900 ms and more.
     assert!(measured.value_at_quantile(0.95) > 900_000_000);
     assert!(measured.max() > 999_000_000, "{}", measured.max());
-    // The one that was due at the border itself.
+    // One message is due exactly at the boundary.
     assert!(world.by_stage["drain"].intended.len() <= 1);
     assert_eq!(world.checks().violations, Vec::<String>::new());
 }
@@ -114,7 +114,7 @@ fn a_late_stage_command_does_not_extend_the_previous_stage() {
 }
 
 #[test]
-fn a_closed_loop_does_not_show_it() {
+fn a_closed_loop_hides_a_broker_stall() {
     // Only the messages that were in the windows wait.
     let world = frozen(Load::Window(1), Qos::AtMostOnce);
     let sent = &world.tally.sent;
@@ -136,7 +136,7 @@ fn messages_wait_for_the_receive_maximum_and_their_lateness_shows() {
     world.freeze = Some((from, from + Duration::from_millis(300)));
     let checks = world.run();
     assert_eq!(checks.violations, Vec::<String>::new());
-    // Sent late, so only the intended times tell.
+    // The delay shows only in the latency from the intended time.
     assert!(world.tally.sent.value_at_quantile(0.95) < 1_000_000);
     assert!(world.tally.intended.value_at_quantile(0.95) > 200_000_000);
     let messages = &world.tally.messages;
@@ -158,13 +158,12 @@ fn a_window_is_never_exceeded() {
             duration: Duration::from_millis(50),
             ..options()
         };
-        let plan = scenario::fan_out(&options, 1, 10).expect("the plan is fine");
+        let plan = scenario::fan_out(&options, 1, 10).expect("valid plan");
         let mut world = World::new(plan, 2);
         world.latency = Duration::from_micros(500);
         let highest = std::rc::Rc::new(core::cell::Cell::new((0_u32, 0_u32)));
         let seen = std::rc::Rc::clone(&highest);
-        // Copies leave the broker in the order of messages, so at most the window is between the
-        // first copy of a message and the last copy of an older one.
+        // The distance between the newest message and any delivery is bounded by the window.
         world.broker.fault = Box::new(move |_, message| {
             let sequence = u32::from_le_bytes(message.payload[8..12].try_into().expect("four"));
             let (newest, spread) = seen.get();
@@ -212,7 +211,7 @@ fn a_closed_loop_does_not_wait_for_receivers_that_are_away() {
         scenario::retained(&options(Qos::AtMostOnce), 500, 4),
         scenario::retained(&options(Qos::AtLeastOnce), 500, 4),
     ] {
-        let mut world = World::new(plan.expect("the plan is fine"), 1);
+        let mut world = World::new(plan.expect("valid plan"), 1);
         let checks = world.run();
         assert_eq!(checks.violations, Vec::<String>::new());
         assert_eq!((checks.delivered, world.stalls), (2000, 0));
@@ -222,7 +221,7 @@ fn a_closed_loop_does_not_wait_for_receivers_that_are_away() {
 #[test]
 fn a_closed_loop_without_subscribers_is_paced_by_the_transport() {
     let load = Load::Window(4);
-    let mut plan = scenario::p2p(&Options { load, ..options() }, 1).expect("the plan is fine");
+    let mut plan = scenario::p2p(&Options { load, ..options() }, 1).expect("valid plan");
     plan.groups[0].subscribe.clear();
     let mut world = World::new(plan, 1);
     world.run_stage(0);
@@ -278,7 +277,7 @@ fn a_publisher_whose_connection_is_full_waits_and_sends_late() {
 }
 
 #[test]
-fn a_rate_that_nobody_keeps_ends_with_the_stage_and_shows() {
+fn an_unsustainable_rate_is_bounded_and_reported() {
     for (schedule, size) in [(Schedule::Constant, 16), (Schedule::Poisson, 1 << 20)] {
         let options = Options {
             load: Load::Rate {

@@ -1,4 +1,4 @@
-//! Whole pools against a small broker in memory, in virtual time.
+//! Client pools against an in-memory broker, in virtual time.
 
 mod broker;
 mod bursts;

@@ -1,4 +1,4 @@
-//! Against a relay that moves bytes and knows nothing of MQTT.
+//! Raw mode, against a relay that only forwards bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use wire_message::{Instant, Qos};
 
 use crate::world::options;
 
-/// What a connection said at its beginning.
+/// The handshake of a raw connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Greeting {
     source: bool,
@@ -30,7 +30,7 @@ struct Relay {
 impl Relay {
     fn new(plan: Plan) -> Self {
         let run = RunId(3);
-        let audience = Arc::new(Audience::new(&plan, run).expect("the plan is fine"));
+        let audience = Arc::new(Audience::new(&plan, run).expect("valid plan"));
         Self {
             pool: ClientPool::new(Arc::new(plan), audience, Worker::ONLY, run),
             now: Instant::from_secs(5),
@@ -51,8 +51,8 @@ impl Relay {
             match *action {
                 Action::Connect { client, .. } => self.input(Input::Connected(client)),
                 Action::Send { client, bytes } => {
-                    let (now, behind) = rest.split_at(bytes);
-                    rest = behind;
+                    let (now, tail) = rest.split_at(bytes);
+                    rest = tail;
                     self.relay(client, now);
                 }
                 Action::Close { client, .. } => self.input(Input::Closed(client)),
@@ -92,15 +92,15 @@ impl Relay {
             *unacknowledged += bytes.len();
             let acknowledgements = *unacknowledged / every;
             *unacknowledged %= every;
-            let answer = [0x40, 2, 0, 1].repeat(acknowledgements);
-            self.input(Input::Bytes(client, &answer));
+            let response = [0x40, 2, 0, 1].repeat(acknowledgements);
+            self.input(Input::Bytes(client, &response));
         }
     }
 }
 
 /// Runs a plan for half a second; the messages sent, and those received.
 fn run(plan: &Plan) -> (Relay, u64, u64) {
-    let audience = Audience::new(plan, RunId(3)).expect("the plan is fine");
+    let audience = Audience::new(plan, RunId(3)).expect("valid plan");
     let mut relay = Relay::new(plan.clone());
     for stage in 0..3 {
         relay.input(Input::Begin(stage));
@@ -114,8 +114,8 @@ fn run(plan: &Plan) -> (Relay, u64, u64) {
     relay.input(Input::Begin(4));
     assert!(relay.pool.progress().is_settled());
     let uncertain = relay.pool.uncertain();
-    let account = relay.pool.account(&uncertain, relay.now);
-    let checks = account.judge(plan, &audience, &uncertain);
+    let totals = relay.pool.totals(&uncertain, relay.now);
+    let checks = totals.evaluate(plan, &audience, &uncertain);
     assert_eq!(checks.violations, Vec::<String>::new());
     let tally = relay.pool.sample().tally;
     let acknowledged = relay
@@ -148,7 +148,7 @@ fn pairs_have_channels_of_their_own_and_others_share_one() {
         (Qos::AtMostOnce, Load::Window(10)),
         (Qos::AtLeastOnce, Load::Window(3)),
     ] {
-        let plan = scenario::p2p(&raw(qos, load), 4).expect("the plan is fine");
+        let plan = scenario::p2p(&raw(qos, load), 4).expect("valid plan");
         let (relay, sent, received) = run(&plan);
         assert!(sent > 400 && sent == received, "{sent} {received}");
         let channels = relay.greetings.values().map(|greeting| greeting.channel);
@@ -166,7 +166,7 @@ fn pairs_have_channels_of_their_own_and_others_share_one() {
                 .clone()
                 .all(|greeting| greeting.acknowledge_every == every)
         );
-        let plan = scenario::fan_out(&raw(qos, load), 1, 5).expect("the plan is fine");
+        let plan = scenario::fan_out(&raw(qos, load), 1, 5).expect("valid plan");
         let (relay, sent, received) = run(&plan);
         assert_eq!(received, 5 * sent);
         assert!(

@@ -1,4 +1,4 @@
-//! Every scenario, on one worker and on three: all settles, and the account is clean.
+//! Every scenario completes without violations, on one worker and on three.
 
 use core::time::Duration;
 
@@ -14,12 +14,12 @@ const QOS: [Qos; 3] = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
 
 /// Runs the plan on one and on three workers, with packets cut in two, and returns the last world.
 fn clean(plan: &Result<Plan, PlanError>, what: &str) -> (World, Checks) {
-    let plan = plan.as_ref().expect("the plan is fine");
+    let plan = plan.as_ref().expect("valid plan");
     let mut last = None;
     for workers in [1, 3] {
         let mut world = World::new(plan.clone(), workers);
         world.cut = 7;
-        if turns_by_itself(plan) {
+        if is_closed_loop(plan) {
             world.latency = Duration::from_millis(2);
         }
         let checks = world.run();
@@ -43,7 +43,7 @@ fn clean(plan: &Result<Plan, PlanError>, what: &str) -> (World, Checks) {
     last.expect("it ran")
 }
 
-fn turns_by_itself(plan: &Plan) -> bool {
+fn is_closed_loop(plan: &Plan) -> bool {
     let publishing = plan
         .groups
         .iter()
@@ -59,7 +59,7 @@ fn turns_by_itself(plan: &Plan) -> bool {
 }
 
 #[test]
-fn pairs_in_all_versions_and_qualities() {
+fn p2p_works_with_every_version_and_qos() {
     for version in [Version::V31, Version::V311, Version::V5] {
         for qos in QOS {
             let options = Options {
@@ -134,7 +134,7 @@ fn schedules() {
 }
 
 #[test]
-fn few_to_many_and_many_to_few() {
+fn fan_out_and_fan_in_deliver_everything() {
     for qos in QOS {
         for load in [options().load, Load::Window(5)] {
             let load = if qos == Qos::AtMostOnce {
@@ -226,7 +226,7 @@ fn requests_are_answered() {
         assert_eq!(checks.delivered, 2 * requests);
         // Only round trips are measured.
         assert_eq!(world.tally.sent.len(), requests);
-        // Four ways of 50 us, to three digits.
+        // Four hops of 50 us, within the histogram's precision.
         assert!(
             world.tally.sent.min() >= 199_000,
             "{}",
@@ -244,7 +244,7 @@ fn requests_are_answered() {
 #[test]
 fn slow_consumers_do_not_spoil_the_figures_of_fast_ones() {
     let plan = scenario::slow(&options(), 3, 2, 20_000);
-    let mut world = World::new(plan.expect("the plan is fine"), 1);
+    let mut world = World::new(plan.expect("valid plan"), 1);
     let checks = world.run();
     assert_eq!(checks.violations, Vec::<String>::new());
     let sent = world.tally.messages.sent;
@@ -257,7 +257,7 @@ fn slow_consumers_do_not_spoil_the_figures_of_fast_ones() {
 }
 
 #[test]
-fn connections_come_in_all_ways() {
+fn every_connect_mode_completes() {
     let hold = Duration::from_secs(1);
     for (mode, connects) in [
         (ConnectMode::Ramp, 50..51),
@@ -289,11 +289,11 @@ fn connections_come_in_all_ways() {
 #[test]
 fn refused_clients_are_counted_and_end_nothing() {
     let plan = scenario::idle(&options(), 10, Duration::from_secs(1), true);
-    let mut world = World::new(plan.expect("the plan is fine"), 1);
+    let mut world = World::new(plan.expect("valid plan"), 1);
     world.broker.refuses = [3, 4].into();
     let checks = world.run();
-    let told = "2 clients never got ready: refused, failed or not answered";
-    assert_eq!(checks.violations, [told]);
+    let violation = "2 clients never became ready: refused, failed or timed out";
+    assert_eq!(checks.violations, [violation]);
     let connections = &world.tally.connections;
     assert_eq!((connections.connected, connections.refused), (8, 2));
     assert_eq!(world.progress().open, 0);
@@ -317,9 +317,9 @@ fn a_broker_that_refuses_all_subscriptions_is_a_violation_though_nothing_is_lost
         world.broker.refuses_subscriptions = true;
         let checks = world.run();
         assert_eq!((checks.delivered, checks.lost), (0, 0));
-        let told = ["3 subscriptions were refused".to_owned()];
-        let told = if refusals { &[][..] } else { &told };
-        assert_eq!(checks.violations, told);
+        let violation = ["3 subscriptions were refused".to_owned()];
+        let violation = if refusals { &[][..] } else { &violation };
+        assert_eq!(checks.violations, violation);
     }
 }
 
@@ -330,7 +330,7 @@ fn silent_clients_ping_within_their_keep_alive() {
         ..options()
     };
     let plan = scenario::idle(&options, 20, Duration::from_mins(1), false);
-    let mut world = World::new(plan.expect("the plan is fine"), 1);
+    let mut world = World::new(plan.expect("valid plan"), 1);
     world.run();
     assert_eq!(world.tally.connections.lost, 0);
     // Every client each 3 s in 60 s.
@@ -342,17 +342,17 @@ fn silent_clients_ping_within_their_keep_alive() {
 }
 
 #[test]
-fn pings_come_no_faster_than_their_clients_did() {
+fn pings_are_spread_evenly() {
     let options = Options {
         keep_alive_s: 20,
         connect_rate: Some(200.0),
         ..options()
     };
     let plan = scenario::idle(&options, 2500, Duration::from_secs(40), false);
-    let mut world = World::new(plan.expect("the plan is fine"), 1);
+    let mut world = World::new(plan.expect("valid plan"), 1);
     world.run();
     assert!(world.broker.pings > 2 * 2500, "{}", world.broker.pings);
-    // A step of 100 ms visits 50 clients, and 20 have connected in such a time.
+    // A scan step of 100 ms visits 50 clients, of which about 20 are due.
     let most = world.pings.values().max();
     assert!(most <= Some(&25), "{most:?}");
 }

@@ -1,4 +1,4 @@
-//! Clients that come and go.
+//! Churn, persistent sessions and wills.
 
 use core::time::Duration;
 
@@ -10,14 +10,14 @@ use wire_mqtt::Version;
 use crate::broker::Fault;
 use crate::world::{World, options};
 
-/// Pairs whose subscribers, publishers or both come and go.
+/// A plan for pairs in which `groups` churn.
 fn churning(qos: Qos, persistent: bool, abrupt: bool, groups: &[usize]) -> Plan {
     let options = Options {
         qos,
         duration: Duration::from_secs(5),
         ..options()
     };
-    let mut plan = scenario::p2p(&options, 10).expect("the plan is fine");
+    let mut plan = scenario::p2p(&options, 10).expect("valid plan");
     for &group in groups {
         let per_s = 20.0;
         let offline = Duration::from_millis(100);
@@ -41,7 +41,7 @@ fn churning(qos: Qos, persistent: bool, abrupt: bool, groups: &[usize]) -> Plan 
         plan.stages[2].actions.push(churn);
         plan.stages[4].actions.push(stop);
     }
-    plan.check().expect("the plan is fine");
+    plan.check().expect("valid plan");
     plan
 }
 
@@ -67,7 +67,7 @@ fn nothing_is_lost_for_sessions_that_persist() {
 }
 
 #[test]
-fn what_comes_for_clients_without_a_session_is_not_expected() {
+fn offline_clients_without_a_session_may_miss_messages() {
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce] {
         for abrupt in [false, true] {
             let mut world = World::new(churning(qos, false, abrupt, &[0]), 1);
@@ -80,7 +80,7 @@ fn what_comes_for_clients_without_a_session_is_not_expected() {
 }
 
 #[test]
-fn loss_between_two_messages_shows_even_if_the_client_comes_and_goes() {
+fn churn_does_not_hide_loss() {
     let mut world = World::new(churning(Qos::AtMostOnce, false, false, &[0]), 1);
     world
         .broker
@@ -90,7 +90,7 @@ fn loss_between_two_messages_shows_even_if_the_client_comes_and_goes() {
 }
 
 #[test]
-fn publishers_that_vanish_leave_nothing_certain() {
+fn abrupt_publisher_disconnects_cause_no_violation() {
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce] {
         let mut world = World::new(churning(qos, false, true, &[1]), 1);
         let checks = world.run();
@@ -99,7 +99,7 @@ fn publishers_that_vanish_leave_nothing_certain() {
 }
 
 #[test]
-fn what_a_vanished_publisher_may_have_sent_hides_no_loss() {
+fn uncertain_messages_do_not_hide_earlier_loss() {
     let options = Options {
         duration: Duration::from_secs(3),
         ..options()
@@ -123,8 +123,7 @@ fn a_session_that_the_broker_forgot_shows_as_loss() {
         qos: Qos::AtLeastOnce,
         ..options()
     };
-    let plan = scenario::session(&options, 4, 10).expect("the plan is fine");
-    // The broker sees another client come back.
+    let plan = scenario::session(&options, 4, 10).expect("valid plan");
     let mut world = World::new(plan, 1);
     for stage in 0..4 {
         world.run_stage(stage);
@@ -138,7 +137,7 @@ fn a_session_that_the_broker_forgot_shows_as_loss() {
 }
 
 #[test]
-fn each_client_that_vanishes_has_its_will_delivered_or_the_broker_is_caught() {
+fn missing_wills_are_detected() {
     let text = r#"
         name = "wills"
         [run]
@@ -159,7 +158,7 @@ fn each_client_that_vanishes_has_its_will_delivered_or_the_broker_is_caught() {
             version,
             ..options()
         };
-        let plan = file::parse(text, &options, 1.0).expect("the file is fine");
+        let plan = file::parse(text, &options, 1.0).expect("valid file");
         let mut world = World::new(plan.clone(), 2);
         let checks = world.run();
         assert_eq!(checks.violations, Vec::<String>::new());
@@ -170,7 +169,7 @@ fn each_client_that_vanishes_has_its_will_delivered_or_the_broker_is_caught() {
             .inject(Fault::Drop, |count| count.is_multiple_of(6));
         let checks = world.run();
         assert_eq!(checks.wills_lost, 3);
-        let told = "3 wills of clients that vanished did not arrive";
-        assert_eq!(checks.violations, [told]);
+        let violation = "3 wills did not arrive after an abrupt disconnect";
+        assert_eq!(checks.violations, [violation]);
     }
 }

@@ -1,4 +1,4 @@
-//! Client pools, a broker and what is between them, in virtual time.
+//! Simulates client pools, a broker and the network in virtual time.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -7,17 +7,17 @@ use std::sync::Arc;
 use loadgen_plan::{Audience, Options, Plan, RunId, Until, Worker, scenario};
 use loadgen_report::{Checks, Tally};
 use loadgen_work::{
-    Account, Action, ClientNumber, ClientPool, Input, Lanes, Out, Progress, Uncertain,
+    Action, ClientNumber, ClientPool, Input, Lanes, Out, Progress, Totals, Uncertain,
 };
 use wire_message::Instant;
 
 use crate::broker::Broker;
-use crate::lanes::{apart, together};
+use crate::lanes::{merge_lanes, split_lanes};
 
 /// Bytes that a client reads at once.
 const READ_MAX: usize = 2048;
 
-/// A run may take this many steps; more is a loop without end.
+/// Step limit, to detect endless loops.
 const STEPS_MAX: u64 = 5_000_000;
 
 pub(crate) struct World {
@@ -31,28 +31,28 @@ pub(crate) struct World {
     to_clients: VecDeque<(Instant, ClientNumber, Vec<u8>)>,
     open: BTreeSet<ClientNumber>,
     paused: BTreeMap<ClientNumber, Vec<u8>>,
-    /// Of clients whose packets take several streams of QUIC.
+    /// The lanes of clients in multi-stream mode.
     lanes: BTreeMap<ClientNumber, Lanes>,
-    /// How long a byte is on its way.
+    /// One-way network delay.
     pub(crate) latency: Duration,
-    /// From when until when the broker does nothing.
+    /// Start and end of a broker stall.
     pub(crate) freeze: Option<(Instant, Instant)>,
-    /// Where deliveries are cut: after this many bytes, then the rest.
+    /// Size of the first fragment of each read.
     pub(crate) cut: usize,
-    /// Everything, and by the stages that messages were due in.
+    /// Totals of the run; `by_stage` attributes latencies by due time.
     pub(crate) tally: Tally,
     pub(crate) by_stage: BTreeMap<String, Tally>,
     pub(crate) stalls: u64,
-    /// Pieces that each stage took.
+    /// Duration of each stage.
     pub(crate) took: BTreeMap<String, Duration>,
     /// Each stage's deliveries.
     pub(crate) delivered: BTreeMap<String, u64>,
-    /// How many pings came to the broker at the same time.
+    /// Number of pings by arrival time.
     pub(crate) pings: BTreeMap<Instant, u64>,
     steps: u64,
 }
 
-/// Options for quick runs against a broker that is not looked for.
+/// Options for a short run.
 pub(crate) fn options() -> Options {
     Options {
         warm_up: Duration::from_millis(200),
@@ -64,7 +64,7 @@ pub(crate) fn options() -> Options {
 impl World {
     pub(crate) fn new(plan: Plan, workers: u16) -> Self {
         let run = RunId(0xabcd);
-        let audience = Arc::new(Audience::new(&plan, run).expect("the plan is fine"));
+        let audience = Arc::new(Audience::new(&plan, run).expect("valid plan"));
         let plan = Arc::new(plan);
         let pool = |index| {
             let worker = Worker {
@@ -99,13 +99,10 @@ impl World {
 
     /// A world with the `p2p` scenario.
     pub(crate) fn pairs(options: &Options, pairs: u32, workers: u16) -> Self {
-        Self::new(
-            scenario::p2p(options, pairs).expect("the plan is fine"),
-            workers,
-        )
+        Self::new(scenario::p2p(options, pairs).expect("valid plan"), workers)
     }
 
-    /// Goes through all stages, and returns what the accounts say.
+    /// Runs all stages and returns the checks.
     pub(crate) fn run(&mut self) -> Checks {
         for at in 0..self.plan.stages.len() {
             self.run_stage(at);
@@ -118,11 +115,11 @@ impl World {
         for pool in &self.pools {
             uncertain.merge(&pool.uncertain());
         }
-        let mut account = Account::default();
+        let mut totals = Totals::default();
         for pool in &self.pools {
-            account.merge(&pool.account(&uncertain, self.now));
+            totals.merge(&pool.totals(&uncertain, self.now));
         }
-        account.judge(&self.plan, &self.audience, &uncertain)
+        totals.evaluate(&self.plan, &self.audience, &uncertain)
     }
 
     pub(crate) fn run_stage(&mut self, at: usize) {
@@ -179,7 +176,7 @@ impl World {
         sum
     }
 
-    /// Moves to the next event, at the latest to `end`, and does what is due then.
+    /// Advances to the next event or to `end`, and processes it.
     fn step(&mut self, end: Instant) {
         self.steps += 1;
         assert!(self.steps < STEPS_MAX, "the run does not end");
@@ -225,9 +222,9 @@ impl World {
         {
             let (_, client, mut bytes) = self.to_clients.pop_front().expect("it was there");
             if let Some(lanes) = self.lanes.get_mut(&client) {
-                bytes = together(lanes, &bytes);
+                bytes = merge_lanes(lanes, &bytes);
             }
-            self.bring(client, &bytes);
+            self.deliver(client, &bytes);
         }
         for worker in 0..self.pools.len() {
             let mut out = Out::default();
@@ -236,8 +233,8 @@ impl World {
         }
     }
 
-    /// Brings bytes to a client, as much at a time as a driver reads, until it pauses.
-    fn bring(&mut self, client: ClientNumber, bytes: &[u8]) {
+    /// Delivers bytes in fragments, and buffers them while the client is paused.
+    fn deliver(&mut self, client: ClientNumber, bytes: &[u8]) {
         let mut rest = bytes;
         let mut size = self.cut.min(READ_MAX);
         while !rest.is_empty() && self.open.contains(&client) {
@@ -245,9 +242,9 @@ impl World {
                 waiting.extend_from_slice(rest);
                 return;
             }
-            let (piece, behind) = rest.split_at(size.min(rest.len()));
+            let (piece, tail) = rest.split_at(size.min(rest.len()));
             self.input(self.worker(client), Input::Bytes(client, piece));
-            rest = behind;
+            rest = tail;
             size = READ_MAX;
         }
     }
@@ -297,9 +294,9 @@ impl World {
                 } => {
                     let (now, rest) = bytes.split_at(count);
                     bytes = rest;
-                    assert!(self.open.contains(&client), "only who is connected sends");
+                    assert!(self.open.contains(&client), "the sender is connected");
                     if let Some(lanes) = self.lanes.get_mut(&client) {
-                        for (delay, bytes) in apart(lanes, now) {
+                        for (delay, bytes) in split_lanes(lanes, now) {
                             let at = self.now + self.latency * delay;
                             let place = self.to_broker.partition_point(|(it, ..)| *it <= at);
                             self.to_broker.insert(place, (at, client, bytes));
@@ -311,25 +308,25 @@ impl World {
                     self.input(self.worker(client), Input::Writable { client, left: 0 });
                 }
                 Action::Close { client, abrupt } => self.close(client, abrupt),
-                // Nobody notices.
+                // Address changes are invisible above the transport.
                 Action::Move(_) => {}
                 Action::Pause(client) => {
                     assert_eq!(self.paused.insert(client, Vec::new()), None);
                 }
                 Action::Resume(client) => {
                     let waiting = self.paused.remove(&client).expect("it was paused");
-                    self.bring(client, &waiting);
+                    self.deliver(client, &waiting);
                 }
                 Action::Credits { worker, credit } => {
                     self.input(worker.into(), Input::Credits(&[credit]));
                 }
             }
         }
-        assert!(bytes.is_empty(), "all bytes belong to somebody");
+        assert!(bytes.is_empty(), "send actions cover all bytes");
     }
 
     fn close(&mut self, client: ClientNumber, abrupt: bool) {
-        // What is queued goes out before a friendly end.
+        // A graceful close flushes the queued bytes.
         let to_broker = core::mem::take(&mut self.to_broker);
         for (at, owner, bytes) in to_broker {
             if owner != client {
@@ -341,7 +338,7 @@ impl World {
         self.drop_transport(client);
     }
 
-    /// The transport is gone, for both sides.
+    /// Closes the transport on both sides.
     pub(crate) fn drop_transport(&mut self, client: ClientNumber) {
         if self.open.remove(&client) {
             self.broker.close(client);

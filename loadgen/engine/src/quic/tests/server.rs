@@ -1,5 +1,4 @@
-//! A QUIC server for tests: `quinn-proto`'s, without sockets, with one stream of MQTT per connection. What comes on
-//! others goes back there.
+//! A QUIC test server without I/O. The first stream carries MQTT, and all others are echoed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -18,32 +17,32 @@ use rustls::ServerConfig;
 pub struct QuicServer {
     endpoint: Endpoint,
     connections: BTreeMap<usize, Served>,
-    /// Answers that belong to no connection.
+    /// Stateless responses.
     replies: VecDeque<(Transmit, Vec<u8>)>,
 }
 
 struct Served {
     quic: Connection,
     stream: Option<StreamId>,
-    /// What the stream had no room for.
+    /// Bytes blocked by flow control.
     unsent: Vec<u8>,
-    /// The other streams, with what they had no room for.
+    /// The echo streams and their unsent bytes.
     others: BTreeMap<StreamId, Vec<u8>>,
 }
 
-/// What a client did.
+/// An event on the connection with the given handle.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Heard {
-    /// It opened its stream.
+pub enum ServerEvent {
+    /// The control stream was opened.
     Opened(usize),
-    /// It said this.
+    /// Data arrived on the control stream.
     Bytes(usize, Vec<u8>),
-    /// It has finished, or is gone.
+    /// The control stream or the connection ended.
     Over(usize),
 }
 
 impl QuicServer {
-    /// A server with the certificate and the rules of `tls`.
+    /// Creates a server with this TLS configuration.
     pub fn new(tls: &ServerConfig) -> Self {
         let mut tls = tls.clone();
         tls.alpn_protocols = vec![b"mqtt".to_vec()];
@@ -62,7 +61,7 @@ impl QuicServer {
     }
 
     /// Takes a datagram.
-    pub fn receive(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> Vec<Heard> {
+    pub fn receive(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> Vec<ServerEvent> {
         let (bytes, mut reply) = (BytesMut::from(bytes), Vec::new());
         let event = self
             .endpoint
@@ -73,7 +72,7 @@ impl QuicServer {
                 if let Some(served) = self.connections.get_mut(&handle.0) {
                     served.quic.handle_event(event);
                 }
-                self.look(handle.0)
+                self.poll(handle.0)
             }
             Some(DatagramEvent::NewConnection(incoming)) => {
                 let accepted = self.endpoint.accept(incoming, now, &mut reply, None);
@@ -87,7 +86,7 @@ impl QuicServer {
                     others: BTreeMap::new(),
                 };
                 self.connections.insert(handle.0, served);
-                self.look(handle.0)
+                self.poll(handle.0)
             }
             Some(DatagramEvent::Response(transmit)) => {
                 reply.truncate(transmit.size);
@@ -105,18 +104,18 @@ impl QuicServer {
             .min()
     }
 
-    /// Does what is due.
-    pub fn handle_timeout(&mut self, now: Instant) -> Vec<Heard> {
-        let mut heard = Vec::new();
+    /// Runs expired timers.
+    pub fn handle_timeout(&mut self, now: Instant) -> Vec<ServerEvent> {
+        let mut server_events = Vec::new();
         for number in self.connections.keys().copied().collect::<Vec<_>>() {
             if let Some(served) = self.connections.get_mut(&number)
                 && served.quic.poll_timeout().is_some_and(|at| at <= now)
             {
                 served.quic.handle_timeout(now);
-                heard.extend(self.look(number));
+                server_events.extend(self.poll(number));
             }
         }
-        heard
+        server_events
     }
 
     /// Sends `bytes` to a client.
@@ -146,8 +145,8 @@ impl QuicServer {
         connections.find_map(|served| served.quic.poll_transmit(now, 1, buffer))
     }
 
-    /// What has happened to a connection.
-    fn look(&mut self, number: usize) -> Vec<Heard> {
+    /// Polls the events of a connection.
+    fn poll(&mut self, number: usize) -> Vec<ServerEvent> {
         let Some(served) = self.connections.get_mut(&number) else {
             return Vec::new();
         };
@@ -159,18 +158,18 @@ impl QuicServer {
                 served.quic.handle_event(answer);
             }
         }
-        let mut heard = Vec::new();
+        let mut server_events = Vec::new();
         while let Some(event) = served.quic.poll() {
             match event {
                 Event::Stream(StreamEvent::Opened { dir: Dir::Bi }) => {
                     while let Some(stream) = served.quic.streams().accept(Dir::Bi) {
                         if served.stream.is_none() {
                             served.stream = Some(stream);
-                            heard.push(Heard::Opened(number));
-                            served.read(number, &mut heard);
+                            server_events.push(ServerEvent::Opened(number));
+                            served.read(number, &mut server_events);
                         } else {
                             served.others.insert(stream, Vec::new());
-                            served.send_back(stream);
+                            served.echo(stream);
                         }
                     }
                 }
@@ -178,13 +177,13 @@ impl QuicServer {
                     StreamEvent::Readable { id: stream } | StreamEvent::Writable { id: stream },
                 ) => {
                     if served.stream == Some(stream) {
-                        served.read(number, &mut heard);
+                        served.read(number, &mut server_events);
                         served.write();
                     } else {
-                        served.send_back(stream);
+                        served.echo(stream);
                     }
                 }
-                Event::ConnectionLost { .. } => heard.push(Heard::Over(number)),
+                Event::ConnectionLost { .. } => server_events.push(ServerEvent::Over(number)),
                 Event::Stream(_)
                 | Event::Connected
                 | Event::HandshakeDataReady
@@ -195,12 +194,12 @@ impl QuicServer {
         if is_drained {
             self.connections.remove(&number);
         }
-        heard
+        server_events
     }
 }
 
 impl Served {
-    fn read(&mut self, number: usize, heard: &mut Vec<Heard>) {
+    fn read(&mut self, number: usize, server_events: &mut Vec<ServerEvent>) {
         let Some(stream) = self.stream else {
             return;
         };
@@ -219,15 +218,15 @@ impl Served {
         }
         let _ = chunks.finalize();
         if !bytes.is_empty() {
-            heard.push(Heard::Bytes(number, bytes));
+            server_events.push(ServerEvent::Bytes(number, bytes));
         }
         if is_over {
-            heard.push(Heard::Over(number));
+            server_events.push(ServerEvent::Over(number));
         }
     }
 
-    /// Returns what came on a stream, and its end.
-    fn send_back(&mut self, id: StreamId) {
+    /// Echoes the data and the FIN of a stream.
+    fn echo(&mut self, id: StreamId) {
         let Some(unsent) = self.others.get_mut(&id) else {
             return;
         };
@@ -247,7 +246,7 @@ impl Served {
         {
             unsent.drain(..written);
         }
-        // Tests finish streams that have nothing under way.
+        // Tests only finish streams without unsent data.
         if is_over && unsent.is_empty() {
             let _ = self.quic.send_stream(id).finish();
         }

@@ -52,7 +52,7 @@ pub(crate) fn config(
         Some(Identity { chain, key }) => {
             let certificates = read_all(chain, "certificate")?;
             let secret = PrivateKeyDer::from_pem_file(key);
-            let secret = secret.map_err(|error| unread("private key", key, error))?;
+            let secret = secret.map_err(|error| read_error("private key", key, error))?;
             let result = builder.with_client_auth_cert(certificates, secret);
             result.map_err(|error| TransportError::Certificate {
                 what: "certificate",
@@ -91,10 +91,10 @@ fn provider() -> CryptoProvider {
 fn authorities(file: Option<&Path>) -> Result<RootCertStore, TransportError> {
     let mut store = RootCertStore::empty();
     if let Some(path) = file {
-        for certificate in read_all(path, "authorities")? {
+        for certificate in read_all(path, "CA file")? {
             let added = store.add(certificate);
             added.map_err(|error| TransportError::Certificate {
-                what: "authorities",
+                what: "CA file",
                 path: path.to_owned(),
                 error,
             })?;
@@ -122,10 +122,10 @@ fn read_all(
         }
         Ok(certificates)
     };
-    read().map_err(|error| unread(what, path, error))
+    read().map_err(|error| read_error(what, path, error))
 }
 
-fn unread(what: &'static str, path: &Path, error: pem::Error) -> TransportError {
+fn read_error(what: &'static str, path: &Path, error: pem::Error) -> TransportError {
     let path = path.to_owned();
     TransportError::Read { what, path, error }
 }

@@ -10,7 +10,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection};
 use wire_framing::{WebSocket, WebSocketSettings};
 
-/// A certificate that vouches for itself, and its key, in files.
+/// A self-signed certificate and its key, as PEM files.
 pub struct Identity {
     /// The certificate.
     pub certificate: PathBuf,
@@ -20,23 +20,23 @@ pub struct Identity {
     secret: PrivateKeyDer<'static>,
 }
 
-/// What a server speaks with all of its clients.
+/// The transport configuration of a test server.
 #[derive(Clone, Debug, Default)]
 pub struct ServerTransport {
-    /// Its side of TLS, if it speaks that.
+    /// Enables TLS.
     pub tls: Option<Arc<ServerConfig>>,
-    /// Its side of WebSocket, if it speaks that.
+    /// Enables WebSocket.
     pub web_socket: Option<WebSocketSettings>,
 }
 
-/// One client, as its server sees it.
+/// The server side of one connection.
 pub struct Peer {
     tls: Option<Box<ServerConnection>>,
     web_socket: Option<(WebSocket, WebSocketSettings)>,
 }
 
 impl Identity {
-    /// Makes one for `name`, in files of `folder`.
+    /// Generates a certificate for `name` in `folder`.
     pub fn new(folder: &Path, name: &str) -> Self {
         let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
         let certificate = folder.join(format!("{name}.pem"));
@@ -51,7 +51,8 @@ impl Identity {
         }
     }
 
-    /// The configuration of a server that shows this, and demands what `client` has, if there is one.
+    /// A server configuration with this certificate. With `client`, it requires that client
+    /// certificate.
     #[expect(deprecated, reason = "tests need no post-quantum algorithms")]
     pub fn serve(&self, client: Option<&Self>) -> Arc<ServerConfig> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -73,7 +74,7 @@ impl Identity {
 }
 
 impl Peer {
-    /// A client that has said nothing yet.
+    /// Creates a connection before its handshake.
     pub fn new(transport: &ServerTransport) -> Self {
         let tls = transport.tls.as_ref().map(|config| {
             let connection = ServerConnection::new(Arc::clone(config));
@@ -86,8 +87,7 @@ impl Peer {
         }
     }
 
-    /// Takes what the client sent; returns the packets in it, and appends what is to be answered to
-    /// `wire`, also if there is an error.
+    /// Decodes received bytes into MQTT packets. Appends replies to `wire`, even on error.
     pub fn receive(&mut self, bytes: &[u8], wire: &mut Vec<u8>) -> Result<Vec<u8>, String> {
         let mut clear = Vec::new();
         if let Some(tls) = &mut self.tls {
@@ -95,7 +95,7 @@ impl Peer {
             while !rest.is_empty() {
                 tls.read_tls(&mut rest).unwrap();
                 let result = tls.process_new_packets();
-                // It says that more may follow by an error.
+                // Fails with `WouldBlock` once all plaintext is read.
                 let _ = tls.reader().read_to_end(&mut clear);
                 write_out(tls, wire);
                 result.map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! Overrides stand above a file, or are refused.
+//! Tests of command-line overrides.
 
 use core::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{Plan, Until, Verb};
 
 fn read(text: &str, overrides: &Overrides) -> Result<Plan, FileError> {
     let options = Options::default();
-    // What stands above a file is not scaled.
+    // Overrides are not scaled.
     parse_with_overrides(text, &options, overrides, 0.5)
 }
 
@@ -19,8 +19,8 @@ fn none() -> Overrides {
     Overrides::default()
 }
 
-/// A file that says everything itself.
-const OUTSPOKEN: &str = r#"
+/// A file that sets every key that can be overridden.
+const ALL_KEYS: &str = r#"
     name = "test"
     [run]
     connect_rate = 100
@@ -49,7 +49,7 @@ const OUTSPOKEN: &str = r#"
 "#;
 
 #[test]
-fn overrides_stand_above_what_each_group_of_the_file_says() {
+fn overrides_apply_to_every_group() {
     let overrides = Overrides {
         username: "x-${i}".parse().ok(),
         password: Some("y".to_owned()),
@@ -60,7 +60,7 @@ fn overrides_stand_above_what_each_group_of_the_file_says() {
         size: Some(Size::Fixed(99)),
         ..none()
     };
-    let plan = read(OUTSPOKEN, &overrides).expect("the file is fine");
+    let plan = read(ALL_KEYS, &overrides).expect("valid file");
     for group in &plan.groups {
         let connect = &group.connect;
         let name = connect.username.as_ref().map(Template::as_str);
@@ -75,27 +75,27 @@ fn overrides_stand_above_what_each_group_of_the_file_says() {
     assert_eq!(publishing.size, Size::Fixed(99));
     let will = plan.groups[0].connect.will.as_ref().map(|will| will.qos);
     assert_eq!(will, Some(Qos::ExactlyOnce));
-    let answers = plan.groups[1].respond.map(|respond| respond.qos);
-    assert_eq!(answers, Some(Qos::AtLeastOnce));
+    let response_topic = plan.groups[1].respond.map(|respond| respond.qos);
+    assert_eq!(response_topic, Some(Qos::AtLeastOnce));
 }
 
 #[test]
-fn a_version_stands_above_that_of_each_group_and_its_rules_hold() {
+fn an_overridden_version_is_validated() {
     let overrides = Overrides {
         version: Some(Version::V311),
         ..none()
     };
-    let error = read(OUTSPOKEN, &overrides).expect_err("it has what 5.0 has only");
+    let error = read(ALL_KEYS, &overrides).expect_err("it has what 5.0 has only");
     assert!(error.to_string().contains("session expiry"), "{error}");
-    let text = OUTSPOKEN.replace("session_expiry_s = 8", "");
+    let text = ALL_KEYS.replace("session_expiry_s = 8", "");
     let text = text.replace("respond = { qos = 0 }", "");
-    let plan = read(&text, &overrides).expect("the file is fine");
+    let plan = read(&text, &overrides).expect("valid file");
     let versions = plan.groups.iter().map(|group| group.connect.version);
     assert_eq!(versions.collect::<Vec<_>>(), [Version::V311; 2]);
 }
 
 #[test]
-fn overrides_stand_above_the_run_of_the_file() {
+fn overrides_apply_to_the_run_section() {
     let overrides = Overrides {
         connect_rate: Some(13.0),
         warm_up: Some(Duration::ZERO),
@@ -104,7 +104,7 @@ fn overrides_stand_above_the_run_of_the_file() {
         seed: Some(16),
         ..none()
     };
-    let plan = read(OUTSPOKEN, &overrides).expect("the file is fine");
+    let plan = read(ALL_KEYS, &overrides).expect("valid file");
     assert_eq!(plan.seed, 16);
     let stages = plan.stages.iter().skip(2);
     let stages = stages.map(|stage| (stage.name.as_str(), stage.until));
@@ -119,7 +119,7 @@ fn overrides_stand_above_the_run_of_the_file() {
             connect_rate: Some(typed),
             ..none()
         };
-        let plan = read(OUTSPOKEN, &overrides).expect("the file is fine");
+        let plan = read(ALL_KEYS, &overrides).expect("valid file");
         let connect = Verb::Connect {
             rate_per_s,
             subscribe: true,
@@ -129,7 +129,7 @@ fn overrides_stand_above_the_run_of_the_file() {
 }
 
 #[test]
-fn overrides_without_a_place_in_the_file_are_refused_by_their_names() {
+fn inapplicable_overrides_are_refused() {
     let group = "name = \"test\"\n[[group]]\nname = \"one\"\nclients = 1\n";
     let staged = format!("{group}[[stage]]\nname = \"s\"\nuntil = \"1s\"");
     let time = Some(Duration::from_secs(1));

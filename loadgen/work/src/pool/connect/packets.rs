@@ -53,15 +53,15 @@ impl Accepted {
 }
 
 impl ControlEvent {
-    fn new(event: Event<'_>, asked: &[Subscription]) -> Option<Self> {
+    fn new(event: Event<'_>, requested: &[Subscription]) -> Option<Self> {
         match event {
             Event::Connected(connack) => Some(Self::Accepted(Accepted::new(&connack))),
             Event::Refused(connack) => Some(Self::Refused(connack.reason)),
             Event::Subscribed(suback) => {
                 let refused = suback.codes.iter().find(|code| code.is_error());
                 // A success code equals the granted QoS.
-                let granted = suback.codes.iter().zip(asked);
-                let lower = granted.filter(|(code, asked)| code.byte() < asked.qos.bits());
+                let granted = suback.codes.iter().zip(requested);
+                let lower = granted.filter(|(code, requested)| code.byte() < requested.qos.bits());
                 let lower = u32::try_from(lower.count()).unwrap_or(u32::MAX);
                 Some(Self::Subscribed { refused, lower })
             }
@@ -82,22 +82,22 @@ impl ControlEvent {
 impl ClientPool {
     pub(super) fn write_connect(&mut self, local: u32, now: Instant, out: &mut Out) {
         let plan = Arc::clone(&self.plan);
-        let place = self.place(local);
+        let variables = self.variables(local);
         let member = &mut self.members[local as usize];
         let planned = &plan.groups[usize::from(member.group)].connect;
-        let client_id = planned.client_id.text(&place);
-        let username = planned.username.as_ref().map(|name| name.text(&place));
+        let client_id = planned.client_id.text(&variables);
+        let username = planned.username.as_ref().map(|name| name.text(&variables));
         let mut payload = Vec::new();
         let will_topic = planned.will.as_ref().map(|will| {
             let stamp = Stamp {
-                stream: WILL | place.number,
+                stream: WILL | variables.number,
                 sequence: 0,
                 run: self.run.0,
                 intended: now,
                 sent: Some(now),
             };
             self.filler.append(will.bytes.into(), &stamp, &mut payload);
-            TopicName::try_from(will.topic.text(&place).as_str())
+            TopicName::try_from(will.topic.text(&variables).as_str())
         });
         let will = planned.will.as_ref().zip(will_topic.as_ref());
         let will = will.and_then(|(will, topic)| {
@@ -130,12 +130,12 @@ impl ClientPool {
 
     pub(super) fn write_subscribe(&mut self, local: u32, now: Instant, out: &mut Out) {
         let plan = Arc::clone(&self.plan);
-        let place = self.place(local);
+        let variables = self.variables(local);
         let member = &mut self.members[local as usize];
         let planned = &plan.groups[usize::from(member.group)].subscribe;
         let filters = planned
             .iter()
-            .map(|subscription| subscription.filter.text(&place));
+            .map(|subscription| subscription.filter.text(&variables));
         let filters = filters.collect::<Vec<_>>();
         let requests = filters.iter().zip(planned);
         let requests =
@@ -158,11 +158,11 @@ impl ClientPool {
     ) -> bool {
         let plan = Arc::clone(&self.plan);
         let member = &mut self.members[local as usize];
-        let asked = &plan.groups[usize::from(member.group)].subscribe;
+        let requested = &plan.groups[usize::from(member.group)].subscribe;
         let client = &mut member.client;
         let mut control = None;
         let result = client.handle_input(packet, now, &mut out.bytes, |event| {
-            control = ControlEvent::new(event, asked);
+            control = ControlEvent::new(event, requested);
         });
         if result.is_err() {
             return false;
@@ -211,7 +211,7 @@ impl ClientPool {
     }
 
     /// The template variables of a member.
-    pub(in crate::pool) fn place(&self, local: u32) -> TemplateContext {
+    pub(in crate::pool) fn variables(&self, local: u32) -> TemplateContext {
         let (client, index) = self.number(local);
         TemplateContext {
             index,

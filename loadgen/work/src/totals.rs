@@ -1,6 +1,6 @@
 //! End-of-run totals of sent and received messages and of faults.
 
-mod judge;
+mod evaluate;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,13 +8,13 @@ use crate::Faults;
 
 /// Send and receive totals for a whole run, mergeable across pools.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Account {
+pub struct Totals {
     /// Totals per stream, omitting streams that this pool neither sent nor received.
     pub streams: Vec<StreamCount>,
     /// Totals for shared subscriptions and for subscribers to retained messages.
     pub entries: Vec<EntryCount>,
     /// Audience entries exempt from the loss check because a subscriber was offline or slow.
-    pub loose_entries: Vec<u32>,
+    pub best_effort_entries: Vec<u32>,
     /// Detected faults.
     pub faults: Faults,
     /// Clients that never became ready because they were refused, failed or timed out.
@@ -33,19 +33,19 @@ pub struct StreamCount {
     /// Messages that its publisher sent.
     pub sent: u64,
     /// Responses received, if the publisher sends requests.
-    pub answers: u64,
+    pub responses: u64,
     /// Missing responses to requests that may not have reached the broker.
     pub unanswered: u64,
     /// Unique deliveries to ordered subscriptions that must receive the whole stream.
     pub received: u64,
     /// Deliveries missing at those subscriptions for messages that may not have reached the broker.
-    pub excused: u64,
+    pub exempted: u64,
     /// Best-effort subscribers: offline without a session, slow, or never connected.
-    pub loose_clients: u32,
+    pub best_effort_clients: u32,
     /// Unique deliveries to best-effort subscribers.
-    pub loose_received: u64,
+    pub best_effort_received: u64,
     /// Messages that reached the broker but were skipped while a best-effort subscriber was online.
-    pub loose_missed: u64,
+    pub best_effort_missed: u64,
     /// Client number and sequence number of one missing delivery.
     pub example: Option<(u32, u32)>,
 }
@@ -60,19 +60,20 @@ pub struct EntryCount {
     /// Unique deliveries, counted per shared group or per subscriber to retained messages.
     pub received: u64,
     /// Missing retained deliveries of messages that may not have reached the broker.
-    pub excused: u64,
+    pub exempted: u64,
     /// Duplicates between members of a shared group in different pools.
-    pub again: u64,
+    pub duplicates: u64,
     /// Bitmap of the sequence numbers that a shared group received.
     pub words: Vec<u64>,
 }
 
-impl Account {
+impl Totals {
     /// Adds the totals of another pool.
     pub fn merge(&mut self, other: &Self) {
         self.streams.extend_from_slice(&other.streams);
         self.entries.extend_from_slice(&other.entries);
-        self.loose_entries.extend_from_slice(&other.loose_entries);
+        self.best_effort_entries
+            .extend_from_slice(&other.best_effort_entries);
         self.faults.merge(&other.faults);
         self.unready += other.unready;
         self.wills_due += other.wills_due;
@@ -105,21 +106,21 @@ impl Account {
             }
             same
         });
-        self.loose_entries.sort_unstable();
-        self.loose_entries.dedup();
+        self.best_effort_entries.sort_unstable();
+        self.best_effort_entries.dedup();
     }
 }
 
 impl StreamCount {
     fn add(&mut self, other: &Self) {
         self.sent += other.sent;
-        self.answers += other.answers;
+        self.responses += other.responses;
         self.unanswered += other.unanswered;
         self.received += other.received;
-        self.excused += other.excused;
-        self.loose_clients += other.loose_clients;
-        self.loose_received += other.loose_received;
-        self.loose_missed += other.loose_missed;
+        self.exempted += other.exempted;
+        self.best_effort_clients += other.best_effort_clients;
+        self.best_effort_received += other.best_effort_received;
+        self.best_effort_missed += other.best_effort_missed;
         self.example = self.example.or(other.example);
     }
 }
@@ -132,12 +133,12 @@ impl EntryCount {
             both += u64::from((*word & other).count_ones());
             *word |= other;
         }
-        if let Some(behind) = other.words.get(self.words.len()..) {
-            self.words.extend_from_slice(behind);
+        if let Some(tail) = other.words.get(self.words.len()..) {
+            self.words.extend_from_slice(tail);
         }
         self.received += other.received - both;
-        self.excused += other.excused;
-        self.again += other.again + both;
+        self.exempted += other.exempted;
+        self.duplicates += other.duplicates + both;
     }
 }
 

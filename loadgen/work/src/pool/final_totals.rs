@@ -9,7 +9,7 @@ use super::ClientPool;
 use super::member::{Flags, Member};
 use crate::checker::Tracker;
 use crate::limits::READY_TIME;
-use crate::{Account, StreamCount, Uncertain};
+use crate::{StreamCount, Totals, Uncertain};
 
 impl ClientPool {
     /// Messages published by this pool that may not have reached the broker.
@@ -21,13 +21,13 @@ impl ClientPool {
 
     /// Returns the totals for a run that ends at `now`. `uncertain` must be merged from all pools.
     #[must_use]
-    pub fn account(&self, uncertain: &Uncertain, now: Instant) -> Account {
-        let mut account = Account {
+    pub fn totals(&self, uncertain: &Uncertain, now: Instant) -> Totals {
+        let mut totals = Totals {
             faults: self.checker.faults.clone(),
             unready: self.unready(now),
             wills_due: self.counters.wills_due,
             wills: self.counters.wills,
-            ..Account::default()
+            ..Totals::default()
         };
         let mut streams = self.sent(uncertain);
         let mut start = 0;
@@ -39,11 +39,11 @@ impl ClientPool {
                     let counted = self
                         .checker
                         .counted(id, tracker.base, &self.audience, uncertain);
-                    account.entries.extend(counted);
+                    totals.entries.extend(counted);
                 }
                 if tracker.is_unordered {
                     if self.is_best_effort(member, *tracker) {
-                        account.loose_entries.push(tracker.entry.0);
+                        totals.best_effort_entries.push(tracker.entry.0);
                     }
                 } else {
                     self.add_received(local, member, *tracker, uncertain, &mut streams);
@@ -51,21 +51,21 @@ impl ClientPool {
             }
             start = end;
         }
-        account.streams = streams.into_values().collect();
+        totals.streams = streams.into_values().collect();
         for (id, base) in (0..).map(EntryId).zip(&self.bitmap_bases) {
             let entry = self.audience.entry(id);
             if entry.shared {
                 let counted = self.checker.counted(id, *base, &self.audience, uncertain);
-                account.entries.extend(counted);
+                totals.entries.extend(counted);
             }
         }
-        account.normalize();
-        account
+        totals.normalize();
+        totals
     }
 
     /// Counts the clients that had enough time to become ready but never did.
     fn unready(&self, now: Instant) -> u64 {
-        let lacks = |member: &&Member| {
+        let is_unready = |member: &&Member| {
             let flags = member.flags;
             let had_time =
                 !member.phase.is_transitional() || now.since(member.requested_at) >= READY_TIME;
@@ -74,26 +74,26 @@ impl ClientPool {
                 && !flags.has(Flags::CANCELLED)
                 && had_time
         };
-        self.members.iter().filter(lacks).count() as u64
+        self.members.iter().filter(is_unready).count() as u64
     }
 
     /// What the pool's publishers sent, by stream.
     fn sent(&self, uncertain: &Uncertain) -> BTreeMap<u32, StreamCount> {
         let streams = self.publishers.iter().map(|publisher| {
             let stream = publisher.stream;
-            let (answers, unanswered) = if let Some(at) = publisher.response_record {
-                let runs = uncertain.of(stream);
-                let unanswered = self.checker.unanswered(at, runs);
+            let (responses, unanswered) = if let Some(at) = publisher.response_record {
+                let ranges = uncertain.of(stream);
+                let unanswered = self.checker.unanswered(at, ranges);
                 (self.checker.messages(at), unanswered)
             } else {
                 // The missing responses cannot be identified.
                 let all = u64::from(publisher.copies) * uncertain.count(stream);
-                (publisher.answers, all)
+                (publisher.responses, all)
             };
             let count = StreamCount {
                 stream,
                 sent: publisher.sequence.into(),
-                answers,
+                responses,
                 unanswered,
                 ..StreamCount::default()
             };
@@ -140,7 +140,8 @@ impl ClientPool {
             let settings = source
                 .and_then(|(source, _)| self.groups[usize::from(source.group)].settings.as_ref());
             let published = settings.map_or(Qos::AtMostOnce, |settings| settings.qos);
-            let kept = group.keeps_session && published.min(entry.qos) != Qos::AtMostOnce;
+            let is_queued_offline =
+                group.keeps_session && published.min(entry.qos) != Qos::AtMostOnce;
             let absent = was_offline || member.flags.has(Flags::LEFT_EARLY);
             let count = streams
                 .entry(received.stream)
@@ -148,13 +149,13 @@ impl ClientPool {
                     stream: received.stream,
                     ..StreamCount::default()
                 });
-            if exempt || (absent && !kept) {
-                count.loose_clients += 1;
-                count.loose_received += received.messages;
-                count.loose_missed += if slow { 0 } else { received.missed };
+            if exempt || (absent && !is_queued_offline) {
+                count.best_effort_clients += 1;
+                count.best_effort_received += received.messages;
+                count.best_effort_missed += if slow { 0 } else { received.missed };
             } else {
                 count.received += received.messages;
-                count.excused += received.excused;
+                count.exempted += received.exempted;
             }
             if let (None, Some(first)) = (count.example, received.first_missed) {
                 count.example = Some((client.0, first));

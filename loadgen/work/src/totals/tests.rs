@@ -1,14 +1,14 @@
-//! Judgments.
+//! Tests of the end-of-run checks.
 
 use loadgen_plan::{Allow, Audience, Options, Plan, RunId, scenario};
 
 use super::*;
 use crate::Uncertain;
-use crate::uncertain::Runs;
+use crate::uncertain::Ranges;
 
-fn judge(plan: &Plan, account: &Account) -> loadgen_report::Checks {
+fn evaluate(plan: &Plan, totals: &Totals) -> loadgen_report::Checks {
     let audience = Audience::new(plan, RunId(1)).expect("nothing overlaps");
-    account.judge(plan, &audience, &Uncertain::default())
+    totals.evaluate(plan, &audience, &Uncertain::default())
 }
 
 fn stream(sent: u64, received: u64) -> StreamCount {
@@ -19,21 +19,21 @@ fn stream(sent: u64, received: u64) -> StreamCount {
     }
 }
 
-fn account_of(count: StreamCount) -> Account {
-    Account {
+fn totals_of(count: StreamCount) -> Totals {
+    Totals {
         streams: vec![count],
-        ..Account::default()
+        ..Totals::default()
     }
 }
 
 #[test]
-fn what_publisher_and_subscribers_say_in_different_pools_comes_together() {
-    let plan = scenario::fan_out(&Options::default(), 1, 3).expect("the plan is fine");
-    let mut account = Account::default();
+fn totals_of_different_pools_are_merged() {
+    let plan = scenario::fan_out(&Options::default(), 1, 3).expect("valid plan");
+    let mut totals = Totals::default();
     for count in [stream(10, 0), stream(0, 10), stream(0, 19)] {
-        account.merge(&account_of(count));
+        totals.merge(&totals_of(count));
     }
-    let checks = judge(&plan, &account);
+    let checks = evaluate(&plan, &totals);
     assert_eq!(
         (checks.expected, checks.delivered, checks.lost),
         (30, 29, 1)
@@ -42,33 +42,33 @@ fn what_publisher_and_subscribers_say_in_different_pools_comes_together() {
 }
 
 #[test]
-fn what_the_broker_may_never_have_got_is_not_expected() {
-    let plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
+fn uncertain_messages_are_not_expected() {
+    let plan = scenario::p2p(&Options::default(), 1).expect("valid plan");
     let count = StreamCount {
-        excused: 3,
+        exempted: 3,
         ..stream(10, 7)
     };
-    let checks = judge(&plan, &account_of(count));
+    let checks = evaluate(&plan, &totals_of(count));
     assert_eq!((checks.expected, checks.lost), (7, 0));
-    // It may have got them, too.
+    // Uncertain messages that arrive count as expected.
     let count = StreamCount {
-        excused: 1,
+        exempted: 1,
         ..stream(10, 9)
     };
-    let checks = judge(&plan, &account_of(count));
+    let checks = evaluate(&plan, &totals_of(count));
     assert_eq!((checks.expected, checks.delivered, checks.lost), (9, 9, 0));
 }
 
 #[test]
-fn clients_that_were_away_are_judged_by_what_is_between_their_messages() {
-    let plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
+fn best_effort_subscribers_count_only_gaps_as_loss() {
+    let plan = scenario::p2p(&Options::default(), 1).expect("valid plan");
     let count = StreamCount {
-        loose_clients: 1,
-        loose_received: 4,
-        loose_missed: 2,
+        best_effort_clients: 1,
+        best_effort_received: 4,
+        best_effort_missed: 2,
         ..stream(10, 0)
     };
-    let checks = judge(&plan, &account_of(count));
+    let checks = evaluate(&plan, &totals_of(count));
     assert_eq!((checks.expected, checks.delivered, checks.lost), (6, 4, 2));
 }
 
@@ -82,21 +82,21 @@ fn shared(words: &[u64]) -> EntryCount {
 }
 
 #[test]
-fn a_shared_group_is_judged_by_what_its_members_got_together() {
-    let mut plan = scenario::shared(&Options::default(), 1, 2, 1).expect("the plan is fine");
-    let check = |plan: &Plan, counts: [&[u64]; 2], loose: bool| {
-        let mut account = Account {
+fn deliveries_to_a_shared_group_are_merged() {
+    let mut plan = scenario::shared(&Options::default(), 1, 2, 1).expect("valid plan");
+    let check = |plan: &Plan, counts: [&[u64]; 2], best_effort: bool| {
+        let mut totals = Totals {
             streams: vec![stream(66, 0)],
-            loose_entries: if loose { vec![0] } else { Vec::new() },
-            ..Account::default()
+            best_effort_entries: if best_effort { vec![0] } else { Vec::new() },
+            ..Totals::default()
         };
         for words in counts {
-            account.merge(&Account {
+            totals.merge(&Totals {
                 entries: vec![shared(words)],
-                ..Account::default()
+                ..Totals::default()
             });
         }
-        let checks = judge(plan, &account);
+        let checks = evaluate(plan, &totals);
         assert_eq!(checks.delivered + checks.lost, checks.expected);
         (checks.lost, checks.duplicates, checks.duplicates_allowed)
     };
@@ -105,7 +105,7 @@ fn a_shared_group_is_judged_by_what_its_members_got_together() {
     assert_eq!(check(&plan, [&high, &low], false), (0, 0, 0));
     assert_eq!(check(&plan, [&low, &high[..1]], false), (2, 0, 0));
     assert_eq!(check(&plan, [&low, &high[..1]], true), (0, 0, 0));
-    // Two are missing, and three others came twice.
+    // Two messages are lost and three are duplicated.
     let doubled = [0xffff_ffff << 32 | 7];
     assert_eq!(check(&plan, [&low, &doubled], false), (2, 3, 0));
     assert_eq!(check(&plan, [&[], &[]], false), (66, 0, 0));
@@ -115,26 +115,26 @@ fn a_shared_group_is_judged_by_what_its_members_got_together() {
 }
 
 #[test]
-fn a_shared_group_need_not_get_what_the_broker_may_never_have_got() {
-    let plan = scenario::shared(&Options::default(), 1, 2, 1).expect("the plan is fine");
+fn a_shared_group_may_miss_uncertain_messages() {
+    let plan = scenario::shared(&Options::default(), 1, 2, 1).expect("valid plan");
     let audience = Audience::new(&plan, RunId(1)).expect("nothing overlaps");
-    let account = Account {
+    let totals = Totals {
         streams: vec![stream(66, 0)],
         entries: vec![shared(&[0xffff_ffff])],
-        ..Account::default()
+        ..Totals::default()
     };
-    let mut runs = Runs::default();
-    // Two of them came, eight did not.
-    runs.add(30..40);
-    let uncertain = Uncertain::new([(0, &runs)].into_iter());
-    let checks = account.judge(&plan, &audience, &uncertain);
+    let mut ranges = Ranges::default();
+    // Two of these ten were delivered.
+    ranges.add(30..40);
+    let uncertain = Uncertain::new([(0, &ranges)].into_iter());
+    let checks = totals.evaluate(&plan, &audience, &uncertain);
     assert_eq!((checks.expected, checks.lost), (58, 26));
 }
 
 #[test]
-fn what_is_allowed_is_counted_and_no_violation() {
-    let mut plan = scenario::p2p(&Options::default(), 1).expect("the plan is fine");
-    let account = Account {
+fn allowed_faults_are_counted_but_not_violations() {
+    let mut plan = scenario::p2p(&Options::default(), 1).expect("valid plan");
+    let totals = Totals {
         streams: vec![stream(10, 9)],
         faults: Faults {
             duplicates: 1,
@@ -150,14 +150,14 @@ fn what_is_allowed_is_counted_and_no_violation() {
         unready: 1,
         wills_due: 3,
         wills: 2,
-        ..Account::default()
+        ..Totals::default()
     };
     let all = [
-        "3 connections were lost that the plan did not end",
+        "3 connections were closed unexpectedly",
         "2 subscriptions were refused",
-        "1 client never got ready: refused, failed or not answered",
+        "1 client never became ready: refused, failed or timed out",
         "1 message was lost",
-        "1 will of clients that vanished did not arrive",
+        "1 will did not arrive after an abrupt disconnect",
         "1 message was delivered more than once",
         "1 message was out of order",
         "1 message was corrupt",
@@ -165,7 +165,7 @@ fn what_is_allowed_is_counted_and_no_violation() {
         "the last messages of stream 0 are missing",
         "an example",
     ];
-    assert_eq!(judge(&plan, &account).violations, all);
+    assert_eq!(evaluate(&plan, &totals).violations, all);
     plan.allow = Allow {
         loss: true,
         duplicates: true,
@@ -173,7 +173,7 @@ fn what_is_allowed_is_counted_and_no_violation() {
         disconnects: true,
         refusals: true,
     };
-    let checks = judge(&plan, &account);
+    let checks = evaluate(&plan, &totals);
     assert_eq!(checks.violations.len(), 4, "{:?}", checks.violations);
     assert_eq!(
         (checks.lost, checks.duplicates, checks.reordered),
@@ -182,8 +182,8 @@ fn what_is_allowed_is_counted_and_no_violation() {
 }
 
 #[test]
-fn an_account_survives_the_way_between_processes() {
-    let account = Account {
+fn totals_round_trip_through_json() {
+    let totals = Totals {
         streams: vec![StreamCount {
             example: Some((3, 4)),
             ..stream(10, 9)
@@ -193,8 +193,8 @@ fn an_account_survives_the_way_between_processes() {
             examples: vec!["an example".to_owned()],
             ..Faults::default()
         },
-        ..Account::default()
+        ..Totals::default()
     };
-    let text = serde_json::to_string(&account).expect("it is written");
-    assert_eq!(serde_json::from_str::<Account>(&text).ok(), Some(account));
+    let text = serde_json::to_string(&totals).expect("it is written");
+    assert_eq!(serde_json::from_str::<Totals>(&text).ok(), Some(totals));
 }

@@ -5,7 +5,7 @@ use core::ops::Range;
 use loadgen_plan::{Allow, Audience, EntryId, Plan};
 use loadgen_report::Checks;
 
-use super::{Account, EntryCount, StreamCount};
+use super::{EntryCount, StreamCount, Totals};
 use crate::Uncertain;
 
 /// Running totals over all streams.
@@ -15,19 +15,19 @@ struct Sums {
     delivered: u64,
     lost: u64,
     /// Duplicates between members of a shared group in different pools.
-    surplus: u64,
-    surplus_allowed: u64,
+    duplicates: u64,
+    duplicates_allowed: u64,
     example: Option<String>,
 }
 
-impl Account {
+impl Totals {
     /// Evaluates the merged totals of all pools, which must have been built with `uncertain`.
     ///
     /// A message is lost if it certainly reached the broker, the subscriber was online or had a
     /// persistent session, and it did not arrive. A corrupt message cannot be identified, so it
     /// also counts as lost.
     #[must_use]
-    pub fn judge(&self, plan: &Plan, audience: &Audience, uncertain: &Uncertain) -> Checks {
+    pub fn evaluate(&self, plan: &Plan, audience: &Audience, uncertain: &Uncertain) -> Checks {
         let mut sums = Sums::default();
         for count in &self.streams {
             sums.add_stream(count, plan, audience);
@@ -38,8 +38,8 @@ impl Account {
             expected: sums.expected,
             delivered: sums.delivered,
             lost: sums.lost,
-            duplicates: faults.duplicates + sums.surplus,
-            duplicates_allowed: faults.duplicates_allowed + sums.surplus_allowed,
+            duplicates: faults.duplicates + sums.duplicates,
+            duplicates_allowed: faults.duplicates_allowed + sums.duplicates_allowed,
             reordered: faults.reordered,
             corrupt: faults.corrupt,
             stray: faults.stray,
@@ -76,7 +76,7 @@ impl Account {
             } else {
                 entry.clients.len().into()
             };
-            let is_best_effort = self.loose_entries.binary_search(&id.0).is_ok();
+            let is_best_effort = self.best_effort_entries.binary_search(&id.0).is_ok();
             for stream in entry.streams.iter() {
                 let key = (id.0, stream);
                 let found = self
@@ -88,18 +88,18 @@ impl Account {
                     ..EntryCount::default()
                 };
                 let count = found.map_or(&none, |at| &self.entries[at]);
-                let excused = if entry.shared {
+                let exempted = if entry.shared {
                     uncertain
                         .of(stream)
-                        .map(|run| count.count_missing(run))
+                        .map(|range| count.count_missing(range))
                         .sum()
                 } else {
-                    count.excused
+                    count.exempted
                 };
                 let required = copies * self.stream(stream).sent;
                 sums.add_entry(
                     count,
-                    required.saturating_sub(excused),
+                    required.saturating_sub(exempted),
                     is_best_effort,
                     plan,
                 );
@@ -116,13 +116,13 @@ impl Account {
 }
 
 impl EntryCount {
-    /// Counts the messages in `run` that no member of the shared group received.
-    fn count_missing(&self, run: Range<u32>) -> u64 {
+    /// Counts the messages in `range` that no member of the shared group received.
+    fn count_missing(&self, range: Range<u32>) -> u64 {
         let has = |sequence: u32| {
             let word = self.words.get(sequence as usize / 64);
             word.is_some_and(|word| word >> (sequence % 64) & 1 == 1)
         };
-        run.filter(|sequence| !has(*sequence)).count() as u64
+        range.filter(|sequence| !has(*sequence)).count() as u64
     }
 }
 
@@ -134,7 +134,7 @@ fn violations(of: &Checks, allow: Allow) -> Vec<String> {
             allow.disconnects,
             of.disconnected,
             ["connection was", "connections were"],
-            "lost that the plan did not end",
+            "closed unexpectedly",
         ),
         (
             allow.refusals,
@@ -146,14 +146,14 @@ fn violations(of: &Checks, allow: Allow) -> Vec<String> {
             allow.refusals,
             of.unready,
             ["client", "clients"],
-            "never got ready: refused, failed or not answered",
+            "never became ready: refused, failed or timed out",
         ),
         (allow.loss, of.lost, messages, "lost"),
         (
             allow.loss,
             of.wills_lost,
             ["will", "wills"],
-            "of clients that vanished did not arrive",
+            "did not arrive after an abrupt disconnect",
         ),
         (
             allow.duplicates,
@@ -168,17 +168,17 @@ fn violations(of: &Checks, allow: Allow) -> Vec<String> {
             false,
             of.downgraded,
             messages,
-            "of another QoS than was asked for (subscriptions included)",
+            "downgraded or upgraded in QoS (subscriptions included)",
         ),
     ];
     let found = rows
         .into_iter()
         .filter(|(allowed, count, ..)| !allowed && *count > 0);
-    let sentences = found.map(|(_, count, [one, several], what)| {
+    let descriptions = found.map(|(_, count, [one, several], what)| {
         let noun = if count == 1 { one } else { several };
         format!("{count} {noun} {what}")
     });
-    sentences.collect()
+    descriptions.collect()
 }
 
 impl Sums {
@@ -190,18 +190,18 @@ impl Sums {
         let clients = ordered
             .map(|entry| u64::from(entry.clients.len()))
             .sum::<u64>();
-        let strict = clients.saturating_sub(count.loose_clients.into());
-        let required = (strict * count.sent).saturating_sub(count.excused);
-        let mut lost = required.saturating_sub(count.received) + count.loose_missed;
-        self.delivered += count.received + count.loose_received;
+        let strict = clients.saturating_sub(count.best_effort_clients.into());
+        let required = (strict * count.sent).saturating_sub(count.exempted);
+        let mut lost = required.saturating_sub(count.received) + count.best_effort_missed;
+        self.delivered += count.received + count.best_effort_received;
         self.expected += required.max(count.received);
-        self.expected += count.loose_received + count.loose_missed;
+        self.expected += count.best_effort_received + count.best_effort_missed;
         if sends_requests(plan, count.stream) {
-            let answers = u64::from(audience.copies(count.stream)) * count.sent;
-            let required = answers.saturating_sub(count.unanswered);
-            lost += required.saturating_sub(count.answers);
-            self.expected += required.max(count.answers);
-            self.delivered += count.answers;
+            let responses = u64::from(audience.copies(count.stream)) * count.sent;
+            let required = responses.saturating_sub(count.unanswered);
+            lost += required.saturating_sub(count.responses);
+            self.expected += required.max(count.responses);
+            self.delivered += count.responses;
         }
         self.lost += lost;
         if lost > 0 && self.example.is_none() {
@@ -221,7 +221,7 @@ impl Sums {
     /// Adds the deliveries of one stream to an unordered entry.
     fn add_entry(&mut self, count: &EntryCount, required: u64, is_best_effort: bool, plan: &Plan) {
         self.delivered += count.received;
-        let surplus = count.again;
+        let duplicates = count.duplicates;
         let mut missing = required.saturating_sub(count.received);
         if is_best_effort {
             missing = 0;
@@ -232,7 +232,7 @@ impl Sums {
         self.lost += missing;
         if missing > 0 && self.example.is_none() {
             let text = format!(
-                "messages of stream {} are missing at all of a group",
+                "messages of stream {} are missing at a shared or retained subscription",
                 count.stream
             );
             self.example = Some(text);
@@ -243,9 +243,9 @@ impl Sums {
             .and_then(|group| group.publish.as_ref())
             .map(|publish| publish.qos);
         if qos == Some(wire_message::Qos::AtLeastOnce) {
-            self.surplus_allowed += surplus;
+            self.duplicates_allowed += duplicates;
         } else {
-            self.surplus += surplus;
+            self.duplicates += duplicates;
         }
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct Run {
     duration: Option<Time>,
     drain: Option<Time>,
     seed: Option<u64>,
-    version: Option<WrittenVersion>,
+    version: Option<VersionValue>,
     keep_alive_s: Option<u16>,
     #[serde(default)]
     allow: Vec<Allowed>,
@@ -60,7 +60,7 @@ pub(super) struct Group {
     /// Whether the group is exempt from scaling.
     #[serde(default)]
     pub(super) fixed: bool,
-    pub(super) version: Option<WrittenVersion>,
+    pub(super) version: Option<VersionValue>,
     pub(super) client_id: Option<Template>,
     pub(super) username: Option<Template>,
     pub(super) password: Option<String>,
@@ -158,7 +158,7 @@ pub(super) struct Respond {
 pub(super) struct Stage {
     pub(super) name: String,
     #[serde(default, rename = "do")]
-    pub(super) actions: Vec<Act>,
+    pub(super) actions: Vec<Action>,
     pub(super) until: String,
     pub(super) at_most: Option<Time>,
     #[serde(default)]
@@ -167,7 +167,7 @@ pub(super) struct Stage {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Act {
+pub(super) struct Action {
     pub(super) verb: Verb,
     pub(super) groups: Vec<String>,
     pub(super) rate: Option<f64>,
@@ -203,7 +203,7 @@ impl<'de> Deserialize<'de> for Time {
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(transparent)]
-pub(super) struct WrittenVersion(#[serde(with = "protocol::version")] pub(super) Version);
+pub(super) struct VersionValue(#[serde(with = "protocol::version")] pub(super) Version);
 
 impl File {
     /// Rejects duplicate names and keys that would be ignored.
@@ -249,7 +249,7 @@ impl Run {
         if let Some(rate) = self.connect_rate {
             over.connect_rate = Some(scaled(rate, scale));
         }
-        let time = |written: Option<Time>, otherwise| written.map_or(otherwise, |time| time.0);
+        let time = |value: Option<Time>, otherwise| value.map_or(otherwise, |time| time.0);
         over.warm_up = time(self.warm_up, over.warm_up);
         over.duration = time(self.duration, over.duration);
         over.drain = time(self.drain, over.drain);
