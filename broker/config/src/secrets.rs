@@ -8,8 +8,7 @@ use wire_text::is_inline_pem;
 pub use self::shown::{for_viewer, scrubbed};
 use crate::files::is_private_key_field;
 
-/// What is shown in place of a secret.
-pub const REDACTED: &str = "******";
+pub use broker_values::REDACTED;
 
 /// A field holds a secret if its name contains one of these, in any case and with `-` for `_`.
 const SECRET_NAMES: [&str; 10] = [

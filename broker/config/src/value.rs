@@ -3,13 +3,11 @@
 mod access_rule;
 mod auto;
 mod bind;
-mod byte_count;
 mod choice;
 mod cpu_list;
 mod file_mode;
 mod filter;
 mod host_port;
-mod interval;
 mod limit;
 mod list;
 mod listen_address;
@@ -17,6 +15,7 @@ mod network;
 mod number;
 mod pairs;
 mod priorities;
+mod quantity;
 mod rate;
 mod secret;
 mod server_keepalive;
@@ -28,7 +27,7 @@ use core::fmt::Display;
 pub use access_rule::AccessRule;
 pub use auto::Auto;
 pub use bind::Bind;
-pub use byte_count::ByteCount;
+pub use broker_values::{ByteCount, Interval, Secret};
 pub use choice::{
     AnonymousClients, CertificateName, DenyAction, Durability, HashFunction, HttpMethod,
     LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, NodeRole, Overlapping,
@@ -41,7 +40,6 @@ pub use cpu_list::CpuList;
 pub use file_mode::FileMode;
 pub use filter::Filter;
 pub use host_port::HostPort;
-pub use interval::Interval;
 pub use limit::Limit;
 pub use list::List;
 pub use listen_address::ListenAddress;
@@ -49,7 +47,7 @@ pub use network::Network;
 pub use pairs::Pairs;
 pub use priorities::{DefaultPriority, Priorities};
 pub use rate::{ByteRate, Rate};
-pub use secret::{Secret, is_pem};
+pub use secret::is_pem;
 pub use server_keepalive::ServerKeepAlive;
 pub use tcp_keepalive::TcpKeepAlive;
 

@@ -20,7 +20,10 @@ fn inline_secrets_are_in_force_and_in_no_effective_value() {
         {"backend": "ldap", "ldap": {"base_dn": "dc=a", "password": "hush"}},
     ]);
     let loaded = with_chain(&chain).unwrap();
-    assert_eq!(loaded.config.authentication[1].database.password.0, "hush");
+    assert_eq!(
+        loaded.config.authentication[1].database.password.expose(),
+        "hush"
+    );
     assert!(!format!("{:?}", loaded.values).contains("hush"));
     assert_eq!(json!(loaded.access_lists.authenticators), chain);
 }

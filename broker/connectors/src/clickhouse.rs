@@ -6,13 +6,13 @@ use core::sync::atomic::{AtomicBool, Ordering};
 use std::hash::DefaultHasher;
 
 use async_trait::async_trait;
+use broker_net::http::{Endpoint, exchange};
 use reqwest::{Client, Url};
 use serde::{Deserialize, Serialize};
 use shard_rules::Output;
 use utoipa::ToSchema;
 
 use crate::contract::{Action, Batching, Connector, Failure, Identity, Settings};
-use crate::http_client::{Endpoint, exchange};
 use crate::json_template::{JsonTemplate, quoted};
 use crate::setting::{Interval, Secret, Templated, Tls};
 use crate::skeleton::{HOLE, Skeleton};

@@ -6,9 +6,9 @@ mod headers;
 use core::time::Duration;
 use std::sync::Arc;
 
-use self::body::Body;
-use self::headers::Headers;
 use async_trait::async_trait;
+use broker_net::dial;
+use broker_net::http::{Endpoint, exchange};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -20,11 +20,12 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
+use self::body::Body;
+use self::headers::Headers;
 use crate::contract::{Action, Batching, Connector, Failure, Identity, Settings};
-use crate::http_client::{Endpoint, exchange};
 use crate::limits::INFLIGHT_MAX;
 use crate::setting::{Interval, Piece, Templated, Tls};
-use crate::{Entry, Error, dial};
+use crate::{Entry, Error};
 
 /// All but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC

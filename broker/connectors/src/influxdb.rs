@@ -6,7 +6,7 @@ use core::num::NonZeroU8;
 use core::time::Duration;
 
 use async_trait::async_trait;
-use line::{Lines, Precision};
+use broker_net::http::{Endpoint, exchange};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 use serde::{Deserialize, Serialize};
@@ -14,10 +14,9 @@ use shard_rules::Output;
 use utoipa::ToSchema;
 
 use crate::contract::{Action, Batching, Connector, Failure, Identity, Settings};
-use crate::http_client::{Endpoint, exchange};
-use crate::servers::address;
-use crate::setting::{Secret, Templated, Tls, host_and_port};
+use crate::setting::{Secret, Templated, Tls, authority, host_and_port};
 use crate::{Entry, Error};
+use line::{Lines, Precision};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -118,7 +117,7 @@ impl Connector for InfluxDb {
     fn new(settings: InfluxDbSettings) -> Result<Self, Error> {
         let (host, port) =
             host_and_port(&settings.server, 8086).map_err(|error| Error::new("server", error))?;
-        let server = address(&host, port);
+        let server = authority(&host, port);
         let endpoint = Endpoint::new("server", &server, &settings.ssl, CONNECT_TIMEOUT)?;
         let target = Target::new(endpoint.url().clone(), settings.parameters);
         Ok(Self {

@@ -5,6 +5,7 @@ mod consumer;
 mod producer;
 mod record;
 
+use broker_net::Trust;
 use core::time::Duration;
 
 use async_trait::async_trait;
@@ -17,8 +18,7 @@ use utoipa::ToSchema;
 
 use crate::Error;
 use crate::contract::{Connector, Identity, Settings};
-use crate::servers::{address, servers};
-use crate::setting::{Interval, Secret, Tls, Verify};
+use crate::setting::{Interval, Secret, Tls, Verify, authority, hosts_and_ports};
 
 /// The brokers' limit for the name of a topic.
 const TOPIC_BYTES_MAX: usize = 249;
@@ -114,8 +114,9 @@ impl Connector for Kafka {
     fn new(settings: KafkaSettings) -> Result<Self, Error> {
         // librdkafka would let OpenSSL free its state at exit, while client threads still use it.
         openssl::init();
-        let hosts = servers("bootstrap_hosts", &settings.bootstrap_hosts, 9092)?;
-        let hosts: Vec<_> = hosts.iter().map(|it| address(&it.0, it.1)).collect();
+        let hosts = hosts_and_ports(&settings.bootstrap_hosts, 9092)
+            .map_err(|error| Error::new("bootstrap_hosts", error))?;
+        let hosts: Vec<_> = hosts.iter().map(|it| authority(&it.0, it.1)).collect();
         check_topic(&settings.health_check_topic)
             .map_err(|error| Error::new("health_check_topic", error))?;
         let protocol = match (settings.authentication.is_some(), settings.ssl.enable) {
@@ -146,7 +147,7 @@ impl Connector for Kafka {
                 .set("sasl.username", &sasl.username)
                 .set("sasl.password", sasl.password.expose());
         }
-        if settings.ssl.client_if_enabled()?.is_some() {
+        if Trust::if_enabled(&settings.ssl)?.is_some() {
             configure_tls(&settings.ssl, &mut config)?;
         }
         Ok(Self {

@@ -15,12 +15,9 @@
 //! - An action holds a bounded window of its buffer in memory; see [`limits`].
 
 pub mod contract;
-pub mod http_client;
 pub mod limits;
 pub mod setting;
 
-mod dial;
-mod error;
 #[cfg(test)]
 mod harness;
 mod host;
@@ -43,11 +40,10 @@ mod postgresql;
 mod redis;
 #[cfg(feature = "s3")]
 mod s3;
-mod servers;
 mod skeleton;
 mod sql;
 
-pub use error::Error;
+pub use broker_values::SettingError as Error;
 pub use host::{Buffer, Depth, Entry, Host, Outcome, Rejection, SourceMessage};
 pub use plan::{BufferFull, BufferPolicy, Plan, Probe, Role, schemas};
 pub use runtime::{Bridges, Metrics, Report, Status};

@@ -3,13 +3,12 @@
 use core::num::NonZeroU8;
 
 use async_trait::async_trait;
+use broker_net::describe;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{ClientIdentity, Conn, Opts, OptsBuilder, SslOpts, TxOpts, Value};
+use mysql_async::{Conn, Opts, TxOpts, Value};
 use shard_rules::Output;
 
 use crate::contract::{Action, Batching, Connector, Failure, Identity};
-use crate::http_client::describe;
-use crate::setting::{Pem, Tls, Verify, host_and_port};
 use crate::skeleton::Datum;
 use crate::sql::{Dialect, Pool, SqlParameters, SqlSettings, Statement};
 use crate::{Entry, Error};
@@ -52,20 +51,10 @@ impl Connector for MySql {
     type Connection = Sessions;
 
     fn new(settings: SqlSettings) -> Result<Self, Error> {
-        let (host, port) =
-            host_and_port(&settings.server, 3306).map_err(|error| Error::new("server", error))?;
-        let tls = settings.ssl.client_if_enabled()?;
-        let options = OptsBuilder::default()
-            .ip_or_hostname(host)
-            .tcp_port(port)
-            .user(Some(settings.username))
-            .pass(settings.password.map(|it| it.expose().to_owned()))
-            .db_name(Some(settings.database))
-            .prefer_socket(false)
+        let options = broker_net::mysql::options(&settings.to_server(3306)?, true)
             .stmt_cache_size(STATEMENTS_MAX)
             // The server's default may be off, and the rows would never be committed.
-            .setup(vec!["SET autocommit = 1"])
-            .ssl_opts(tls.map(|_| ssl_options(&settings.ssl)));
+            .setup(vec!["SET autocommit = 1"]);
         Ok(Self {
             options: options.into(),
             pool_size: settings.pool_size,
@@ -95,25 +84,6 @@ impl Sessions {
         let session = Conn::new(self.options.clone()).await;
         session.map_err(|error| message(&error))
     }
-}
-
-fn ssl_options(ssl: &Tls) -> SslOpts {
-    let bytes = |pem: &Pem| pem.text().as_bytes().to_vec();
-    let roots = ssl.cacertfile.as_ref().map_or_else(
-        || {
-            let system = rustls_native_certs::load_native_certs().certs;
-            system.iter().map(|it| it.to_vec().into()).collect()
-        },
-        |bundle| vec![bytes(bundle).into()],
-    );
-    let identity = ssl.certfile.as_ref().zip(ssl.keyfile.as_ref());
-    let identity = identity.map(|it| ClientIdentity::new(bytes(it.0).into(), bytes(it.1).into()));
-    SslOpts::default()
-        .with_client_identity(identity)
-        .with_root_certs(roots)
-        .with_disable_built_in_roots(true)
-        .with_danger_accept_invalid_certs(ssl.verify == Verify::None)
-        .with_danger_tls_hostname_override(ssl.server_name().map(str::to_owned))
 }
 
 /// The action.

@@ -5,19 +5,16 @@ use core::num::NonZeroU8;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use broker_net::describe;
+use broker_net::postgresql::{Dialer, Session};
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use shard_rules::Output;
 use tokio::sync::Mutex;
-use tokio::task::JoinSet;
-use tokio_postgres::config::SslMode;
+use tokio_postgres::Client;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
-use tokio_postgres::{Client, Config, NoTls};
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::contract::{Action, Batching, Connector, Failure, Identity};
-use crate::http_client::describe;
-use crate::setting::host_and_port;
 use crate::skeleton::Datum;
 use crate::sql::{Dialect, Pool, SqlParameters, SqlSettings, Statement};
 use crate::{Entry, Error};
@@ -44,23 +41,15 @@ const SEQUENCE_EXHAUSTED: &str = "2200H";
 const REJECTED_CODES: [&str; 2] = ["42601", "42622"];
 
 /// The connector.
-#[derive(Clone)]
 pub(crate) struct PostgreSql {
-    config: Config,
-    tls: Option<MakeRustlsConnect>,
+    dialer: Dialer,
     pool_size: NonZeroU8,
 }
 
 /// Its connections.
 pub(crate) struct Sessions {
-    connector: PostgreSql,
+    dialer: Dialer,
     pool: Pool<Session>,
-}
-
-struct Session {
-    client: Client,
-    /// Owns the socket, and ends when it is dropped.
-    _driver: JoinSet<Result<(), tokio_postgres::Error>>,
 }
 
 #[async_trait]
@@ -69,26 +58,15 @@ impl Connector for PostgreSql {
     type Connection = Sessions;
 
     fn new(settings: SqlSettings) -> Result<Self, Error> {
-        let (host, port) =
-            host_and_port(&settings.server, 5432).map_err(|error| Error::new("server", error))?;
-        let tls = settings.ssl.client_if_enabled()?;
-        let mut config = Config::new();
-        config.host(host).port(port).application_name("skein");
-        config.user(settings.username).dbname(settings.database);
-        config.ssl_mode(tls.as_ref().map_or(SslMode::Disable, |_| SslMode::Require));
-        if let Some(password) = &settings.password {
-            config.password(password.expose());
-        }
         Ok(Self {
-            config,
-            tls: tls.map(MakeRustlsConnect::new),
+            dialer: Dialer::new(&settings.to_server(5432)?),
             pool_size: settings.pool_size,
         })
     }
 
     async fn connect(&self, _: &Identity) -> Result<Sessions, String> {
         Ok(Sessions {
-            connector: self.clone(),
+            dialer: self.dialer.clone(),
             pool: Pool::new(self.pool_size),
         })
     }
@@ -109,23 +87,7 @@ impl Sessions {
                 return Ok(session);
             }
         }
-        let (config, mut driver) = (&self.connector.config, JoinSet::new());
-        let client = if let Some(tls) = &self.connector.tls {
-            let (client, socket) = config
-                .connect(tls.clone())
-                .await
-                .map_err(|it| message(&it))?;
-            driver.spawn(socket);
-            client
-        } else {
-            let (client, socket) = config.connect(NoTls).await.map_err(|it| message(&it))?;
-            driver.spawn(socket);
-            client
-        };
-        Ok(Session {
-            client,
-            _driver: driver,
-        })
+        self.dialer.open().await.map_err(|error| message(&error))
     }
 }
 

@@ -1,22 +1,29 @@
 //! Redis: a single server, a master behind Sentinel, or a cluster.
 
 mod command;
-mod link;
-mod sentinel;
 mod stream;
 
 use core::num::NonZeroU8;
+use core::time::Duration;
 
 use async_trait::async_trait;
+use broker_net::redis::{Dialer, Discovery, Link, RedisServers, RedisTopology};
+use broker_net::{Login, Trust};
 pub(crate) use command::RedisAction;
-use link::{Dialer, Link};
 use serde::{Deserialize, Serialize};
 pub(crate) use stream::RedisSource;
 use utoipa::ToSchema;
 
 use crate::Error;
 use crate::contract::{Connector, Identity, Settings};
-use crate::setting::{Secret, Tls};
+use crate::setting::{Secret, Tls, hosts_and_ports};
+
+/// The previous master takes writes for seconds after a planned failover, and then discards them.
+/// Frequent polling bounds that loss, and unlike a subscription cannot miss the event.
+const DISCOVERY: Discovery = Discovery {
+    node_timeout: Duration::from_secs(2),
+    poll_interval: Duration::from_millis(250),
+};
 
 /// A Redis deployment.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
@@ -66,6 +73,42 @@ enum Topology {
     Cluster,
 }
 
+impl Deployment {
+    fn to_servers(&self, ssl: &Tls) -> Result<RedisServers, Error> {
+        let missing = |key| Error::new(key, "required for this `redis_type`");
+        let topology = match self.redis_type {
+            Topology::Single => RedisTopology::Single,
+            Topology::Sentinel => RedisTopology::Sentinel {
+                master: self
+                    .sentinel
+                    .clone()
+                    .ok_or_else(|| missing("parameters.sentinel"))?,
+                login: Login::new(
+                    self.sentinel_username.as_deref(),
+                    self.sentinel_password.as_ref(),
+                ),
+            },
+            Topology::Cluster if self.database != 0 => {
+                return Err(Error::new("parameters.database", "must be 0 in a cluster"));
+            }
+            Topology::Cluster => RedisTopology::Cluster,
+        };
+        let (key, list, port) = match self.redis_type {
+            Topology::Single => ("parameters.server", &self.server, 6379),
+            Topology::Sentinel => ("parameters.servers", &self.servers, 26_379),
+            Topology::Cluster => ("parameters.servers", &self.servers, 6379),
+        };
+        let list = list.as_ref().ok_or_else(|| missing(key))?;
+        Ok(RedisServers {
+            addresses: hosts_and_ports(list, port).map_err(|error| Error::new(key, error))?,
+            topology,
+            login: Login::new(self.username.as_deref(), self.password.as_ref()),
+            database: self.database.into(),
+            trust: Trust::if_enabled(ssl)?,
+        })
+    }
+}
+
 impl Settings for RedisSettings {
     const EXAMPLE: &'static str = r#"{"parameters": {"server": "127.0.0.1:6379"}}"#;
 }
@@ -86,7 +129,7 @@ impl Connector for Redis {
         Ok(Self {
             inflight: settings.parameters.pool_size.get().into(),
             is_cluster: settings.parameters.redis_type == Topology::Cluster,
-            dialer: Dialer::new(&settings.parameters, &settings.ssl)?,
+            dialer: Dialer::new(&settings.parameters.to_servers(&settings.ssl)?, DISCOVERY)?,
         })
     }
 

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_net::Trust;
+use broker_net::http::{Endpoint, exchange};
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use object_store::aws::{AwsAuthorizer, AwsCredential};
@@ -22,7 +24,6 @@ use utoipa::ToSchema;
 
 use crate::Error;
 use crate::contract::{Connector, Identity, Settings};
-use crate::http_client::{Endpoint, exchange};
 use crate::setting::{Interval, Secret, Tls};
 
 /// What a signed path encodes.
@@ -119,11 +120,10 @@ impl Connector for S3 {
             connect_timeout,
             ssl,
         } = &settings.transport_options;
-        ssl.client_if_enabled()
-            .map_err(|error| error.below("transport_options"))?;
+        Trust::if_enabled(ssl).map_err(|error| error.below("transport_options"))?;
         let (host, _) = crate::setting::host_and_port(&settings.host, settings.port)
             .map_err(|error| Error::new("host", error))?;
-        let server = crate::servers::address(&host, settings.port);
+        let server = crate::setting::authority(&host, settings.port);
         let endpoint = Endpoint::new("host", &server, ssl, connect_timeout.0)?;
         if settings.access_method == AccessMethod::Vhost && endpoint.url().domain().is_none() {
             return Err(Error::new("access_method", "`vhost` needs a host name"));

@@ -3,6 +3,7 @@
 mod pool;
 mod statement;
 
+use broker_net::{Login, SqlServer, Trust};
 use core::num::NonZeroU8;
 
 pub(crate) use pool::Pool;
@@ -10,8 +11,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) use statement::{Dialect, Statement, find_word, mask};
 use utoipa::ToSchema;
 
+use crate::Error;
 use crate::contract::Settings;
-use crate::setting::{Secret, Templated, Tls};
+use crate::setting::{Secret, Templated, Tls, host_and_port};
 
 /// A database server.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
@@ -39,6 +41,21 @@ pub(crate) struct SqlSettings {
 pub(crate) struct SqlParameters {
     /// SQL statement. Each placeholder is a bound parameter, and a missing value is NULL.
     pub(crate) sql: Templated,
+}
+
+impl SqlSettings {
+    /// Validates the address and the TLS settings.
+    pub(crate) fn to_server(&self, default_port: u16) -> Result<SqlServer, Error> {
+        let address = host_and_port(&self.server, default_port);
+        let (host, port) = address.map_err(|error| Error::new("server", error))?;
+        Ok(SqlServer {
+            host,
+            port,
+            login: Login::new(Some(&self.username), self.password.as_ref()),
+            database: self.database.clone(),
+            trust: Trust::if_enabled(&self.ssl)?,
+        })
+    }
 }
 
 impl Settings for SqlSettings {

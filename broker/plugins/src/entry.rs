@@ -1,6 +1,6 @@
 //! An item of `plugins.installed`: what the operator says about a plugin.
 
-use broker_connectors::setting::{ByteCount, parse};
+use broker_values::{ByteCount, parse};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use shard_plugins::PluginSettings;

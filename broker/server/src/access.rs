@@ -316,15 +316,20 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
         let (backend, request) = place.keys(&config.endpoint, &config.http, lasts)?;
         return Ok(Tokens::with_jwks(backend, request, settings));
     }
-    let is_public = config.secret_file.is_empty() && config.secret.0.is_empty();
+    let is_public = config.secret_file.is_empty() && config.secret.expose().is_empty();
     let (name, inline, file) = if is_public {
-        ("public_key", &config.public_key, &config.public_key_file)
+        (
+            "public_key",
+            config.public_key.clone(),
+            &config.public_key_file,
+        )
     } else {
-        ("secret", &config.secret.0, &config.secret_file)
+        let secret = backends::resolve(&format!("{}.secret", place.path), &config.secret)?;
+        ("secret", secret, &config.secret_file)
     };
     let mut key = format!("{}.{name}", place.path);
     let (text, file) = if file.is_empty() {
-        (inline.clone(), "the value")
+        (inline, "the value")
     } else if is_pem(file) {
         (file.clone(), "the inline PEM")
     } else {

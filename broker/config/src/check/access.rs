@@ -121,7 +121,7 @@ fn identities(
     ] {
         either(
             path,
-            (key, &secret.0),
+            (key, secret.expose()),
             (&format!("{key}_file"), file),
             findings,
         );
@@ -186,7 +186,7 @@ fn tokens(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>
         &config.secret_file,
         &config.public_key_file,
         &config.endpoint,
-        &config.secret.0,
+        config.secret.expose(),
         &config.public_key,
     ];
     if keys.into_iter().filter(|key| !key.is_empty()).count() != 1 {

@@ -32,10 +32,7 @@ fn period(text: &str) -> Option<Duration> {
     } else {
         text.to_owned()
     };
-    let period = Interval::parse(&Scalar {
-        raw: text,
-        form: crate::node::Form::Text,
-    })?;
+    let period: Interval = text.parse().ok()?;
     (!period.0.is_zero()).then_some(period.0)
 }
 
@@ -109,7 +106,7 @@ mod tests {
         assert_eq!(rate("1000/s"), Some((1000, Duration::from_secs(1))));
         assert_eq!(rate("300/5m"), Some((300, Duration::from_mins(5))));
         for text in [
-            "1000", "0/s", "1000/0s", "/s", "1.5/s", "1MB/s", "10/", "10/x",
+            "1000", "0/s", "1000/0s", "/s", "1.5/s", "1MB/s", "10/", "10/x", "10/5",
         ] {
             assert_eq!(rate(text), None, "{text}");
         }

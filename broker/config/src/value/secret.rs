@@ -1,8 +1,6 @@
 //! Secrets that are written into the configuration itself.
 
-use core::fmt;
-
-use super::literal;
+use super::{Secret, literal};
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
@@ -10,16 +8,6 @@ use crate::reading::Reading;
 use crate::{Finding, Key, Origin, REDACTED};
 
 const KIND: &str = "text";
-
-/// Text that neither the list of effective values nor `Debug` shows.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_empty() { "" } else { REDACTED })
-    }
-}
 
 /// Whether the value of a key that names a PEM file is the PEM text itself.
 #[must_use]
@@ -39,13 +27,15 @@ impl Field for Secret {
                 return Self::default();
             };
             let secret = match &node.content {
-                Content::Scalar(scalar) if scalar.form != Form::Null => Self(scalar.raw.clone()),
+                Content::Scalar(scalar) if scalar.form != Form::Null => {
+                    Self::unresolved(scalar.raw.clone())
+                }
                 Content::Scalar(_) | Content::List(_) | Content::Object(_) => {
                     reading.refuse(&node, KIND);
                     return Self::default();
                 }
             };
-            if secret.0 == REDACTED {
+            if secret.expose() == REDACTED {
                 let path = reading.path();
                 let problem = format!(
                     "`{path}`: `{REDACTED}` stands for a hidden secret; give the secret itself"

@@ -31,7 +31,7 @@ impl Value for ServerKeepAlive {
         if let Ok(seconds) = scalar.raw.parse() {
             return Some(Self::Seconds(seconds));
         }
-        let Interval(interval) = Interval::parse(scalar)?;
+        let Interval(interval) = scalar.raw.parse::<Interval>().ok()?;
         let seconds = u16::try_from(interval.as_secs()).ok()?;
         (interval.subsec_nanos() == 0).then_some(Self::Seconds(seconds))
     }

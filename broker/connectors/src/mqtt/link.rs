@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use broker_net::describe;
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use wire_client::{Acknowledge, Client, Delivery, Event, Settings, State, VerbError};
@@ -12,7 +13,6 @@ use wire_mqtt::{Connect, PacketId, ReasonCode};
 
 use super::transport::{Reader, Transport, Writer};
 use crate::SourceMessage;
-use crate::http_client::describe;
 use crate::limits::{MQTT_PACKET_BYTES_MAX, MQTT_PENDING_BYTES_MAX};
 use crate::runtime::now_ms;
 

@@ -4,12 +4,13 @@ use core::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use core::time::Duration;
 use std::sync::Arc;
 
+use broker_net::{Trust, dial};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::Error;
 use crate::setting::{Tls, host_and_port};
-use crate::{Error, dial};
 
 /// Well below the idle time-out of QUIC, which is 30 seconds by default.
 const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -47,12 +48,14 @@ impl Transport {
             "quic" => (true, 14567),
             _ => return Err(invalid("the scheme must be mqtt, mqtts, ws, wss or quic")),
         };
-        let (host, port) = host_and_port(authority, default_port).map_err(|it| invalid(&it))?;
+        let (host, port) =
+            host_and_port(authority, default_port).map_err(|it| Error::new("server", it))?;
         let is_websocket = scheme.starts_with("ws");
         if (!is_websocket && path.len() > 1) || !path.bytes().all(|it| it.is_ascii_graphic()) {
             return Err(invalid("only WebSocket takes a path, in printable ASCII"));
         }
-        let security = match is_secure.then(|| ssl.client()).transpose()? {
+        let trust = is_secure.then(|| Trust::from_settings(ssl)).transpose()?;
+        let security = match trust.as_ref().map(Trust::client_config) {
             Some(mut config) if scheme == "quic" => {
                 config.alpn_protocols = vec![b"mqtt".to_vec()];
                 let config = QuicClientConfig::try_from(config);

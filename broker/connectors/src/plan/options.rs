@@ -238,7 +238,7 @@ impl TryFrom<Value> for Lifetime {
 
 impl From<Lifetime> for String {
     fn from(lifetime: Lifetime) -> Self {
-        let finite = |duration| Interval(duration).to_string();
+        let finite = |duration| String::from(Interval(duration));
         lifetime.0.map_or_else(|| "infinity".to_owned(), finite)
     }
 }

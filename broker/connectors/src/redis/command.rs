@@ -1,13 +1,13 @@
 //! The Redis action: one command per message.
 
 use async_trait::async_trait;
+use broker_net::redis::{Link, message};
 use redis::{Cmd, Pipeline, RedisError, Value, cmd};
 use serde::{Deserialize, Serialize};
 use shard_rules::Output;
 use utoipa::ToSchema;
 
 use super::Redis;
-use super::link::{Link, message};
 use crate::contract::{Action, Batching, Failure, Settings};
 use crate::setting::Templated;
 use crate::skeleton::is_constant;

@@ -4,6 +4,7 @@ use core::convert::Infallible;
 use core::time::Duration;
 
 use async_trait::async_trait;
+use broker_net::redis::{Link, message};
 use redis::{Cmd, Value, cmd};
 use serde::{Deserialize, Serialize};
 use serde_json::Map;
@@ -11,7 +12,6 @@ use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
 use super::Redis;
-use super::link::{Link, message};
 use crate::contract::{Inlet, Settings, Source};
 use crate::skeleton::column_of;
 use crate::{Error, SourceMessage};

@@ -1,7 +1,6 @@
 //! JSON Schemas of settings, from which the dashboard draws its forms.
 
 use serde_json::{Map, Value, json};
-use utoipa::openapi::{ObjectBuilder, RefOr, Schema, SchemaFormat, Type};
 
 use super::{parse, shown};
 use crate::contract::Settings;
@@ -18,14 +17,6 @@ pub(crate) fn json_schema<S: Settings>() -> Value {
     add_defaults(&mut schema, &example, &complete);
     schema["examples"] = json!([example]);
     schema
-}
-
-/// The schema of a string in a `format` of ours.
-pub(super) fn string(format: &str) -> RefOr<Schema> {
-    let string = ObjectBuilder::new().schema_type(Type::String);
-    string
-        .format(Some(SchemaFormat::Custom(format.to_owned())))
-        .into()
 }
 
 /// Replaces references by their targets, and "null or T" by T.

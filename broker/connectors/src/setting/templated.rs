@@ -111,7 +111,7 @@ impl TryFrom<Value> for Templated {
 
 impl PartialSchema for Templated {
     fn schema() -> RefOr<Schema> {
-        super::schema::string("template")
+        broker_values::string_schema("template")
     }
 }
 

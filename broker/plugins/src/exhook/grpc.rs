@@ -3,7 +3,8 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use broker_connectors::setting::{Tls, host_and_port};
+use broker_net::{Trust, dial};
+use broker_values::{Tls, host_and_port};
 use bytes::{BufMut as _, Bytes};
 use h2::client::{Builder, SendRequest};
 use h2::{Reason, RecvStream};
@@ -12,9 +13,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsConnector;
 
 use crate::limits::RESPONSE_BYTES_MAX;
 
@@ -83,7 +82,8 @@ impl Endpoint {
         let address = host_and_port(authority, if is_tls { 443 } else { 80 });
         let (host, port) = address.map_err(|why| format!("url: {why}"))?;
         let tls = || {
-            let mut config = ssl.client().map_err(|error| error.to_string())?;
+            let trust = Trust::from_settings(ssl).map_err(|error| error.to_string())?;
+            let mut config = trust.client_config();
             config.alpn_protocols = vec![b"h2".to_vec()];
             let name = ServerName::try_from(ssl.server_name().unwrap_or(&host).to_owned());
             let name = name.map_err(|error| format!("url: {error}"))?;
@@ -100,20 +100,16 @@ impl Endpoint {
 
     /// Connects. The task ends when the connection does.
     pub(super) async fn connect(&self) -> Result<(Channel, JoinHandle<()>), String> {
-        let (host, port) = (self.host.as_str(), self.port);
-        let stream = TcpStream::connect((host, port)).await.and_then(|stream| {
-            stream.set_nodelay(true)?;
-            let socket = SockRef::from(&stream);
-            socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
-            socket.set_tcp_user_timeout(Some(SILENCE))?;
-            Ok(stream)
-        });
-        let stream = stream.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
+        let stream = dial::tcp(&self.host, self.port).await?;
+        let socket = SockRef::from(&stream);
+        socket
+            .set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))
+            .and_then(|()| socket.set_tcp_user_timeout(Some(SILENCE)))
+            .map_err(|error| format!("cannot enable TCP keep-alive: {error}"))?;
         let Some((config, name)) = self.tls.clone() else {
             return self.handshake(stream).await;
         };
-        let stream = TlsConnector::from(config).connect(name, stream).await;
-        let stream = stream.map_err(|error| format!("TLS handshake failed: {error}"))?;
+        let stream = dial::tls(stream, config, &name.to_str()).await?;
         self.handshake(stream).await
     }
 

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use broker_connectors::setting::{Interval, Tls, parse, shown};
+use broker_values::{Interval, Tls, parse, shown};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -54,7 +54,7 @@ impl TryFrom<Value> for Reconnect {
 
 impl From<Reconnect> for Value {
     fn from(Reconnect(pause): Reconnect) -> Self {
-        pause.map_or(Self::Bool(false), |it| Interval(it).to_string().into())
+        pause.map_or(Self::Bool(false), |it| String::from(Interval(it)).into())
     }
 }
 

@@ -1,5 +1,7 @@
 //! Where servers are, of what operators write.
 
+use broker_values::host_and_port;
+
 /// Where the server of a URL is; empty: that depends on the client.
 pub(super) fn root(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
@@ -17,64 +19,13 @@ pub(super) fn directory(url: &str) -> Option<(bool, String, u16)> {
         None => (false, url.strip_prefix("ldap://")?, 389),
     };
     let place = place.strip_suffix('/').unwrap_or(place);
-    let (host, port) = host_and_port(place, port).filter(|(host, _)| !host.contains('/'))?;
+    let (host, port) = host_and_port(place, port).ok()?;
     Some((is_secure, host, port))
-}
-
-/// `host`, `host:port`, `[::1]:port`, `::1`.
-pub(super) fn host_and_port(text: &str, usual: u16) -> Option<(String, u16)> {
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-            (host, port.parse().ok()?)
-        }
-        _ => (text, usual),
-    };
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    // A connection string would take its password into the log, as a host that can't be found.
-    (!host.is_empty() && !host.contains('@')).then(|| (host.to_owned(), port))
-}
-
-/// Several of these, with commas between them.
-pub(super) fn hosts_and_ports(text: &str, usual: u16) -> Option<Vec<(String, u16)>> {
-    let places = text
-        .split(',')
-        .map(|place| host_and_port(place.trim(), usual));
-    places.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_server_may_have_a_port() {
-        let found = |text| host_and_port(text, 7);
-        for (text, host, port) in [
-            ("db", "db", 7),
-            ("db:1", "db", 1),
-            ("127.0.0.1:1", "127.0.0.1", 1),
-            ("::1", "::1", 7),
-            ("[::1]:1", "::1", 1),
-            ("[::1]", "::1", 7),
-        ] {
-            assert_eq!(found(text), Some((host.to_owned(), port)), "{text}");
-        }
-        for wrong in ["", ":1", "db:x", "db:99999"] {
-            assert_eq!(found(wrong), None, "{wrong}");
-        }
-    }
-
-    #[test]
-    fn there_may_be_several_servers() {
-        let expected = [("a", 7), ("::1", 1), ("b", 2)].map(|(host, port)| (host.to_owned(), port));
-        assert_eq!(
-            hosts_and_ports("a, [::1]:1,b:2", 7),
-            Some(expected.to_vec())
-        );
-        for wrong in ["", "a,", "a,b:x"] {
-            assert_eq!(hosts_and_ports(wrong, 7), None, "{wrong}");
-        }
-    }
 
     #[test]
     fn a_server_is_looked_after_where_its_url_begins() {

@@ -20,8 +20,9 @@ use broker_config::value::{
     self, HashFunction, HttpMethod, LdapMethod, MacFunction, Pairs, SaltPosition, Secret, is_pem,
 };
 use broker_config::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
+use broker_values::host_or_socket;
 
-use super::addresses::{directory, host_and_port, root};
+use super::addresses::{directory, root};
 use super::read;
 
 /// Kinds of databases.
@@ -260,8 +261,8 @@ impl Place<'_> {
 }
 
 fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::Result<Server> {
-    let (host, port) = host_and_port(&config.server, usual_port)
-        .ok_or_else(|| anyhow!("`{path}.database.server` is not a host with an optional port"))?;
+    let (host, port) = host_or_socket(&config.server, usual_port)
+        .map_err(|_| anyhow!("`{path}.database.server` is not a host with an optional port"))?;
     Ok(Server {
         host,
         port,
@@ -319,17 +320,25 @@ pub(super) fn hash_form(config: &HashConfig) -> HashSettings {
 fn login(path: &str, name: &str, given: (&Secret, &str)) -> anyhow::Result<Login> {
     Ok(Login {
         name: name.to_owned(),
-        password: password(&format!("{path}.password_file"), given)?.into(),
+        password: password(&format!("{path}.password"), given)?.into(),
     })
 }
 
-/// The password in the file that `key` names, or else the inline one.
+/// Reads the password from the setting `<key>_file`, or else from `key`.
 fn password(key: &str, (inline, file): (&Secret, &str)) -> anyhow::Result<String> {
-    Ok(match file {
-        "" => inline.0.clone(),
-        // Editors end the last line.
-        file => read(key, file)?.trim_end_matches(['\r', '\n']).to_owned(),
-    })
+    if file.is_empty() {
+        return resolve(key, inline);
+    }
+    let text = read(&format!("{key}_file"), file)?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// The text of the secret at `key`, which may be a `file://` reference.
+pub(super) fn resolve(key: &str, secret: &Secret) -> anyhow::Result<String> {
+    let secret = secret
+        .resolve()
+        .map_err(|error| anyhow!("`{key}`: {error}"))?;
+    Ok(secret.expose().to_owned())
 }
 
 /// Who may certify a server, and what the broker proves to it: the section at `path` names these files as `cacertfile`, `certfile` and

@@ -4,9 +4,9 @@ use anyhow::anyhow;
 use broker_access::{BackendQuery, HashSettings, MongoTemplate, Purpose, QueryTemplate};
 use broker_backends::{MongoServers, Service};
 use broker_config::{DatabaseConfig, HashConfig};
+use broker_values::hosts_and_ports;
 
 use super::{Place, hash_form, login, trust_in_database};
-use crate::access::addresses::hosts_and_ports;
 
 /// What is asked if the operator does not say: in which collection.
 const fn usual_collection(purpose: Purpose) -> &'static str {
@@ -37,7 +37,7 @@ impl Place<'_> {
         let collection = or(&config.collection, usual_collection(purpose));
         let question = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
         let question = question.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;
-        let addresses = hosts_and_ports(&config.server, 27017).ok_or_else(|| {
+        let addresses = hosts_and_ports(&config.server, 27017).map_err(|_| {
             anyhow!("`{path}.database.server` is not a list of hosts with optional ports")
         })?;
         let servers = MongoServers {

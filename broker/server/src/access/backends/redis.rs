@@ -4,9 +4,9 @@ use anyhow::{anyhow, bail};
 use broker_backends::{Login, RedisServers, RedisTopology};
 use broker_config::DatabaseConfig;
 use broker_config::value::RedisType;
+use broker_values::hosts_and_ports;
 
 use super::{login, password, trust_in_database};
-use crate::access::addresses::hosts_and_ports;
 
 /// The deployment that the authenticator or source at `path` uses.
 pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<RedisServers> {
@@ -14,7 +14,7 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
     let (topology, usual_port) = match config.redis_type {
         RedisType::Cluster => (RedisTopology::Cluster, 6379),
         RedisType::Sentinel => {
-            let key = format!("{section}.sentinel_password_file");
+            let key = format!("{section}.sentinel_password");
             let login = Login {
                 name: config.sentinel_username.clone(),
                 password: password(
@@ -30,7 +30,7 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
     };
     let server = &config.server;
     let addresses = hosts_and_ports(server, usual_port)
-        .ok_or_else(|| anyhow!("`{section}.server` is not a list of hosts with optional ports"))?;
+        .map_err(|_| anyhow!("`{section}.server` is not a list of hosts with optional ports"))?;
     if addresses.len() > 1 && config.redis_type == RedisType::Single {
         bail!("`{section}.server`: several servers need `redis_type = sentinel` or `cluster`");
     }

@@ -21,7 +21,25 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub struct Secret(String);
 
 impl Secret {
-    /// The secret itself. That of a file has no line end.
+    /// Wraps the text as written. Unlike deserialization, this leaves a `file://` reference for [`Self::resolve`].
+    #[must_use]
+    pub const fn unresolved(text: String) -> Self {
+        Self(text)
+    }
+
+    /// Replaces a `file://` reference by the file's content, without the final line break.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read, or is not a small regular file.
+    pub fn resolve(&self) -> Result<Self, String> {
+        Ok(Self(match self.0.strip_prefix("file://") {
+            Some(path) => read_file(path)?.trim_end_matches(['\r', '\n']).to_owned(),
+            None => self.0.clone(),
+        }))
+    }
+
+    /// The secret as plain text.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
@@ -42,10 +60,7 @@ impl TryFrom<Value> for Secret {
         if text == REDACTED {
             return Err(format!("`{REDACTED}` is a placeholder: give the secret"));
         }
-        Ok(Self(match text.strip_prefix("file://") {
-            Some(path) => read_file(path)?.trim_end_matches(['\r', '\n']).to_owned(),
-            None => text,
-        }))
+        Self(text).resolve()
     }
 }
 
@@ -58,12 +73,12 @@ impl From<Secret> for String {
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(REDACTED)
+        f.write_str(if self.0.is_empty() { "" } else { REDACTED })
     }
 }
 
 /// The text of a small regular file.
-pub(super) fn read_file(path: &str) -> Result<String, String> {
+pub(crate) fn read_file(path: &str) -> Result<String, String> {
     if wire_text::is_inline_pem(path) {
         return Err("expected a path after `file://`, not the content".to_owned());
     }
@@ -96,7 +111,9 @@ mod tests {
         assert!(error.starts_with("cannot read"), "{error}");
         std::fs::write(&path, "hunter2\n").unwrap();
         for value in [reference, json!("hunter2")] {
+            let written = Secret::unresolved(value.as_str().unwrap().to_owned());
             let secret = Secret::try_from(value).unwrap();
+            assert_eq!(written.resolve().unwrap(), secret);
             assert_eq!(secret.expose(), "hunter2");
             assert_eq!(json!(secret), REDACTED);
             assert_eq!(format!("{secret:?}"), REDACTED);

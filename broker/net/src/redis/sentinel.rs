@@ -1,22 +1,18 @@
 //! Finds the master through Sentinel, and notices a failover.
 
-use core::time::Duration;
-
-use redis::{RedisResult, cmd};
+use broker_values::{Address, authority};
+use redis::cmd;
 use tokio::time::{sleep, timeout};
 
-use super::link::{Address, Link, Login, NODE_TIMEOUT, message};
-use crate::servers::address;
+use super::Discovery;
+use super::link::{Handshake, Link, message};
 
-/// The former master takes writes for seconds after a planned failover, and then discards them.
-/// Polling bounds that loss, and unlike a subscription cannot miss the event.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The sentinels of one master.
+/// The sentinels of one master. The library's Sentinel client has no timeouts.
 #[derive(Clone)]
 pub(super) struct Sentinels {
     pub(super) addresses: Vec<Address>,
-    pub(super) login: Login,
+    pub(super) handshake: Handshake,
+    pub(super) discovery: Discovery,
     pub(super) master_name: String,
 }
 
@@ -25,17 +21,17 @@ impl Sentinels {
     pub(super) async fn master(&self) -> Result<(Address, Link), String> {
         let mut problems = Vec::new();
         for sentinel in &self.addresses {
-            let answer = timeout(NODE_TIMEOUT, async {
-                let link = self.login.dial(sentinel).await?;
-                self.ask(&link).await.map(|master| (master, link))
+            let answer = timeout(self.discovery.node_timeout, async {
+                let link = self.handshake.connect(sentinel).await?;
+                self.query_master(&link).await.map(|master| (master, link))
             });
             let problem = match answer.await {
                 Ok(Ok((Some(master), link))) => return Ok((master, link)),
-                Ok(Ok((None, _))) => "no master has this name".to_owned(),
-                Ok(Err(error)) => message(&error),
+                Ok(Ok((None, _))) => format!("knows no master `{}`", self.master_name),
+                Ok(Err(error)) => error,
                 Err(_) => "timed out".to_owned(),
             };
-            let sentinel = address(&sentinel.0, sentinel.1);
+            let sentinel = authority(&sentinel.0, sentinel.1);
             problems.push(format!("sentinel {sentinel}: {problem}"));
         }
         Err(problems.join("; "))
@@ -44,8 +40,10 @@ impl Sentinels {
     /// Returns when a sentinel names another server than `master`. `link` is asked first.
     pub(super) async fn failover(&self, master: &Address, mut link: Link) {
         loop {
-            sleep(POLL_INTERVAL).await;
-            let named = if let Ok(Ok(Some(named))) = timeout(NODE_TIMEOUT, self.ask(&link)).await {
+            sleep(self.discovery.poll_interval).await;
+            let named = if let Ok(Ok(Some(named))) =
+                timeout(self.discovery.node_timeout, self.query_master(&link)).await
+            {
                 named
             } else if let Ok((named, other)) = self.master().await {
                 link = other;
@@ -60,11 +58,11 @@ impl Sentinels {
         }
     }
 
-    async fn ask(&self, link: &Link) -> RedisResult<Option<Address>> {
+    async fn query_master(&self, link: &Link) -> Result<Option<Address>, String> {
         let mut request = cmd("SENTINEL");
         request
             .arg("get-master-addr-by-name")
             .arg(&self.master_name);
-        link.query(&request).await
+        link.query(&request).await.map_err(|error| message(&error))
     }
 }

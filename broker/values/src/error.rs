@@ -1,18 +1,18 @@
-//! Why settings are refused.
+//! The error for an invalid setting.
 
 use core::fmt;
 
 /// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}{}{message}", if key.is_empty() { "" } else { ": " })]
-pub struct Error {
+pub struct SettingError {
     /// The path of the setting, such as `actions.http.hook.parameters.body`.
     pub key: String,
-    /// What is wrong with it.
+    /// The reason.
     pub message: String,
 }
 
-impl Error {
+impl SettingError {
     /// An error about `key`, which is relative to the settings that are being checked.
     pub fn new(key: impl Into<String>, message: impl fmt::Display) -> Self {
         Self {

@@ -1,0 +1,23 @@
+//! Outgoing connections: TLS, HTTP and databases.
+//!
+//! This crate connects and logs in. Callers own requests, overall timeouts and retries.
+//!
+//! Invariants:
+//!
+//! - A connection that has a [`Trust`] never falls back to plain text.
+//! - By default, neither a redirect nor a proxy environment variable diverts an HTTP request.
+
+pub mod dial;
+pub mod http;
+pub mod mongodb;
+pub mod mysql;
+pub mod postgresql;
+pub mod redis;
+
+mod describe;
+mod server;
+mod trust;
+
+pub use describe::describe;
+pub use server::{Login, SqlServer};
+pub use trust::{Trust, TrustError};

@@ -1,0 +1,19 @@
+//! Durations, sizes, secrets, server addresses and TLS settings, with one parser each.
+//!
+//! Invariant: neither `Debug`, serialization nor an error message reveals a secret.
+
+mod address;
+mod document;
+mod error;
+mod quantity;
+mod secret;
+mod tls;
+
+pub use address::{
+    Address, AddressError, authority, host_and_port, host_or_socket, hosts_and_ports,
+};
+pub use document::{parse, shown, string_schema};
+pub use error::SettingError;
+pub use quantity::{ByteCount, Interval};
+pub use secret::{REDACTED, Secret};
+pub use tls::{Pem, Tls, Verify};
