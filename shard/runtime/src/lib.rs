@@ -26,6 +26,7 @@ mod connections;
 mod cpu_placement;
 mod entropy;
 mod gateway;
+mod growing_ring;
 mod handshakes;
 mod limits;
 mod lingering;

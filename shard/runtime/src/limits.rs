@@ -59,6 +59,9 @@ pub(crate) const QUIC_MESSAGES_PER_TURN_MAX: usize = 256;
 /// Largest shard count that gets full-size rings. Full: with more shards, rings have the minimum size.
 pub(crate) const FEW_SHARDS: usize = 16;
 
+/// Initial capacity of each ring between two shards. Full: the ring grows to its full size.
+pub(crate) const RING_START_ITEMS: usize = 64;
+
 /// Entries taken from one ring in one turn. Full: the rest follows in the next turn.
 pub(crate) const ENTRIES_PER_TURN_MAX: usize = 64;
 

@@ -1,8 +1,9 @@
 //! The reply ring between two shards, which carries replies to requests and durability watermarks.
 
-use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::RingReply;
 use shard_engine::limits::REQUESTS_PER_PEER_MAX;
+
+use crate::growing_ring::{Consumer, Producer, growing_ring};
 
 /// An item in the reply ring.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub(crate) struct ReplySender {
 
 /// Creates a reply ring.
 pub(crate) fn ring() -> (ReplySender, Consumer<Reply>) {
-    let (ring, consumer) = RingBuffer::new(SLOTS);
+    let (ring, consumer) = growing_ring(SLOTS);
     let pending = None;
     (ReplySender { ring, pending }, consumer)
 }

@@ -3,12 +3,12 @@
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::limits::{RING_ENTRIES, RING_ENTRIES_MIN};
 use shard_engine::{Handover, RingMessage, RingReply};
 use shard_uring::PeerId;
 use wire_message::ShardId;
 
+use crate::growing_ring::{Consumer, Producer, growing_ring};
 use crate::limits::FEW_SHARDS;
 use crate::quic::{QuicRingMessage, QuicRings};
 use crate::reply_sender::{self, Reply, ReplySender};
@@ -153,7 +153,7 @@ impl RingEnds {
             peer: self.peer,
             peer_id,
             peer_sleeping,
-            half: self.entries_out.buffer().capacity() / 2,
+            half: self.entries_out.capacity() / 2,
             entries_out: self.entries_out,
             reply_sender: self.reply_sender,
             entries_in: self.entries_in,
@@ -171,8 +171,8 @@ pub(crate) fn mesh(shards: &[ShardId]) -> Vec<Vec<RingEnds>> {
     let mut ends: Vec<Vec<RingEnds>> = shards.iter().map(|_| Vec::new()).collect();
     for (low, lower) in shards.iter().enumerate() {
         for (high, higher) in shards.iter().enumerate().skip(low + 1) {
-            let (entries_up, entries_from_low) = RingBuffer::new(ring_entries(shards.len()));
-            let (entries_down, entries_from_high) = RingBuffer::new(ring_entries(shards.len()));
+            let (entries_up, entries_from_low) = growing_ring(ring_entries(shards.len()));
+            let (entries_down, entries_from_high) = growing_ring(ring_entries(shards.len()));
             let (replies_up, replies_from_low) = reply_sender::ring();
             let (replies_down, replies_from_high) = reply_sender::ring();
             let (quic_low, quic_high) = QuicRings::pair();
@@ -206,12 +206,10 @@ mod tests {
 
     /// The design page quotes these.
     #[test]
-    fn the_rings_of_64_shards_take_at_most_256_mib() {
-        let end = &mesh(&[ShardId(0), ShardId(1)])[0][0];
-        let replies = end.replies_in.buffer().capacity() * size_of::<Reply>();
-        let bytes = |shards| ring_entries(shards) * size_of::<RingItem>() + replies;
-        assert_eq!((bytes(2) >> 10, bytes(64) >> 10), (160, 64));
-        assert!(64 * 63 * bytes(64) <= 256 << 20);
+    fn the_rings_of_64_shards_begin_with_12_mib() {
+        let bytes = crate::limits::RING_START_ITEMS * (size_of::<RingItem>() + size_of::<Reply>());
+        assert_eq!(bytes, 3 << 10);
+        assert!(64 * 63 * bytes <= 12 << 20);
     }
 
     #[test]

@@ -4,12 +4,12 @@
 
 use std::collections::VecDeque;
 
-use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::Handover;
 use shard_quic::{DetachedConnection, EndpointMessage};
 
 use super::QuicClient;
 use crate::gateway::PeerMessage;
+use crate::growing_ring::{Consumer, Producer, growing_ring};
 use crate::limits::QUIC_RING_MESSAGES;
 
 /// A message in a QUIC ring.
@@ -42,8 +42,8 @@ pub(crate) struct QuicRings {
 impl QuicRings {
     /// Creates the ends for two shards.
     pub(crate) fn pair() -> (Self, Self) {
-        let (producer, other_consumer) = RingBuffer::new(QUIC_RING_MESSAGES);
-        let (other_producer, consumer) = RingBuffer::new(QUIC_RING_MESSAGES);
+        let (producer, other_consumer) = growing_ring(QUIC_RING_MESSAGES);
+        let (other_producer, consumer) = growing_ring(QUIC_RING_MESSAGES);
         let end = |producer, consumer| Self {
             producer,
             consumer,
