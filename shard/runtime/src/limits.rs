@@ -9,8 +9,9 @@ pub(crate) const READ_BYTES: usize = 64 * 1024;
 /// incomplete packet is copied to one.
 pub(crate) const LARGE_READ_BYTES: usize = 512 * 1024;
 
-/// Size threshold for large packets. Full: the connection switches to large reads.
-pub(crate) const LARGE_PACKET_BYTES: u32 = 16 * 1024;
+/// Packets of its usual size that one read from a plain TCP connection has room for, within the two sizes above.
+/// Full: the rest is received in the next turn.
+pub(crate) const READ_PACKETS: usize = 128;
 
 /// Bytes queued for one plain TCP connection in a turn. Full: they are flushed immediately, so that a fast subscriber
 /// with many publishers is not treated as slow.

@@ -95,18 +95,20 @@ impl Shard {
                     cpu_placement.record_sample(self.driver.incoming_processor(io.socket));
                 }
                 let drained = bytes < limit;
-                let is_large = io.starts_with_large_packet(&self.state.buffer[..bytes]);
+
                 io.finished = io.ended && drained && !io.broken;
                 io.readable = io.ended || !drained;
                 if io.layered {
-                    self.feed_layered(connection, bytes);
-                } else if io.unread.is_some() {
+                    return self.feed_layered(connection, bytes);
+                }
+                let packet_bytes = io.first_packet_bytes(&self.state.buffer[..bytes]);
+                if io.unread.is_some() {
                     self.feed_unread(connection, Source::Socket(bytes));
                 } else {
                     self.feed_received(connection, Source::Socket(bytes));
                 }
-                if is_large && let Some(io) = self.state.connections.get_mut(connection) {
-                    io.expect_large();
+                if let Some(io) = self.state.connections.get_mut(connection) {
+                    io.expect_packet(packet_bytes);
                 }
             }
             Err(ReceiveError::Empty) if !io.broken => io.readable = false,
@@ -119,8 +121,12 @@ impl Shard {
 
     /// Feeds new bytes in place and buffers the unconsumed rest. The connection must have no buffered input.
     pub(super) fn feed_received(&mut self, connection: ConnectionKey, source: Source) {
+        self.feed_in_place(connection, source, 0);
+    }
+
+    fn feed_in_place(&mut self, connection: ConnectionKey, source: Source, start: usize) {
         let state = &mut self.state;
-        let received = source.bytes(&state.buffer, &state.scratch.plain);
+        let received = &source.bytes(&state.buffer, &state.scratch.plain)[start..];
         let Received { consumed, next } =
             self.engine
                 .received(connection, received, state.now, &mut state.out);
@@ -141,16 +147,32 @@ impl Shard {
         };
         let mut unread = io.unread.take().unwrap_or_default();
         let received = source.bytes(&state.buffer, &state.scratch.plain);
-        if !received.is_empty() {
-            unread.append(received, io.wanted as usize);
+        // Copy only what completes the buffered packet. Those behind it are fed in place.
+        let missing = (io.wanted as usize).saturating_sub(unread.as_slice().len());
+        let is_split =
+            matches!(source, Source::Socket(_)) && (1..received.len()).contains(&missing);
+        let (head, tail) = received.split_at(if is_split { missing } else { received.len() });
+        if !head.is_empty() {
+            unread.append(head, io.wanted as usize);
         }
-        let Received { consumed, next } =
+        let Received { consumed, mut next } =
             self.engine
                 .received(connection, unread.as_slice(), state.now, &mut state.out);
         unread.consume(consumed);
+        let wants_more = matches!(next, Next::More { .. });
+        let feeds_tail = is_split && wants_more && unread.is_empty();
+        if is_split && !feeds_tail {
+            unread.append(tail, 0);
+            if wants_more {
+                next = Next::Again;
+            }
+        }
         io.unread = (!unread.is_empty()).then_some(unread);
         apply_next(io, next);
         self.perform();
+        if feeds_tail && self.state.connections.get_mut(connection).is_some() {
+            return self.feed_in_place(connection, source, missing);
+        }
         self.requeue(connection);
     }
 

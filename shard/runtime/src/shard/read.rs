@@ -1,43 +1,36 @@
-//! Chooses read sizes that avoid copying large packets between buffers.
+//! Chooses read sizes by the size of a connection's packets, so that a burst takes one read and is used where it lands.
 
 use wire_mqtt::{Frame, frame};
 
 use crate::connections::Io;
-use crate::limits::{LARGE_PACKET_BYTES, LARGE_READ_BYTES, READ_BYTES};
+use crate::limits::{LARGE_READ_BYTES, READ_BYTES, READ_PACKETS};
 
 impl Io {
     /// Bytes to read from the socket in one turn.
     pub(super) fn read_limit(&self) -> usize {
-        if !self.expects_large() {
+        if self.layered {
             return READ_BYTES;
         }
-        let buffered = self.unread.as_ref().map(|unread| unread.as_slice().len());
-        // Read only the rest of an incomplete packet, so that the following ones can be parsed in place.
-        let missing = buffered.map(|buffered| (self.wanted as usize).saturating_sub(buffered));
-        missing.map_or(LARGE_READ_BYTES, |missing| {
-            missing.clamp(1, LARGE_READ_BYTES)
-        })
+        (self.wanted as usize)
+            .saturating_mul(READ_PACKETS)
+            .clamp(READ_BYTES, LARGE_READ_BYTES)
     }
 
-    /// Whether the buffered input followed by `read` begins with a large packet.
-    pub(super) fn starts_with_large_packet(&self, read: &[u8]) -> bool {
+    /// The size of the first packet of the buffered input followed by `read`, or 0 if it is unknown.
+    pub(super) fn first_packet_bytes(&self, read: &[u8]) -> u32 {
         if self.unread.is_some() {
-            return self.expects_large();
+            return self.wanted;
         }
-        let is_large = |size| size >= LARGE_PACKET_BYTES;
-        !self.layered
-            && read.len() >= LARGE_PACKET_BYTES as usize
-            && matches!(frame(read, u32::MAX), Ok(Frame::Whole { size }) if is_large(size))
+        match frame(read, u32::MAX) {
+            Ok(Frame::Whole { size }) => size,
+            Ok(Frame::More { .. }) | Err(_) => 0,
+        }
     }
 
-    /// Predicts another large packet after a read that began with one and was fully consumed.
-    pub(super) fn expect_large(&mut self) {
+    /// Predicts the size of the next packet after a read that was fully consumed.
+    pub(super) fn expect_packet(&mut self, bytes: u32) {
         if self.unread.is_none() {
-            self.wanted = LARGE_PACKET_BYTES;
+            self.wanted = bytes;
         }
-    }
-
-    const fn expects_large(&self) -> bool {
-        !self.layered && self.wanted >= LARGE_PACKET_BYTES
     }
 }
