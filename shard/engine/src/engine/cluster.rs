@@ -11,7 +11,7 @@
 //! | `link` | frames to and from a node |
 //! | `interest` | which filters each node subscribes to |
 //! | `barrier` | cluster-wide flush barriers |
-//! | `retained`, `replication` | replication of retained messages |
+//! | `retained` | replication of retained messages |
 //! | `shared` | shared subscriptions across nodes |
 //! | `evacuation` | moving connections off a node |
 //! | `replicated` | replicated sessions |
@@ -22,7 +22,6 @@ mod interest;
 mod link;
 mod members;
 mod replicated;
-mod replication;
 mod retained;
 mod rpc;
 mod shared;
@@ -33,7 +32,7 @@ use std::sync::Arc;
 
 use cluster_link::{Peer, PeerSet};
 use shard_topics::node_shard;
-use wire_message::{Instant, ShardId, ShardSet};
+use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicName};
 
 use self::barrier::{BarrierContext, Barriers};
 use self::evacuation::Evacuator;
@@ -41,10 +40,13 @@ use self::interest::InterestScans;
 use self::link::InboundLinks;
 use self::members::Members;
 use self::replicated::Replicated;
-use self::retained::Replicas;
+use self::retained::{Availability, Replicas, Replicator};
+use self::rpc::Outbox;
 use super::Engine;
 use crate::clients::TimerId;
-use crate::interface::Outputs;
+use crate::interface::{Input, Outputs, RingMessage};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{DurableWaiter, Watermarks};
 use crate::settings::ShardInfo;
 
 pub(crate) use self::barrier::AfterBarrier;
@@ -104,6 +106,18 @@ impl Cluster {
     pub(super) fn reached_nodes(&self) -> PeerSet {
         let away = self.away;
         self.members.up().without(away)
+    }
+
+    /// Whether a topic has a replica, be it a tombstone or a message that was refused here.
+    pub(crate) fn has_replica(&self, topic: &TopicName) -> bool {
+        let replicas = self.replicas.as_deref();
+        replicas.is_some_and(|replicas| replicas.contains(topic.as_ref()))
+    }
+
+    /// Retained messages received after this time were written while this node was down, or since.
+    /// `None` without a cluster.
+    pub(crate) fn replicas_restored_until(&self) -> Option<Instant> {
+        Some(self.replicas.as_deref()?.restored_until())
     }
 }
 
@@ -165,7 +179,7 @@ impl Engine {
     }
 
     /// Records the convergence time once the interest of all live nodes has arrived.
-    pub(super) fn record_convergence(&mut self, now: Instant) {
+    fn record_convergence(&mut self, now: Instant) {
         let members = &self.cluster.members;
         let mut interest_requests = self.cluster.interest_requests.iter();
         if !members.is_settled()
@@ -197,5 +211,119 @@ impl Engine {
     pub(crate) fn is_warming_up(&self, now: Instant) -> bool {
         let has_interest = self.cluster.interest_requests.is_empty();
         self.cluster.members.is_warming_up(has_interest, now)
+    }
+
+    /// Queues or drops an entry for a node.
+    pub fn push_to_node(
+        &mut self,
+        link: &mut OutboundLink,
+        mut entry: RingMessage,
+        now: Instant,
+    ) -> Placed {
+        let must_keep = self.cluster.stamp_entry(&mut entry);
+        link.push(entry, must_keep, self.info.clock, now)
+    }
+
+    /// Marks a node as away until it reconnects.
+    pub fn mark_node_away(&mut self, link: &mut OutboundLink, now: Instant) {
+        if let Some(dropped) = link.mark_away(now) {
+            self.cluster.away.insert(link.peer());
+            self.clients.counters.messages_nodes_dropped += dropped;
+        }
+    }
+
+    /// Applies a link's acknowledgements and free space. Call it every turn.
+    pub fn serve_node(&mut self, link: &mut OutboundLink, now: Instant, out: &mut Outputs) {
+        link.refresh(&self.cluster.members, now);
+        let peer = link.peer();
+        if link.is_lost(now) {
+            self.mark_node_away(link, now);
+        }
+        if !link.is_away() {
+            self.cluster.away.remove(peer);
+        }
+        let node = self.node_shard(peer);
+        if let Some(slots) = link.poll_room() {
+            self.handle_input(Input::Room { to: node, slots }, now, out);
+        }
+        if let Some(through) = link.poll_acknowledged() {
+            let from = node;
+            self.handle_input(Input::Durable { from, through }, now, out);
+        }
+    }
+
+    /// Runs one step of the replication. Without a cluster it returns the default.
+    pub(crate) fn replicate<T: Default>(
+        &mut self,
+        now: Instant,
+        step: impl FnOnce(&mut Replicator<'_>) -> T,
+    ) -> T {
+        let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
+            return T::default();
+        };
+        step(&mut Replicator {
+            replicas,
+            members: &self.cluster.members,
+            away: self.cluster.away,
+            outbox: Outbox::new(&self.cluster.members, &mut self.rings),
+            retained: &mut self.retained.messages,
+            settings: &self.clients.settings.retained,
+            journal: self.clients.store.journal_mut(),
+            counters: &mut self.clients.counters,
+            clock: self.info.clock,
+            now,
+        })
+    }
+
+    /// Replicates the write of a client or an operator. An empty payload removes the message.
+    pub(crate) fn write_replica(&mut self, message: &Arc<Message>, now: Instant) {
+        self.replicate(now, |it| it.write(message));
+        self.cluster
+            .copy_retained(message, self.clients.store.journal());
+    }
+
+    /// Whether the retained messages that match a filter are here, as far as this shard owns them.
+    /// If not they are fetched: ask again.
+    pub(crate) fn has_retained_for(
+        &mut self,
+        filter: &TopicFilter,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let availability = self.replicate(now, |it| it.fetch(filter, out));
+        availability == Availability::Local
+    }
+
+    /// Whether a retained PUBLISH must be parked before it enters the outbox: a later leader would acknowledge its repetition
+    /// without retaining it.
+    #[inline]
+    pub(crate) fn awaits_retained_copy(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        qos: Qos,
+        retained: &Watermarks,
+    ) -> bool {
+        if self.cluster.is_replicated()
+            && qos == Qos::ExactlyOnce
+            && self.clients.stored(session).is_some()
+            && self.clients.is_strict(key)
+            && let Some(unmet) = self.clients.store.unmet(retained)
+        {
+            self.clients.store.journal_mut().request_sync();
+            self.clients.store.register(unmet, DurableWaiter::Parked);
+            return true;
+        }
+        false
+    }
+
+    /// There is a new connection to a node, or a new incarnation of it: requests may be lost.
+    pub(crate) fn restart_replica_repair(&mut self, with: Peer) {
+        self.replicate(self.clients.now, |it| it.cancel_repair(with));
+        self.compare_replicas(Some(with));
+    }
+
+    /// Schedules anti-entropy with one node, or with all.
+    fn compare_replicas(&mut self, with: Option<Peer>) {
+        self.replicate(self.clients.now, |it| it.schedule_repair(with));
     }
 }

@@ -6,7 +6,7 @@
 //! | `readiness` | when all stored filters are known | `interest` |
 //! | `outbox` | QoS 2 messages, wills and redispatched messages | `forwarding`, `groups` |
 //! | `producer`, `picks`, `confirmations` | unconfirmed messages | `routing`, `addressed` |
-//! | [`DelayedPartitions`] | loading and limits of delayed messages | `delayed` |
+//! | [`DelayedPartitions`] | loading and limits of delayed messages | `addressed`, `leadership` |
 //! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims`, `placement` |
 //! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
 //! | `buffers::Terms`, `buffers::Levels` | action buffers | `buffers` |

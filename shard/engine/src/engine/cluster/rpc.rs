@@ -104,7 +104,7 @@ impl Engine {
     pub(crate) fn handle_rpc(&mut self, from: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
         match rpc {
             Rpc::Backlog(cursor) => self.backlog_handler().handle_cursor(from, cursor, now),
-            Rpc::DelayedFull(full) => self.handle_delayed_full(&full, now),
+            Rpc::DelayedFull(full) => self.cluster.handle_delayed_full(&full, now),
             Rpc::Picked(picked) => self.cluster.handle_picked(picked),
             Rpc::Count(count) => self.handle_count(from, &count, now, out),
             Rpc::CountReply(reply) => self.handle_count_reply(from, &reply),
@@ -120,7 +120,7 @@ impl Engine {
             Rpc::Lookup(body) => self.replicate(now, |it| it.handle_lookup(from, &body, out)),
             Rpc::Matches(body) => self.replicate(now, |it| it.handle_matches(from, body, out)),
             Rpc::Missing(body) => self.replicate(now, |it| it.handle_missing(from, &body, out)),
-            Rpc::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
+            Rpc::Replicas(body) => self.replicate(now, |it| it.handle_replicas(from, &body, out)),
             Rpc::Status(status) => {
                 self.interest_sync()
                     .handle_status(from, Stamp::default(), status, out);

@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 
 use cluster_link::link::{LinkError, Sender};
 use cluster_link::{NodeId, Peer};
+use store_model::WallClock;
 use wire_message::{Instant, ShardId};
 
 use self::frame::Frame;
-use super::codec::void_qos0_publishes;
-use crate::engine::Engine;
-use crate::interface::{Input, Outputs, RingMessage};
+use crate::engine::cluster::members::Members;
+use crate::interface::RingMessage;
 use crate::limits::{NODE_BYTES_MAX, NODE_WAIT_MAX, RING_ENTRIES, RING_RESERVE};
 
 /// The identity of the sender.
@@ -68,7 +68,7 @@ enum PeerStatus {
     InDoubt,
 }
 
-/// What became of an entry for a node.
+/// The outcome of pushing an entry to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placed {
     /// Dropped, because the node is away and the entry is best-effort or the buffer is full.
@@ -162,7 +162,7 @@ impl OutboundLink {
         self.sender.due_bytes()
     }
 
-    fn is_away(&self) -> bool {
+    pub(crate) fn is_away(&self) -> bool {
         self.status == PeerStatus::Away
     }
 
@@ -172,7 +172,7 @@ impl OutboundLink {
     }
 
     /// The number of free slots, if it has changed enough to report to the engine.
-    fn room(&mut self) -> Option<usize> {
+    pub(crate) fn poll_room(&mut self) -> Option<usize> {
         let free = NODE_BYTES_MAX.saturating_sub(self.sender.bytes());
         let share = free / (NODE_BYTES_MAX / (RING_ENTRIES - RING_RESERVE));
         let slots = if self.is_away() {
@@ -196,8 +196,8 @@ impl OutboundLink {
         }
     }
 
-    /// The last entry that nobody needs to wait for, if that has advanced.
-    fn done(&mut self) -> Option<u64> {
+    /// The last entry that is acknowledged or no longer awaited, if that has advanced.
+    pub(crate) fn poll_acknowledged(&mut self) -> Option<u64> {
         let first = self.frames.front().filter(|_| !self.is_away());
         let done = first.map_or(self.pushed, |frame| frame.entry - 1);
         (done > self.reported).then(|| {
@@ -205,84 +205,76 @@ impl OutboundLink {
             done
         })
     }
-}
 
-impl Engine {
-    /// Queues or drops an entry for a node.
-    pub fn push_to_node(
+    pub(crate) const fn peer(&self) -> Peer {
+        self.peer
+    }
+
+    /// Queues or drops an entry. With `must_keep` it is queued even for a node that is away.
+    #[inline]
+    pub(crate) fn push(
         &mut self,
-        link: &mut OutboundLink,
-        mut entry: RingMessage,
+        entry: RingMessage,
+        must_keep: bool,
+        clock: WallClock,
         now: Instant,
     ) -> Placed {
-        link.pushed += 1;
-        link.room_known = link.room_known.saturating_sub(1);
+        self.pushed += 1;
+        self.room_known = self.room_known.saturating_sub(1);
         let is_reliable = entry.is_reliable();
-        let is_kept = self.cluster.stamp_entry(&mut entry);
-        let has_room = is_reliable && link.sender.bytes() < NODE_BYTES_MAX;
-        if link.is_away() && !has_room && !is_kept {
+        let has_room = is_reliable && self.sender.bytes() < NODE_BYTES_MAX;
+        if self.is_away() && !has_room && !must_keep {
             return Placed::Dropped;
         }
-        let (clock, expiry) = (self.info.clock, entry.expiry());
+        let expiry = entry.expiry();
         let pushed = if let RingMessage::Packets(packets) = entry {
-            link.sender.push_frame(packets.into_frame(clock))
+            self.sender.push_frame(packets.into_frame(clock))
         } else {
             let write = |frame: &mut Vec<u8>| entry.write_frame(clock, now, frame);
-            link.sender.push_with(entry.frame_bytes(), write)
+            self.sender.push_with(entry.frame_bytes(), write)
         };
         if pushed.is_err() {
             return Placed::Dropped;
         }
-        link.frames.push_back(Frame {
-            entry: link.pushed,
+        self.frames.push_back(Frame {
+            entry: self.pushed,
             expiry,
         });
         Placed::Sent
     }
 
-    /// Marks a node as away until it reconnects.
-    pub fn mark_node_away(&mut self, link: &mut OutboundLink, now: Instant) {
-        if core::mem::replace(&mut link.status, PeerStatus::Away) == PeerStatus::Away {
-            return;
+    /// Marks the node as away. Returns the number of dropped QoS 0 messages, or `None` if it was away already.
+    pub(crate) fn mark_away(&mut self, now: Instant) -> Option<u64> {
+        if core::mem::replace(&mut self.status, PeerStatus::Away) == PeerStatus::Away {
+            return None;
         }
-        self.cluster.away.insert(link.peer);
-        link.release_frames();
-        link.update_expiry(now);
+        self.release_frames();
+        self.update_expiry(now);
         // A client that received these QoS 0 messages elsewhere may reconnect to that node before the link resumes.
-        let dropped = link.sender.contents_mut().map(void_qos0_publishes);
-        self.clients.counters.messages_nodes_dropped += dropped.sum::<u64>();
+        Some(self.sender.contents_mut().map(void_qos0_publishes).sum())
     }
 
-    /// Applies a link's acknowledgements and free space. Call it every turn.
-    pub fn serve_node(&mut self, link: &mut OutboundLink, now: Instant, out: &mut Outputs) {
-        link.release_frames();
-        if link.is_stale {
+    /// Frees acknowledged frames, and updates the others after a reconnect.
+    #[inline]
+    pub(in crate::engine::cluster) fn refresh(&mut self, members: &Members, now: Instant) {
+        self.release_frames();
+        if self.is_stale {
             // Frames can still be edited: none is written before the handshake completes.
-            link.update_expiry(now);
-            let node = self.cluster.members.incarnation(link.peer);
-            link.set_peer_incarnation(node.map(|node| node.run));
+            self.update_expiry(now);
+            self.set_peer_incarnation(members.incarnation(self.peer).map(|node| node.run));
         }
-        let peer = link.peer;
-        let is_in_doubt = link.status == PeerStatus::InDoubt;
-        let is_lost = |at: Instant| is_in_doubt || now.since(at) >= NODE_WAIT_MAX;
-        if link.lost_at.is_some_and(is_lost) {
-            self.mark_node_away(link, now);
-        }
-        if !link.is_away() {
-            self.cluster.away.remove(peer);
-        }
-        let node = self.node_shard(peer);
-        if let Some(slots) = link.room() {
-            self.handle_input(Input::Room { to: node, slots }, now, out);
-        }
-        if let Some(through) = link.done() {
-            let from = node;
-            self.handle_input(Input::Durable { from, through }, now, out);
-        }
+    }
+
+    /// Whether the connection is lost and no longer waited for.
+    #[inline]
+    pub(crate) fn is_lost(&self, now: Instant) -> bool {
+        let is_in_doubt = self.status == PeerStatus::InDoubt;
+        self.lost_at
+            .is_some_and(|at| is_in_doubt || now.since(at) >= NODE_WAIT_MAX)
     }
 }
 
-/// Creates an unbounded sender; [`OutboundLink::room`] enforces the limit.
+/// Creates an unbounded sender; [`OutboundLink::poll_room`] enforces the limit.
 const fn sender(origin: Origin) -> Sender {
     let Origin {
         node,

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use cluster_link::link::{DeliveryTag, Picked, Purpose, Rpc, Target};
 use shard_replication::PartitionId;
-use store_model::{Append, UnixMillis};
+use store_model::{Append, DelayedKey, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Instant, Message, Qos, ShardId};
 
 use super::assignment::{Assignment, split_header};
 use super::buffers::encode_entry;
-use super::forwarding::OutboxRecord;
+use super::forwarding::{FIRST_DUE, OutboxRecord};
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
+use crate::engine::publish::DelayError;
 use crate::interface::{Address, GroupPick, Outputs};
-use crate::key::InboundLinkKey;
+use crate::key::{InboundLinkKey, SessionKey};
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
 use crate::rules::partition_of_key;
@@ -265,6 +266,89 @@ impl Engine {
         }
         self.action_buffers().update_rule_runner();
         waits
+    }
+
+    /// Stores a delayed message in the partition of its client. A rule's stays on this shard if possible.
+    pub(crate) fn delay_replicated(
+        &mut self,
+        session: Option<SessionKey>,
+        due: UnixMillis,
+        message: Arc<Message>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<Watermarks, DelayError> {
+        let is_full_here = self.delayed_handler().is_full();
+        let (state, session) = (
+            self.cluster.replication(),
+            session.and_then(|key| self.clients.sessions.get(key)),
+        );
+        let own = session
+            .map(|it| state.partition_of(it.client.as_str()))
+            .or_else(|| state.own_partition());
+        let partition = own.unwrap_or_else(|| state.partition_of(message.topic().as_str()));
+        let is_full = if state.store.is_loaded(partition) {
+            is_full_here
+        } else {
+            state.delayed.is_full(partition, now)
+        };
+        if is_full {
+            return Err(DelayError::Full);
+        }
+        if session.is_some_and(|it| it.number.partition().is_some()) {
+            // In the entry of its packet ID. The connection ends if the entry is abandoned.
+            self.accept_delayed(partition, due, message, now, out);
+            return Ok(self.clients.waits_written());
+        }
+        // A rule's acknowledged output cannot be refused any more. Its input waits for it, which bounds it.
+        let (is_acknowledged, has_client) = (message.qos() != Qos::AtMostOnce, session.is_some());
+        let is_exempt = if is_acknowledged {
+            !has_client
+        } else {
+            self.cluster.has_room_for_addressed()
+        };
+        if !is_exempt && !self.cluster.admits_addressed() {
+            return Err(DelayError::Unavailable);
+        }
+        Ok(self.send_to_partition(partition, Purpose::Delay(due.0), message, now, out))
+    }
+
+    pub(super) fn accept_delayed(
+        &mut self,
+        partition: PartitionId,
+        due: UnixMillis,
+        message: Arc<Message>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let was_full = self.delayed_handler().is_full();
+        self.store_delayed(partition, due, message, now);
+        if !was_full {
+            self.announce_delayed_limit(now, out);
+        }
+    }
+
+    /// Writes a delayed message to a loaded partition, and schedules it.
+    pub(super) fn store_delayed(
+        &mut self,
+        partition: PartitionId,
+        due: UnixMillis,
+        message: Arc<Message>,
+        now: Instant,
+    ) {
+        let (journal, due) = (self.clients.store.journal_mut(), due.max(FIRST_DUE));
+        let number = journal.take_number().in_partition(partition.0);
+        journal.push(Operation::Delay {
+            number,
+            due,
+            message: Arc::clone(&message),
+        });
+        self.restore_delayed(
+            StoredDelayed {
+                key: DelayedKey { due, number },
+                message,
+            },
+            now,
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_link::link::{DelayedFull, Rpc};
 use shard_replication::{ClaimTable, PartitionId, PartitionMap, StoreEvent, StoreRequest};
 use store_model::{Event, Number, StoredSession};
 use wire_message::Instant;
@@ -306,6 +307,38 @@ impl Engine {
                 self.rings
                     .push(shard, RingMessage::StoredBarrierPassed(id), out);
             }
+        }
+    }
+
+    pub(super) fn schedule_loaded_delayed(&mut self, now: Instant) {
+        let state = self.cluster.replication();
+        for record in state.delayed.take_loaded(&state.store) {
+            self.restore_delayed(record, now);
+        }
+    }
+
+    pub(super) fn unload_delayed(&mut self, lost: &BTreeSet<PartitionId>) {
+        self.cluster.replication().delayed.unload(lost);
+        self.delayed.unload(|key| {
+            key.number
+                .partition()
+                .is_some_and(|id| lost.contains(&PartitionId(id)))
+        });
+    }
+
+    /// Tells all other shards if this one is at its limit.
+    pub(super) fn announce_delayed_limit(&mut self, now: Instant, out: &mut Outputs) {
+        if !self.delayed_handler().is_full() {
+            return;
+        }
+        let state = self.cluster.replication();
+        let led =
+            (0..state.settings.partitions).filter(|id| state.store.is_loaded(PartitionId(*id)));
+        let notice = DelayedFull {
+            partitions: led.collect(),
+        };
+        for to in self.cluster.members.others() {
+            self.send_rpc(to, Rpc::DelayedFull(notice.clone()), now, out);
         }
     }
 }

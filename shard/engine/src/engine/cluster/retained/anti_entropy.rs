@@ -290,6 +290,10 @@ impl Replicator<'_> {
         page: &link::Replicas,
         out: &mut Outputs,
     ) {
+        if page.number == 0 && self.journal.is_congested() {
+            // A push is dropped while the store is behind; anti-entropy fetches it later.
+            return self.schedule_repair(from.node);
+        }
         for replica in &page.replicas {
             self.apply(replica);
         }

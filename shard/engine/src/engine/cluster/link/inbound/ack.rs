@@ -1,7 +1,7 @@
 //! When the frames of an inbound link are acknowledged.
 //!
 //! Each acknowledgement wakes the sender, and costs both about as much as a message. So those of frames
-//! that nobody waits for are batched.
+//! that no client waits for are batched.
 
 use crate::limits::LAZY_ACK_BYTES_MAX;
 
