@@ -1,24 +1,23 @@
-//! A backend: its worker threads, request queue, response cache and circuit breaker.
+//! A backend: its workers, request queue, response cache and circuit breaker.
 
 mod health;
+mod worker;
 
 use core::fmt;
 use core::num::NonZeroUsize;
 use core::time::Duration;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use broker_access::{Answer, Breaker, Request};
 use ring::rand::{self, SystemRandom};
 use shard_table::Recent;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::{info, warn};
 use wire_message::Seed;
 
-use crate::client::BackendClient;
 use crate::failure::Failure;
 use crate::jwks::Jwks;
 use crate::metrics::Counters;
@@ -42,7 +41,7 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 pub struct BackendSettings {
     /// Name in logs and metrics.
     pub name: Box<str>,
-    /// Maximum number of concurrent requests, which is also the number of worker threads.
+    /// Maximum number of concurrent requests.
     pub pool_size: NonZeroUsize,
     /// Request timeout.
     pub timeout: Duration,
@@ -79,7 +78,7 @@ pub struct Permit {
 
 /// A client for one external authentication or authorization server.
 pub struct Backend {
-    queue: SyncSender<Queued>,
+    queue: mpsc::Sender<Queued>,
     /// Per backend, so that a slow one does not hold up requests to the others.
     permits: Arc<Semaphore>,
     shared: Arc<Shared>,
@@ -88,10 +87,10 @@ pub struct Backend {
 /// A queued request and its cache key.
 type Queued = (BackendRequest, [u8; 32]);
 
-/// State shared by the worker threads.
+/// State shared by the workers.
 struct Shared {
     settings: BackendSettings,
-    receiver: Mutex<Receiver<Queued>>,
+    receiver: tokio::sync::Mutex<mpsc::Receiver<Queued>>,
     /// Answers with their arrival times, by request digest.
     cache: Mutex<Recent<[u8; 32], (Instant, Answer)>>,
     /// Incremented when the cache is cleared, so that answers then in flight are not cached.
@@ -100,8 +99,8 @@ struct Shared {
     keys: Mutex<Jwks>,
     breaker: Mutex<Breaker>,
     health: Mutex<BackendHealth>,
-    /// Held by the thread that runs a health check.
-    health_check_lock: Mutex<()>,
+    /// Held by the worker that runs a health check.
+    health_check_lock: tokio::sync::Mutex<()>,
     /// When an unusable response was last logged.
     warned_at: Mutex<Option<Instant>>,
     /// The start of the breaker's clock.
@@ -110,38 +109,31 @@ struct Shared {
 }
 
 impl Backend {
-    /// Starts the worker threads, without connecting yet.
+    /// Starts the workers, without connecting yet.
     ///
     /// # Errors
     ///
     /// If a thread cannot be started or the system's random number generator fails.
     pub fn open(settings: BackendSettings) -> io::Result<Self> {
-        let (queue, receiver) = sync_channel(QUEUED_MAX);
+        let (queue, receiver) = mpsc::channel(QUEUED_MAX);
         let secret = rand::generate::<[u8; 8]>(&SystemRandom::new());
         let secret =
             secret.map_err(|_| io::Error::other("the system's random number generator failed"))?;
         let seed = Seed(u64::from_ne_bytes(secret.expose()));
-        let threads = settings.pool_size.get();
-        let clients = BackendClient::pool(&settings.service, threads, settings.timeout)?;
         let shared = Arc::new(Shared {
-            receiver: Mutex::new(receiver),
+            receiver: receiver.into(),
             warned_at: Mutex::default(),
             keys: Mutex::default(),
             cache: Mutex::new(Recent::new(settings.cache_max, seed)),
             breaker: Mutex::default(),
             health: Mutex::default(),
             cache_generation: AtomicU64::default(),
-            health_check_lock: Mutex::default(),
+            health_check_lock: tokio::sync::Mutex::default(),
             opened: Instant::now(),
             counters: Counters::default(),
             settings,
         });
-        for (number, client) in clients.into_iter().enumerate() {
-            let shared = Arc::clone(&shared);
-            std::thread::Builder::new()
-                .name(format!("backend-{number}"))
-                .spawn(move || shared.run_worker(client))?;
-        }
+        shared.start_workers()?;
         let permits = Arc::new(Semaphore::new(PERMITS_MAX));
         Ok(Self {
             queue,
@@ -160,11 +152,8 @@ impl Backend {
         if self.shared.breaker().is_blocking(self.shared.now()) {
             return self.shared.skip(job, key);
         }
-        match self.queue.try_send((job, key)) {
-            Ok(()) => {}
-            Err(TrySendError::Full((job, key)) | TrySendError::Disconnected((job, key))) => {
-                self.shared.skip(job, key);
-            }
+        if let Err(error) = self.queue.try_send((job, key)) {
+            self.shared.skip(error.into_inner().0, key);
         }
     }
 
@@ -216,78 +205,10 @@ impl Backend {
 }
 
 impl Shared {
-    /// Serves the queue until the backend is dropped, and runs health checks while idle.
-    fn run_worker(&self, mut client: BackendClient) {
-        loop {
-            // One idle worker waits on the queue; the others wait for its lock.
-            let next = {
-                let receiver = locked(&self.receiver);
-                let idle_timeout = self.breaker().check_after(self.now());
-                receiver.recv_timeout(idle_timeout)
-            };
-            let (job, key) = match next {
-                Ok(next) => next,
-                Err(RecvTimeoutError::Timeout) => {
-                    self.check_health(&mut client);
-                    continue;
-                }
-                Err(RecvTimeoutError::Disconnected) => return,
-            };
-            // An identical request may have completed while this one was queued.
-            if let Some(answer) = self.cached(&job.request, key) {
-                self.counters.record_cache_hit();
-                (job.callback)(Some(answer));
-                continue;
-            }
-            let cache_generation = self.cache_generation.load(Ordering::Relaxed);
-            let mut answer = self.execute(&job, &mut client);
-            if let (Request::Keys(_, is_refetch), Some(Answer::Keys(keys))) =
-                (&job.request, &mut answer)
-            {
-                let (name, fetched) = (&self.settings.name, Arc::clone(keys));
-                *keys = locked(&self.keys).update(name, key, fetched, *is_refetch);
-            }
-            if let Some(answer) = &answer {
-                self.cache_answer(key, answer, cache_generation);
-            }
-            (job.callback)(answer.or_else(|| self.stale_keys(&job.request, key)));
-        }
-    }
-
     /// Completes a request without sending it. A JWKS request gets the last known keys.
     fn skip(&self, job: BackendRequest, key: [u8; 32]) {
         self.counters.record_skipped();
         (job.callback)(self.stale_keys(&job.request, key));
-    }
-
-    fn execute(&self, job: &BackendRequest, client: &mut BackendClient) -> Option<Answer> {
-        let remaining = job.deadline.saturating_duration_since(Instant::now());
-        if remaining.is_zero() || !self.breaker().permits(self.now()) {
-            self.counters.record_skipped();
-            return None;
-        }
-        let started = Instant::now();
-        let answer = client.execute(&job.request, remaining.min(self.settings.timeout));
-        self.counters.record_sent(started.elapsed(), answer.is_ok());
-        match answer {
-            Ok(answer) => {
-                self.record_outcome(None);
-                locked(&self.health).request_error = None;
-                Some(answer)
-            }
-            Err(failure) if failure.is_request_error() => {
-                self.record_outcome(None);
-                locked(&self.health).request_error = Some(health::message(&failure));
-                self.warn_unusable(&failure);
-                Some(Answer::Unusable)
-            }
-            // The caller's deadline cut the timeout short, so this does not count against the server.
-            Err(Failure::Timeout) if remaining < self.settings.timeout => None,
-            Err(failure) => {
-                self.record_outcome(Some(&failure));
-                None
-            }
-        }
     }
 
     /// Reports an outcome to the circuit breaker, and logs when it opens or closes.

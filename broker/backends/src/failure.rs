@@ -1,5 +1,7 @@
 //! Classification of failed requests.
 
+use core::fmt::Display;
+
 use broker_access::ReplyError;
 
 /// Why a request failed.
@@ -34,17 +36,20 @@ impl Failure {
 
     /// A transport failure whose message includes the source chain of `error`.
     pub(crate) fn transport(error: &dyn core::error::Error) -> Self {
-        let mut text = error.to_string();
-        let mut cause = error.source();
-        // Most errors give the actual reason only in their source.
-        while let Some(inner) = cause {
-            let detail = inner.to_string();
-            if !text.contains(&detail) {
-                text.push_str(": ");
-                text.push_str(&detail);
-            }
-            cause = inner.source();
-        }
-        Self::Transport(text)
+        Self::Transport(broker_net::describe(error))
     }
+}
+
+pub(crate) fn transport_failure(error: impl Display) -> Failure {
+    Failure::Transport(error.to_string())
+}
+
+/// The failure for a response that does not match the request.
+pub(crate) fn unexpected_response() -> Failure {
+    transport_failure("unexpected response from the server")
+}
+
+/// The failure for a request of another protocol, which no valid configuration produces.
+pub(crate) fn wrong_protocol() -> Failure {
+    Failure::Refused("the request is for another type of backend".to_owned())
 }

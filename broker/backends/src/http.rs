@@ -1,86 +1,54 @@
-//! The HTTP client.
+//! The HTTP driver.
 
 use core::time::Duration;
-use std::io::ErrorKind;
+use std::io;
 use std::sync::Arc;
-use std::time::Instant;
 
+use async_trait::async_trait;
 use broker_access::{Answer, HttpRequest, KeySet, Request, read_answer};
-use ureq::http::Response;
-use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
-use ureq::{Agent, Body, Error};
+use broker_net::describe;
+use broker_net::http::{client_builder, is_closed, read_body};
+use reqwest::{Client, Error, RequestBuilder, Response};
+use rustls::ClientConfig;
+use tokio::sync::Mutex;
 
-use crate::client::wrong_protocol;
-use crate::failure::Failure;
-use crate::trust::{Identity, Trust};
+use crate::client::Driver;
+use crate::failure::{Failure, wrong_protocol};
+use crate::service::HttpServer;
 
 /// Maximum size of a response body, in bytes. A larger response is unusable.
-const BODY_BYTES_MAX: u64 = 64 << 10;
+const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Errors that indicate a connection closed by the server.
-const CLOSED: [ErrorKind; 4] = [
-    ErrorKind::BrokenPipe,
-    ErrorKind::ConnectionAborted,
-    ErrorKind::ConnectionReset,
-    ErrorKind::UnexpectedEof,
-];
+/// Time after which an idle connection is closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Builds an HTTP client that verifies servers against `trust` and keeps up to `connections` idle connections.
-///
-/// It does not follow redirects, and returns error statuses as ordinary responses.
-#[must_use]
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange; see ADR 17"
-)]
-pub fn agent(trust: &Trust, connections: usize) -> Agent {
-    let provider = rustls::crypto::ring::default_provider();
-    let certificates = trust.authorities.iter();
-    let certificates = certificates.map(|it| Certificate::from_der(it).to_owned());
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::from(certificates))
-        .client_cert(trust.identity.as_ref().and_then(client_certificate))
-        .unversioned_rustls_crypto_provider(Arc::new(provider))
-        .build();
-    let config = Agent::config_builder()
-        .tls_config(tls)
-        .http_status_as_error(false)
-        // Neither a redirect nor a proxy environment variable may divert a request.
-        .max_redirects(0)
-        .max_redirects_will_error(false)
-        .proxy(None)
-        .user_agent("skein")
-        .max_idle_connections(connections)
-        .max_idle_connections_per_host(connections);
-    config.build().new_agent()
+pub(crate) struct Http {
+    pool: Mutex<Client>,
+    pool_size: usize,
+    tls: ClientConfig,
+    /// See [`HttpServer::root`].
+    root: String,
 }
 
-/// Converts the client certificate and key for `ureq`.
-fn client_certificate(identity: &Identity) -> Option<ClientCert> {
-    let (chain, _) = identity.read()?;
-    let chain = chain.iter().map(|it| Certificate::from_der(it).to_owned());
-    let key = PrivateKey::from_pem(identity.key.as_bytes()).ok()?;
-    Some(ClientCert::new_with_certs(&chain.collect::<Vec<_>>(), key))
-}
+#[async_trait]
+impl Driver for Http {
+    type Connection = ();
 
-/// An HTTP client with a connection pool, which its clones share.
-#[derive(Clone)]
-pub(crate) struct Client(Agent);
+    const HAS_POOL: bool = true;
 
-impl Client {
-    /// Creates a pool with one connection per worker thread.
-    pub(crate) fn new(trust: &Trust, threads: usize) -> Self {
-        Self(agent(trust, threads))
-    }
-
-    /// Health check. Any status counts as healthy, because the server need not serve `root`.
-    pub(crate) fn check(&self, root: &str, timeout: Duration) -> Result<(), Failure> {
-        let head = self.0.head(root).config();
-        head.timeout_global(Some(timeout)).build().call()?;
+    async fn connect(&self) -> Result<(), Failure> {
         Ok(())
     }
 
-    pub(crate) fn execute(&self, request: &Request, timeout: Duration) -> Result<Answer, Failure> {
+    /// Any status counts as healthy, because the server need not serve its root.
+    async fn ping(&self, _: &mut ()) -> Result<(), Failure> {
+        if !self.root.is_empty() {
+            self.send(|pool| pool.head(&self.root)).await?;
+        }
+        Ok(())
+    }
+
+    async fn execute(&self, _: &mut (), request: &Request, _: Duration) -> Result<Answer, Failure> {
         let (request, is_for_keys, form) = match request {
             Request::Http(request) => (request, false, None),
             Request::Keys(request, _) => (request, true, None),
@@ -89,7 +57,7 @@ impl Client {
                 return Err(wrong_protocol());
             }
         };
-        let response = self.send(request, timeout);
+        let response = self.exchange(request).await;
         if is_for_keys {
             // Clients cannot influence a JWKS response, so an unusable one counts as an outage.
             let (status, body) = response.map_err(|error| Failure::Transport(error.to_string()))?;
@@ -106,62 +74,73 @@ impl Client {
             _ => Failure::Response(status),
         })
     }
+}
 
-    /// The status and body of the response. A server may close an idle connection just as it is reused (RFC 9112 section 9.3.1),
-    /// so a request that finds its connection closed is sent once more, on a new one.
-    fn send(&self, request: &HttpRequest, timeout: Duration) -> Result<(u16, Vec<u8>), Failure> {
-        let started = Instant::now();
-        let mut response = match self.call(request, timeout, self.0.config().max_idle_age()) {
-            Err(Error::Io(error)) if CLOSED.contains(&error.kind()) => {
-                let remaining = timeout.saturating_sub(started.elapsed());
-                self.call(request, remaining, Duration::ZERO)
-            }
-            other => other,
-        }?;
-        let status = response.status().as_u16();
-        let body = response.body_mut().with_config().limit(BODY_BYTES_MAX);
-        Ok((status, body.read_to_vec()?))
+impl Http {
+    pub(crate) fn new(server: &HttpServer, pool_size: usize) -> io::Result<Self> {
+        let tls = server.trust.client_config();
+        Ok(Self {
+            pool: Mutex::new(new_pool(&tls, pool_size).map_err(io::Error::other)?),
+            pool_size,
+            tls,
+            root: server.root.clone(),
+        })
     }
 
-    /// Sends a request, on a pooled connection if one has been idle for less than `idle_max`.
-    fn call(
-        &self,
-        request: &HttpRequest,
-        timeout: Duration,
-        idle_max: Duration,
-    ) -> Result<Response<Body>, Error> {
-        match &request.body {
-            None => {
-                let mut get = self.0.get(&request.url);
-                for (name, value) in &request.headers {
-                    get = get.header(&**name, value.as_bytes());
-                }
-                let get = get.config().timeout_global(Some(timeout));
-                get.max_idle_age(idle_max).build().call()
-            }
-            Some(body) => {
-                let mut post = self.0.post(&request.url);
-                for (name, value) in &request.headers {
-                    post = post.header(&**name, value.as_bytes());
-                }
-                let post = post.config().timeout_global(Some(timeout));
-                post.max_idle_age(idle_max).build().send(body)
-            }
+    /// Returns the status and body of the response.
+    async fn exchange(&self, request: &HttpRequest) -> Result<(u16, Vec<u8>), Failure> {
+        let mut response = self.send(|pool| build_request(pool, request)).await?;
+        let mut body = Vec::new();
+        read_body(&mut response, &mut body, BODY_BYTES_MAX + 1).await?;
+        if body.len() > BODY_BYTES_MAX {
+            return Err(Failure::Refused("the response is too large".to_owned()));
         }
+        Ok((response.status().as_u16(), body))
     }
+
+    /// A server may close an idle connection just as it is reused (RFC 9112 section 9.3.1). The request is then sent once
+    /// more, through a new pool, because the other idle connections may be closed too.
+    async fn send(&self, request: impl Fn(&Client) -> RequestBuilder) -> Result<Response, Error> {
+        let first = request(&*self.pool.lock().await);
+        match first.send().await {
+            Err(error) if is_closed(&error) => {}
+            result => return result,
+        }
+        let pool = new_pool(&self.tls, self.pool_size)?;
+        let response = request(&pool).send().await?;
+        *self.pool.lock().await = pool;
+        Ok(response)
+    }
+}
+
+fn new_pool(tls: &ClientConfig, size: usize) -> Result<Client, Error> {
+    client_builder(tls.clone())
+        .user_agent("skein")
+        .pool_max_idle_per_host(size)
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .build()
+}
+
+fn build_request(pool: &Client, request: &HttpRequest) -> RequestBuilder {
+    let mut builder = match &request.body {
+        None => pool.get(&request.url),
+        Some(body) => pool.post(&request.url).body(body.clone()),
+    };
+    for (name, value) in &request.headers {
+        builder = builder.header(&**name, value.as_bytes());
+    }
+    builder
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        if matches!(error, Error::Timeout(_)) {
-            Self::Timeout
-        } else if matches!(error, Error::BodyExceedsLimit(_)) {
-            Self::Refused("the response is too large".to_owned())
-        } else if matches!(error, Error::BadUri(_) | Error::Http(_)) {
+        // The URL may contain the client's password.
+        let error = error.without_url();
+        if error.is_builder() {
             // Nothing was sent: values from the client made the request too long or malformed.
-            Self::Refused(error.to_string())
+            Self::Refused(describe(&error))
         } else {
-            Self::Transport(error.to_string())
+            Self::transport(&error)
         }
     }
 }

@@ -3,19 +3,19 @@
 mod connection;
 
 use core::time::Duration;
-use std::io;
+use std::sync::Arc;
 
+use async_trait::async_trait;
 use broker_access::{Answer, Comparison, LdapFilter, LdapRequest, Request, Row};
 use ldap3_proto::proto::{
     LdapDerefAliases, LdapFilter as Filter, LdapMatchingRuleAssertion, LdapOp, LdapResult,
     LdapResultCode, LdapSearchRequest, LdapSearchResultEntry, LdapSearchScope, LdapSubstringFilter,
 };
-use tokio_rustls::TlsConnector;
+use rustls::ClientConfig;
 
-use crate::client::{Driver, wrong_protocol};
-use crate::failure::Failure;
+use crate::client::Driver;
+use crate::failure::{Failure, unexpected_response, wrong_protocol};
 use crate::service::{LdapServer, TlsMode};
-use crate::stream::unexpected_response;
 use connection::LdapConnection;
 
 /// Maximum number of messages in response to one search, including referrals. With more, the search counts as
@@ -25,7 +25,7 @@ const RESPONSES_MAX: usize = 64;
 pub(crate) struct Ldap {
     server: LdapServer,
     /// `None` without TLS.
-    tls: Option<TlsConnector>,
+    tls: Option<Arc<ClientConfig>>,
 }
 
 /// A connection, and whether it is bound as the service account rather than as a client.
@@ -35,18 +35,15 @@ pub(crate) struct Connection {
 }
 
 impl Ldap {
-    pub(crate) fn new(server: &LdapServer) -> io::Result<Self> {
+    pub(crate) fn new(server: &LdapServer) -> Self {
         let config = match &server.tls_mode {
             TlsMode::Plain => None,
             TlsMode::StartTls(trust) | TlsMode::Tls(trust) => Some(trust.client_config()),
         };
-        Ok(Self {
-            tls: config
-                .transpose()
-                .map_err(io::Error::other)?
-                .map(Into::into),
+        Self {
+            tls: config.map(Arc::new),
             server: server.clone(),
-        })
+        }
     }
 
     /// Binds as the service account if needed: checking a client's password changes the connection's identity.
@@ -65,11 +62,12 @@ impl Ldap {
     }
 }
 
+#[async_trait]
 impl Driver for Ldap {
     type Connection = Connection;
 
-    async fn connect(&self, _timeout: Duration) -> Result<Connection, Failure> {
-        let ldap = LdapConnection::open(&self.server, self.tls.as_ref()).await?;
+    async fn connect(&self) -> Result<Connection, Failure> {
+        let ldap = LdapConnection::open(&self.server, self.tls.clone()).await?;
         // A new connection is anonymous, which suffices if no service account is configured.
         let is_service_account = self.server.login.name.is_empty();
         Ok(Connection {
@@ -78,7 +76,7 @@ impl Driver for Ldap {
         })
     }
 
-    async fn ping(&self, connection: &mut Connection, _timeout: Duration) -> Result<(), Failure> {
+    async fn ping(&self, connection: &mut Connection) -> Result<(), Failure> {
         let login = &self.server.login;
         if !login.name.is_empty() {
             connection.is_service_account = false;

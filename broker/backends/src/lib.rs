@@ -1,6 +1,6 @@
 //! Clients for external authentication and authorization servers.
 //!
-//! Each [`Backend`] has one thread per concurrent request, so a hanging server does not delay other backends. Answers
+//! Each [`Backend`] runs its requests on its own thread, so a hanging server does not delay other backends. Answers
 //! are cached, and a circuit breaker backs off from a server that is down. `broker-access` builds the requests and
 //! interprets the answers.
 //!
@@ -26,17 +26,11 @@ mod mongodb;
 mod mysql;
 mod postgresql;
 mod redis;
+mod runtime;
 mod service;
-mod stream;
-mod trust;
 
 pub use backend::{
     Backend, BackendHealth, BackendMetrics, BackendRequest, BackendSettings, Callback, Permit,
 };
 pub use backends::Backends;
-pub use http::agent;
-pub use service::{
-    HttpServer, LdapServer, Login, MongoServers, RedisServers, RedisTopology, Server, Service,
-    TlsMode,
-};
-pub use trust::{Trust, TrustError};
+pub use service::{HttpServer, LdapServer, Service, TlsMode};

@@ -1,31 +1,24 @@
 //! Queries to `MongoDB`, through the official driver.
 
 mod document;
-mod tls;
 
 use core::time::Duration;
-use std::sync::{Mutex, PoisonError};
+use std::io;
 
+use async_trait::async_trait;
 use broker_access::{Answer, MongoRequest, Request};
-use mongodb::Client;
+use broker_net::mongodb::{Dialer, MongoServers, Session};
+use mongodb::Database;
 use mongodb::bson::{Document, doc};
 use mongodb::error::{Error, ErrorKind};
-use mongodb::options::{
-    ClientOptions, Collation, Credential, FindOptions, ReadPreference, ServerAddress, Tls,
-};
-use tokio::runtime::{self, Handle, Runtime};
+use mongodb::options::{Collation, FindOptions, ReadPreference};
+use tokio::sync::OnceCell;
 
-use crate::client::wrong_protocol;
-use crate::failure::Failure;
-use crate::service::MongoServers;
-use crate::stream::transport_failure;
-use tls::TlsFiles;
+use crate::client::Driver;
+use crate::failure::{Failure, transport_failure, wrong_protocol};
 
 /// Maximum size of all documents for one client, in bytes. More: the client is refused.
 const RESULT_BYTES_MAX: usize = 4 << 20;
-
-/// Threads for name lookups. When all are busy, the next lookup waits.
-const LOOKUP_THREADS_MAX: usize = 4;
 
 /// Error codes that mean "try again later", from the specification "Retryable Reads".
 const TRANSIENT: [i32; 12] = [
@@ -35,130 +28,72 @@ const TRANSIENT: [i32; 12] = [
 /// Error codes for an exceeded time limit.
 const TIMED_OUT: [i32; 2] = [50, 262];
 
-/// One deployment, shared by all threads of a backend.
 pub(crate) struct MongoDb {
-    servers: MongoServers,
-    pool_size: usize,
-    /// The backend's timeout. A single request may have less time left.
-    timeout: Duration,
-    /// Started on first use, because the driver connects as soon as it exists.
-    running: Mutex<Option<Running>>,
-}
-
-/// The driver and what it depends on, in drop order.
-struct Running {
-    client: Client,
-    /// Has a thread of its own, so that the driver monitors the servers between requests.
-    runtime: Runtime,
-    _files: Option<TlsFiles>,
+    dialer: Dialer,
+    /// Opened on first use, because the client connects as soon as it exists.
+    session: OnceCell<Session>,
 }
 
 impl MongoDb {
-    pub(crate) fn new(servers: &MongoServers, pool_size: usize, timeout: Duration) -> Self {
-        Self {
-            servers: servers.clone(),
-            pool_size,
-            timeout,
-            running: Mutex::default(),
-        }
-    }
-
-    /// Health check.
-    pub(crate) fn check(&self, timeout: Duration) -> Result<(), Failure> {
-        self.run(timeout, async |client| {
-            let admin = client.database("admin");
-            let ping = admin.run_command(doc! {"ping": 1});
-            ping.selection_criteria(read_preference().into()).await?;
-            Ok(())
+    pub(crate) fn new(
+        servers: &MongoServers,
+        pool_size: usize,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let mut dialer = Dialer::new(servers)?;
+        let options = &mut dialer.options;
+        options.max_pool_size = u32::try_from(pool_size).ok();
+        options.connect_timeout = Some(timeout);
+        // Shorter than the request's timeout, so that the log gets the driver's account of each server.
+        options.server_selection_timeout = Some(timeout * 3 / 4);
+        options.selection_criteria = Some(read_preference().into());
+        Ok(Self {
+            dialer,
+            session: OnceCell::new(),
         })
     }
+}
 
-    pub(crate) fn execute(&self, request: &Request, timeout: Duration) -> Result<Answer, Failure> {
+#[async_trait]
+impl Driver for MongoDb {
+    type Connection = Database;
+
+    const HAS_POOL: bool = true;
+
+    async fn connect(&self) -> Result<Database, Failure> {
+        let open = || async { self.dialer.open() };
+        let session = self.session.get_or_try_init(open).await;
+        Ok(session.map_err(Failure::Transport)?.database.clone())
+    }
+
+    async fn ping(&self, database: &mut Database) -> Result<(), Failure> {
+        let ping = database.run_command(doc! {"ping": 1});
+        ping.selection_criteria(read_preference().into()).await?;
+        Ok(())
+    }
+
+    async fn execute(
+        &self,
+        database: &mut Database,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Answer, Failure> {
         let Request::Mongo(request) = request else {
             return Err(wrong_protocol());
         };
-        self.run(timeout, async |client| {
-            let database = client.database(&self.servers.database);
-            let collection = database.collection::<Document>(&request.collection);
-            let find = collection.find(document::from_json(&request.filter));
-            let mut cursor = find.with_options(find_options(request, timeout)).await?;
-            let (mut documents, mut bytes) = (Vec::new(), 0);
-            while cursor.advance().await? {
-                bytes += cursor.current().as_bytes().len();
-                if bytes > RESULT_BYTES_MAX {
-                    let reason = format!("the documents exceed {RESULT_BYTES_MAX} bytes");
-                    return Err(Failure::Refused(reason));
-                }
-                documents.push(document::to_json(cursor.current())?);
+        let collection = database.collection::<Document>(&request.collection);
+        let find = collection.find(document::from_json(&request.filter));
+        let mut cursor = find.with_options(find_options(request, timeout)).await?;
+        let (mut documents, mut bytes) = (Vec::new(), 0);
+        while cursor.advance().await? {
+            bytes += cursor.current().as_bytes().len();
+            if bytes > RESULT_BYTES_MAX {
+                let reason = format!("the documents exceed {RESULT_BYTES_MAX} bytes");
+                return Err(Failure::Refused(reason));
             }
-            Ok(request.read(&documents)?)
-        })
-    }
-
-    fn run<T>(
-        &self,
-        timeout: Duration,
-        work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let (client, runtime) = self.client()?;
-        let limited = async { tokio::time::timeout(timeout, work(client)).await };
-        runtime.block_on(limited).unwrap_or(Err(Failure::Timeout))
-    }
-
-    fn client(&self) -> Result<(Client, Handle), Failure> {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        let running = match &mut *running {
-            Some(running) => running,
-            empty => empty.insert(self.start()?),
-        };
-        Ok((running.client.clone(), running.runtime.handle().clone()))
-    }
-
-    fn start(&self) -> Result<Running, Failure> {
-        let runtime = runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .max_blocking_threads(LOOKUP_THREADS_MAX)
-            .thread_name("backend-mongodb")
-            .enable_all()
-            .build()
-            .map_err(transport_failure)?;
-        let files = self.servers.trust.as_ref().map(TlsFiles::new);
-        let files = files.transpose().map_err(transport_failure)?;
-        let mut options = self.options();
-        options.tls = files.as_ref().map(|files| Tls::Enabled(files.options()));
-        let client = runtime.block_on(async { Client::with_options(options) });
-        Ok(Running {
-            client: client.map_err(|error| transport_failure(error.kind))?,
-            runtime,
-            _files: files,
-        })
-    }
-
-    fn options(&self) -> ClientOptions {
-        let mut options = ClientOptions::default();
-        let addresses = self.servers.addresses.iter();
-        let hosts = addresses.map(|(host, port)| ServerAddress::Tcp {
-            host: host.to_ascii_lowercase(),
-            port: Some(*port),
-        });
-        options.hosts = hosts.collect();
-        // A single server may be reachable only at this address, not at the one that its replica set announces.
-        options.direct_connection = Some(options.hosts.len() == 1);
-        options.app_name = Some("skein".to_owned());
-        options.max_pool_size = u32::try_from(self.pool_size).ok();
-        options.connect_timeout = Some(self.timeout);
-        // Shorter than the request's timeout, so that the log gets the driver's account of each server.
-        options.server_selection_timeout = Some(self.timeout * 3 / 4);
-        options.selection_criteria = Some(read_preference().into());
-        let (name, password) = self.servers.login.parts();
-        options.credential = name.map(|name| {
-            let mut credential = Credential::default();
-            credential.username = Some(name.to_owned());
-            credential.password = password.map(ToOwned::to_owned);
-            credential.source = Some(self.servers.login_database.clone());
-            credential
-        });
-        options
+            documents.push(document::to_json(cursor.current())?);
+        }
+        Ok(request.read(&documents)?)
     }
 }
 

@@ -2,68 +2,39 @@
 
 use core::time::Duration;
 
+use async_trait::async_trait;
 use broker_access::{Answer, Request, Row};
+use broker_net::SqlServer;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{ClientIdentity, Column, Conn, Error, Opts, OptsBuilder, Params, SslOpts, Value};
+use mysql_async::{Column, Conn, Error, Opts, Params, Value};
 
-use crate::client::{Driver, wrong_protocol};
-use crate::failure::Failure;
-use crate::service::Server;
-use crate::trust;
+use crate::client::Driver;
+use crate::failure::{Failure, wrong_protocol};
 
 /// Error codes that mean "try again later": a Galera node that is not ready, shutdown, lock wait timeout, deadlock, query
 /// interrupted, statement must be prepared again, connection killed.
 const TRANSIENT: [u16; 7] = [1047, 1053, 1205, 1213, 1317, 1615, 1927];
 
-/// `mysql_async` 0.37 skips the host name check by looking for this word in the text of the error, where rustls no longer
-/// writes it. rustls does quote the expected name in that error, and in no other, so the word is passed as that name.
-const NAME_MISMATCH: &str = "NotValidForName";
-
 pub(crate) struct MySql(Opts);
 
 impl MySql {
-    pub(crate) fn new(server: &Server, verify_hostname: bool) -> Self {
-        let (name, password) = server.login.parts();
-        let database = Some(server.database.as_str()).filter(|name| !name.is_empty());
-        let tls = server.trust.as_ref().map(|trust| {
-            trust::install_provider();
-            let certificates = trust.authorities.iter();
-            let certificates = certificates.map(|it| it.as_ref().to_vec().into());
-            let identity = trust.identity.as_ref().map(|it| {
-                let [chain, key] = [&it.chain, &*it.key].map(|text| text.clone().into_bytes());
-                ClientIdentity::new(chain.into(), key.into())
-            });
-            SslOpts::default()
-                .with_client_identity(identity)
-                .with_root_certs(certificates.collect())
-                .with_disable_built_in_roots(true)
-                .with_danger_skip_domain_validation(!verify_hostname)
-                .with_danger_tls_hostname_override((!verify_hostname).then_some(NAME_MISMATCH))
-        });
-        let options = OptsBuilder::default()
-            .ip_or_hostname(server.host.as_str())
-            .tcp_port(server.port)
-            .user(name)
-            .pass(password)
-            .db_name(database)
-            // Use the configured address even for a local server, not its Unix socket.
-            .prefer_socket(false)
-            .ssl_opts(tls);
-        Self(options.into())
+    pub(crate) fn new(server: &SqlServer, verify_hostname: bool) -> Self {
+        Self(broker_net::mysql::options(server, verify_hostname).into())
     }
 }
 
+#[async_trait]
 impl Driver for MySql {
     type Connection = Conn;
 
-    async fn connect(&self, _timeout: Duration) -> Result<Conn, Failure> {
+    async fn connect(&self) -> Result<Conn, Failure> {
         let connected = Conn::new(self.0.clone()).await;
         // A failed login affects every client, so it counts as an outage.
         connected.map_err(|error| Failure::transport(&error))
     }
 
-    async fn ping(&self, connection: &mut Conn, _timeout: Duration) -> Result<(), Failure> {
+    async fn ping(&self, connection: &mut Conn) -> Result<(), Failure> {
         connection.ping().await.map_err(failure)
     }
 

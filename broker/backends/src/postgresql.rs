@@ -3,18 +3,16 @@
 mod cell;
 
 use core::time::Duration;
-use std::io;
-use std::sync::Arc;
 
+use async_trait::async_trait;
 use broker_access::{Answer, Request, Row};
-use tokio_postgres::config::SslMode;
+use broker_net::SqlServer;
+use broker_net::postgresql::{Dialer, Session};
+use tokio_postgres::Error;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, Error, NoTls};
-use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::client::{Driver, wrong_protocol};
-use crate::failure::Failure;
-use crate::service::Server;
+use crate::client::Driver;
+use crate::failure::{Failure, wrong_protocol};
 use cell::{Cell, Text};
 
 /// SQLSTATE codes and classes that say nothing about the client: connection errors (08), a failed login (28, 3D), a transaction
@@ -24,75 +22,34 @@ const TRANSIENT: [&str; 9] = [
     "08", "26000", "28", "3D", "40", "42P05", "53", "55P03", "57",
 ];
 
-pub(crate) struct PostgreSql {
-    config: Config,
-    tls: Option<MakeRustlsConnect>,
-}
+pub(crate) struct PostgreSql(Dialer);
 
 /// A connection.
 pub(crate) struct Connection {
-    client: Client,
+    session: Session,
     /// Whether the driver has looked up the types of the result columns.
     knows_types: bool,
 }
 
 impl PostgreSql {
-    pub(crate) fn new(server: &Server) -> io::Result<Self> {
-        let mut config = Config::new();
-        config
-            .host(&server.host)
-            .port(server.port)
-            .application_name("skein");
-        let (name, password) = server.login.parts();
-        if let Some(name) = name {
-            config.user(name);
-        }
-        if let Some(password) = password {
-            config.password(password);
-        }
-        if !server.database.is_empty() {
-            config.dbname(&server.database);
-        }
-        let tls = server
-            .trust
-            .as_ref()
-            .map(super::trust::Trust::client_config);
-        let tls = tls.transpose().map_err(io::Error::other)?;
-        let tls = tls.map(|tls| MakeRustlsConnect::new(Arc::unwrap_or_clone(tls)));
-        config.ssl_mode(match tls {
-            Some(_) => SslMode::Require,
-            None => SslMode::Disable,
-        });
-        Ok(Self { config, tls })
+    pub(crate) fn new(server: &SqlServer) -> Self {
+        Self(Dialer::new(server))
     }
 }
 
+#[async_trait]
 impl Driver for PostgreSql {
     type Connection = Connection;
 
-    async fn connect(&self, _timeout: Duration) -> Result<Connection, Failure> {
-        // The connection task runs during requests and ends when `client` is dropped.
-        let client = match &self.tls {
-            None => {
-                let (client, connection) = self.config.connect(NoTls).await.map_err(failure)?;
-                tokio::spawn(connection);
-                client
-            }
-            Some(tls) => {
-                let connected = self.config.connect(tls.clone()).await;
-                let (client, connection) = connected.map_err(failure)?;
-                tokio::spawn(connection);
-                client
-            }
-        };
+    async fn connect(&self) -> Result<Connection, Failure> {
         Ok(Connection {
-            client,
+            session: self.0.open().await.map_err(failure)?,
             knows_types: false,
         })
     }
 
-    async fn ping(&self, connection: &mut Connection, _timeout: Duration) -> Result<(), Failure> {
-        let checked = connection.client.check_connection().await;
+    async fn ping(&self, connection: &mut Connection) -> Result<(), Failure> {
+        let checked = connection.session.client.check_connection().await;
         checked.map_err(failure)
     }
 
@@ -105,7 +62,7 @@ impl Driver for PostgreSql {
         let Request::Sql(request) = request else {
             return Err(wrong_protocol());
         };
-        let client = &mut connection.client;
+        let client = &mut connection.session.client;
         if !connection.knows_types {
             // The driver would otherwise look up enums and `citext` in the middle of the first result, which stalls if that
             // is long. The transaction keeps a pooler on one server connection meanwhile.

@@ -1,19 +1,16 @@
 //! Queries to Redis: a single server, a master behind Sentinel, or a cluster.
 
-mod connection;
-
 use core::time::Duration;
-use std::sync::Arc;
+use std::io;
 
+use async_trait::async_trait;
 use broker_access::{Answer, Request};
+use broker_net::Login;
+use broker_net::redis::{Dialer, Discovery, Link, RedisServers, RedisTopology};
 use redis::{ErrorKind, RedisError, Value};
 
-use crate::client::{Driver, run_blocking, wrong_protocol};
-use crate::failure::Failure;
-use crate::service::RedisServers;
-use crate::stream::transport_failure;
-use crate::trust;
-use connection::Connection;
+use crate::client::Driver;
+use crate::failure::{Failure, wrong_protocol};
 
 /// Error codes that say nothing about the client: "try again later", or the broker has not logged in.
 const TRANSIENT: [&str; 6] = [
@@ -25,48 +22,52 @@ const TRANSIENT: [&str; 6] = [
     "TRYAGAIN",
 ];
 
-pub(crate) struct Redis(Arc<RedisServers>);
+/// How often Sentinel is polled. A master that is cut off from Sentinel is replaced without noticing, and keeps serving
+/// old data.
+const MASTER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) struct Redis(Dialer);
 
 impl Redis {
-    pub(crate) fn new(servers: &RedisServers) -> Self {
-        if servers.trust.is_some() {
-            trust::install_provider();
+    pub(crate) fn new(servers: &RedisServers, timeout: Duration) -> io::Result<Self> {
+        let mut servers = servers.clone();
+        skip_without_password(&mut servers.login);
+        if let RedisTopology::Sentinel { login, .. } = &mut servers.topology {
+            skip_without_password(login);
         }
-        Self(Arc::new(servers.clone()))
-    }
-
-    async fn query(
-        &self,
-        connection: &mut Option<Connection>,
-        command: redis::Cmd,
-        timeout: Duration,
-    ) -> Result<Value, Failure> {
-        let open = connection.take();
-        let mut open = open.ok_or_else(|| transport_failure("the connection is closed"))?;
-        let servers = Arc::clone(&self.0);
-        let reply = run_blocking(move || Ok((open.query(&servers, &command, timeout)?, open)));
-        let (reply, open) = reply.await?;
-        *connection = Some(open);
-        Ok(reply)
+        let count = u32::try_from(servers.addresses.len()).unwrap_or(u32::MAX);
+        let discovery = Discovery {
+            // Half of the timeout remains after all servers were tried.
+            node_timeout: (timeout / 2 / count.max(1)).max(Duration::from_millis(1)),
+            poll_interval: MASTER_CHECK_INTERVAL,
+        };
+        let dialer = Dialer::new(&servers, discovery);
+        dialer.map(Self).map_err(|it| io::Error::other(it.message))
     }
 }
 
-/// The crate blocks. It limits each wait except name lookups, but not their sum, so it runs on another thread.
-impl Driver for Redis {
-    /// None while a command runs.
-    type Connection = Option<Connection>;
+/// Without a password, a backend connects as the server's default user.
+fn skip_without_password(login: &mut Login) {
+    if login.password.is_empty() {
+        login.name.clear();
+    }
+}
 
-    async fn connect(&self, timeout: Duration) -> Result<Option<Connection>, Failure> {
-        let servers = Arc::clone(&self.0);
-        run_blocking(move || Connection::open(&servers, timeout).map(Some)).await
+async fn query(link: &Link, command: &redis::Cmd) -> Result<Value, Failure> {
+    link.check_master().map_err(Failure::Transport)?;
+    Ok(link.query::<Value>(command).await?)
+}
+
+#[async_trait]
+impl Driver for Redis {
+    type Connection = Link;
+
+    async fn connect(&self) -> Result<Link, Failure> {
+        self.0.open().await.map_err(Failure::Transport)
     }
 
-    async fn ping(
-        &self,
-        connection: &mut Option<Connection>,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        match self.query(connection, redis::cmd("PING"), timeout).await {
+    async fn ping(&self, link: &mut Link) -> Result<(), Failure> {
+        match query(link, &redis::cmd("PING")).await {
             // The user may lack the permission for it.
             Ok(_) | Err(Failure::Refused(_)) => Ok(()),
             Err(failure) => Err(failure),
@@ -75,9 +76,9 @@ impl Driver for Redis {
 
     async fn execute(
         &self,
-        connection: &mut Option<Connection>,
+        link: &mut Link,
         request: &Request,
-        timeout: Duration,
+        _timeout: Duration,
     ) -> Result<Answer, Failure> {
         let Request::Redis(request) = request else {
             return Err(wrong_protocol());
@@ -86,7 +87,7 @@ impl Driver for Redis {
         for word in &request.words {
             command.arg(word);
         }
-        let reply = self.query(connection, command, timeout).await?;
+        let reply = query(link, &command).await?;
         let mut values = Vec::new();
         flatten(reply, &mut values)?;
         Ok(request.read(values)?)

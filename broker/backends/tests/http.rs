@@ -14,9 +14,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker_access::{Answer, HttpRequest, Request};
-use broker_backends::{
-    Backend, BackendRequest, BackendSettings, HttpServer, Service, Trust, TrustError,
-};
+use broker_backends::{Backend, BackendRequest, BackendSettings, HttpServer, Service};
+use broker_net::{Trust, TrustError};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
@@ -128,7 +127,7 @@ fn submit(backend: &Backend, request: Request) -> Receiver<(&'static str, Durati
                 Some(Answer::Ignore) => "ignore",
                 Some(Answer::Keys(_)) => "keys",
                 Some(Answer::Unusable) => "unusable",
-                Some(Answer::ScramVerifier(..)) => "kept",
+                Some(Answer::ScramVerifier(..)) => "verifier",
                 Some(Answer::Rules(_) | Answer::User(_)) | None => "none",
             };
             sender.send((answer, begin.elapsed())).unwrap();
@@ -269,7 +268,7 @@ fn a_backend_that_hangs_costs_each_client_its_timeout_at_most() {
         .map(|receiver| receiver.recv().unwrap())
         .collect();
     assert!(results.iter().all(|(answer, _)| *answer == "none"));
-    // Two timeouts on each of the four threads open the circuit breaker.
+    // Two timeouts on each of the four workers open the circuit breaker.
     let slowest = results.iter().map(|(_, time)| *time).max().unwrap();
     assert!(slowest < Duration::from_secs(4), "{slowest:?}");
     assert!(connections.load(Ordering::Relaxed) <= 12);
@@ -519,6 +518,35 @@ fn an_unreachable_server_gives_no_answer() {
         .unwrap();
     let backend = Backend::open(settings()).unwrap();
     assert_eq!(answer(&backend, format!("http://{gone}/"), None), "none");
+}
+
+#[test]
+fn an_error_does_not_quote_the_url() {
+    let address = server(|_| Some("What?\r\n\r\n".to_owned()));
+    let backend = Backend::open(settings()).unwrap();
+    let url = format!("http://{address}/?password=hunter2");
+    assert_eq!(answer(&backend, url, None), "none");
+    assert!(!backend.health().outage.unwrap().contains("hunter2"));
+}
+
+/// The pool needs two threads, and the server responds only when it has all requests.
+#[test]
+fn all_connections_of_a_large_pool_are_used_concurrently() {
+    let pool_size = NonZeroUsize::new(40).unwrap();
+    let barrier = std::sync::Barrier::new(pool_size.get());
+    let address = server(move |_| {
+        barrier.wait();
+        Some(response(ALLOW))
+    });
+    let backend = Backend::open(BackendSettings {
+        pool_size,
+        ..settings()
+    })
+    .unwrap();
+    let requests = (0..pool_size.get()).map(|_| ask(&backend, format!("http://{address}/"), None));
+    for receiver in requests.collect::<Vec<_>>() {
+        assert_eq!(receiver.recv().unwrap().0, "allow");
+    }
 }
 
 /// Health checks detect both the outage and the recovery.

@@ -17,9 +17,8 @@ use std::time::{Duration, Instant};
 use broker_access::{
     Answer, Attributes, LdapSettings, LdapTemplate, Purpose, QueryTemplate, Request, TemplateValues,
 };
-use broker_backends::{
-    Backend, BackendRequest, BackendSettings, LdapServer, Login, Service, TlsMode, Trust,
-};
+use broker_backends::{Backend, BackendRequest, BackendSettings, LdapServer, Service, TlsMode};
+use broker_net::{Login, Trust};
 use bytes::BytesMut;
 use ldap3_proto::LdapCodec;
 use ldap3_proto::proto::{
@@ -146,7 +145,7 @@ fn backend(port: u16, tls_mode: TlsMode) -> Backend {
     };
     let settings = BackendSettings {
         name: "test".into(),
-        // A single thread, so that the test fails if a response kills it.
+        // A single worker, so that the test fails if a response kills it.
         pool_size: NonZeroUsize::MIN,
         timeout: Duration::from_secs(20),
         cache_max: 1,

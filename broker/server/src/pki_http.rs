@@ -4,7 +4,8 @@ use core::time::Duration;
 use std::sync::LazyLock;
 
 use anyhow::bail;
-use broker_backends::{Trust, agent};
+use broker_net::Trust;
+use broker_net::http::agent;
 use ureq::http::{Response, header};
 use ureq::{Agent, Body, Proxy, RequestBuilder};
 

@@ -6,10 +6,11 @@ mod response;
 mod spans;
 mod tap;
 
+use broker_net::Trust;
+use broker_net::http::agent;
 use core::time::Duration;
 use std::time::SystemTime;
 
-use broker_backends::{Trust, agent};
 use broker_control::{BrokerHandle, TraceEvents};
 use serde_json::{Value, json};
 use shard_engine::{TraceEvent, TraceTarget};

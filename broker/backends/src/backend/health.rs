@@ -3,8 +3,9 @@
 use broker_access::Breaker;
 
 use super::{Backend, Shared, locked};
-use crate::client::BackendClient;
-use crate::failure::Failure;
+use crate::client::{self, BackendClient};
+use crate::failure::{Failure, transport_failure};
+use crate::runtime;
 
 /// Length at which a server's error message is truncated.
 const MESSAGE_BYTES_MAX: usize = 1024;
@@ -44,26 +45,28 @@ impl Backend {
     /// The error of the server or of the connection.
     pub fn probe(&self) -> Result<(), String> {
         let settings = &self.shared.settings;
-        let clients = BackendClient::pool(&settings.service, 1, settings.timeout);
-        for mut client in clients.map_err(|error| error.to_string())? {
-            client
-                .check(settings.timeout)
-                .map_err(|failure| message(&failure))?;
-        }
-        Ok(())
+        let runtime = runtime::build().map_err(|error| error.to_string())?;
+        let result = runtime.block_on(async {
+            let clients = client::pool(&settings.service, 1, settings.timeout);
+            let mut client = clients.map_err(transport_failure)?.remove(0);
+            client.send(None, settings.timeout).await
+        });
+        // Do not wait for a name lookup that hangs.
+        runtime.shutdown_background();
+        result.map(drop).map_err(|failure| message(&failure))
     }
 }
 
 impl Shared {
     /// Probes the server, so that an outage is detected before a client runs into it.
-    pub(super) fn check_health(&self, client: &mut BackendClient) {
-        // One check at a time, so that a hanging server ties up only one thread.
+    pub(super) async fn check_health(&self, client: &mut dyn BackendClient) {
+        // One check at a time, so that a hanging server ties up only one worker.
         let Ok(_guard) = self.health_check_lock.try_lock() else {
             return;
         };
         // Leave the first attempt after a back-off to a client's request, which is the better test.
         if !self.breaker().is_blocking(self.now()) {
-            let failure = client.check(self.settings.timeout).err();
+            let failure = client.send(None, self.settings.timeout).await.err();
             let failure = failure.filter(|failure| !failure.is_request_error());
             self.update_breaker(failure.as_ref(), Breaker::record_health_check);
         }

@@ -1,18 +1,20 @@
 //! An LDAP connection with one outstanding request at a time.
 
+use std::sync::Arc;
+
+use broker_net::dial;
 use bytes::BytesMut;
 use ldap3_proto::LdapCodec;
 use ldap3_proto::proto::{
     LdapBindCred, LdapBindRequest, LdapExtendedRequest, LdapMsg, LdapOp, LdapResult, LdapResultCode,
 };
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio_rustls::TlsConnector;
+use rustls::ClientConfig;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
 use super::describe_result;
-use crate::failure::Failure;
+use crate::failure::{Failure, transport_failure, unexpected_response};
 use crate::service::{LdapServer, TlsMode};
-use crate::stream::{Stream, dial, tls_handshake, transport_failure, unexpected_response};
 
 /// Maximum size of a received message, in bytes. A larger one ends the connection.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
@@ -25,6 +27,11 @@ const READ_BYTES: usize = 4 << 10;
 
 /// RFC 4511 section 4.14.1.
 const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
+
+/// A TCP or TLS stream.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// An LDAP connection. It must not be used after a failure.
 pub(super) struct LdapConnection {
@@ -39,10 +46,11 @@ impl LdapConnection {
     /// Connects, and sets up TLS if it is configured.
     pub(super) async fn open(
         server: &LdapServer,
-        tls: Option<&TlsConnector>,
+        tls: Option<Arc<ClientConfig>>,
     ) -> Result<Self, Failure> {
+        let stream = dial::tcp(&server.host, server.port).await;
         let mut connection = Self {
-            stream: dial(&server.host, server.port).await?,
+            stream: Box::new(stream.map_err(Failure::Transport)?),
             codec: LdapCodec::new(Some(MESSAGE_BYTES_MAX), Some(DEPTH_MAX)),
             unread: BytesMut::new(),
             message_id: 0,
@@ -51,7 +59,8 @@ impl LdapConnection {
             connection.start_tls().await?;
         }
         if let Some(tls) = tls {
-            connection.stream = tls_handshake(connection.stream, tls, &server.host).await?;
+            let stream = dial::tls(connection.stream, tls, &server.host).await;
+            connection.stream = Box::new(stream.map_err(Failure::Transport)?);
         }
         Ok(connection)
     }

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_backends::Trust;
 use broker_migrate::{ImportReport, RequestError, import_from_emqx};
+use broker_net::Trust;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use ureq::Agent;
@@ -120,7 +120,7 @@ impl Emqx {
         };
         let place = place.trim_end_matches('/').trim_end_matches("/api/v5");
         Ok(Self {
-            agent: broker_backends::agent(&trust, 1),
+            agent: broker_net::http::agent(&trust, 1),
             base: format!("{scheme}://{place}/api/v5"),
             authorization: format!("Basic {}", STANDARD.encode(key)),
         })

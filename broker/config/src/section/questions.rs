@@ -8,7 +8,7 @@ section! {
     pub struct QuestionsConfig {
         /// Request timeout of the backend.
         timeout: Interval = "2s" => AtReload; in "10ms..1m",
-        /// Connection pool size: the maximum number of concurrent requests to the backend, each on its own thread. Further requests wait.
+        /// Connection pool size: the maximum number of concurrent requests to the backend. Further requests wait.
         pool_size: u16 = "8" => AtReload; in "1..256",
         /// What to do when the backend is unreachable or times out: `deny` the request, or try the next authenticator or ACL source
         /// (`ignore`). A query that the backend rejects always denies.

@@ -75,7 +75,7 @@ struct AuthJob {
     access: AccessChain,
     progress: Progress,
     hooks: HookProgress,
-    /// The runtime on which hooks are called.
+    /// The control thread's runtime, on which hooks are called.
     runtime: Option<Handle>,
     /// Used to requeue the job after a backend's response, or for password hashing.
     queues: Queues,
@@ -306,7 +306,14 @@ impl Worker {
             connection: job.connection,
             verdict,
         };
-        _ = self.replies.blocking_send((job.shard, answer));
+        let reply = (job.shard, answer);
+        // Tasks of backends and hooks get here if the job queue is full, and must not block.
+        if let Ok(current) = Handle::try_current() {
+            let (replies, runtime) = (self.replies.clone(), job.runtime.clone().unwrap_or(current));
+            runtime.spawn(async move { _ = replies.send(reply).await });
+        } else {
+            _ = self.replies.blocking_send(reply);
+        }
     }
 
     /// Runs `job` until it has a verdict, or needs the client, a backend or a [`Delegate`].

@@ -13,13 +13,13 @@ use broker_access::{
     RequestTemplate, ScramServer, ScramSettings, SqlTemplate,
 };
 use broker_backends::{
-    Backend, BackendSettings, Backends, HttpServer, LdapServer, Login, Server, Service, TlsMode,
-    Trust,
+    Backend, BackendSettings, Backends, HttpServer, LdapServer, Service, TlsMode,
 };
 use broker_config::value::{
     self, HashFunction, HttpMethod, LdapMethod, MacFunction, Pairs, SaltPosition, Secret, is_pem,
 };
 use broker_config::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
+use broker_net::{Login, SqlServer, Trust};
 use broker_values::host_or_socket;
 
 use super::addresses::{directory, root};
@@ -260,10 +260,10 @@ impl Place<'_> {
     }
 }
 
-fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::Result<Server> {
+fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::Result<SqlServer> {
     let (host, port) = host_or_socket(&config.server, usual_port)
         .map_err(|_| anyhow!("`{path}.database.server` is not a host with an optional port"))?;
-    Ok(Server {
+    Ok(SqlServer {
         host,
         port,
         login: login(

@@ -122,18 +122,8 @@ impl Worker {
                 job.hooks.decision = decision.await;
             }
             job.hooks.is_answered = true;
-            worker.requeue(job).await;
+            worker.enqueue(job, |queues| &queues.fast);
         };
         drop(runtime.map(|runtime| runtime.spawn(task)));
-    }
-
-    /// Requeues `job` from a task. The refusal for a full queue is a blocking send, so it runs on a blocking thread.
-    async fn requeue(self: Arc<Self>, job: AuthJob) {
-        if let Err(error) = job.queues.fast.clone().try_send(job) {
-            let (super::TrySendError::Full(job) | super::TrySendError::Disconnected(job)) = error;
-            let refuse = move || self.reply(&job, None, Err(ReasonCode::ServerBusy));
-            // Fails only during shutdown.
-            _ = tokio::task::spawn_blocking(refuse).await;
-        }
     }
 }

@@ -2,8 +2,9 @@
 
 use anyhow::anyhow;
 use broker_access::{BackendQuery, HashSettings, MongoTemplate, Purpose, QueryTemplate};
-use broker_backends::{MongoServers, Service};
+use broker_backends::Service;
 use broker_config::{DatabaseConfig, HashConfig};
+use broker_net::mongodb::MongoServers;
 use broker_values::hosts_and_ports;
 
 use super::{Place, hash_form, login, trust_in_database};

@@ -1,9 +1,10 @@
 //! Redis from the configuration.
 
 use anyhow::{anyhow, bail};
-use broker_backends::{Login, RedisServers, RedisTopology};
 use broker_config::DatabaseConfig;
 use broker_config::value::RedisType;
+use broker_net::Login;
+use broker_net::redis::{RedisServers, RedisTopology};
 use broker_values::hosts_and_ports;
 
 use super::{login, password, trust_in_database};

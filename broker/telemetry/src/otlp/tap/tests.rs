@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
-use broker_backends::Trust;
+use broker_net::Trust;
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt as _;
 
