@@ -1,5 +1,4 @@
-//! `skein data` on what a broker has stored: copied while it runs, checked, taken out, and read in by
-//! another.
+//! `skein data` on a real broker's store: checkpoint, check, export and import.
 
 #![allow(
     clippy::disallowed_methods,
@@ -34,8 +33,7 @@ fn publish(packet_id: u8, payload: u8, retain: bool) -> [u8; 8] {
 /// Messages that a publisher sends before it waits for their acknowledgements.
 const BURST: u32 = 32;
 
-/// Publishes numbers from 1 on to `t`, at quality of service 1, until it is to stop; says how many were
-/// sent and how many of them acknowledged.
+/// Publishes consecutive numbers to `t` at QoS 1 until `stop`, and updates both counters.
 fn load(stream: &mut TcpStream, stop: &AtomicBool, sent: &AtomicU32, acked: &AtomicU32) {
     let packet_id = |number: u32| u16::to_be_bytes((number % 10_000) as u16 + 1);
     let mut last = 0;
@@ -69,8 +67,8 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn what_a_broker_stored_goes_to_another_and_is_delivered_there() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn exported_messages_are_delivered_by_the_importing_broker() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let (first, second) = (folder.path().join("first"), folder.path().join("second"));
     let archive = folder.path().join("archive");
     let path = |path: &Path| path.to_str().expect("text").to_owned();
@@ -90,11 +88,11 @@ fn what_a_broker_stored_goes_to_another_and_is_delivered_there() {
     broker.stop();
 
     let checked = data(&check);
-    let said = text(&checked.stdout);
-    assert_eq!(checked.status.code(), Some(0), "{said}");
+    let stdout = text(&checked.stdout);
+    assert_eq!(checked.status.code(), Some(0), "{stdout}");
     assert!(
-        said.contains("2 live sessions") && said.ends_with(": sound\n"),
-        "{said}"
+        stdout.contains("2 live sessions") && stdout.ends_with(": sound\n"),
+        "{stdout}"
     );
     let exported = data(&["export", "--data-dir", &first_name, "--to", &archive_name]);
     assert_eq!(
@@ -114,16 +112,16 @@ fn what_a_broker_stored_goes_to_another_and_is_delivered_there() {
     let mut bytes = fs::read(&archive).expect("it is there");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    fs::write(&archive, &bytes).expect("there is room");
+    fs::write(&archive, &bytes).expect("the write succeeds");
     let refused = data(&import);
     assert_eq!(refused.status.code(), Some(2));
     assert!(text(&refused.stdout).contains("does not match"));
     bytes[middle] ^= 1;
-    fs::write(&archive, &bytes).expect("there is room");
+    fs::write(&archive, &bytes).expect("the write succeeds");
     let imported = data(&import);
-    let said = text(&imported.stdout);
-    assert_eq!(imported.status.code(), Some(0), "{said}");
-    assert!(said.contains("\"queue\": 3"), "{said}");
+    let stdout = text(&imported.stdout);
+    assert_eq!(imported.status.code(), Some(0), "{stdout}");
+    assert!(stdout.contains("\"queue\": 3"), "{stdout}");
 
     let broker = Broker::start(folder.path(), &second, "");
     let (mut stream, connack) = broker.connect(b's');
@@ -137,8 +135,8 @@ fn what_a_broker_stored_goes_to_another_and_is_delivered_there() {
 }
 
 #[test]
-fn a_copy_made_under_load_is_sound_and_serves_its_sessions() {
-    let folder = tempfile::tempdir().expect("there is room");
+fn a_checkpoint_under_load_is_consistent_and_serves_its_sessions() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let broker = Broker::start(folder.path(), &folder.path().join("data"), "");
     broker.leave_a_session();
     let config = folder.path().join("skein.conf");
@@ -165,14 +163,14 @@ fn a_copy_made_under_load_is_sound_and_serves_its_sessions() {
         stop.store(true, Ordering::Relaxed);
         (before, copied, after)
     });
-    let said = text(&copied.stdout);
-    assert_eq!(copied.status.code(), Some(0), "{said}");
-    let place = folder.path().join("data/checkpoints/nightly");
-    let place = place.canonicalize().expect("the copy is there");
-    let place_name = place.to_str().expect("text");
+    let stdout = text(&copied.stdout);
+    assert_eq!(copied.status.code(), Some(0), "{stdout}");
+    let checkpoint = folder.path().join("data/checkpoints/nightly");
+    let checkpoint = checkpoint.canonicalize().expect("the copy is there");
+    let checkpoint_name = checkpoint.to_str().expect("text");
     assert!(
-        said.contains(&format!("\"path\": \"{place_name}\"")),
-        "{said}"
+        stdout.contains(&format!("\"path\": \"{checkpoint_name}\"")),
+        "{stdout}"
     );
     assert!(after > before, "the broker went on meanwhile");
     let again = copy("nightly");
@@ -180,14 +178,14 @@ fn a_copy_made_under_load_is_sound_and_serves_its_sessions() {
     assert!(text(&again.stdout).contains("already exists"));
     assert_eq!(copy("../nightly").status.code(), Some(2));
 
-    let checked = data(&["check", "--data-dir", place_name]);
-    let said = text(&checked.stdout);
-    assert_eq!(checked.status.code(), Some(0), "{said}");
-    assert!(said.ends_with(": sound\n"), "{said}");
-    // Beside the first, which goes on.
+    let checked = data(&["check", "--data-dir", checkpoint_name]);
+    let stdout = text(&checked.stdout);
+    assert_eq!(checked.status.code(), Some(0), "{stdout}");
+    assert!(stdout.ends_with(": sound\n"), "{stdout}");
+    // Start a second broker from the checkpoint while the first still runs.
     let other = folder.path().join("second");
-    fs::create_dir(&other).expect("there is room");
-    let second = Broker::start(&other, &place, "");
+    fs::create_dir(&other).expect("the write succeeds");
+    let second = Broker::start(&other, &checkpoint, "");
     let (mut stream, connack) = second.connect(b's');
     assert_eq!(connack, [1, 0], "the session is there");
     let (mut publisher, _) = second.connect(b'q');

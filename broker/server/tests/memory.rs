@@ -1,7 +1,6 @@
-//! What memory it takes when a client comes back to a long queue.
+//! Memory use when a client resumes a session with a long queue.
 //!
-//! The test has a short queue and a store with little memory. The real thing, with the release binary and
-//! the store's defaults:
+//! By default the queue and the store's memory are small. To run at full size:
 //!
 //! ```sh
 //! cargo build --release -p broker-server
@@ -14,7 +13,6 @@
 )]
 
 use std::env;
-use std::fs;
 use std::io::{BufReader, Write};
 use std::net::TcpStream;
 use std::ops::RangeInclusive;
@@ -29,33 +27,22 @@ const MIB: u64 = 1 << 20;
 /// Bytes of a message; the first four are its number.
 const PAYLOAD: usize = 100;
 
-/// Length of a PUBLISH behind its first two bytes.
+/// The remaining length of a PUBLISH.
 const REMAINING: u8 = 105;
 const _: () = assert!(REMAINING as usize == 5 + PAYLOAD);
 
 /// Messages between two waits for acknowledgements.
 const BURST: u32 = 500;
 
-/// Memory that the broker has to itself, in bytes: no pages of files.
-fn anonymous(broker: &Broker) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", broker.child.id()));
-    let status = status.expect("it runs");
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("RssAnon:"));
-    let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.expect("the kernel tells it") * 1024
-}
-
-/// The most that the broker had while `work` was done.
+/// The broker's peak memory during `work`.
 fn peak(broker: &Broker, work: impl FnOnce()) -> u64 {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let watch = scope.spawn(|| {
-            let mut most = anonymous(broker);
+            let mut most = broker.anonymous_rss();
             while !done.load(Ordering::Relaxed) {
                 thread::sleep(Duration::from_millis(2));
-                most = most.max(anonymous(broker));
+                most = most.max(broker.anonymous_rss());
             }
             most
         });
@@ -89,7 +76,7 @@ fn fill(stream: &mut TcpStream, messages: u32) {
     }
 }
 
-/// Takes everything in its order and acknowledges it.
+/// Receives and acknowledges all messages, checking their order.
 fn drain(stream: &TcpStream, messages: u32) {
     let (mut input, mut output) = (BufReader::new(stream), stream);
     for burst in bursts(messages) {
@@ -107,26 +94,26 @@ fn drain(stream: &TcpStream, messages: u32) {
 
 #[test]
 fn a_long_queue_is_resumed_within_the_memory_of_the_store() {
-    let asked = env::var("RESUME_MESSAGES").ok();
-    let (messages, settings, allowed) = match asked.as_deref().map(str::parse) {
+    let requested = env::var("RESUME_MESSAGES").ok();
+    let (messages, settings, allowed) = match requested.as_deref().map(str::parse) {
         None => (100_000, "store.memory_bytes = 8MB", 28 * MIB),
         Some(messages) => (messages.expect("a number of messages"), "", 64 * MIB),
     };
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let broker = Broker::start(folder.path(), &folder.path().join("data"), settings);
     broker.leave_a_session();
     let (mut publisher, _) = broker.connect(b'p');
-    let idle = anonymous(&broker);
+    let idle = broker.anonymous_rss();
     let filling = peak(&broker, || fill(&mut publisher, messages)) - idle;
-    let filled = anonymous(&broker).saturating_sub(idle);
+    let filled = broker.anonymous_rss().saturating_sub(idle);
     let resuming = peak(&broker, || {
         let (subscriber, connack) = broker.connect(b's');
         assert_eq!(connack, [1, 0], "the session is there");
         drain(&subscriber, messages);
     });
     let resuming = resuming - idle;
-    let after = anonymous(&broker).saturating_sub(idle);
-    let said = format!(
+    let after = broker.anonymous_rss().saturating_sub(idle);
+    let summary = format!(
         "{messages} messages, MiB above the {} when idle: {} at most while they came, {} then, \
          {} at most while they went, {} then",
         idle / MIB,
@@ -135,7 +122,7 @@ fn a_long_queue_is_resumed_within_the_memory_of_the_store() {
         resuming / MIB,
         after / MIB
     );
-    println!("{said}");
-    assert!(resuming <= allowed, "{said}");
+    println!("{summary}");
+    assert!(resuming <= allowed, "{summary}");
     broker.stop();
 }

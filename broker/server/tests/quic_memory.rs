@@ -29,22 +29,22 @@ use wire_message::{Instant, ShardId};
 /// Bytes of resident memory that an idle connection may take.
 const BYTES_MAX: u64 = 18 * 1024;
 
-/// Connections that are being made at once.
-const UNDER_WAY_MAX: usize = 100;
+/// Maximum concurrent handshakes.
+const HANDSHAKES_MAX: usize = 100;
 
 /// Many clients behind one socket.
-struct Crowd {
+struct Clients {
     driver: Driver,
     socket: DatagramKey,
     endpoint: Endpoint,
     client: QuicClient,
     start: SystemInstant,
     server: SocketAddr,
-    begun: usize,
+    started: usize,
     connected: usize,
 }
 
-impl Crowd {
+impl Clients {
     fn new(server: SocketAddr, certificate: CertificateDer<'static>) -> Self {
         let start = SystemInstant::now();
         let identity = EndpointIdentity {
@@ -66,10 +66,10 @@ impl Crowd {
             driver,
             socket,
             endpoint: endpoint.expect("clients need no certificate"),
-            client: trusting(certificate),
+            client: client_trusting(certificate),
             start,
             server,
-            begun: 0,
+            started: 0,
             connected: 0,
         }
     }
@@ -84,13 +84,13 @@ impl Crowd {
                 "{} of {count}",
                 self.connected
             );
-            while self.begun < count && self.begun - self.connected < UNDER_WAY_MAX {
+            while self.started < count && self.started - self.connected < HANDSHAKES_MAX {
                 let now = self.now();
-                let begun = self
+                let started = self
                     .endpoint
                     .connect(&self.client, self.server, "localhost", now);
-                begun.expect("the address is good");
-                self.begun += 1;
+                started.expect("the address is good");
+                self.started += 1;
             }
             self.turn();
             if self.connected == count {
@@ -104,7 +104,7 @@ impl Crowd {
     }
 
     fn turn(&mut self) {
-        let (endpoint, mut told) = (&mut self.endpoint, Vec::new());
+        let (endpoint, mut outputs) = (&mut self.endpoint, Vec::new());
         while self
             .driver
             .send_datagrams(self.socket, |segments_max, buffer| {
@@ -116,15 +116,15 @@ impl Crowd {
         self.driver.reap(&mut Vec::new());
         let now = Instant::ZERO + self.start.elapsed();
         self.driver.take_datagrams(self.socket, 1000, |datagrams| {
-            endpoint.handle_datagrams(&datagrams, now, &mut told);
+            endpoint.handle_datagrams(&datagrams, now, &mut outputs);
         });
-        endpoint.handle_timeout(now, &mut told);
-        for output in told {
-            self.follow(&output);
+        endpoint.handle_timeout(now, &mut outputs);
+        for output in outputs {
+            self.handle(&output);
         }
     }
 
-    fn follow(&mut self, output: &Output) {
+    fn handle(&mut self, output: &Output) {
         match *output {
             Output::Established { connection, .. } => {
                 let stream = self.endpoint.open_stream(connection);
@@ -155,22 +155,13 @@ impl Crowd {
     }
 }
 
-/// Memory that the broker has to itself, in bytes: no pages of files.
-fn anonymous(broker: &Broker) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", broker.child.id()));
-    let status = status.expect("it runs");
-    let mut lines = status.lines();
-    let line = lines.find_map(|line| line.strip_prefix("RssAnon:"));
-    let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.expect("the kernel tells it") * 1024
-}
-
 /// Puts a certificate for `localhost` and its key into `folder`.
 fn certify(folder: &Path) -> CertificateDer<'static> {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]);
     let made = made.expect("the name is one");
-    fs::write(folder.join("server.pem"), made.cert.pem()).expect("there is room");
-    fs::write(folder.join("server.key"), made.signing_key.serialize_pem()).expect("there is room");
+    fs::write(folder.join("server.pem"), made.cert.pem()).expect("the write succeeds");
+    fs::write(folder.join("server.key"), made.signing_key.serialize_pem())
+        .expect("the write succeeds");
     made.cert.der().clone()
 }
 
@@ -178,7 +169,7 @@ fn certify(folder: &Path) -> CertificateDer<'static> {
     deprecated,
     reason = "it lacks key exchange against quantum computers, which no test needs"
 )]
-fn trusting(certificate: CertificateDer<'static>) -> QuicClient {
+fn client_trusting(certificate: CertificateDer<'static>) -> QuicClient {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(certificate).expect("it is a certificate");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -192,10 +183,10 @@ fn trusting(certificate: CertificateDer<'static>) -> QuicClient {
 
 #[test]
 fn an_idle_connection_is_small() {
-    let asked = env::var("QUIC_CONNECTIONS").ok();
-    let asked = asked.map(|count| count.parse().expect("a number of connections"));
-    let count: usize = asked.unwrap_or(1000);
-    let folder = tempfile::tempdir().expect("there is room");
+    let requested = env::var("QUIC_CONNECTIONS").ok();
+    let requested = requested.map(|count| count.parse().expect("a number of connections"));
+    let count: usize = requested.unwrap_or(1000);
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let certificate = certify(folder.path());
     let free = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
     let address = free.expect("a port is free");
@@ -206,12 +197,12 @@ fn an_idle_connection_is_small() {
         file("server.key")
     );
     let broker = Broker::start(folder.path(), &folder.path().join("data"), &settings);
-    let mut crowd = Crowd::new(address, certificate);
+    let mut clients = Clients::new(address, certificate);
     // The first ones pay for tables and buffers that all use.
-    crowd.grow(count / 4);
-    let before = anonymous(&broker);
-    crowd.grow(count / 4 + count);
-    let each = (anonymous(&broker) - before) / count as u64;
+    clients.grow(count / 4);
+    let before = broker.anonymous_rss();
+    clients.grow(count / 4 + count);
+    let each = (broker.anonymous_rss() - before) / count as u64;
     println!("{each} bytes of resident memory for each of {count} idle connections");
     assert!(each <= BYTES_MAX, "{each}");
     broker.stop();

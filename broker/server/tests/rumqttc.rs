@@ -7,29 +7,36 @@
 )]
 
 mod peer;
-mod process;
 
 use peer::{Message, Options, Peer, VERSIONS, Version};
-use process::Process;
 
-/// Both versions in one process of the broker, `test` gets names that do not meet.
-fn for_each_version(settings: &str, test: impl Fn(&Process, Version, &str)) {
-    let broker = Process::start(settings);
+use crate::broker::Broker;
+
+/// Runs `test` for both versions against one broker, with distinct name prefixes.
+fn for_each_version(settings: &str, test: impl Fn(&Broker, Version, &str)) {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let settings = format!("api.enable = false\n{settings}");
+    let broker = Broker::start(folder.path(), &folder.path().join("data"), &settings);
     for (version, prefix) in VERSIONS {
         test(&broker, version, prefix);
     }
     broker.stop();
+    let log = std::fs::read_to_string(folder.path().join("log")).expect("the log exists");
+    // Other load on the machine can raise alarms.
+    let mut lines = log.lines().filter(|line| !line.contains("Alarm activated"));
+    let is_problem = |line: &str| line.contains(" WARN ") || line.contains("ERROR");
+    assert!(!lines.any(is_problem), "{log}");
 }
 
-fn dial(broker: &Process, version: Version, id: &str) -> Peer {
-    Peer::dial(version, &Options::new(id, broker.port))
+fn connect(broker: &Broker, version: Version, id: &str) -> Peer {
+    Peer::connect(version, &Options::new(id, broker.port))
 }
 
 #[test]
 fn publish_and_subscribe_in_order() {
     for_each_version("", |broker, version, prefix| {
-        let subscriber = dial(broker, version, &format!("{prefix}-s"));
-        let publisher = dial(broker, version, &format!("{prefix}-p"));
+        let subscriber = connect(broker, version, &format!("{prefix}-s"));
+        let publisher = connect(broker, version, &format!("{prefix}-p"));
         subscriber.subscribe(&format!("{prefix}/#"), 2);
         for qos in 0..=2 {
             let topic = format!("{prefix}/{qos}");
@@ -55,16 +62,16 @@ fn sessions_are_resumed() {
         let mut options = Options::new(&format!("{prefix}-keeper"), broker.port);
         options.clean = false;
         let topic = format!("{prefix}/kept");
-        let first = Peer::dial(version, &options);
+        let first = Peer::connect(version, &options);
         assert!(!first.session_present);
         first.subscribe(&topic, 1);
         first.disconnect();
-        let publisher = dial(broker, version, &format!("{prefix}-p"));
+        let publisher = connect(broker, version, &format!("{prefix}-p"));
         for number in 0..50_u8 {
             publisher.publish(&topic, 1, false, vec![number]);
         }
         publisher.acknowledged(50);
-        let second = Peer::dial(version, &options);
+        let second = Peer::connect(version, &options);
         assert!(second.session_present);
         for number in 0..50_u8 {
             assert_eq!(second.message().payload, vec![number]);
@@ -76,17 +83,17 @@ fn sessions_are_resumed() {
 fn wills_and_retained_messages() {
     for_each_version("", |broker, version, prefix| {
         let topic = format!("{prefix}/will");
-        let watcher = dial(broker, version, &format!("{prefix}-w"));
+        let watcher = connect(broker, version, &format!("{prefix}-w"));
         watcher.subscribe(&topic, 1);
         let mut options = Options::new(&format!("{prefix}-dying"), broker.port);
         options.will = Some(topic.clone());
-        Peer::dial(version, &options).vanish();
+        Peer::connect(version, &options).abort();
         let message = watcher.message();
         assert_eq!(
             (message.payload.as_slice(), message.retain),
             (&b"gone"[..], false)
         );
-        let late = dial(broker, version, &format!("{prefix}-late"));
+        let late = connect(broker, version, &format!("{prefix}-late"));
         late.subscribe(&topic, 1);
         assert!(late.message().retain);
     });
@@ -95,11 +102,11 @@ fn wills_and_retained_messages() {
 #[test]
 fn shared_subscriptions_split_the_load() {
     for_each_version("", |broker, version, prefix| {
-        let members = ["a", "b"].map(|name| dial(broker, version, &format!("{prefix}-{name}")));
+        let members = ["a", "b"].map(|name| connect(broker, version, &format!("{prefix}-{name}")));
         for member in &members {
             member.subscribe(&format!("$share/group/{prefix}/shared"), 1);
         }
-        let publisher = dial(broker, version, &format!("{prefix}-p"));
+        let publisher = connect(broker, version, &format!("{prefix}-p"));
         for number in 0..20_u8 {
             publisher.publish(&format!("{prefix}/shared"), 1, false, vec![number]);
         }
@@ -119,7 +126,7 @@ fn shared_subscriptions_split_the_load() {
 #[test]
 fn a_payload_of_16_mib_arrives() {
     for_each_version("mqtt.max_packet_size = 17MB", |broker, version, prefix| {
-        let client = dial(broker, version, &format!("{prefix}-c"));
+        let client = connect(broker, version, &format!("{prefix}-c"));
         let topic = format!("{prefix}/large");
         client.subscribe(&topic, 1);
         let payload: Vec<u8> = (0..16_u32 << 20)

@@ -1,4 +1,4 @@
-//! A broker with a store, and clients with sessions that stay.
+//! Runs the broker binary, and connects minimal MQTT clients to it.
 #![allow(clippy::disallowed_methods, reason = "tests drive a real process")]
 
 use std::env;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// What a loaded machine may need.
+/// A timeout that allows for a loaded machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The binary: that of this build, unless `SKEIN_BIN` names another.
@@ -26,8 +26,8 @@ pub(crate) fn skein(arguments: &[&str]) -> Command {
 
 /// A broker with a data folder; killed if the test fails before it is stopped.
 pub(crate) struct Broker {
-    pub(crate) child: Child,
-    port: u16,
+    child: Child,
+    pub(crate) port: u16,
 }
 
 impl Broker {
@@ -45,8 +45,8 @@ impl Broker {
              store.reserve_bytes = 0\nnode.data_dir = \"{}\"\n{settings}\n",
             data.display()
         );
-        fs::write(&config, text).expect("there is room");
-        let log = File::create(folder.join("log")).expect("there is room");
+        fs::write(&config, text).expect("the write succeeds");
+        let log = File::create(folder.join("log")).expect("the write succeeds");
         let mut command = skein(&["run", "--config", config.to_str().expect("text")]);
         command.stdout(Stdio::null()).stderr(log);
         // Otherwise resident memory includes recently freed pages, and so depends on the machine's speed.
@@ -55,7 +55,7 @@ impl Broker {
         let mut broker = Self { child, port };
         let start = Instant::now();
         while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-            let ended = broker.child.try_wait().expect("a child can be asked");
+            let ended = broker.child.try_wait().expect("the child exists");
             let log = fs::read_to_string(folder.join("log")).unwrap_or_default();
             assert!(ended.is_none() && start.elapsed() < DEADLINE, "{log}");
             thread::sleep(Duration::from_millis(10));
@@ -63,7 +63,7 @@ impl Broker {
         broker
     }
 
-    /// A connection of client `id` with a session that stays, and CONNACK's two bytes.
+    /// Connects client `id` with a persistent session. Also returns the body of CONNACK.
     pub(crate) fn connect(&self, id: u8) -> (TcpStream, [u8; 2]) {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
         let mut stream = stream.expect("the broker listens");
@@ -78,7 +78,7 @@ impl Broker {
         (stream, [connack[2], connack[3]])
     }
 
-    /// Has client `s` subscribe to `t` and go.
+    /// Creates an offline session for client `s`, subscribed to `t`.
     pub(crate) fn leave_a_session(&self) {
         let (mut stream, connack) = self.connect(b's');
         assert_eq!(connack, [0, 0], "a new session");
@@ -89,10 +89,24 @@ impl Broker {
         assert_eq!(stream.read(&mut [0]).expect("it is closed in order"), 0);
     }
 
-    /// Ends it by SIGTERM, which must go well.
+    /// Resident memory in bytes, without file-backed pages.
+    pub(crate) fn anonymous_rss(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
+        let status = status.expect("the broker is running");
+        let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
+        let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+        kib.expect("the status includes RssAnon") * 1024
+    }
+
+    /// Sends SIGTERM and asserts a clean exit.
     pub(crate) fn stop(mut self) {
         let process = Pid::from_raw(i32::try_from(self.child.id()).expect("small"));
         kill(process, Signal::SIGTERM).expect("it runs");
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while matches!(self.child.try_wait(), Ok(None)) {
+            assert!(Instant::now() < deadline, "the broker did not stop");
+            thread::sleep(Duration::from_millis(10));
+        }
         assert!(self.child.wait().expect("it was started").success());
     }
 }
@@ -105,7 +119,7 @@ impl Drop for Broker {
     }
 }
 
-/// The next bytes.
+/// Reads exactly `N` bytes.
 pub(crate) fn read<const N: usize>(stream: &mut impl Read) -> [u8; N] {
     let mut bytes = [0; N];
     stream.read_exact(&mut bytes).expect("the broker answers");

@@ -10,7 +10,7 @@ use rumqttc::{Packet, QoS, v5};
 use tokio::runtime;
 use tokio::sync::Notify;
 
-/// What a loaded machine may need.
+/// A timeout that allows for a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(20);
 const PACKET_BYTES_MAX: usize = 17 << 20;
 
@@ -92,7 +92,7 @@ pub(crate) struct Peer {
 
 impl Peer {
     /// Connects.
-    pub(crate) fn dial(version: Version, options: &Options) -> Self {
+    pub(crate) fn connect(version: Version, options: &Options) -> Self {
         let (sender, events) = channel();
         let stop = Arc::new(Notify::new());
         let flag = Arc::clone(&stop);
@@ -188,8 +188,8 @@ impl Peer {
         while !matches!(self.event(), Event::Ended(_)) {}
     }
 
-    /// The socket goes without DISCONNECT.
-    pub(crate) fn vanish(self) {
+    /// Closes the socket without DISCONNECT.
+    pub(crate) fn abort(self) {
         drop(self);
     }
 }
@@ -205,33 +205,33 @@ impl Drop for Peer {
 }
 
 fn options_311(options: &Options) -> rumqttc::MqttOptions {
-    let mut wanted = rumqttc::MqttOptions::new(&options.id, "127.0.0.1", options.port);
-    wanted.set_clean_session(options.clean);
-    wanted.set_max_packet_size(PACKET_BYTES_MAX, PACKET_BYTES_MAX);
+    let mut mqtt = rumqttc::MqttOptions::new(&options.id, "127.0.0.1", options.port);
+    mqtt.set_clean_session(options.clean);
+    mqtt.set_max_packet_size(PACKET_BYTES_MAX, PACKET_BYTES_MAX);
     if let Some(topic) = &options.will {
-        wanted.set_last_will(rumqttc::LastWill::new(
+        mqtt.set_last_will(rumqttc::LastWill::new(
             topic,
             "gone",
             QoS::AtLeastOnce,
             true,
         ));
     }
-    wanted
+    mqtt
 }
 
 fn options_5(options: &Options) -> v5::MqttOptions {
-    let mut wanted = v5::MqttOptions::new(&options.id, "127.0.0.1", options.port);
-    wanted.set_clean_start(options.clean);
-    wanted.set_session_expiry_interval(Some(if options.clean { 0 } else { 300 }));
-    wanted.set_max_packet_size(u32::try_from(PACKET_BYTES_MAX).ok());
+    let mut mqtt = v5::MqttOptions::new(&options.id, "127.0.0.1", options.port);
+    mqtt.set_clean_start(options.clean);
+    mqtt.set_session_expiry_interval(Some(if options.clean { 0 } else { 300 }));
+    mqtt.set_max_packet_size(u32::try_from(PACKET_BYTES_MAX).ok());
     if let Some(topic) = &options.will {
         let will = m5::v5::LastWill::new(topic, "gone", m5::QoS::AtLeastOnce, true, None);
-        wanted.set_last_will(will);
+        mqtt.set_last_will(will);
     }
-    wanted
+    mqtt
 }
 
-/// Sends on what `next` gives until it is the end, or until `stop`.
+/// Forwards events from `next` until the connection ends or `stop` is notified.
 fn drive(stop: &Notify, to: &Sender<Event>, mut next: impl AsyncFnMut() -> Option<Event>) {
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
     runtime
