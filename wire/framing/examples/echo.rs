@@ -1,8 +1,8 @@
-//! A WebSocket server that sends back what it gets, for other people's clients and test suites.
+//! A WebSocket echo server, for third-party clients and test suites.
 //!
-//! `echo [ADDRESS]` prints where it listens, 127.0.0.1 and a free port by default. It takes any
-//! sub-protocol named `mqtt` or none, and compresses for clients that want it. Like a broker it does
-//! not keep to the bounds of messages.
+//! `echo [ADDRESS]` prints its address, by default a free loopback port. It accepts the `mqtt`
+//! subprotocol or none, and supports compression. Like a broker, it does not preserve message
+//! boundaries.
 #![expect(clippy::print_stdout, reason = "a program, not a library")]
 #![expect(
     clippy::disallowed_methods,
@@ -42,7 +42,7 @@ fn serve(mut stream: TcpStream, settings: &WebSocketSettings) -> Result<()> {
         };
         if result.is_err() || result.is_ok_and(|received| received.close.is_some()) {
             stream.shutdown(Shutdown::Write)?;
-            // Closing with bytes unread would take back what was written last.
+            // Closing with unread input sends a reset, which can discard the last write.
             while stream.read(&mut buffer)? > 0 {}
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Receives or sends one frame again and again, to be counted or timed from outside.
+//! Receives or sends one frame repeatedly, for an external profiler.
 //!
 //! Prints how many came out right: `frame_cost receive|send|nothing PAYLOAD_BYTES COUNT`.
 #![expect(clippy::print_stdout, reason = "a program, not a library")]

@@ -1,4 +1,4 @@
-//! PROXY protocol headers: golden bytes, their malformed twins, laws.
+//! PROXY protocol headers: golden bytes, malformed variants and property tests.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -22,7 +22,7 @@ fn field(kind: u8, value: &[u8]) -> Vec<u8> {
     [&[kind], &size[..], value].concat()
 }
 
-/// The header at the start of `input`, before a client's bytes; every beginning of it is partial.
+/// Decodes a header, and checks that prefixes are incomplete and trailing data is ignored.
 #[track_caller]
 fn decode(input: &[u8]) -> ProxyHeader<'_> {
     for end in 0..input.len() {
@@ -102,7 +102,7 @@ fn malformed_lines_are_refused() {
 }
 
 #[test]
-fn a_client_without_a_proxy_is_found_out_at_once() {
+fn a_missing_header_is_detected_immediately() {
     for start in [
         &b"\x10"[..],
         b"\x16\x03",
@@ -140,7 +140,7 @@ fn blocks_have_addresses_of_four_families() {
 }
 
 #[test]
-fn what_the_proxy_does_not_know_or_does_for_itself_is_skipped() {
+fn local_and_unspecified_headers_ignore_their_payload() {
     let local = block(0, 0x11, &[&INTERNET_4, b"junk"]);
     assert_eq!(decode(&local), ProxyHeader::default());
     assert_eq!(
@@ -153,7 +153,7 @@ fn what_the_proxy_does_not_know_or_does_for_itself_is_skipped() {
     }
 }
 
-/// What `HAProxy` tells with `send-proxy-v2-ssl-cn` and more options.
+/// A header as `HAProxy` sends it with `send-proxy-v2-ssl-cn` and further options.
 fn full() -> Vec<u8> {
     let tls = [
         &[0x07, 0, 0, 0, 0][..],
@@ -194,17 +194,17 @@ fn fields_are_read_and_unknown_ones_skipped() {
 
 #[test]
 fn a_certificate_counts_only_if_it_was_presented_and_verified() {
-    let judge = |client: u8, verify: u8| {
+    let run = |client: u8, verify: u8| {
         let tls = field(0x20, &[client, 0, 0, 0, verify]);
         let block = block(1, 0x11, &[&INTERNET_4, &tls]);
         let tls = decode(&block).tls;
         tls.map(|tls| (tls.certificate_presented, tls.certificate_verified))
     };
-    assert_eq!(judge(0x00, 0), None);
-    assert_eq!(judge(0x01, 0), Some((false, false)));
-    assert_eq!(judge(0x03, 0), Some((true, true)));
-    assert_eq!(judge(0x05, 0), Some((true, true)));
-    assert_eq!(judge(0x03, 1), Some((true, false)));
+    assert_eq!(run(0x00, 0), None);
+    assert_eq!(run(0x01, 0), Some((false, false)));
+    assert_eq!(run(0x03, 0), Some((true, true)));
+    assert_eq!(run(0x05, 0), Some((true, true)));
+    assert_eq!(run(0x03, 1), Some((true, false)));
 }
 
 #[test]
@@ -260,9 +260,8 @@ fn a_checksum_is_checked_where_it_is() {
 }
 
 proptest! {
-    /// More bytes never change a verdict, and no bytes panic.
     #[test]
-    fn a_verdict_stands(
+    fn more_input_never_changes_a_result(
         start in prop::sample::select(vec![
             SIGNATURE.to_vec(), b"PROXY TCP4 1.1.1.1 ".to_vec(), full(), vec![],
         ]),
@@ -278,7 +277,7 @@ proptest! {
         }
     }
 
-    /// Whatever is wrong with a byte, the header is read or refused, not both with more bytes.
+    /// A corrupt header never panics or claims more bytes than the input has.
     #[test]
     fn a_damaged_header_does_no_harm(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let mut header = full();

@@ -1,4 +1,4 @@
-//! WebSocket from outside: golden bytes, their malformed twins, a public test suite's cases, laws.
+//! WebSocket tests: golden bytes, malformed variants, Autobahn cases and property tests.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -7,7 +7,7 @@ mod client;
 mod close;
 mod compression;
 mod golden;
-mod laws;
+mod properties;
 mod upgrade;
 
 use wire_framing::{CloseCode, Received, WebSocket, WebSocketError, WebSocketSettings};
@@ -31,7 +31,7 @@ const CLOSE: u8 = 0x88;
 const PING: u8 = 0x89;
 const PONG: u8 = 0x8a;
 
-/// All that came of a stream of bytes.
+/// The payload, reply and result of receiving a stream.
 #[derive(Debug, PartialEq, Eq)]
 struct Outcome {
     plain: Vec<u8>,
@@ -81,8 +81,8 @@ fn open() -> WebSocket {
     socket
 }
 
-/// What comes of `frames` on an open connection, which is the same however they are cut.
-fn talk(frames: &[Vec<u8>]) -> Outcome {
+/// Feeds `frames` to an open connection, and checks that read boundaries do not matter.
+fn exchange(frames: &[Vec<u8>]) -> Outcome {
     let (stream, settings) = (frames.concat(), WebSocketSettings::default());
     let whole = feed(&mut open(), &stream, usize::MAX, &settings);
     for cut in [1, 2, 3, 5, 13, 997] {
@@ -113,7 +113,7 @@ fn head(first: u8, size: usize) -> Vec<u8> {
 }
 
 /// A frame as a server sends it.
-fn bare(first: u8, payload: &[u8]) -> Vec<u8> {
+fn unmasked(first: u8, payload: &[u8]) -> Vec<u8> {
     [&head(first, payload.len()), payload].concat()
 }
 
@@ -128,6 +128,6 @@ fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 /// A close frame as a server sends it.
-fn farewell(code: CloseCode) -> Vec<u8> {
-    bare(CLOSE, &code.number().to_be_bytes())
+fn close_frame(code: CloseCode) -> Vec<u8> {
+    unmasked(CLOSE, &code.number().to_be_bytes())
 }

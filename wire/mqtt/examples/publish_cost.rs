@@ -1,4 +1,4 @@
-//! Decodes or encodes one PUBLISH again and again, to be counted from outside, as `perf gate` does.
+//! Decodes or encodes one PUBLISH repeatedly, for instruction counts by `perf gate`.
 //!
 //! Prints how many came out right:
 //! `publish_cost decode|decode5|properties|encode|encode5|nothing COUNT`.

@@ -1,19 +1,19 @@
-//! The codec from outside: golden packets, laws, and the statements of the standards.
+//! Codec tests: golden packets, property tests and conformance statements.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod connect;
 mod golden;
 mod header;
-mod laws;
+mod invariants;
 mod lists;
+mod malformed;
 mod old;
 mod properties;
 mod publish;
 mod reasons;
 mod strategies;
 mod text;
-mod twins;
 
 use wire_mqtt::{DecodeError, Packet, Side, Version};
 
@@ -28,12 +28,12 @@ fn packet(first_byte: u8, body: &[&[u8]]) -> Vec<u8> {
     [&[first_byte, size], &body[..]].concat()
 }
 
-/// What is wrong with a packet that a client sent.
+/// The decoding error of a packet from a client.
 fn from_client(packet: &[u8], version: Version) -> Option<DecodeError> {
     Packet::decode(packet, version, Side::Server).err()
 }
 
-/// What is wrong with a packet that a server sent.
+/// The decoding error of a packet from a server.
 fn from_server(packet: &[u8], version: Version) -> Option<DecodeError> {
     Packet::decode(packet, version, Side::Client).err()
 }

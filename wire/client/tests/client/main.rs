@@ -4,9 +4,9 @@
 
 mod aliases;
 mod connect;
+mod harness;
 mod inbound;
 mod keep_alive;
-mod laws;
 mod outbound;
+mod properties;
 mod requests;
-mod world;

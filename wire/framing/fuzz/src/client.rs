@@ -28,11 +28,11 @@ fn feed(pieces: impl Iterator<Item = impl AsRef<[u8]>>) -> Outcome {
     (plain, reply, Ok(close))
 }
 
-/// Feeds a stream whole and in pieces whose size its first byte gives; both come to the same.
+/// Checks that a stream gives the same result whole and in chunks, sized by its first byte.
 ///
 /// # Panics
 ///
-/// If a law of the crate does not hold.
+/// If an invariant of the crate is violated.
 pub fn client(bytes: &[u8]) {
     let Some((&cut, stream)) = bytes.split_first() else {
         return;

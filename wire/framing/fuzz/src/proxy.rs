@@ -2,11 +2,11 @@
 
 use wire_framing::ProxyHeader;
 
-/// Decodes `bytes` and every beginning of them: once there is a verdict, it stands.
+/// Checks that every prefix of `bytes` is either incomplete or decodes like the whole.
 ///
 /// # Panics
 ///
-/// If a law of the crate does not hold.
+/// If an invariant of the crate is violated.
 pub fn proxy(bytes: &[u8]) {
     let whole = ProxyHeader::decode(bytes);
     if let Ok(Some((_, size))) = whole {

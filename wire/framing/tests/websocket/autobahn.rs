@@ -1,36 +1,36 @@
 //! The cases of the Autobahn test suite, sections 1 to 10, by their numbers.
 //!
-//! Where the suite sends text, binary frames stand here: text has one case, as MQTT has none.
+//! Binary frames replace the suite's text frames, which MQTT forbids.
 
 use wire_framing::{CloseCode, FrameError, PeerClose};
 
 use super::{
-    BINARY, BINARY_BEGINS, CLOSE, CONTINUES, ENDS, Outcome, PING, PONG, TEXT, bare, farewell, feed,
-    frame, open, talk,
+    BINARY, BINARY_BEGINS, CLOSE, CONTINUES, ENDS, Outcome, PING, PONG, TEXT, close_frame,
+    exchange, feed, frame, open, unmasked,
 };
 
-/// Asserts that the connection goes on, with this payload passed on and this reply.
+/// Asserts that the connection stays open, with this payload and reply.
 #[track_caller]
-fn goes_on(frames: &[Vec<u8>], plain: &[u8], reply: &[Vec<u8>]) {
-    let outcome = talk(frames);
+fn stays_open(frames: &[Vec<u8>], plain: &[u8], reply: &[Vec<u8>]) {
+    let outcome = exchange(frames);
     assert_eq!(outcome.plain, plain);
     assert_eq!(outcome.reply, reply.concat());
     assert_eq!(outcome.result.map(|received| received.close), Ok(None));
 }
 
-/// Asserts that the connection ends by this fault, after this payload.
+/// Asserts that the connection fails with `error` after this payload.
 #[track_caller]
 fn fails(frames: &[Vec<u8>], plain: &[u8], error: FrameError) {
-    let outcome = talk(frames);
+    let outcome = exchange(frames);
     assert_eq!(outcome.result, Err(error.into()));
     assert_eq!(outcome.plain, plain);
-    assert!(outcome.reply.ends_with(&farewell(error.close_code())));
+    assert!(outcome.reply.ends_with(&close_frame(error.close_code())));
 }
 
 /// Asserts that the client's close is answered with `reply`, and nothing after it.
 #[track_caller]
 fn closes(frames: &[Vec<u8>], plain: &[u8], reply: &[Vec<u8>]) -> Option<CloseCode> {
-    let outcome = talk(frames);
+    let outcome = exchange(frames);
     assert_eq!(outcome.plain, plain);
     assert_eq!(outcome.reply, reply.concat());
     let close = outcome.result.unwrap().close;
@@ -53,7 +53,7 @@ fn case_1_1_text_is_refused() {
 fn case_1_2_messages_of_any_size_are_passed_on() {
     for size in [0, 125, 126, 127, 128, 65_535, 65_536] {
         let payload = vec![0xfe; size];
-        goes_on(&[frame(BINARY, &payload)], &payload, &[]);
+        stays_open(&[frame(BINARY, &payload)], &payload, &[]);
     }
 }
 
@@ -65,7 +65,7 @@ fn case_2_1_to_2_4_and_2_6_pings_are_answered() {
         &[0x00, 0xff, 0xfe, 0xfd],
         &[0xfe; 125],
     ] {
-        goes_on(&[frame(PING, payload)], b"", &[bare(PONG, payload)]);
+        stays_open(&[frame(PING, payload)], b"", &[unmasked(PONG, payload)]);
     }
 }
 
@@ -76,18 +76,18 @@ fn case_2_5_a_ping_of_126_bytes_fails() {
 
 #[test]
 fn case_2_7_to_2_9_unasked_pongs_are_ignored() {
-    goes_on(&[frame(PONG, b"")], b"", &[]);
-    goes_on(&[frame(PONG, b"unsolicited")], b"", &[]);
+    stays_open(&[frame(PONG, b"")], b"", &[]);
+    stays_open(&[frame(PONG, b"unsolicited")], b"", &[]);
     let frames = [frame(PONG, b"unsolicited"), frame(PING, b"ping")];
-    goes_on(&frames, b"", &[bare(PONG, b"ping")]);
+    stays_open(&frames, b"", &[unmasked(PONG, b"ping")]);
 }
 
 #[test]
 fn case_2_10_and_2_11_ten_pings_get_ten_pongs_in_order() {
     let payloads = (0..10_u8).map(|number| [b'p', number]);
     let asked = payloads.clone().map(|payload| frame(PING, &payload));
-    let answers = payloads.map(|payload| bare(PONG, &payload));
-    goes_on(
+    let answers = payloads.map(|payload| unmasked(PONG, &payload));
+    stays_open(
         &asked.collect::<Vec<_>>(),
         b"",
         &answers.collect::<Vec<_>>(),
@@ -137,9 +137,9 @@ fn case_5_3_to_5_8_control_frames_may_stand_between_fragments() {
         frame(BINARY_BEGINS, b"fragment1"),
         frame(ENDS, b"fragment2"),
     ];
-    goes_on(&[begin.clone(), end.clone()], b"fragment1fragment2", &[]);
+    stays_open(&[begin.clone(), end.clone()], b"fragment1fragment2", &[]);
     let frames = [begin, frame(PING, b"ping"), end];
-    goes_on(&frames, b"fragment1fragment2", &[bare(PONG, b"ping")]);
+    stays_open(&frames, b"fragment1fragment2", &[unmasked(PONG, b"ping")]);
 }
 
 #[test]
@@ -176,8 +176,8 @@ fn case_5_19_and_5_20_pings_are_answered_before_the_message_ends() {
         frame(PING, b"pongme 2!"),
         frame(ENDS, b"fragment5"),
     ];
-    let pongs = [bare(PONG, b"pongme 1!"), bare(PONG, b"pongme 2!")];
-    goes_on(
+    let pongs = [unmasked(PONG, b"pongme 1!"), unmasked(PONG, b"pongme 2!")];
+    stays_open(
         &frames,
         b"fragment1fragment2fragment3fragment4fragment5",
         &pongs,
@@ -187,21 +187,21 @@ fn case_5_19_and_5_20_pings_are_answered_before_the_message_ends() {
 #[test]
 fn case_6_binary_messages_need_not_be_utf_8() {
     let invalid = b"\xce\xba\xe1\xbd\xb9\xcf\x83\xce\xbc\xce\xb5\xed\xa0\x80edited";
-    goes_on(&[frame(BINARY, invalid)], invalid, &[]);
+    stays_open(&[frame(BINARY, invalid)], invalid, &[]);
     fails(&[frame(TEXT, invalid)], b"", FrameError::Text);
 }
 
 #[test]
 fn case_7_1_what_follows_a_close_is_ignored() {
     let normal = 1000_u16.to_be_bytes();
-    let reply = [bare(CLOSE, &normal)];
+    let reply = [unmasked(CLOSE, &normal)];
     let hello = frame(BINARY, b"Hello World!");
     closes(&[hello.clone(), close(&normal)], b"Hello World!", &reply);
     for after in [
         close(&normal),
         frame(PING, b""),
         hello.clone(),
-        bare(0xff, b""),
+        unmasked(0xff, b""),
     ] {
         closes(&[close(&normal), after], b"", &reply);
     }
@@ -226,11 +226,11 @@ fn case_7_1_what_follows_a_close_is_ignored() {
 
 #[test]
 fn case_7_3_close_frames_have_a_code_and_a_reason_or_nothing() {
-    assert_eq!(closes(&[close(b"")], b"", &[bare(CLOSE, b"")]), None);
+    assert_eq!(closes(&[close(b"")], b"", &[unmasked(CLOSE, b"")]), None);
     fails(&[close(b"a")], b"", FrameError::CloseCode);
     for reason in [0, 4, 123] {
         let payload = [&1000_u16.to_be_bytes()[..], &vec![b'*'; reason]].concat();
-        let code = closes(&[close(&payload)], b"", &[farewell(CloseCode::NORMAL)]);
+        let code = closes(&[close(&payload)], b"", &[close_frame(CloseCode::NORMAL)]);
         assert_eq!(code, Some(CloseCode::NORMAL));
     }
     let long = [&1000_u16.to_be_bytes()[..], &[b'*'; 124]].concat();
@@ -251,7 +251,7 @@ fn case_7_7_valid_close_codes_are_returned() {
     ];
     for code in codes {
         let expected = CloseCode::new(code).unwrap();
-        let found = closes(&[close(&code.to_be_bytes())], b"", &[farewell(expected)]);
+        let found = closes(&[close(&code.to_be_bytes())], b"", &[close_frame(expected)]);
         assert_eq!(found, Some(expected));
     }
 }

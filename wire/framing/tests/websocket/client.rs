@@ -5,7 +5,7 @@ use wire_framing::{
     WebSocketClient, WebSocketSettings,
 };
 
-use super::{BINARY, CLOSE, PING, bare, farewell, frame};
+use super::{BINARY, CLOSE, PING, close_frame, frame, unmasked};
 
 const REQUEST: UpgradeRequest<'_> = UpgradeRequest {
     host: "broker.example:8083",
@@ -26,7 +26,7 @@ fn connect(
     (client, answer)
 }
 
-/// What comes of `bytes`: payload, reply, result.
+/// The payload, reply and result of one call.
 type Outcome = (Vec<u8>, Vec<u8>, Result<Option<PeerClose>, ClientError>);
 
 fn receive(client: &mut WebSocketClient, bytes: &[u8]) -> Outcome {
@@ -73,37 +73,37 @@ fn an_old_server_is_asked_for_its_subprotocol() {
 
 #[test]
 fn answers_that_do_not_fit_the_request_are_refused() {
-    let judge = |from: &str, to: &str| {
+    let run = |from: &str, to: &str| {
         let (mut client, answer) = connect(&REQUEST, &WebSocketSettings::default());
         let answer = String::from_utf8(answer).unwrap().replace(from, to);
         let result = receive(&mut client, answer.as_bytes()).2;
         assert!(!client.is_open());
         result.unwrap_err()
     };
-    assert_eq!(judge("101", "404"), ClientError::Refused { status: 404 });
-    assert_eq!(judge("HTTP/1.1", "HTTP/9.1"), ClientError::Malformed);
-    assert_eq!(judge("HTTP/1.1", "\x20\x02"), ClientError::Malformed);
-    assert_eq!(judge("Accept: ", "Accept: A"), ClientError::Accept);
+    assert_eq!(run("101", "404"), ClientError::Refused { status: 404 });
+    assert_eq!(run("HTTP/1.1", "HTTP/9.1"), ClientError::Malformed);
+    assert_eq!(run("HTTP/1.1", "\x20\x02"), ClientError::Malformed);
+    assert_eq!(run("Accept: ", "Accept: A"), ClientError::Accept);
     assert_eq!(
-        judge("Upgrade: websocket", "Upgrade: h2c"),
+        run("Upgrade: websocket", "Upgrade: h2c"),
         ClientError::Accept
     );
     assert_eq!(
-        judge("Connection: Upgrade", "Connection: close"),
+        run("Connection: Upgrade", "Connection: close"),
         ClientError::Accept
     );
     assert_eq!(
-        judge("Protocol: mqtt", "Protocol: chat"),
+        run("Protocol: mqtt", "Protocol: chat"),
         ClientError::Subprotocol
     );
     assert_eq!(
-        judge("Sec-WebSocket-Protocol: mqtt\r\n", ""),
+        run("Sec-WebSocket-Protocol: mqtt\r\n", ""),
         ClientError::Subprotocol
     );
     let extension = "\r\nSec-WebSocket-Extensions: permessage-deflate\r\n\r\n";
-    assert_eq!(judge("\r\n\r\n", extension), ClientError::Extension);
+    assert_eq!(run("\r\n\r\n", extension), ClientError::Extension);
     let long = format!("\r\nServer: {}\r\n\r\n", "a".repeat(16 * 1024));
-    assert_eq!(judge("\r\n\r\n", &long), ClientError::TooLarge);
+    assert_eq!(run("\r\n\r\n", &long), ClientError::TooLarge);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn the_server_may_not_mask() {
 #[test]
 fn pings_are_answered_and_messages_passed_on() {
     let mut server = super::open();
-    let frames = [bare(BINARY, b"Hello"), bare(PING, b"ping")].concat();
+    let frames = [unmasked(BINARY, b"Hello"), unmasked(PING, b"ping")].concat();
     let (plain, reply, result) = receive(&mut open(), &frames);
     assert_eq!((&plain[..], result), (&b"Hello"[..], Ok(None)));
     let (mut plain, mut none) = (Vec::new(), Vec::new());
@@ -152,7 +152,7 @@ fn either_side_may_close() {
         code: Some(CloseCode::NORMAL),
     };
     let mut client = open();
-    let (_, reply, result) = receive(&mut client, &farewell(CloseCode::NORMAL));
+    let (_, reply, result) = receive(&mut client, &close_frame(CloseCode::NORMAL));
     assert_eq!(result, Ok(Some(normal)));
     assert_eq!(reply.len(), 8);
     assert!(!client.is_open());

@@ -2,21 +2,21 @@
 
 use wire_framing::{CloseCode, FrameError, PeerClose, WebSocket, WebSocketSettings};
 
-use super::{BINARY, CLOSE, PING, PONG, REQUEST, bare, farewell, feed, frame, open};
+use super::{BINARY, CLOSE, PING, PONG, REQUEST, close_frame, feed, frame, open, unmasked};
 
 const MESSAGE: &[u8] = b"too late";
 
 #[test]
-fn after_our_close_the_client_is_heard_no_more_but_for_its_close() {
+fn data_after_our_close_is_discarded() {
     let mut socket = open();
     let mut out = Vec::new();
     socket.close(CloseCode::GOING_AWAY, &mut out);
-    assert_eq!(out, farewell(CloseCode::GOING_AWAY));
+    assert_eq!(out, close_frame(CloseCode::GOING_AWAY));
     socket.close(CloseCode::NORMAL, &mut out);
     socket.send(MESSAGE, &mut out);
     assert_eq!(
         out,
-        farewell(CloseCode::GOING_AWAY),
+        close_frame(CloseCode::GOING_AWAY),
         "nothing follows a close frame"
     );
     assert!(!socket.is_open());
@@ -36,7 +36,7 @@ fn after_our_close_the_client_is_heard_no_more_but_for_its_close() {
     assert_eq!(outcome.plain, b"");
     assert_eq!(
         outcome.reply,
-        bare(PONG, b"?"),
+        unmasked(PONG, b"?"),
         "its close is not answered again"
     );
     let close = Some(PeerClose {
@@ -46,11 +46,11 @@ fn after_our_close_the_client_is_heard_no_more_but_for_its_close() {
 }
 
 #[test]
-fn a_fault_after_our_close_is_told_to_the_caller_only() {
+fn an_error_after_our_close_sends_no_second_close_frame() {
     let mut socket = open();
     socket.close(CloseCode::NORMAL, &mut Vec::new());
     let settings = WebSocketSettings::default();
-    let outcome = feed(&mut socket, &bare(BINARY, MESSAGE), 64, &settings);
+    let outcome = feed(&mut socket, &unmasked(BINARY, MESSAGE), 64, &settings);
     assert_eq!(outcome.result, Err(FrameError::Masking.into()));
     assert_eq!(outcome.reply, b"");
 }
@@ -74,8 +74,8 @@ fn what_follows_the_end_is_ignored() {
 }
 
 #[test]
-fn before_the_upgrade_goodbye_is_said_in_http() {
-    let goodbye = |code| {
+fn closing_before_the_upgrade_sends_an_http_error() {
+    let response = |code| {
         let (mut socket, mut out) = (WebSocket::new(), Vec::new());
         let settings = WebSocketSettings::default();
         feed(&mut socket, b"GET /mq", 64, &settings);
@@ -86,6 +86,6 @@ fn before_the_upgrade_goodbye_is_said_in_http() {
         assert_eq!(outcome.reply, b"", "it is over");
         String::from_utf8(out).unwrap()
     };
-    assert!(goodbye(CloseCode::POLICY_VIOLATION).starts_with("HTTP/1.1 408 Request Timeout\r\n"));
-    assert!(goodbye(CloseCode::GOING_AWAY).starts_with("HTTP/1.1 503 Service Unavailable\r\n"));
+    assert!(response(CloseCode::POLICY_VIOLATION).starts_with("HTTP/1.1 408 Request Timeout\r\n"));
+    assert!(response(CloseCode::GOING_AWAY).starts_with("HTTP/1.1 503 Service Unavailable\r\n"));
 }

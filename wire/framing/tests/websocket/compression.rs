@@ -5,8 +5,8 @@ use wire_framing::{
 };
 
 use super::{
-    BINARY, BINARY_BEGINS, CONTINUES, ENDS, Outcome, PING, REQUEST, TEXT, bare, farewell, feed,
-    frame,
+    BINARY, BINARY_BEGINS, CONTINUES, ENDS, Outcome, PING, REQUEST, TEXT, close_frame, feed, frame,
+    unmasked,
 };
 
 /// The bit that says that a message is compressed.
@@ -34,20 +34,20 @@ fn offer(extensions: &str, settings: &WebSocketSettings) -> (WebSocket, Option<S
     (socket, chosen.map(|(chosen, _)| chosen.to_owned()))
 }
 
-fn talk_within(frames: &[Vec<u8>], settings: &WebSocketSettings) -> Outcome {
-    let judge = |cut| {
+fn exchange_with(frames: &[Vec<u8>], settings: &WebSocketSettings) -> Outcome {
+    let run = |cut| {
         let (mut socket, _) = offer("permessage-deflate", settings);
         feed(&mut socket, &frames.concat(), cut, settings)
     };
-    let whole = judge(usize::MAX);
+    let whole = run(usize::MAX);
     for cut in [1, 2, 7, 1021] {
-        assert_eq!(judge(cut), whole, "cut {cut}");
+        assert_eq!(run(cut), whole, "cut {cut}");
     }
     whole
 }
 
-fn talk(frames: &[Vec<u8>]) -> Outcome {
-    talk_within(frames, &settings())
+fn exchange(frames: &[Vec<u8>]) -> Outcome {
+    exchange_with(frames, &settings())
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn without_the_setting_there_is_no_compression() {
     assert_eq!(chosen, None);
     let mut out = Vec::new();
     socket.send_compressed(&[7; 100], &mut Compressor::new(6), &mut out);
-    assert_eq!(out, bare(BINARY, &[7; 100]));
+    assert_eq!(out, unmasked(BINARY, &[7; 100]));
     let outcome = feed(
         &mut socket,
         &frame(BINARY | COMPRESSED, &HELLO),
@@ -96,8 +96,11 @@ fn without_the_setting_there_is_no_compression() {
 }
 
 #[test]
-fn the_examples_of_the_standard_unpack() {
-    assert_eq!(talk(&[frame(BINARY | COMPRESSED, &HELLO)]).plain, b"Hello");
+fn the_rfc_examples_decompress() {
+    assert_eq!(
+        exchange(&[frame(BINARY | COMPRESSED, &HELLO)]).plain,
+        b"Hello"
+    );
     // In two frames with a ping between them, and the end apart.
     let frames = [
         frame(BINARY_BEGINS | COMPRESSED, &HELLO[..3]),
@@ -106,7 +109,7 @@ fn the_examples_of_the_standard_unpack() {
         frame(ENDS, b""),
         frame(BINARY, b"!"),
     ];
-    assert_eq!(talk(&frames).plain, b"Hello!");
+    assert_eq!(exchange(&frames).plain, b"Hello!");
     // Not compressed at all, with a final block, and in two blocks.
     for packed in [
         &[
@@ -118,14 +121,14 @@ fn the_examples_of_the_standard_unpack() {
         ],
     ] {
         let frames = [frame(BINARY | COMPRESSED, packed), frame(BINARY, b"!")];
-        assert_eq!(talk(&frames).plain, b"Hello!", "{packed:02x?}");
+        assert_eq!(exchange(&frames).plain, b"Hello!", "{packed:02x?}");
     }
 }
 
 #[test]
 fn only_the_first_frame_of_a_message_says_that_it_is_compressed() {
     let refused = |frames: &[Vec<u8>], error: FrameError| {
-        assert_eq!(talk(frames).result, Err(WebSocketError::Frame(error)));
+        assert_eq!(exchange(frames).result, Err(WebSocketError::Frame(error)));
     };
     let begin = frame(BINARY_BEGINS | COMPRESSED, &HELLO[..3]);
     refused(
@@ -138,35 +141,35 @@ fn only_the_first_frame_of_a_message_says_that_it_is_compressed() {
 }
 
 #[test]
-fn what_does_not_unpack_is_refused() {
-    let outcome = talk(&[frame(BINARY | COMPRESSED, &[0xff; 20])]);
+fn invalid_compressed_data_is_refused() {
+    let outcome = exchange(&[frame(BINARY | COMPRESSED, &[0xff; 20])]);
     assert_eq!(outcome.result, Err(FrameError::Compression.into()));
-    assert_eq!(outcome.reply, farewell(CloseCode::INVALID_DATA));
+    assert_eq!(outcome.reply, close_frame(CloseCode::INVALID_DATA));
 }
 
 #[test]
-fn a_message_unpacks_to_no_more_than_the_limit() {
+fn decompressed_size_is_limited() {
     let zeros = vec![0; 100_000];
     let (mut socket, _) = offer("permessage-deflate", &settings());
     let mut out = Vec::new();
     socket.send_compressed(&zeros[..32_768], &mut Compressor::new(9), &mut out);
     assert!(out.len() < 100, "{} bytes", out.len());
     let packed = &out[2..];
-    let judge = |unpacked_bytes_max| {
+    let run = |unpacked_bytes_max| {
         let settings = WebSocketSettings {
             unpacked_bytes_max,
             ..settings()
         };
         let message = frame(BINARY | COMPRESSED, packed);
-        let outcome = talk_within(&[message.clone(), message], &settings);
+        let outcome = exchange_with(&[message.clone(), message], &settings);
         (outcome.plain.len(), outcome.result.map(|_| ()))
     };
-    assert_eq!(judge(32_768), (65_536, Ok(())));
-    assert_eq!(judge(32_767), (32_767, Err(FrameError::TooLarge.into())));
+    assert_eq!(run(32_768), (65_536, Ok(())));
+    assert_eq!(run(32_767), (32_767, Err(FrameError::TooLarge.into())));
 }
 
 #[test]
-fn a_call_unpacks_a_part_and_says_what_is_left() {
+fn one_call_decompresses_a_bounded_amount() {
     let (mut socket, _) = offer("permessage-deflate", &settings());
     let mut out = Vec::new();
     socket.send_compressed(&vec![0; 32_768], &mut Compressor::new(9), &mut out);
@@ -204,16 +207,16 @@ fn messages_are_compressed_within_the_window_that_the_client_has() {
             rest = after;
         }
         assert_eq!((rest.len(), frames.len()), (0, text.len().div_ceil(window)));
-        assert_eq!(talk(&frames).plain, text);
+        assert_eq!(exchange(&frames).plain, text);
     }
 }
 
 #[test]
-fn what_compression_does_not_shorten_is_sent_as_it_is() {
+fn incompressible_data_is_sent_uncompressed() {
     let (mut socket, _) = offer("permessage-deflate", &settings());
     let (mut compressor, mut out) = (Compressor::new(6), Vec::new());
     socket.send_compressed(&[0xc0, 0x00], &mut compressor, &mut out);
-    assert_eq!(out, bare(BINARY, &[0xc0, 0x00]));
+    assert_eq!(out, unmasked(BINARY, &[0xc0, 0x00]));
     socket.close(CloseCode::NORMAL, &mut Vec::new());
     out.clear();
     socket.send_compressed(&[7; 100], &mut compressor, &mut out);

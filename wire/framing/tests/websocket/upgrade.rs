@@ -1,4 +1,4 @@
-//! HTTP requests: those that open a WebSocket, and what all others get.
+//! Valid and invalid upgrade requests.
 
 use std::net::IpAddr;
 
@@ -14,8 +14,11 @@ fn with(change: impl FnOnce(&mut WebSocketSettings)) -> WebSocketSettings {
 
 /// The answer to `request`, the same however it is cut.
 #[track_caller]
-fn ask(request: &str, settings: &WebSocketSettings) -> (Result<Upgrade, UpgradeError>, String) {
-    let judge = |cut| {
+fn handshake(
+    request: &str,
+    settings: &WebSocketSettings,
+) -> (Result<Upgrade, UpgradeError>, String) {
+    let run = |cut| {
         let outcome = feed(&mut WebSocket::new(), request.as_bytes(), cut, settings);
         let result = match outcome.result {
             Ok(received) => Ok(received.upgrade.expect("the request is whole")),
@@ -24,9 +27,9 @@ fn ask(request: &str, settings: &WebSocketSettings) -> (Result<Upgrade, UpgradeE
         };
         (result, String::from_utf8(outcome.reply).unwrap())
     };
-    let whole = judge(usize::MAX);
+    let whole = run(usize::MAX);
     for cut in [1, 2, 3, 50] {
-        assert_eq!(judge(cut), whole, "cut {cut}");
+        assert_eq!(run(cut), whole, "cut {cut}");
     }
     whole
 }
@@ -34,7 +37,7 @@ fn ask(request: &str, settings: &WebSocketSettings) -> (Result<Upgrade, UpgradeE
 /// Asserts that `request` is refused with `error`, and that the answer says so.
 #[track_caller]
 fn refused(request: &str, settings: &WebSocketSettings, error: UpgradeError) -> String {
-    let (result, answer) = ask(request, settings);
+    let (result, answer) = handshake(request, settings);
     assert_eq!(result, Err(error), "{request}");
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     assert!(
@@ -54,7 +57,7 @@ fn refused(request: &str, settings: &WebSocketSettings, error: UpgradeError) -> 
 
 #[test]
 fn the_example_of_the_standard_is_accepted() {
-    let (result, answer) = ask(REQUEST, &WebSocketSettings::default());
+    let (result, answer) = handshake(REQUEST, &WebSocketSettings::default());
     let page = Upgrade {
         is_foreign: true,
         ..Upgrade::default()
@@ -85,7 +88,7 @@ fn targets_may_have_a_host_and_a_query() {
         "ws://a/mqtt?b",
     ] {
         let request = REQUEST.replacen("/mqtt", target, 1);
-        assert!(ask(&request, &settings).0.is_ok(), "{target}");
+        assert!(handshake(&request, &settings).0.is_ok(), "{target}");
     }
     for target in [
         "/",
@@ -104,7 +107,7 @@ fn targets_may_have_a_host_and_a_query() {
     }
     let elsewhere = with(|settings| "/a/b".clone_into(&mut settings.path));
     assert!(
-        ask(&REQUEST.replacen("/mqtt", "/a/b", 1), &elsewhere)
+        handshake(&REQUEST.replacen("/mqtt", "/a/b", 1), &elsewhere)
             .0
             .is_ok()
     );
@@ -163,7 +166,7 @@ fn a_head_request_gets_the_head_only() {
 fn what_is_not_http_is_refused() {
     let settings = WebSocketSettings::default();
     for request in [
-        // MQTT's CONNECT and TLS's ClientHello say at once that they are none.
+        // An MQTT CONNECT and a TLS hello are rejected at the first byte.
         "\x10\x0c\0\x04MQTT\x04\x02\0\x3c\0\0",
         "\x16\x03\x01\x02\0\x01",
         "\r\nGET /mqtt HTTP/1.1\r\nHost: a\r\n\r\n",
@@ -173,7 +176,7 @@ fn what_is_not_http_is_refused() {
         "GET /mqtt HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n",
         "GET /mqtt HTTP/1.1\r\nHost: a\r\nno colon\r\n\r\n",
         "GET /mqtt HTTP/1.1\r\nHost: a\r\n folded\r\n\r\n",
-        // Read by others as two requests.
+        // A proxy could read this as two requests.
         "GET /mqtt HTTP/1.1\nHost: a\n\nGET / HTTP/1.1\r\nHost: a\r\n\r\n",
     ] {
         refused(request, &settings, UpgradeError::Malformed);
@@ -183,32 +186,32 @@ fn what_is_not_http_is_refused() {
 #[test]
 fn the_fields_of_the_standard_are_checked() {
     let settings = WebSocketSettings::default();
-    let judge = |from: &str, to: &str, error| refused(&REQUEST.replace(from, to), &settings, error);
-    judge(
+    let run = |from: &str, to: &str, error| refused(&REQUEST.replace(from, to), &settings, error);
+    run(
         "Upgrade: websocket",
         "Upgrade: h2c",
         UpgradeError::NotAnUpgrade,
     );
-    judge(
+    run(
         "Connection: Upgrade",
         "Connection: keep-alive",
         UpgradeError::NotAnUpgrade,
     );
-    let answer = judge("Version: 13", "Version: 8", UpgradeError::Version);
+    let answer = run("Version: 13", "Version: 8", UpgradeError::Version);
     assert!(answer.contains("\r\nSec-WebSocket-Version: 13\r\n"));
-    judge("Sec-WebSocket-Version: 13\r\n", "", UpgradeError::Version);
-    judge("dGhlIHNhbXBsZSBub25jZQ==", "", UpgradeError::Key);
-    judge(
+    run("Sec-WebSocket-Version: 13\r\n", "", UpgradeError::Version);
+    run("dGhlIHNhbXBsZSBub25jZQ==", "", UpgradeError::Key);
+    run(
         "dGhlIHNhbXBsZSBub25jZQ==",
         "dGhlIHNhbXBsZSBub25j",
         UpgradeError::Key,
     );
-    judge(
+    run(
         "dGhlIHNhbXBsZSBub25jZQ==",
         "dGhlIHNhbXBsZSBub25j!Q==",
         UpgradeError::Key,
     );
-    judge(
+    run(
         "Host:",
         "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nHost:",
         UpgradeError::Key,
@@ -218,7 +221,10 @@ fn the_fields_of_the_standard_are_checked() {
         ("Connection: Upgrade", "Connection: keep-alive, upgrade"),
         ("dGhlIHNhbXBsZSBub25jZQ==", "dGhlIHNhbXBsZSBub25jZf=="),
     ] {
-        assert!(ask(&REQUEST.replace(from, to), &settings).0.is_ok(), "{to}");
+        assert!(
+            handshake(&REQUEST.replace(from, to), &settings).0.is_ok(),
+            "{to}"
+        );
     }
 }
 
@@ -226,7 +232,7 @@ fn the_fields_of_the_standard_are_checked() {
 fn v5_6_0_0_4_the_subprotocol_is_mqtt_where_it_is_offered() {
     let offer = |offer: &str, settings: &WebSocketSettings| {
         let request = REQUEST.replace("Sec-WebSocket-Protocol: chat, mqtt\r\n", offer);
-        let (result, answer) = ask(&request, settings);
+        let (result, answer) = handshake(&request, settings);
         result.map(|_| {
             let chosen = answer.split_once("Sec-WebSocket-Protocol: ");
             chosen.map(|(_, rest)| rest.trim().to_owned())
@@ -246,7 +252,7 @@ fn v5_6_0_0_4_the_subprotocol_is_mqtt_where_it_is_offered() {
 }
 
 #[test]
-fn pages_may_be_kept_out() {
+fn origins_can_be_restricted() {
     let settings = |allowed: &str, absent_allowed| {
         let allowed = vec!["https://a.example".to_owned(), allowed.to_owned()];
         with(|settings| {
@@ -258,7 +264,7 @@ fn pages_may_be_kept_out() {
         })
     };
     assert!(
-        ask(REQUEST, &settings("HTTP://EXAMPLE.COM", false))
+        handshake(REQUEST, &settings("HTTP://EXAMPLE.COM", false))
             .0
             .is_ok()
     );
@@ -268,7 +274,11 @@ fn pages_may_be_kept_out() {
         UpgradeError::Origin,
     );
     let absent = REQUEST.replace("Origin: http://example.com\r\n", "");
-    assert!(ask(&absent, &settings("http://b.example", true)).0.is_ok());
+    assert!(
+        handshake(&absent, &settings("http://b.example", true))
+            .0
+            .is_ok()
+    );
     refused(
         &absent,
         &settings("http://b.example", false),
@@ -283,7 +293,7 @@ fn pages_may_be_kept_out() {
 }
 
 #[test]
-fn pages_from_elsewhere_are_told_from_those_of_the_browsers_machine() {
+fn only_local_and_listed_origins_are_not_foreign() {
     let settings = with(|settings| settings.origins.allowed = vec!["https://a.example".to_owned()]);
     let origin = "Origin: http://example.com\r\n";
     for (lines, expected) in [
@@ -295,7 +305,7 @@ fn pages_from_elsewhere_are_told_from_those_of_the_browsers_machine() {
         ("Origin: http://[::1]:3000\r\n", false),
         ("Origin: https://a.example\r\n", false),
         (origin, true),
-        // Its name may lead to any machine by now, and that of the request says the same.
+        // Matching the Host header proves nothing under DNS rebinding.
         ("Origin: http://server.example.com\r\n", true),
         ("Origin: http://localhost.example.com\r\n", true),
         ("Origin: http://127.0.0.1.example.com\r\n", true),
@@ -309,44 +319,44 @@ fn pages_from_elsewhere_are_told_from_those_of_the_browsers_machine() {
             true,
         ),
     ] {
-        let upgrade = ask(&REQUEST.replace(origin, lines), &settings).0;
+        let upgrade = handshake(&REQUEST.replace(origin, lines), &settings).0;
         assert_eq!(upgrade.map(|it| it.is_foreign), Ok(expected), "{lines}");
     }
 }
 
 #[test]
-fn only_trusted_proxies_tell_addresses() {
+fn forwarded_addresses_need_a_trusted_proxy() {
     let peer = |lines: &str, proxies_trusted| {
         let request = REQUEST.replace("Host:", &format!("{lines}\r\nHost:"));
         let settings = with(|settings| settings.proxies_trusted = proxies_trusted);
-        let upgrade = ask(&request, &settings).0.unwrap();
+        let upgrade = handshake(&request, &settings).0.unwrap();
         (
             upgrade.address.map(|address: IpAddr| address.to_string()),
             upgrade.port,
         )
     };
-    let told = |address: &str, port| (Some(address.to_owned()), port);
+    let forwarded = |address: &str, port| (Some(address.to_owned()), port);
     let lines = "X-Forwarded-For: 6.6.6.6, 192.0.2.1\r\nx-forwarded-for: 10.0.0.1\r\n\
         X-Forwarded-Port: 4711";
     assert_eq!(peer(lines, 0), (None, None));
-    assert_eq!(peer(lines, 1), told("10.0.0.1", Some(4711)));
-    assert_eq!(peer(lines, 2), told("192.0.2.1", Some(4711)));
-    assert_eq!(peer(lines, 9), told("6.6.6.6", Some(4711)));
+    assert_eq!(peer(lines, 1), forwarded("10.0.0.1", Some(4711)));
+    assert_eq!(peer(lines, 2), forwarded("192.0.2.1", Some(4711)));
+    assert_eq!(peer(lines, 9), forwarded("6.6.6.6", Some(4711)));
     assert_eq!(
         peer("X-Forwarded-For: 2001:db8::1", 1),
-        told("2001:db8::1", None)
+        forwarded("2001:db8::1", None)
     );
     assert_eq!(
         peer("X-Forwarded-For: [2001:db8::1]", 1),
-        told("2001:db8::1", None)
+        forwarded("2001:db8::1", None)
     );
     assert_eq!(
         peer("X-Forwarded-For: [2001:db8::1]:99", 1),
-        told("2001:db8::1", Some(99))
+        forwarded("2001:db8::1", Some(99))
     );
     assert_eq!(
         peer("X-Forwarded-For: 192.0.2.1:99", 1),
-        told("192.0.2.1", Some(99))
+        forwarded("192.0.2.1", Some(99))
     );
     assert_eq!(peer("X-Forwarded-For: unknown", 1), (None, None));
     assert_eq!(peer("X-Forwarded-Port: 4711", 1), (None, None));
@@ -355,7 +365,7 @@ fn only_trusted_proxies_tell_addresses() {
 #[test]
 fn requests_have_limits() {
     let exact = with(|settings| settings.request_bytes_max = REQUEST.len());
-    assert!(ask(REQUEST, &exact).0.is_ok());
+    assert!(handshake(REQUEST, &exact).0.is_ok());
     let less = with(|settings| settings.request_bytes_max = REQUEST.len() - 1);
     refused(REQUEST, &less, UpgradeError::TooLarge);
     // An endless line is refused without an end.

@@ -10,7 +10,7 @@ const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
 ///
 /// # Panics
 ///
-/// If a law of the codec does not hold.
+/// If an invariant of the codec is violated.
 pub fn decode(bytes: &[u8]) {
     for version in VERSIONS {
         for side in [Side::Client, Side::Server] {

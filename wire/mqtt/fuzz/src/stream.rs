@@ -31,11 +31,11 @@ fn take(input: &[u8], found: &mut Found) -> usize {
     taken
 }
 
-/// Reads a stream whole and in pieces whose size its first byte gives; both find the same.
+/// Checks that a stream gives the same result whole and in chunks, sized by its first byte.
 ///
 /// # Panics
 ///
-/// If a law of the codec does not hold.
+/// If an invariant of the codec is violated.
 pub fn stream(bytes: &[u8]) {
     let Some((&cut, stream)) = bytes.split_first() else {
         return;

@@ -266,7 +266,7 @@ fn only_old_versions_have_bridges() {
         decode(&bridge),
         Err(DecodeError::ProtocolLevel { level: 0x85 })
     );
-    // Whoever encodes a bridge of 5.0 gets a plain client.
+    // The bridge flag is not encoded in 5.0.
     let connect = Connect {
         is_bridge: true,
         ..Connect::new(Version::V5, "c")

@@ -453,7 +453,7 @@ fn disconnect() {
         Side::Server,
         &expiry,
     );
-    // Two other ways to say goodbye.
+    // Two other encodings of a normal DISCONNECT.
     for long in [&[0xe0, 1, 0][..], &[0xe0, 2, 0, 0]] {
         assert_eq!(Packet::decode(long, Version::V5, Side::Server), Ok(normal));
     }

@@ -127,7 +127,7 @@ fn v5_3_6_1_1_3_8_1_1_and_3_10_1_1_wrong_flags_are_found_at_the_first_byte() {
 }
 
 #[test]
-fn what_the_first_byte_alone_refutes_no_version_accepts() {
+fn a_first_byte_that_framing_rejects_is_invalid_in_every_version() {
     for first_byte in refused_at_once() {
         for version in ALL {
             for body in [&[][..], &[0, 1], b"\x00\x01t\x00\x01"] {
@@ -266,7 +266,7 @@ fn v5_1_5_5_a_length_has_4_bytes_at_most() {
 
 #[test]
 fn v5_1_5_5_1_a_length_is_as_short_as_it_can_be() {
-    // PINGREQ with a length of zero in two bytes; 3.1.1 has no word against it.
+    // PINGREQ with a padded length, which 3.1.1 does not forbid.
     let padded = [0xc0, 0x80, 0x00];
     assert_eq!(frame(&padded, u32::MAX), Ok(Frame::Whole { size: 3 }));
     assert_eq!(

@@ -4,7 +4,7 @@ use wire_mqtt::{DecodeError, ReasonCode, Version};
 
 use super::{from_client, from_server, packet};
 
-/// Where properties stand, as table 2-4 names it.
+/// The locations of properties in table 2-4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Connect,
@@ -49,7 +49,7 @@ const EXPLAINING: &[Place] = &[
     Connack, Puback, Pubrec, Pubrel, Pubcomp, Suback, Unsuback, Disconnect, Auth,
 ];
 
-/// Table 2-4: a property with a valid value, and where it may stand.
+/// Table 2-4: each property with a valid value and its allowed locations.
 const TABLE: &[(&[u8], &[Place])] = &[
     (b"\x01\x01", &[Publish, Will]),
     (b"\x02\x00\x00\x00\x00", &[Publish, Will]),

@@ -170,7 +170,7 @@ fn v5_3_3_2_18_user_properties_keep_their_order() {
     assert_eq!(pairs, expected);
 }
 
-/// The properties that a message of `section` travels on with.
+/// The properties of `section` that are forwarded.
 fn forwarded(section: &[u8]) -> Vec<u8> {
     let size = [u8::try_from(section.len()).unwrap()];
     let packet = packet(0x30, &[b"\x00\x01t", &size, section]);
@@ -201,7 +201,7 @@ fn v5_3_3_2_4_15_16_17_and_20_properties_travel_on_as_they_came() {
 }
 
 #[test]
-fn properties_that_travel_on_unchanged_are_not_copied() {
+fn unchanged_properties_are_forwarded_without_a_copy() {
     let packet = packet(0x30, &[b"\x00\x01t\x02\x01\x01m"]);
     let publish = Publish::decode(&packet, Version::V5, Side::Server).unwrap();
     let mut scratch = Vec::new();

@@ -1,4 +1,4 @@
-//! Reason codes, and packets that explain themselves within a limit. Section 2.4.
+//! Reason codes, and diagnostics within the packet size limit. Section 2.4.
 
 use wire_mqtt::{
     Ack, Auth, AuthProperties, Connack, DecodeError, Disconnect, EncodeError, Packet, PacketId,
@@ -71,7 +71,7 @@ fn v5_3_15_2_1_auth_carries_its_own_codes() {
         assert_eq!(from_client(&packet, Version::V5), error(&[0x18, 0x19]));
         assert_eq!(from_server(&packet, Version::V5), error(&[0, 0x18]));
     }
-    // The short form is a success, which only servers tell.
+    // The short form means success, which only a server may send.
     assert_eq!(from_server(&[0xf0, 0], Version::V5), None);
     let error = DecodeError::ReasonCode { code: 0 };
     assert_eq!(from_client(&[0xf0, 0], Version::V5), Some(error));

@@ -1,4 +1,4 @@
-//! Any packet that a version can express, for properties.
+//! Proptest strategies for every packet that a version can express.
 
 use std::num::{NonZeroU16, NonZeroU32};
 
@@ -14,7 +14,7 @@ use wire_mqtt::{
     Unsubscribe, UserProperties, VARINT_MAX, Version, Will, WillProperties,
 };
 
-/// Packets borrow; what they borrow from is leaked, which a test's short life forgives.
+/// Leaks a value, so that generated packets can borrow it.
 fn leak<T: ?Sized>(owned: Box<T>) -> &'static T {
     Box::leak(owned)
 }

@@ -1,4 +1,4 @@
-//! Laws that hold for all inputs.
+//! Property tests.
 
 use proptest::prelude::*;
 use wire_framing::{
@@ -42,7 +42,7 @@ fn any_turn() -> impl Strategy<Value = Turn> {
 }
 
 proptest! {
-    /// How the network cuts a stream never changes what comes of it.
+    /// Read boundaries never change the outcome.
     #[test]
     fn frames_may_be_cut_anywhere(
         frames in prop::collection::vec(any_frame(), 0..12), cut in 1..200_usize,

@@ -1,4 +1,4 @@
-//! A malformed twin of each golden packet, and the fault that is found in it.
+//! Malformed variants of the golden packets.
 
 use wire_mqtt::{DecodeError, Version};
 
@@ -33,7 +33,7 @@ fn lengths_of_strings_are_checked_against_the_packet() {
 }
 
 #[test]
-fn fields_that_are_missing_are_missed() {
+fn missing_fields_are_detected() {
     let twins: [(u8, &[u8]); 6] = [
         (0x10, b""),
         (0x10, b"\x00\x04MQTT"),
@@ -88,7 +88,7 @@ fn bytes_after_the_last_field_are_refused() {
 }
 
 #[test]
-fn nothing_is_no_packet() {
+fn empty_input_is_not_a_packet() {
     assert_eq!(from_client(&[], Version::V5), Some(DecodeError::Truncated));
     assert_eq!(
         from_client(&[0xc0], Version::V5),

@@ -1,4 +1,4 @@
-//! What holds whatever the broker and the network do.
+//! Property tests with arbitrary input, read boundaries and reconnects.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -6,9 +6,9 @@ use wire_client::{Client, Event, Settings, State};
 use wire_message::{Instant, Qos};
 use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, Version};
 
-use crate::world::{World, message};
+use crate::harness::{Harness, message};
 
-/// What a broker may say to a client that asked for nothing.
+/// Packets that a broker may send without a request.
 const STREAM: &[&[u8]] = &[
     &[0x30, 5, 0, 1, b't', 0, b'm'],
     &[0x32, 7, 0, 1, b't', 0, 7, 0, b'm'],
@@ -24,7 +24,7 @@ const STREAM: &[&[u8]] = &[
 /// Two clients that face each other: PUBLISH and its acknowledgements look the same both ways.
 struct Pair {
     ends: [Client; 2],
-    /// Bytes on their way to each end.
+    /// Bytes in transit to each end.
     wires: [Vec<u8>; 2],
     /// What each end was delivered.
     delivered: [Vec<(Qos, u32)>; 2],
@@ -53,7 +53,7 @@ impl Pair {
         }
     }
 
-    /// Cuts the connection, and opens it again; what was on its way is lost.
+    /// Reconnects, losing all bytes in transit.
     fn reconnect(&mut self) {
         let mut connect = Connect::new(self.version, "c");
         connect.clean_start = false;
@@ -125,17 +125,17 @@ impl Pair {
                 let fitting = list.iter().filter(|(qos, _)| *qos == wanted);
                 fitting.map(|(_, number)| *number).collect::<Vec<_>>()
             };
-            let (sent, came) = (&self.published[1 - end], &self.delivered[end]);
-            prop_assert_eq!(of(came, Qos::ExactlyOnce), of(sent, Qos::ExactlyOnce));
-            // What comes again comes in order, too: without what came before, it is what was sent.
+            let (sent, received) = (&self.published[1 - end], &self.delivered[end]);
+            prop_assert_eq!(of(received, Qos::ExactlyOnce), of(sent, Qos::ExactlyOnce));
+            // Without duplicates, the received sequence equals the sent one.
             let mut first = Vec::new();
-            for number in of(came, Qos::AtLeastOnce) {
+            for number in of(received, Qos::AtLeastOnce) {
                 if !first.contains(&number) {
                     first.push(number);
                 }
             }
             prop_assert_eq!(first, of(sent, Qos::AtLeastOnce));
-            let at_most_once = of(came, Qos::AtMostOnce);
+            let at_most_once = of(received, Qos::AtMostOnce);
             prop_assert!(at_most_once.is_sorted_by(|a, b| a < b));
         }
         Ok(())
@@ -180,27 +180,26 @@ proptest! {
         pair.check()?;
     }
 
-    /// How the network cuts the stream changes neither what is told nor what is written.
+    /// Read boundaries change neither events nor output.
     #[test]
-    fn cuts_change_nothing(order in vec(0..STREAM.len(), 0..20), cut in 1..20_usize) {
+    fn read_boundaries_do_not_matter(order in vec(0..STREAM.len(), 0..20), cut in 1..20_usize) {
         let stream: Vec<u8> = order.iter().flat_map(|at| STREAM[*at]).copied().collect();
-        let mut whole = World::connected(Version::V5, ConnackProperties::default());
-        let mut pieces = World::connected(Version::V5, ConnackProperties::default());
+        let mut whole = Harness::connected(Version::V5, ConnackProperties::default());
+        let mut pieces = Harness::connected(Version::V5, ConnackProperties::default());
         let result = whole.feed_bytes(&stream);
         let cut = stream.chunks(cut).find_map(|piece| pieces.feed_bytes(piece).err());
         prop_assert_eq!(result.err(), cut);
-        prop_assert_eq!(whole.told, pieces.told);
+        prop_assert_eq!(whole.events, pieces.events);
         prop_assert_eq!(whole.out, pieces.out);
     }
 
-    /// Random bytes never panic.
     #[test]
     fn random_bytes_never_panic(bytes in vec(any::<u8>(), 0..100), level in 0..3) {
         let version = [Version::V31, Version::V311, Version::V5][usize::try_from(level).unwrap()];
-        let mut world = World::connected(version, ConnackProperties::default());
-        world.publish("t", b"m", Qos::ExactlyOnce);
-        let _ = world.feed_bytes(&bytes);
-        let closed = world.client.state() == State::Closed;
-        prop_assert!(closed || world.client.ping(world.now, &mut world.out).is_ok());
+        let mut harness = Harness::connected(version, ConnackProperties::default());
+        harness.publish("t", b"m", Qos::ExactlyOnce);
+        let _ = harness.feed_bytes(&bytes);
+        let closed = harness.client.state() == State::Closed;
+        prop_assert!(closed || harness.client.ping(harness.now, &mut harness.out).is_ok());
     }
 }

@@ -1,32 +1,32 @@
-//! A client, its output and what it told.
+//! The test harness.
 
 use wire_client::{Client, ClientError, Event, Settings};
 use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, Publish, Version};
 
-/// A client with a buffer for each thing that it gives.
-pub(crate) struct World {
+/// A client with its captured output and events.
+pub(crate) struct Harness {
     pub(crate) client: Client,
     pub(crate) now: Instant,
     pub(crate) out: Vec<u8>,
-    pub(crate) told: Vec<String>,
+    pub(crate) events: Vec<String>,
 }
 
-impl World {
+impl Harness {
     pub(crate) fn new(settings: Settings) -> Self {
         Self {
             client: Client::new(settings),
             now: Instant::from_secs(100),
             out: Vec::new(),
-            told: Vec::new(),
+            events: Vec::new(),
         }
     }
 
     /// A client whose clean start the broker accepted.
     pub(crate) fn connected(version: Version, properties: ConnackProperties<'_>) -> Self {
-        let mut world = Self::new(Settings::default());
-        world.connect(&Connect::new(version, "c"), false, properties);
-        world
+        let mut harness = Self::new(Settings::default());
+        harness.connect(&Connect::new(version, "c"), false, properties);
+        harness
     }
 
     /// Connects, answered by a CONNACK without an error; forgets what both wrote.
@@ -51,7 +51,7 @@ impl World {
             .connect(connect, self.now, &mut self.out)
             .expect("CONNECT can be encoded");
         self.out.clear();
-        self.told.clear();
+        self.events.clear();
     }
 
     /// A packet from the broker.
@@ -64,10 +64,10 @@ impl World {
     }
 
     pub(crate) fn feed_bytes(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
-        let told = &mut self.told;
+        let events = &mut self.events;
         self.client
             .handle_input(bytes, self.now, &mut self.out, |event| {
-                told.push(text(&event));
+                events.push(text(&event));
             })
     }
 
@@ -77,14 +77,14 @@ impl World {
             .expect("the message may be published");
     }
 
-    /// What was written since the last look.
+    /// Takes the bytes written so far.
     pub(crate) fn sent(&mut self) -> Vec<u8> {
         core::mem::take(&mut self.out)
     }
 
-    /// What was told since the last look.
-    pub(crate) fn told(&mut self) -> Vec<String> {
-        core::mem::take(&mut self.told)
+    /// Takes the events reported so far.
+    pub(crate) fn events(&mut self) -> Vec<String> {
+        core::mem::take(&mut self.events)
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn message<'a>(topic: &'a str, payload: &'a [u8], qos: Qos) -> Publis
     }
 }
 
-/// An event in a few words.
+/// Summarizes an event for assertions.
 pub(crate) fn text(event: &Event<'_>) -> String {
     match event {
         Event::Abandoned(id) => format!("abandoned {}", id.value()),

@@ -1,4 +1,4 @@
-//! What holds for every packet.
+//! Property tests over arbitrary packets.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -27,7 +27,7 @@ fn encode(packet: &Packet<'_>, version: Version) -> Vec<u8> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1_000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// What was encoded decodes to the same, and has the size that was foretold.
+    /// A packet round-trips, and has the predicted size.
     #[test]
     fn packets_survive_a_round_trip((version, side, packet) in any_packet()) {
         let bytes = encode(&packet, version);
@@ -94,7 +94,7 @@ proptest! {
         check_bytes(&whole, version, side)?;
     }
 
-    /// The short way to a PUBLISH gives what the long way gives.
+    /// `Publish::decode` agrees with `Packet::decode`.
     #[test]
     fn both_ways_to_a_publish_agree((version, side, packet) in any_packet()) {
         let bytes = encode(&packet, version);
@@ -104,9 +104,9 @@ proptest! {
         }
     }
 
-    /// Forwarding keeps what must travel on, in order, and drops what is each hop's own.
+    /// Forwarding keeps end-to-end properties in order, and drops per-hop ones.
     #[test]
-    fn properties_travel_on(properties in publish_properties(Version::V5, Side::Client)) {
+    fn end_to_end_properties_are_forwarded(properties in publish_properties(Version::V5, Side::Client)) {
         let packet = Packet::Publish(Publish { properties, ..bare() });
         let bytes = encode(&packet, Version::V5);
         let Ok(Packet::Publish(decoded)) = Packet::decode(&bytes, Version::V5, Side::Client) else {
@@ -129,7 +129,7 @@ proptest! {
 
     /// A will is published with all its properties but delay and expiry.
     #[test]
-    fn will_properties_travel_on(properties in will_properties(Version::V5)) {
+    fn will_properties_are_forwarded(properties in will_properties(Version::V5)) {
         let mut scratch = vec![7];
         properties.forward(&mut scratch);
         let message = MessageRef { properties: &scratch, ..message(&bare()) };
@@ -203,7 +203,7 @@ proptest! {
         }
     }
 
-    /// Dropping what only explains makes packets fit, and drops nothing while they do.
+    /// Diagnostic properties are dropped only when the packet is too large.
     #[test]
     fn explanations_are_dropped_to_fit((version, side, packet) in any_packet(), size_max in 2..200_u32) {
         let bytes = encode(&packet, version);
