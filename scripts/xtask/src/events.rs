@@ -1,7 +1,7 @@
-//! Events of the log: each has a code that stays when its words change, and a page lists them all.
+//! Checks that every log event has a stable code, and generates the page that lists them.
 //!
-//! The code stands where the event is logged: `warn!(code = "store_full", %error, "The store waits for
-//! room")`. What to do about it stands in `broker/docs/guide/log-events.toml`.
+//! The code is a field of the event, as in `warn!(code = "store_full", ...)`. Advice for operators
+//! is in `broker/docs/guide/log-events.toml`.
 
 mod call;
 mod page;
@@ -25,15 +25,15 @@ const ADVICE: &str = "broker/docs/guide/log-events.toml";
 /// What to do about an event, by its code.
 type Advice = BTreeMap<String, String>;
 
-/// Checks codes and advice. With `write`, makes the page anew instead of comparing it.
+/// Checks codes and advice. With `write`, regenerates the page instead of comparing it.
 ///
 /// # Errors
 ///
-/// If the advice is missing or no TOML, or the page cannot be written.
+/// If the advice is not valid TOML, or the page cannot be written.
 pub(crate) fn run(tree: &Tree, write: bool) -> anyhow::Result<Vec<Finding>> {
     let (events, advice) = (call::events(tree), advice(tree)?);
     let mut findings = Vec::new();
-    judge(&events, &advice, &mut findings);
+    check_codes(&events, &advice, &mut findings);
     if write {
         let text = page::write(&events, &advice);
         fs::write(tree::root().join(PAGE), text).with_context(|| format!("write {PAGE}"))?;
@@ -43,7 +43,7 @@ pub(crate) fn run(tree: &Tree, write: bool) -> anyhow::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// The same as a rule of the house.
+/// Runs the checks as a `tidy` rule.
 pub(crate) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     match run(tree, false) {
         Ok(found) => findings.extend(found),
@@ -57,7 +57,7 @@ fn advice(tree: &Tree) -> anyhow::Result<Advice> {
     toml::from_str(text).with_context(|| format!("parse {ADVICE}"))
 }
 
-fn judge(events: &[Event], advice: &Advice, findings: &mut Vec<Finding>) {
+fn check_codes(events: &[Event], advice: &Advice, findings: &mut Vec<Finding>) {
     let mut known = BTreeMap::<&str, &Event>::new();
     for event in events {
         let mut report = |message| findings.push(Finding::line(&event.path, event.line, message));
@@ -75,7 +75,7 @@ fn judge(events: &[Event], advice: &Advice, findings: &mut Vec<Finding>) {
             report(format!(
                 "`{code}` is the code of another event, at {path}:{line}"
             ));
-        } else if event.level.is_trouble() && !advice.contains_key(code) {
+        } else if event.level.needs_advice() && !advice.contains_key(code) {
             report(format!("say in {ADVICE} what to do about `{code}`"));
         }
     }
@@ -85,10 +85,10 @@ fn judge(events: &[Event], advice: &Advice, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Whether this is a word of small letters, digits and `_`.
+/// Whether `text` consists of lower-case letters, digits and `_`.
 fn is_code(text: &str) -> bool {
-    let is_fit = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
-    !text.is_empty() && text.chars().all(is_fit)
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    !text.is_empty() && text.chars().all(is_allowed)
 }
 
 fn stale_page(tree: &Tree, events: &[Event], advice: &Advice) -> Option<Finding> {
@@ -103,7 +103,7 @@ fn stale_page(tree: &Tree, events: &[Event], advice: &Advice) -> Option<Finding>
 mod tests {
     use super::*;
 
-    /// What is found in a tree of this source and advice, whose page is as it should be.
+    /// The findings for this source and advice, with an up-to-date page.
     fn findings_of(source: &str, advice: &str) -> Vec<String> {
         let files = [("shard/a/src/b.rs", source), (ADVICE, advice)];
         let tree = Tree::of(&files);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_comes_with_advice_and_advice_with_an_event() {
+    fn warnings_need_advice_and_advice_needs_an_event() {
         let source = "fn a() { warn!(code = \"a\", \"A\"); }\n";
         let expected = [
             format!("shard/a/src/b.rs:1: say in {ADVICE} what to do about `a`"),

@@ -1,8 +1,8 @@
-//! One thing that is wrong in the tree.
+//! A lint finding.
 
 use std::fmt;
 
-/// A rule broken at a place, printed as `path:line: message`.
+/// A rule violation, printed as `path:line: message`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Finding {
     /// Path from the root of the tree.

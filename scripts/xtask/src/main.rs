@@ -1,9 +1,8 @@
-//! Checks of the tree that the compiler does not make.
+//! Repository lints that the compiler and clippy do not cover.
 //!
-//! `cargo xtask tidy` looks at layers, names, sizes and words; `cargo xtask spec` compares the
-//! conformance tables with the code and the tests; `cargo xtask events` looks at the codes of what is
-//! logged, as `tidy` does. All run as tests of this crate, too, so that `cargo test` is enough. Nothing
-//! here is part of the broker, and nothing of the broker is used here: the tree is read as text.
+//! `tidy` checks layers, names, sizes and wording; `spec` checks the conformance tables against
+//! code and tests; `events` checks log codes. All three also run as tests of this crate. The
+//! repository is read as text, so this crate does not depend on the broker.
 //!
 //! Start with [`tree::Tree`], then [`tidy::RULES`]: each rule is one file with its own tests.
 #![allow(

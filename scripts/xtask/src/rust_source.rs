@@ -1,4 +1,4 @@
-//! Rust source with code, comments and literals told apart.
+//! Splits Rust source into code, comments and literals.
 //!
 //! Just enough of a lexer that a rule about code is not fooled by a word in a comment or a string,
 //! nor a rule about comments by a URL in the code.
@@ -18,7 +18,7 @@ pub(crate) struct Span {
 /// One Rust file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RustSource {
-    /// The source with comments and the content of literals blanked, line by line as long as before.
+    /// The source with comments and literal contents replaced by spaces.
     pub(crate) code: String,
     /// All comments, documentation included. A run of `//` lines is one span per line.
     pub(crate) comments: Vec<Span>,
@@ -27,7 +27,7 @@ pub(crate) struct RustSource {
 }
 
 impl RustSource {
-    /// Tells apart what `text` is made of. Never fails: broken source gives some result.
+    /// Lexes `text`. Invalid source gives a best-effort result.
     pub(crate) fn new(text: &str) -> Self {
         Lexer {
             text,

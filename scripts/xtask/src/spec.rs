@@ -22,7 +22,8 @@ use self::test_index::TestIndex;
 /// The page made from the tables.
 const PAGE: &str = "broker/docs/conformance/README.md";
 
-/// Checks the tables and prints a summary. With `write`, makes the page anew instead of comparing it.
+/// Checks the tables and prints a summary. With `write`, regenerates the page instead of comparing
+/// it.
 ///
 /// # Errors
 ///

@@ -1,10 +1,9 @@
-//! The rules of the house, each in its own file.
+//! The `tidy` lint rules, one per file.
 
 mod comments;
 mod dead_files;
 mod dependencies;
 mod documents;
-mod fences;
 mod imports;
 mod layers;
 mod lib_files;
@@ -12,6 +11,7 @@ mod limits;
 mod links;
 mod names;
 mod reasons;
+mod restrictions;
 mod sizes;
 mod top_level;
 
@@ -19,7 +19,7 @@ use crate::events;
 use crate::finding::Finding;
 use crate::tree::Tree;
 
-/// A rule: looks at the tree, appends what is wrong.
+/// A lint rule, which appends its findings.
 pub(crate) type Rule = fn(&Tree, &mut Vec<Finding>);
 
 /// All rules.
@@ -28,7 +28,7 @@ pub(crate) const RULES: [Rule; 15] = [
     layers::check,
     dependencies::check,
     imports::check,
-    fences::check,
+    restrictions::check,
     names::check,
     sizes::check,
     documents::check,
@@ -41,7 +41,7 @@ pub(crate) const RULES: [Rule; 15] = [
     events::check,
 ];
 
-/// Applies every rule; findings come sorted by place.
+/// Applies every rule, and sorts the findings by location.
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for rule in RULES {
@@ -51,7 +51,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// What `rule` says about a tree of these files, as lines.
+/// The formatted findings of `rule` for these files.
 #[cfg(test)]
 fn findings_of(rule: Rule, files: &[(&str, &str)]) -> Vec<String> {
     let mut findings = Vec::new();

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use crate::manifest::Manifest;
 use crate::rust_source::RustSource;
 
-/// Folders that hold no source, wherever they stand.
+/// Directories that are ignored at any depth.
 const IGNORED_ANYWHERE: [&str; 5] = [
     ".git",
     "node_modules",
@@ -17,7 +17,7 @@ const IGNORED_ANYWHERE: [&str; 5] = [
     "artifacts",
 ];
 
-/// Folders that hold no source when they stand at the root or in a fuzz crate.
+/// Directories that are ignored at the root and in fuzz crates.
 const IGNORED_OUTPUT: [&str; 2] = ["target", "data"];
 
 /// One file.
@@ -29,7 +29,7 @@ pub(crate) struct File {
     pub(crate) bytes: u64,
     /// The content, or nothing if it is not text.
     pub(crate) text: Option<String>,
-    /// Code and comments told apart, if this is Rust.
+    /// The lexed source of a Rust file.
     pub(crate) source: Option<RustSource>,
 }
 
@@ -52,16 +52,16 @@ impl File {
         self.path.rsplit('/').next().unwrap_or(&self.path)
     }
 
-    /// Whether the name ends with a dot and `ending`.
-    pub(crate) fn has_ending(&self, ending: &str) -> bool {
+    /// Whether the name ends with a dot and `extension`.
+    pub(crate) fn has_extension(&self, extension: &str) -> bool {
         self.name()
             .rsplit_once('.')
-            .is_some_and(|(_, found)| found == ending)
+            .is_some_and(|(_, found)| found == extension)
     }
 
     /// Whether this is Rust source.
     pub(crate) fn is_rust(&self) -> bool {
-        self.has_ending("rs")
+        self.has_extension("rs")
     }
 
     /// Whether the whole file is test or benchmark code.
@@ -142,7 +142,7 @@ impl Tree {
         self.file(path).is_some()
     }
 
-    /// All Rust files, each with its code and comments told apart.
+    /// All Rust files with their lexed source.
     pub(crate) fn rust(&self) -> impl Iterator<Item = (&File, &RustSource)> {
         self.files
             .iter()
@@ -187,7 +187,7 @@ fn read_folder(root: &Path, below: &str, files: &mut Vec<File>) -> anyhow::Resul
     Ok(())
 }
 
-/// `target` as seen from `folder`, from the root of the tree.
+/// Resolves `target` against `folder`, to a path from the repository root.
 pub(crate) fn resolve(folder: &str, target: &str) -> String {
     let mut parts = folder
         .split('/')

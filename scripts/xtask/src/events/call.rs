@@ -1,11 +1,11 @@
-//! Where the code logs.
+//! Finds calls of the logging macros.
 
 use std::ops::Range;
 
 use crate::rust_source::RustSource;
 use crate::tree::Tree;
 
-/// How grave an event is, the gravest first.
+/// Log levels, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Level {
     Error,
@@ -25,25 +25,25 @@ impl Level {
         (Self::Trace, "trace"),
     ];
 
-    /// Whether an operator has something to do.
-    pub(super) const fn is_trouble(self) -> bool {
+    /// Whether events of this level need advice for operators.
+    pub(super) const fn needs_advice(self) -> bool {
         matches!(self, Self::Error | Self::Warn)
     }
 }
 
-/// A place where something is logged.
+/// One call of a logging macro.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
     pub(super) level: Level,
-    /// Empty: it has none.
+    /// Empty if it has no code.
     pub(super) code: String,
-    /// Empty: it is no literal.
+    /// Empty if the message is not a literal.
     pub(super) message: String,
     pub(super) path: String,
     pub(super) line: usize,
 }
 
-/// All places in the tree but those in tests.
+/// All log events outside tests.
 pub(super) fn events(tree: &Tree) -> Vec<Event> {
     let mut events = Vec::new();
     for (file, source) in tree.rust().filter(|(file, _)| !file.is_test()) {
@@ -64,7 +64,7 @@ fn events_in(path: &str, text: &str, source: &RustSource) -> Vec<Event> {
         Some((level, before))
     });
     let event = |(level, before): (Level, &str)| {
-        // Both have the same characters, but for those of literals and comments.
+        // Blanking preserves character offsets, but not byte offsets.
         let start = before.chars().count() + 2;
         let code = source.code.chars().skip(start).collect::<Vec<_>>();
         let ends = arguments(&code);
@@ -91,7 +91,7 @@ fn events_in(path: &str, text: &str, source: &RustSource) -> Vec<Event> {
     calls.map(event).collect()
 }
 
-/// Where the arguments of a call are, whose opening parenthesis stands before `code`.
+/// The ranges of a call's arguments. `code` starts after the opening parenthesis.
 fn arguments(code: &[char]) -> Vec<Range<usize>> {
     let (mut depth, mut start, mut found) = (0_usize, 0, Vec::new());
     for (at, c) in code.iter().enumerate() {

@@ -34,7 +34,7 @@ pub(super) fn write(events: &[Event], advice: &Advice) -> String {
             Level::Debug => ("With `skein log debug`", "notes"),
             Level::Trace => ("With `skein log trace`", "notes"),
         };
-        // A string takes everything.
+        // Writing to a `String` cannot fail.
         _ = write!(
             page,
             "\n## {title}\n\n| code | message | {more} |\n| --- | --- | --- |\n"
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_stand_once_by_level_and_code() {
+    fn events_are_deduplicated_and_sorted_by_level_and_code() {
         let event = |level, code: &str, message: &str| Event {
             level,
             code: code.to_owned(),

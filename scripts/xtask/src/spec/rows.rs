@@ -1,4 +1,4 @@
-//! Each row is whole: an id of its own, a text, and tests that exist or a reason.
+//! Checks that each row has a unique ID, a text, and existing tests or a reason.
 
 use std::collections::BTreeSet;
 

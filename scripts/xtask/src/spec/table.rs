@@ -1,4 +1,4 @@
-//! The table of one standard, as its file has it.
+//! Parses the conformance tables.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub(super) struct Table {
     pub(super) version: &'static str,
     /// Path of the file from the root.
     pub(super) path: &'static str,
-    /// Name of the standard for people.
+    /// The standard's display name.
     pub(super) title: &'static str,
     /// The rows in the order of the file.
     pub(super) statements: Vec<Statement>,
@@ -38,26 +38,26 @@ struct Rows {
 pub(super) struct Statement {
     /// The id without version, such as `3.1.2-22`.
     pub(super) id: String,
-    /// Whose duty it is.
+    /// The party that must comply.
     pub(super) side: Side,
     /// The statement in short.
     pub(super) text: String,
     /// What proves it; see [`super::test_index`] for the forms.
     #[serde(default)]
     pub(super) tests: Vec<String>,
-    /// Why nothing of ours can prove it.
+    /// Why it cannot be tested.
     pub(super) untestable: Option<String>,
 }
 
-/// Whose duty a statement is.
+/// The party to which a statement applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Side {
-    /// Whoever sends or receives.
+    /// Client and server.
     Both,
-    /// The client's alone.
+    /// The client only.
     Client,
-    /// The server's alone.
+    /// The server only.
     Server,
 }
 

@@ -1,4 +1,4 @@
-//! Each tag in the code, and each id in a test's name, is that of a statement.
+//! Checks that specification tags and the IDs in test names refer to existing statements.
 //!
 //! A tag is `[v5 3.1.2-22]` or `[v311 3.1.2-24]`, in documentation with backslashes before the
 //! brackets, or the string `"v5 3.1.2-22"`. A test's name carries the id as `v5_3_1_2_22_...`.
@@ -10,7 +10,7 @@ use super::rows::is_id;
 use super::table::Table;
 use super::test_index::rust_tests;
 
-/// Files that speak of tags rather than carry them.
+/// Files whose tags are only examples.
 const EXEMPT: &str = "scripts/xtask/";
 
 pub(super) fn check(tree: &Tree, tables: &[Table], findings: &mut Vec<Finding>) {

@@ -1,4 +1,4 @@
-//! All tests of the tree by the names a table may call them.
+//! An index of all tests, by the names that conformance tables use.
 //!
 //! - `wire-mqtt::v5_1_5_4_1_text_is_utf8` is a Rust test function, by package and function.
 //! - `broker/server/tests/e2e/test_qos.py::test_qos_2` is a Python test function, by file.
@@ -25,7 +25,7 @@ impl TestIndex {
             };
             names.extend(rust_tests(source).map(|test| format!("{}::{test}", package.name)));
         }
-        for file in tree.files.iter().filter(|file| file.has_ending("py")) {
+        for file in tree.files.iter().filter(|file| file.has_extension("py")) {
             let text = file.text.as_deref().unwrap_or_default();
             names.extend(python_tests(text).map(|test| format!("{}::{test}", file.path)));
         }

@@ -1,10 +1,10 @@
-//! Comments and pages speak of what is, not of how it came to be.
+//! Checks that comments and pages describe the present, not their history.
 
 use crate::finding::Finding;
 use crate::rust_source::Span;
 use crate::tree::Tree;
 
-/// Phrases that tell of a change; version control does that.
+/// Phrases that describe a change, which belongs in version control.
 const CHANGES: [&str; 15] = [
     "has been changed",
     "has been moved",
@@ -23,8 +23,8 @@ const CHANGES: [&str; 15] = [
     "we now",
 ];
 
-/// Phrases that tell how the text was made, which is of no use to its reader.
-const MAKING: [&str; 5] = [
+/// Phrases about how a text was produced.
+const PROVENANCE: [&str; 5] = [
     "as requested",
     "co-authored-by",
     "generated with",
@@ -51,9 +51,9 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         }
     }
     let prose = |name: &str| {
-        let ending = name.rsplit_once('.').map_or("", |(_, ending)| ending);
+        let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
         matches!(
-            ending,
+            extension,
             "" | "md" | "toml" | "py" | "js" | "mjs" | "sh" | "yml" | "conf"
         )
     };
@@ -83,7 +83,10 @@ fn check_text(path: &str, span: &Span, findings: &mut Vec<Finding>) {
         for phrase in CHANGES.iter().filter(|phrase| has_phrase(&lower, phrase)) {
             report(format!("`{phrase}` tells of a change; say what is"));
         }
-        for phrase in MAKING.iter().filter(|phrase| has_phrase(&lower, phrase)) {
+        for phrase in PROVENANCE
+            .iter()
+            .filter(|phrase| has_phrase(&lower, phrase))
+        {
             report(format!("`{phrase}` tells how the text was made"));
         }
     }
@@ -130,7 +133,7 @@ mod tests {
 
     #[test]
     fn every_phrase_is_found_in_comments_and_pages() {
-        for phrase in CHANGES.iter().chain(&MAKING) {
+        for phrase in CHANGES.iter().chain(&PROVENANCE) {
             let text = format!("// This {phrase} here.\n");
             assert_eq!(
                 findings_of(check, &[("wire/a.rs", &text)]).len(),

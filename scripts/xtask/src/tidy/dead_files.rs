@@ -13,17 +13,17 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         .crates
         .iter()
         .flat_map(|manifest| roots(tree, manifest));
-    let mut waiting = roots.collect::<Vec<_>>();
-    while let Some(place) = waiting.pop() {
-        let Some(file) = tree.file(&place.path) else {
+    let mut pending = roots.collect::<Vec<_>>();
+    while let Some(module) = pending.pop() {
+        let Some(file) = tree.file(&module.path) else {
             continue;
         };
-        if !reached.contains(&place) {
-            waiting.extend(modules(file, place.is_root));
-            reached.insert(place);
+        if !reached.contains(&module) {
+            pending.extend(modules(file, module.is_root));
+            reached.insert(module);
         }
     }
-    let reached = reached.iter().map(|place| place.path.as_str());
+    let reached = reached.iter().map(|module| module.path.as_str());
     let reached = reached.collect::<BTreeSet<_>>();
     let files = tree.files.iter().filter(|file| file.is_rust());
     for file in files.filter(|file| !reached.contains(file.path.as_str())) {
@@ -32,16 +32,16 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Where the compiler looks for a file.
+/// A candidate path for a module.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct Module {
     path: String,
-    /// Whether its modules stand beside it instead of in a folder of its name.
+    /// Whether its submodules are in the same directory, as for a crate root.
     is_root: bool,
 }
 
 /// The files from which the compiler starts.
-fn roots(tree: &Tree, manifest: &Manifest) -> Vec<Place> {
+fn roots(tree: &Tree, manifest: &Manifest) -> Vec<Module> {
     let folder = &manifest.folder;
     let mut roots = ["src/lib.rs", "src/main.rs", "build.rs"]
         .map(|file| format!("{folder}/{file}"))
@@ -61,7 +61,7 @@ fn roots(tree: &Tree, manifest: &Manifest) -> Vec<Place> {
             is_target.then(|| path.clone())
         }));
     }
-    let root = |path| Place {
+    let root = |path| Module {
         path,
         is_root: true,
     };
@@ -69,17 +69,17 @@ fn roots(tree: &Tree, manifest: &Manifest) -> Vec<Place> {
 }
 
 /// The files of the modules that `file` declares, and others that may not exist.
-fn modules(file: &File, is_root: bool) -> Vec<Place> {
+fn modules(file: &File, is_root: bool) -> Vec<Module> {
     let (folder, name) = file.path.rsplit_once('/').unwrap_or(("", &file.path));
     let below = if is_root {
         folder.to_owned()
     } else {
         format!("{folder}/{}", name.trim_end_matches(".rs"))
     };
-    // A file named by a `path` attribute counts as a root: its modules stand beside it.
+    // A file named by a `path` attribute resolves its submodules like a crate root.
     let explicit = explicit_paths(file.text.as_deref().unwrap_or_default());
-    let mut places = explicit
-        .map(|path| Place {
+    let mut candidates = explicit
+        .map(|path| Module {
             path: resolve(folder, path),
             is_root: true,
         })
@@ -88,12 +88,12 @@ fn modules(file: &File, is_root: bool) -> Vec<Place> {
     let words = words.map(|(_, word)| word).collect::<Vec<_>>();
     for pair in words.windows(2).filter(|pair| pair[0] == "mod") {
         let name = pair[1].trim_start_matches("r#");
-        places.push(Place {
+        candidates.push(Module {
             path: format!("{below}/{name}.rs"),
             is_root: false,
         });
     }
-    places
+    candidates
 }
 
 /// The values of `#[path = "..."]` attributes and of `include!("...")`.

@@ -1,4 +1,4 @@
-//! A stranger finds his way: each module says what it is, each folder and crate has a page.
+//! Checks that each module has a doc comment, and each crate and top-level directory a README.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
             .first()
             .map_or("", |comment| comment.text.as_str());
         let documented = first.starts_with("//!") && first.trim_start_matches("//!").trim() != "";
-        // Attributes and the like may not stand before it either: the sentence opens the file.
+        // The doc comment must be on the first line, before any attribute.
         let opens = source
             .comments
             .first()

@@ -48,7 +48,7 @@ fn rank(manifest: &Manifest) -> Option<usize> {
         .position(|layer| Some(*layer) == manifest.layer.as_deref())
 }
 
-/// The workspace lists every crate, and each below those it depends on: the list reads as the map.
+/// Checks that the workspace lists every crate, each after its dependencies.
 fn check_member_order(tree: &Tree, findings: &mut Vec<Finding>) {
     let Some(text) = tree.text("Cargo.toml") else {
         return;

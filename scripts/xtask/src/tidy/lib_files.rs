@@ -23,7 +23,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Whether `line`, without comments, may stand in a `lib.rs`.
+/// Whether `line`, without comments, is allowed in a `lib.rs`.
 fn is_content(line: &str) -> bool {
     let module = line
         .strip_prefix("pub ")

@@ -1,4 +1,4 @@
-//! Every bound says what happens at the bound.
+//! Checks that every limit documents what happens when it is reached.
 //!
 //! The rule: in a file named `limits.rs`, the documentation of each named constant has a sentence
 //! that begins with `Full:` and says what happens when the limit is reached. Three kinds bound

@@ -1,10 +1,10 @@
-//! A link from a page to a file of the repository leads to one.
+//! Checks that relative links in Markdown files resolve.
 
 use crate::finding::Finding;
 use crate::tree::{Tree, resolve};
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
-    for file in tree.files.iter().filter(|file| file.has_ending("md")) {
+    for file in tree.files.iter().filter(|file| file.has_extension("md")) {
         let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
         for (index, line) in file.text.iter().flat_map(|text| text.lines().enumerate()) {
             for target in targets(line) {

@@ -1,9 +1,9 @@
-//! Names say what a thing is: a crate is named for its path, and no name is a rag-bag.
+//! Checks that crates are named after their paths, and that names avoid vague words.
 
 use crate::finding::Finding;
 use crate::tree::Tree;
 
-/// Words that say nothing, as part of any name.
+/// Vague words that no name may contain.
 const BANNED_WORDS: [&str; 9] = [
     "util", "utils", "helper", "helpers", "manager", "common", "misc", "types", "stuff",
 ];

@@ -1,10 +1,10 @@
-//! Whoever waives a rule says why: `allow` and `expect` attributes, and calls of `expect`.
+//! Requires a reason for `allow` and `expect` attributes, and for calls of `expect`.
 
 use crate::finding::Finding;
 use crate::rust_source::RustSource;
 use crate::tree::Tree;
 
-/// Words an invariant takes at the least: a subject and what is said of it.
+/// Minimum number of words in an `expect` message.
 const INVARIANT_WORDS_MIN: usize = 2;
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
@@ -43,7 +43,7 @@ fn check_expect_calls(path: &str, source: &RustSource, findings: &mut Vec<Findin
             .literals
             .iter()
             .filter(|literal| literal.line == argument_line);
-        // Several literals on one line: all must do, which is what a reader would ask as well.
+        // Literals are located only by line, so all on that line are checked.
         if literals.any(|literal| short(&literal.text)) {
             let message = "expect states the invariant that makes it impossible to fail";
             findings.push(Finding::line(path, line, message));

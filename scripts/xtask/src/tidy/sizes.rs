@@ -1,4 +1,4 @@
-//! Files stay short enough to be read in one go.
+//! Checks file length limits.
 
 use crate::finding::Finding;
 use crate::rust_source::RustSource;
@@ -10,7 +10,7 @@ const LINES_MAX: usize = 400;
 /// Lines of a test file, and of any file with its inline tests.
 const TEST_LINES_MAX: usize = 600;
 
-/// Endings of the files that people write and read as programs, besides those without an ending.
+/// Extensions of source files. Scripts without one are recognized by their shebang.
 const PROGRAMS: [&str; 5] = ["rs", "py", "js", "mjs", "sh"];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
@@ -33,7 +33,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
 
 fn is_program(file: &File, text: &str) -> bool {
     match file.name().rsplit_once('.') {
-        Some((_, ending)) => PROGRAMS.contains(&ending),
+        Some((_, extension)) => PROGRAMS.contains(&extension),
         None => text.starts_with("#!"),
     }
 }

@@ -1,11 +1,11 @@
-//! The top level holds the folders of the house and nothing else, and no file is a blob.
+//! Checks the top-level entries of the repository, and file sizes.
 
 use std::collections::BTreeSet;
 
 use crate::finding::Finding;
 use crate::tree::Tree;
 
-/// Everything that may stand at the top, names with a leading dot apart.
+/// The allowed top-level entries, apart from dotfiles.
 const ALLOWED: [&str; 13] = [
     "Cargo.lock",
     "Cargo.toml",
@@ -25,7 +25,7 @@ const ALLOWED: [&str; 13] = [
 /// Bytes a file may have; source above that is generated, and data belongs elsewhere.
 const FILE_BYTES_MAX: u64 = 100_000;
 
-/// Lock files, and the API and configuration references that are generated from the code, are as long as they are.
+/// Lock files and generated references, which are exempt from the size limit.
 const BLOBS_ALLOWED: [&str; 5] = [
     "Cargo.lock",
     "configuration.md",

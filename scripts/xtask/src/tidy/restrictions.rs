@@ -1,10 +1,10 @@
-//! Some things stay inside one crate: unsafe code, the executor, the kernel ring, the database.
+//! Confines unsafe code and certain dependencies to specific crates.
 
 use crate::finding::Finding;
 use crate::tree::Tree;
 
-/// A dependency and the only folders whose crates may name it.
-const FENCED: [(&str, &[&str]); 3] = [
+/// Restricted dependencies, and the crates that may use them.
+const RESTRICTED: [(&str, &[&str]); 3] = [
     ("glommio", &["shard/runtime", "loadgen/engine"]),
     ("io-uring", &["shard/uring"]),
     ("rocksdb", &["store/rocks"]),
@@ -35,7 +35,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         .filter(|one| one.folder != UNBUILT_FOLDER);
     for manifest in built {
         let mut report = |message: String| findings.push(Finding::file(&manifest.path, message));
-        for (dependency, folders) in FENCED {
+        for (dependency, folders) in RESTRICTED {
             if manifest.depends_on(dependency) && !folders.contains(&manifest.folder.as_str()) {
                 report(format!(
                     "only {} may depend on {dependency}",
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_dependency_elsewhere_is_found() {
+    fn a_restricted_dependency_elsewhere_is_found() {
         let (inside, outside) = (
             manifest("shard-uring", "io-uring"),
             manifest("b", "glommio"),
