@@ -17,7 +17,7 @@ use broker_control::{
     AccessChain, AlarmLimits, AuthSettings, Authenticated, Checkpoints, Control, ControlSettings,
     CorsPolicy, LogLevels, Mailboxes, MonitoringSettings, Node, StartError,
 };
-use broker_history::{History, Opening};
+use broker_history::{History, OpenStatus};
 use shard_engine::{ControlInput, ControlOutput, Counters, Gauges};
 use shard_runtime::{BoundListener, ListenAddress};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -457,7 +457,7 @@ fn the_metric_history_survives_a_restart() {
         });
     }
     let (history, opening) = History::open(&folder.path().join("history"));
-    assert!(matches!(opening, Opening::Read(0)), "{opening:?}");
+    assert!(matches!(opening, OpenStatus::Read(0)), "{opening:?}");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let steps = history.last(Duration::from_hours(24), now).steps;
     let received: u64 = steps.iter().map(|past| past.sample.received).sum();

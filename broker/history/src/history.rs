@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::layout::{HEADER_BYTES, Read, Reader, RowBytes, encode, file_bytes, header, offset};
-use crate::rings::{Position, Rings, Stretch};
+use crate::rings::{Position, Rings, TimeSeries};
 use crate::series::Sample;
 
 /// Metrics of the last seven days.
@@ -21,7 +21,7 @@ pub struct History {
 
 /// The result of opening the history file.
 #[derive(Debug)]
-pub enum Opening {
+pub enum OpenStatus {
     /// The file was loaded, except for this many damaged rows.
     Read(usize),
     /// The file was missing or unrecognized, so a new one was created.
@@ -57,14 +57,14 @@ impl Changes {
 impl History {
     /// Loads or creates the file at `path`. Falls back to memory on I/O errors.
     #[must_use]
-    pub fn open(path: &Path) -> (Self, Opening) {
+    pub fn open(path: &Path) -> (Self, OpenStatus) {
         let mut rings = Rings::default();
         let opened = open(path, &mut rings);
-        let (file, opening) = match opened {
-            Ok((file, opening)) => (Some(Arc::new(file)), opening),
-            Err(error) => (None, Opening::Unusable(error)),
+        let (file, status) = match opened {
+            Ok((file, status)) => (Some(Arc::new(file)), status),
+            Err(error) => (None, OpenStatus::Unusable(error)),
         };
-        (Self { rings, file }, opening)
+        (Self { rings, file }, status)
     }
 
     /// Records a sample for the interval of length `covers` that ends at Unix time `end`.
@@ -80,12 +80,12 @@ impl History {
     /// The `span` before Unix time `now`. The resolution is 1 s for a minute (if sampled that
     /// often), 10 s for an hour, 1 min for a day, 5 min for three days, and 10 min beyond.
     #[must_use]
-    pub fn last(&self, span: Duration, now: Duration) -> Stretch {
+    pub fn last(&self, span: Duration, now: Duration) -> TimeSeries {
         self.rings.last(span, now)
     }
 }
 
-fn open(path: &Path, rings: &mut Rings) -> io::Result<(File, Opening)> {
+fn open(path: &Path, rings: &mut Rings) -> io::Result<(File, OpenStatus)> {
     let found = match File::options().read(true).write(true).open(path) {
         Ok(file) => Some(file),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -104,10 +104,10 @@ fn open(path: &Path, rings: &mut Rings) -> io::Result<(File, Opening)> {
             } else {
                 create(path, rings)?
             };
-            return Ok((file, Opening::Read(damaged)));
+            return Ok((file, OpenStatus::Read(damaged)));
         }
     }
-    Ok((create(path, rings)?, Opening::New { is_replaced }))
+    Ok((create(path, rings)?, OpenStatus::New { is_replaced }))
 }
 
 /// Loads rows into the rings, and returns the number of damaged ones.
@@ -148,8 +148,8 @@ mod tests {
 
     /// A file with the last hour, one message in each ten seconds.
     fn filled(path: &Path) -> History {
-        let (mut history, opening) = History::open(path);
-        assert!(matches!(opening, Opening::New { is_replaced: false }));
+        let (mut history, status) = History::open(path);
+        assert!(matches!(status, OpenStatus::New { is_replaced: false }));
         for before in (0..360).rev() {
             let sample = Sample {
                 received: 1,
@@ -171,8 +171,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("history");
         let before = filled(&path).last(WEEK, NOW);
-        let (mut history, opening) = History::open(&path);
-        assert!(matches!(opening, Opening::Read(0)), "{opening:?}");
+        let (mut history, status) = History::open(&path);
+        assert!(matches!(status, OpenStatus::Read(0)), "{status:?}");
         assert_eq!(history.last(WEEK, NOW), before);
         let length = fs::metadata(&path).expect("it is there").len();
         let sample = Sample {
@@ -201,8 +201,8 @@ mod tests {
         let torn = [&bytes[..8], &[9; 8]].concat();
         file.write_all_at(&torn, offset)
             .expect("the write succeeds");
-        let (history, opening) = History::open(&path);
-        assert!(matches!(opening, Opening::Read(1)), "{opening:?}");
+        let (history, status) = History::open(&path);
+        assert!(matches!(status, OpenStatus::Read(1)), "{status:?}");
         let hour = Duration::from_hours(1);
         let whole = filled(&folder.path().join("other"));
         assert_eq!(sum(&history, hour) + 1, sum(&whole, hour));
@@ -222,16 +222,16 @@ mod tests {
             vec![0xff; bytes.len()],
         ] {
             fs::write(&path, &garbage).expect("the write succeeds");
-            let (history, opening) = History::open(&path);
-            assert!(matches!(opening, Opening::New { is_replaced: true }));
+            let (history, status) = History::open(&path);
+            assert!(matches!(status, OpenStatus::New { is_replaced: true }));
             assert_eq!(sum(&history, WEEK), 0);
-            let (_, opening) = History::open(&path);
-            assert!(matches!(opening, Opening::Read(0)), "{opening:?}");
+            let (_, status) = History::open(&path);
+            assert!(matches!(status, OpenStatus::Read(0)), "{status:?}");
         }
         // A truncated file loses only its tail.
         fs::write(&path, &bytes[..bytes.len() / 2]).expect("the write succeeds");
-        let (mut history, opening) = History::open(&path);
-        assert!(matches!(opening, Opening::Read(0 | 1)), "{opening:?}");
+        let (mut history, status) = History::open(&path);
+        assert!(matches!(status, OpenStatus::Read(0 | 1)), "{status:?}");
         let changes = history.record(NOW, TEN, &Sample::default());
         changes.write().expect("the write succeeds");
     }
@@ -239,8 +239,8 @@ mod tests {
     #[test]
     fn without_a_file_it_is_in_memory() {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let (mut history, opening) = History::open(folder.path());
-        assert!(matches!(opening, Opening::Unusable(_)), "{opening:?}");
+        let (mut history, status) = History::open(folder.path());
+        assert!(matches!(status, OpenStatus::Unusable(_)), "{status:?}");
         let sample = Sample {
             received: 1,
             ..Sample::default()

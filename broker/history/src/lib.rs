@@ -15,6 +15,6 @@ mod layout;
 mod rings;
 mod series;
 
-pub use history::{Changes, History, Opening};
-pub use rings::{Past, Stretch};
+pub use history::{Changes, History, OpenStatus};
+pub use rings::{DataPoint, TimeSeries};
 pub use series::Sample;

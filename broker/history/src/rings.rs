@@ -20,7 +20,7 @@ pub(crate) struct Position {
 
 /// The metrics of one time step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Past {
+pub struct DataPoint {
     /// The start, in Unix seconds.
     pub start_s: u64,
     /// The aggregated values.
@@ -29,11 +29,11 @@ pub struct Past {
 
 /// A time series with a fixed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub struct TimeSeries {
     /// Seconds of a step.
     pub step_s: u64,
     /// The data points in time order. Steps without data are omitted.
-    pub steps: Vec<Past>,
+    pub steps: Vec<DataPoint>,
 }
 
 /// All ring buffers. A timestamp always maps to the same slot, even if the clock jumps.
@@ -84,7 +84,7 @@ impl Rings {
 
     /// The `span` before `now`, from the finest ring that covers it. Falls back to the ten-second
     /// ring if there are no one-second samples.
-    pub(crate) fn last(&self, span: Duration, now: Duration) -> Stretch {
+    pub(crate) fn last(&self, span: Duration, now: Duration) -> TimeSeries {
         let holds = |(step_s, slots): &(u64, usize)| span.as_secs() <= step_s * *slots as u64;
         let ring = RINGS.iter().position(holds).unwrap_or(RINGS.len() - 1);
         let series = self.read_ring(ring, span, now);
@@ -94,7 +94,7 @@ impl Rings {
         series
     }
 
-    fn read_ring(&self, ring: usize, span: Duration, now: Duration) -> Stretch {
+    fn read_ring(&self, ring: usize, span: Duration, now: Duration) -> TimeSeries {
         let (step_s, slots) = RINGS[ring];
         let newest = now.as_secs() / step_s;
         let wanted = span.as_secs().div_ceil(step_s).clamp(1, slots as u64);
@@ -104,9 +104,9 @@ impl Rings {
             let [found_s, values @ ..] = self.row(position);
             let sample = Sample::of(*values);
             // A start of zero marks an empty row.
-            (*found_s == start_s && start_s > 0).then_some(Past { start_s, sample })
+            (*found_s == start_s && start_s > 0).then_some(DataPoint { start_s, sample })
         });
-        Stretch {
+        TimeSeries {
             step_s,
             steps: point.collect(),
         }

@@ -20,7 +20,7 @@ use axum::http::request::Parts;
 use broker_access::{BannedBy, HashSettings, Purpose};
 use broker_backends::BackendMetrics;
 use broker_config::Effective;
-use broker_history::{Sample, Stretch};
+use broker_history::{Sample, TimeSeries};
 use shard_engine::{AdminQuery, AdminReply, TraceTarget};
 use store_model::UnixMillis;
 use tokio::sync::broadcast;
@@ -167,7 +167,7 @@ impl BrokerHandle {
 
     /// The metric history of the last `span`, up to seven days. Longer spans have coarser steps.
     #[must_use]
-    pub fn history(&self, span: Duration) -> Stretch {
+    pub fn history(&self, span: Duration) -> TimeSeries {
         self.0.history.last(span)
     }
 

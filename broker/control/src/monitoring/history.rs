@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use broker_history::{Changes, History, Opening, Sample, Stretch};
+use broker_history::{Changes, History, OpenStatus, Sample, TimeSeries};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -66,7 +66,7 @@ impl MetricHistory {
     }
 
     /// The samples of the last `span`.
-    pub(crate) fn last(&self, span: Duration) -> Stretch {
+    pub(crate) fn last(&self, span: Duration) -> TimeSeries {
         if span <= FAST_PERIOD {
             self.sample_faster();
         }
@@ -123,17 +123,17 @@ fn until_aligned(every: Duration, now: Duration) -> Duration {
     Duration::from_millis(u64::try_from(left).unwrap_or_default())
 }
 
-fn log_opening(opening: &Opening, file: &Path) {
+fn log_opening(opening: &OpenStatus, file: &Path) {
     let file = file.display();
     match opening {
-        Opening::Read(0) | Opening::New { is_replaced: false } => {}
-        Opening::Read(rows) => {
+        OpenStatus::Read(0) | OpenStatus::New { is_replaced: false } => {}
+        OpenStatus::Read(rows) => {
             info!(code = "history_rows_damaged", %file, rows, "Skipped damaged rows of the metric history");
         }
-        Opening::New { is_replaced: true } => {
+        OpenStatus::New { is_replaced: true } => {
             warn!(code = "history_damaged", %file, "The metric history is damaged and was reset");
         }
-        Opening::Unusable(error) => {
+        OpenStatus::Unusable(error) => {
             warn!(code = "history_not_kept", %file, %error, "Could not open the metric history file; the history will be lost at restart");
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use broker_control::BrokerHandle;
-use broker_history::{Past, Stretch};
+use broker_history::{DataPoint, TimeSeries};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -76,7 +76,7 @@ fn steps(broker: &BrokerHandle, query: &MonitorQuery) -> Result<Json<Vec<Step>>,
     let history = broker.history(Duration::from_secs(latest));
     let recent = broker.history(RECENT);
     let now_s = time::now().0 / 1000;
-    let step = |past: Past| Step {
+    let step = |past: DataPoint| Step {
         time_stamp: past.start_s * 1000,
         interval: history.step_s,
         covered: covered(past.start_s, history.step_s, &recent, now_s),
@@ -86,7 +86,7 @@ fn steps(broker: &BrokerHandle, query: &MonitorQuery) -> Result<Json<Vec<Step>>,
 }
 
 /// The sampled seconds of an interval, which are fewer than its length if it is not over or the broker was down.
-fn covered(start_s: u64, length_s: u64, recent: &Stretch, now_s: u64) -> u64 {
+fn covered(start_s: u64, length_s: u64, recent: &TimeSeries, now_s: u64) -> u64 {
     if start_s + RECENT.as_secs() <= now_s {
         return length_s;
     }
