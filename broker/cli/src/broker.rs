@@ -116,7 +116,7 @@ impl Broker {
         let config = match loaded {
             Ok(loaded) => loaded.config,
             // The file may have been broken by an edit since the broker started.
-            Err(error) => broker_config::load_roughly(config_file, environment)
+            Err(error) => broker_config::load_lenient(config_file, environment)
                 .filter(|config| recorded_address(Path::new(&config.node.data_dir)).is_some())
                 .ok_or_else(|| format!("the configuration is invalid\n{error}"))?,
         };

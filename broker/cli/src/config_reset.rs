@@ -71,7 +71,7 @@ fn reset_offline(
     let (Some(mut changes), Some(key)) = (Changes::parse(&text), Changes::key(key)) else {
         return Ok(None);
     };
-    if !changes.take_back(&key) {
+    if !changes.reset(&key) {
         return Ok(None);
     }
     // Write in place, so that the file keeps its owner.

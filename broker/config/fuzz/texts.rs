@@ -1,5 +1,5 @@
-//! Whatever stands in a configuration file, in the environment and in changes of operators: it is refused in sentences, or it
-//! means the same when it is written as `skein config show` shows it.
+//! Fuzzes the loader. Any input must either fail with one-line errors, or round-trip through the
+//! output of `skein config show`.
 //!
 //! Three parts with a line `===` between them: the file, variables as `NAME=value`, changes as `key=value`.
 
@@ -15,7 +15,7 @@ pub fn texts(data: &[u8]) {
     let mut parts = text.splitn(3, "\n===\n");
     let mut part = || parts.next().unwrap_or_default();
     let (file, variables, changes) = (part(), part(), part());
-    // What it names would be read, devices that never end among them.
+    // An include could read an arbitrary file or device.
     if file.contains("include") {
         return;
     }
@@ -33,8 +33,11 @@ pub fn texts(data: &[u8]) {
         Err(error) => {
             assert!(!error.findings.is_empty(), "nothing is wrong");
             for finding in error.findings {
-                let said = finding.to_string();
-                assert!(!said.trim().is_empty() && !said.contains('\n'), "{said:?}");
+                let message = finding.to_string();
+                assert!(
+                    !message.trim().is_empty() && !message.contains('\n'),
+                    "{message:?}"
+                );
             }
             return;
         }

@@ -1,4 +1,4 @@
-//! Changes that operators made while the broker ran. They hold over the file and below the environment.
+//! Run-time changes. They override the file, and the environment overrides them.
 
 use core::fmt;
 use std::borrow::Cow;
@@ -12,21 +12,21 @@ use crate::document::parse_value;
 use crate::documents::{collections, is_document};
 use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
-use crate::{Finding, KEYS_MAX, Key, Origin, Written, limits};
+use crate::{FileSnapshot, Finding, KEYS_MAX, Key, Origin, limits};
 
 static DECLARED: LazyLock<Vec<Key>> = LazyLock::new(collections);
 
-/// The file in `node.data_dir` that they are kept in.
+/// The file in `node.data_dir` that stores run-time changes.
 pub const CHANGES_FILE: &str = "changes.json";
 
-/// A value that somebody gave to a key.
+/// A value that was set at run time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The value as HOCON.
     pub value: String,
-    /// Who did it.
+    /// The user or API key that made the change.
     pub by: String,
-    /// When, as text.
+    /// The timestamp.
     pub at: String,
     /// Which nodes it is for.
     pub scope: Scope,
@@ -60,12 +60,12 @@ pub fn is_account_key(key: &str) -> bool {
     is_part(&key, "api.keys") || is_part(&key, "dashboard.users")
 }
 
-/// All of them by key, as [`Changes::key`] writes it.
+/// All run-time changes, by [normalized key](Changes::key).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes(pub BTreeMap<String, Change>);
 
 impl Changes {
-    /// Reads what [`fmt::Display`] has written; `None` if it is something else.
+    /// Parses the output of [`fmt::Display`]; `None` if it is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let Value::Object(all) = serde_json::from_str(text).ok()? else {
@@ -94,7 +94,7 @@ impl Changes {
         all.into_iter().map(change).collect::<Option<_>>().map(Self)
     }
 
-    /// A key as it stands in lists of values; `None` if it names an item of a list, or nothing.
+    /// Normalizes a key. `None` if it is malformed or refers to a list item.
     #[must_use]
     pub fn key(text: &str) -> Option<String> {
         let segments = segments(text)?;
@@ -102,19 +102,19 @@ impl Changes {
         Some(segments.join("."))
     }
 
-    /// Gives a key a value. What was said of keys below it goes on where the value has nothing to say.
-    /// A document is replaced whole.
+    /// Sets a key. Earlier changes below it survive unless the value overrides them. A document is
+    /// replaced whole.
     pub fn set(&mut self, key: String, change: Change) {
         if segments(&key).is_some_and(|path| is_document(&path, &DECLARED)) {
-            self.take_back(&key);
+            self.reset(&key);
         }
         let below = self.keys_below(&key);
-        // Whoever reads the configuration is told what is wrong with it.
+        // A syntax error is reported later, on loading.
         if !below.is_empty()
             && let Ok(value) = parse_value(&change.value, &Origin::Default)
         {
             for other in below {
-                if segments(&other[key.len() + 1..]).is_some_and(|path| says(&value, &path)) {
+                if segments(&other[key.len() + 1..]).is_some_and(|path| overrides(&value, &path)) {
                     self.0.remove(&other);
                 }
             }
@@ -122,8 +122,8 @@ impl Changes {
         self.0.insert(key, change);
     }
 
-    /// Takes back what was said of a key and of those below it; false if nothing was.
-    pub fn take_back(&mut self, key: &str) -> bool {
+    /// Removes the changes to a key and its descendants. Returns whether there were any.
+    pub fn reset(&mut self, key: &str) -> bool {
         let before = self.0.len();
         self.0.remove(key);
         for other in self.keys_below(key) {
@@ -169,7 +169,7 @@ impl Changes {
     }
 
     /// Forgets the deletions of documents that neither the file nor the change of an enclosing section defines.
-    pub fn prune(&mut self, written: &Written) {
+    pub fn prune(&mut self, written: &FileSnapshot) {
         let is_needless = |key: &String| {
             let path = segments(key).unwrap_or_default();
             let is_in_file = written.0.as_ref().is_some_and(|file| file.contains(&path));
@@ -204,7 +204,7 @@ impl Changes {
             .map_err(|why| vec![Finding::new(&Origin::Default, why)])
     }
 
-    /// What they make of a configuration.
+    /// Builds the configuration layer of these changes.
     pub(crate) fn tree(&self) -> Result<Node, Vec<Finding>> {
         self.check_limits()?;
         merged(self.0.iter().map(|(key, Change { value, by, at, .. })| {
@@ -220,7 +220,7 @@ impl Changes {
     }
 }
 
-/// Whether a key is another one, or stands below it.
+/// Whether `key` equals `of` or is a descendant of it.
 #[must_use]
 pub fn is_part(key: &str, of: &str) -> bool {
     let rest = key.strip_prefix(of);
@@ -260,36 +260,36 @@ fn is_collection(key: &str, value: &str) -> bool {
     })
 }
 
-/// Whether a value says what is to be below it at this path.
-fn says(value: &Node, path: &[String]) -> bool {
+/// Whether `value` determines what is at the relative `path`.
+fn overrides(value: &Node, path: &[String]) -> bool {
     match (&value.content, path) {
         (Content::Object(fields), [name, rest @ ..]) => {
-            fields.get(name).is_some_and(|value| says(value, rest))
+            fields.get(name).is_some_and(|value| overrides(value, rest))
         }
         (Content::List(_) | Content::Object(_) | Content::Scalar(_), _) => true,
     }
 }
 
-/// The names in a path. One that has a dot stands between quotes.
+/// Splits a key into segments. A segment that contains a dot is quoted.
 fn segments(path: &str) -> Option<Vec<String>> {
     let (mut segments, mut rest) = (Vec::new(), path.trim());
     loop {
-        let (name, behind) = if rest.starts_with('"') {
+        let (name, after) = if rest.starts_with('"') {
             let mut quoted = serde_json::Deserializer::from_str(rest).into_iter::<String>();
             let name = quoted.next()?.ok()?;
             (name, &rest[quoted.byte_offset()..])
         } else {
-            let (name, behind) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
-            (name.to_owned(), behind)
+            let (name, after) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
+            (name.to_owned(), after)
         };
         if name.is_empty() || name.contains(['[', ']', '"']) {
             return None;
         }
         segments.push(name);
-        if behind.is_empty() {
+        if after.is_empty() {
             return Some(segments);
         }
-        rest = behind.strip_prefix('.')?;
+        rest = after.strip_prefix('.')?;
     }
 }
 
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_names_no_item_of_a_list() {
+    fn keys_are_normalized_and_list_items_are_rejected() {
         let key = |text| Changes::key(text);
         assert_eq!(key(" mqtt.max_qos ").as_deref(), Some("mqtt.max_qos"));
         let quoted = "listeners.tcp.\"a.b\".bind";
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn changes_round_trip_through_json() {
         let change = Change {
             value: "\"10/s\"".to_owned(),
             by: "ada".to_owned(),

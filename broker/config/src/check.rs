@@ -1,4 +1,4 @@
-//! What must hold between keys, or needs more than a range.
+//! Validation that spans several keys or goes beyond a range check.
 
 mod access;
 mod operating;
@@ -10,16 +10,16 @@ use wire_message::{FilterRef, TopicRef};
 use crate::value::{Auto, Durability, ListenAddress, literal};
 use crate::{Config, Effective, Finding, Origin, ZonesConfig};
 
-/// Automatic subscriptions at the most; more would delay every CONNACK.
+/// Maximum automatic subscriptions; more would delay every CONNACK.
 const AUTO_SUBSCRIBE_MAX: usize = 30;
 
-/// Rewrite rules at the most: each is tried on every publish.
+/// Maximum rewrite rules; each is tried on every publish.
 const REWRITE_MAX: usize = 30;
 
-/// Zones at the most: each connection and session has the number of its own in a byte.
+/// Maximum zones; connections and sessions store their zone in one byte.
 const ZONES_MAX: usize = 255;
 
-/// Bytes of a server reference at the most: it stands in each packet that sends a client away.
+/// Maximum size of the server reference, which is sent in every redirect.
 const REFERENCE_BYTES_MAX: usize = 1024;
 
 /// Whether this is a host with a port.
@@ -29,7 +29,7 @@ pub fn has_port(server: &str) -> bool {
     parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }
 
-/// Every mistake that only shows when the values are seen together.
+/// Runs all cross-key checks.
 pub(crate) fn check(config: &Config, values: &[Effective]) -> Vec<Finding> {
     let mut findings = Findings {
         values,
@@ -55,19 +55,19 @@ struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    /// Notes a mistake at `path`. A value that is missing has the place of its neighbours.
+    /// Records an error at `path`. A missing value is attributed to the origin of a sibling.
     fn add(&mut self, path: &str, problem: &str) {
         let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
         let origin = self
-            .written(path)
-            .or_else(|| self.written(parent))
+            .origin_of(path)
+            .or_else(|| self.origin_of(parent))
             .unwrap_or(&Origin::Default);
         self.found
             .push(Finding::new(origin, format!("`{path}` {problem}")));
     }
 
-    /// Where the first value at or below `path` that is no default was written.
-    fn written(&self, path: &str) -> Option<&Origin> {
+    /// The origin of the first explicit value at or below `path`.
+    fn origin_of(&self, path: &str) -> Option<&Origin> {
         let here = |value: &&Effective| {
             let rest = value.path.strip_prefix(path);
             value.origin != Origin::Default
@@ -120,16 +120,16 @@ fn cluster(config: &Config, findings: &mut Findings<'_>) {
     }
 }
 
-/// What is wrong with a promise that nobody can keep.
+/// The error for a durability that needs the disabled store.
 const WITHOUT_STORE: &str = "requires `store.enabled = true`";
 
-/// Whether what clients may rely on needs a store.
-fn is_stored(durability: Auto<Durability>) -> bool {
+/// Whether the durability needs the store.
+fn needs_store(durability: Auto<Durability>) -> bool {
     let durability = durability.chosen();
     durability.is_some_and(|durability| durability != Durability::Memory)
 }
 
-/// What is the same for all clients can't differ in a zone.
+/// Checks that zones override only per-client settings.
 fn zones(findings: &mut Findings<'_>, config: &Config) {
     if config.zones.0.len() > ZONES_MAX {
         findings.add("zones", &format!("has more than {ZONES_MAX} zones"));
@@ -160,7 +160,7 @@ fn zones(findings: &mut Findings<'_>, config: &Config) {
                 "is valid only in `tenants`; these limits apply to all clients of the zone",
             );
         }
-        if !config.store.enabled && is_stored(zone.durability) {
+        if !config.store.enabled && needs_store(zone.durability) {
             let own = format!("zones.{}.durability", segment(name));
             findings.add(&own, WITHOUT_STORE);
         }
@@ -225,7 +225,7 @@ fn listeners(config: &Config, findings: &mut Findings<'_>) {
         if !listener.enable {
             continue;
         }
-        if !config.store.enabled && is_stored(listener.durability) {
+        if !config.store.enabled && needs_store(listener.durability) {
             findings.add(&format!("{path}.durability"), WITHOUT_STORE);
         }
         let bind = format!("{path}.bind");
@@ -310,7 +310,7 @@ fn rewrite(config: &Config, findings: &mut Findings<'_>) {
     }
 }
 
-/// A name that the operator chose, as a segment of a path.
+/// Formats a name as a key segment, quoting it if necessary.
 pub(crate) fn segment(name: &str) -> String {
     if crate::value::plain(name) && !name.contains('.') {
         name.to_owned()

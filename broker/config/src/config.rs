@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::access_lists::AccessLists;
+use crate::decoder::Decoder;
 use crate::field::{Section, section};
 use crate::node::Node;
-use crate::reading::Reading;
 use crate::section::{
     AlarmsConfig, ApiConfig, AuthenticationConfig, AuthenticationSettingsConfig,
     AuthorizationConfig, AutoSubscribeConfig, BannedConfig, BrokerConfig, ClusterConfig,
@@ -18,36 +18,36 @@ use crate::section::{
 use crate::section::{DashboardConfig, PrometheusConfig, QueuesConfig, StreamsConfig};
 use crate::section::{ExhookConfig, PluginsConfig, RuleEngineConfig, SchemaRegistryConfig};
 use crate::{
-    CHANGES_FILE, Changes, Effective, Finding, Key, LoadError, Origin, TypedDocuments, Written,
-    check, environment, read,
+    CHANGES_FILE, Changes, Effective, FileSnapshot, Finding, Key, LoadError, Origin,
+    TypedDocuments, check, environment, read,
 };
 
 section! {
     /// The whole configuration.
     pub struct Config {
-        /// This process.
+        /// Node identity and resources.
         node: NodeConfig,
-        /// Where clients connect.
+        /// MQTT listeners.
         listeners: ListenersConfig,
         /// Protocols other than MQTT.
         gateway: GatewaysConfig,
-        /// How clients prove who they are.
+        /// The authenticator chain.
         authentication: Vec<AuthenticationConfig>,
-        /// What holds for all authentication.
+        /// Settings shared by all authenticators.
         authentication_settings: AuthenticationSettingsConfig,
-        /// What clients may do.
+        /// ACL sources and policy.
         authorization: AuthorizationConfig,
-        /// Who may not connect.
+        /// The ban file.
         banned: BannedConfig,
-        /// Clients that come and go too often.
+        /// Flapping detection.
         flapping_detect: FlappingDetectConfig,
-        /// Shards that can't keep up.
+        /// Overload protection.
         overload_protection: OverloadProtectionConfig,
-        /// Limits that clients share.
+        /// Tenant isolation and quotas.
         tenants: TenantsConfig,
         /// Protocol limits and defaults.
         mqtt: MqttConfig,
-        /// Other limits for clients of some listeners.
+        /// Overrides for groups of listeners.
         zones: ZonesConfig,
         /// Retained messages.
         retainer: RetainerConfig,
@@ -57,7 +57,7 @@ section! {
         streams: StreamsConfig,
         /// Stored messages that go to one consumer each.
         mq: QueuesConfig,
-        /// What outlasts the process.
+        /// Persistence.
         store: StoreConfig,
         /// Subscriptions that every client gets.
         auto_subscribe: AutoSubscribeConfig,
@@ -81,48 +81,48 @@ section! {
         plugins: PluginsConfig,
         /// gRPC hook servers.
         exhook: ExhookConfig,
-        /// Several machines as one broker.
+        /// Clustering.
         cluster: ClusterConfig,
-        /// From when on something is the matter.
+        /// Alarm thresholds.
         alarms: AlarmsConfig,
-        /// Subscribers that took long for a message.
+        /// Slow subscriber tracking.
         slow_subs: SlowSubsConfig,
         /// The log.
         log: LogConfig,
-        /// The control endpoint.
+        /// The REST API.
         api: ApiConfig,
         /// The web dashboard and its users.
         dashboard: DashboardConfig,
         /// Metrics for Prometheus.
         prometheus: PrometheusConfig,
-        /// Figures for a system that is told them.
+        /// `StatsD` export.
         statsd: StatsdConfig,
-        /// Figures and log records for a collector.
+        /// `OpenTelemetry` export.
         opentelemetry: OpentelemetryConfig,
         /// How the broker stops.
         shutdown: ShutdownConfig,
     }
 }
 
-/// A file to begin with: everything in it is commented out.
+/// An example configuration file, with every setting commented out.
 pub const EXAMPLE: &str = include_str!("../skein.conf");
 
-/// The file in `node.data_dir` with an API key that is made at each start, for whoever may read it.
+/// The file in `node.data_dir` with the local API key, which is generated at each start.
 pub const API_KEY_FILE: &str = "api.key";
 
-/// The file beside it that says where the control endpoint of the running broker is, `http://127.0.0.1:18083`: the
-/// configuration may have changed since the start.
+/// The file in `node.data_dir` with the running broker's API URL, which may differ from the
+/// configured one.
 pub const API_ADDRESS_FILE: &str = "api.address";
 
-/// A configuration that can be used, and where each of its values came from.
+/// A validated configuration, with the origin of each value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Loaded {
-    /// What holds.
+    /// The typed configuration.
     pub config: Config,
-    /// Every value in force, in the order of the reference.
+    /// Every effective value, in the order of the reference.
     pub values: Vec<Effective>,
-    /// What the file had to do with it.
-    pub written: Written,
+    /// The parsed file.
+    pub written: FileSnapshot,
     /// The authenticators and ACL sources as they were written.
     pub access_lists: AccessLists,
 }
@@ -131,8 +131,7 @@ pub struct Loaded {
 ///
 /// # Errors
 ///
-/// Everything that is wrong, not just the first mistake; but a file that is no HOCON hides what
-/// else is wrong with it.
+/// Lists all errors, except that a syntax error hides the others in its file.
 pub fn load(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -140,7 +139,7 @@ pub fn load(
     load_changed(file, &Changes::default(), environment)
 }
 
-/// The same with the changes that are kept in `node.data_dir`, which they can't move.
+/// Like [`load`], with the run-time changes stored in `node.data_dir`.
 ///
 /// # Errors
 ///
@@ -158,7 +157,7 @@ pub fn load_in_force(
     load_written(&loaded.written, &changes, environment)
 }
 
-/// The same with these changes over the file and below the environment.
+/// Like [`load`], with `changes` applied over the file and under the environment.
 ///
 /// # Errors
 ///
@@ -169,17 +168,17 @@ pub fn load_changed(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, LoadError> {
     let environment = environment.into_iter().collect();
-    let written = Written::read(file, &environment);
+    let written = FileSnapshot::read(file, &environment);
     compose(written, changes, &environment)
 }
 
-/// The same with what a file said earlier in its place.
+/// Like [`load_changed`], from a snapshot of the file.
 ///
 /// # Errors
 ///
 /// As [`load`].
 pub fn load_written(
-    written: &Written,
+    written: &FileSnapshot,
     changes: &Changes,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, LoadError> {
@@ -187,21 +186,21 @@ pub fn load_written(
     compose(Ok(written.clone()), changes, &environment)
 }
 
-/// What can be made of a configuration with mistakes, by defaults in their places: enough to find a broker that runs with
-/// an earlier one. `None`: the file can't be read at all.
+/// Loads a configuration with defaults in place of invalid values, which is enough to locate a
+/// running broker. `None` if the file cannot be parsed.
 #[must_use]
-pub fn load_roughly(
+pub fn load_lenient(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Option<Config> {
     let environment = environment.into_iter().collect();
-    let written = Written::read(file, &environment).ok()?;
+    let written = FileSnapshot::read(file, &environment).ok()?;
     let (loaded, _) = read_all(Ok(written), &Changes::default(), &environment);
     Some(loaded.config)
 }
 
 fn compose(
-    written: Result<Written, Vec<Finding>>,
+    written: Result<FileSnapshot, Vec<Finding>>,
     changes: &Changes,
     environment: &BTreeMap<String, String>,
 ) -> Result<Loaded, LoadError> {
@@ -216,15 +215,15 @@ fn compose(
     }
 }
 
-/// Everything in one, and what was wrong with its parts.
+/// Merges and decodes all layers, and collects their errors.
 fn read_all(
-    written: Result<Written, Vec<Finding>>,
+    written: Result<FileSnapshot, Vec<Finding>>,
     changes: &Changes,
     environment: &BTreeMap<String, String>,
 ) -> (Loaded, Vec<Finding>) {
     let (written, mut findings) = match written {
         Ok(written) => (written, Vec::new()),
-        Err(findings) => (Written::default(), findings),
+        Err(findings) => (FileSnapshot::default(), findings),
     };
     let mut tree = built_in();
     if let Some(file) = written.0.clone() {
@@ -237,14 +236,14 @@ fn read_all(
             Err(more) => findings.extend(more),
         }
     }
-    ZonesConfig::complete(&mut tree);
+    ZonesConfig::inherit_globals(&mut tree);
     let access_lists = AccessLists::of(&tree);
-    let mut reading = Reading::new(keys());
-    let fields = reading.fields(Some(tree));
-    let mut config = Config::read(fields, &mut reading);
+    let mut decoder = Decoder::new(keys());
+    let fields = decoder.fields(Some(tree));
+    let mut config = Config::read(fields, &mut decoder);
     config.gather_listeners();
-    findings.append(&mut reading.findings);
-    let values = reading.values;
+    findings.append(&mut decoder.findings);
+    let values = decoder.values;
     let loaded = Loaded {
         config,
         values,
@@ -262,7 +261,7 @@ pub fn keys() -> Vec<Key> {
     keys
 }
 
-/// What exists before anybody writes anything: the listener `default`.
+/// The base layer, which defines the listener `tcp:default`.
 fn built_in() -> Node {
     let empty = || Node::object(BTreeMap::new(), Origin::Default);
     ["default", "tcp", "listeners"]

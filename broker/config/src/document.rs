@@ -1,4 +1,4 @@
-//! HOCON text into a tree; with `limits.rs` and `places.rs`, all that names the parser.
+//! Parses HOCON text into a tree.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the enums are the parser's and may grow"
@@ -12,9 +12,9 @@ use hocon::parser::{AstNode, parse_tokens};
 use hocon::resolver::{InternalResolveOptions, resolve};
 use hocon::{HoconValue, ScalarType};
 
-use crate::limits::{self, Survey};
+use crate::limits::{self, LimitCheck};
+use crate::locations::{self, Locations};
 use crate::node::{Content, Form, Node, Scalar};
-use crate::places::{self, Places};
 use crate::{Finding, Origin, json};
 
 /// A file's text and its name.
@@ -42,8 +42,8 @@ pub(crate) type Reader<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 /// The tree of a configuration file and the files that it includes.
 ///
-/// `environment` answers `${NAME}` substitutions. The parser itself opens included files; `reader`
-/// gets the same names, to learn on which line each key stands.
+/// `environment` resolves `${NAME}` substitutions. The parser opens included files itself; `reader`
+/// reads them again to find the line of each key.
 pub(crate) fn parse(
     source: &Source,
     environment: &BTreeMap<String, String>,
@@ -55,11 +55,11 @@ pub(crate) fn parse(
     };
     let folder = source.path.parent().unwrap_or(Path::new(""));
     let tree = resolved(&source.text, (&origin, folder), environment).map_err(|it| vec![it])?;
-    let places = places::find(source, reader);
-    if !places.findings.is_empty() {
-        return Err(places.findings);
+    let locations = locations::find(source, reader);
+    if !locations.findings.is_empty() {
+        return Err(locations.findings);
     }
-    Ok(node(tree, &mut Vec::new(), &places, &origin))
+    Ok(node(tree, &mut Vec::new(), &locations, &origin))
 }
 
 /// The syntax tree of one text, which must be an object.
@@ -87,7 +87,7 @@ fn resolved(
     (origin, folder): (&Origin, &Path),
     environment: &BTreeMap<String, String>,
 ) -> Result<HoconValue, Finding> {
-    let tree = Survey::parse(text, (origin, folder), environment)?;
+    let tree = LimitCheck::parse(text, (origin, folder), environment)?;
     let options = InternalResolveOptions::new(environment.clone().into_iter().collect());
     resolve(tree, &options).map_err(|error| explain(&error.message, origin, error.line))
 }
@@ -102,7 +102,7 @@ pub(crate) fn parse_value(text: &str, origin: &Origin) -> Result<Node, Finding> 
     if text.len() > limits::BYTES_MAX {
         return Err(Finding::new(origin, limits::too_large()));
     }
-    // For HOCON a comment begins in the middle of each URL, and may begin in base64.
+    // HOCON would read the `//` in a URL or in base64 as the start of a comment.
     if (text.contains("://") || text.contains("-----BEGIN")) && !is_quoted {
         return Ok(plain());
     }
@@ -114,10 +114,10 @@ pub(crate) fn parse_value(text: &str, origin: &Origin) -> Result<Node, Finding> 
     match resolved(&field, (origin, Path::new("")), &BTreeMap::new()) {
         Ok(HoconValue::Object(fields)) if fields.len() == 1 && fields.contains_key("value") => {
             let value = fields["value"].clone();
-            Ok(node(value, &mut Vec::new(), &Places::default(), origin))
+            Ok(node(value, &mut Vec::new(), &Locations::default(), origin))
         }
         Ok(_) => Err(Finding::new(origin, "holds more than one value")),
-        // Text with signs that HOCON reserves, such as `skein@host`: nobody quotes in a shell.
+        // Accept unquoted text with reserved characters, such as `skein@host`, as a string.
         Err(_) if !is_quoted && !text.contains("${") => Ok(plain()),
         Err(finding) => Err(finding),
     }
@@ -129,17 +129,17 @@ fn explain(message: &str, origin: &Origin, line: usize) -> Finding {
     Finding::new(&origin.at_line(line), format!("{message}{hint}"))
 }
 
-fn node(value: HoconValue, path: &mut Vec<String>, places: &Places, above: &Origin) -> Node {
-    let origin = places.at(path).unwrap_or_else(|| above.clone());
+fn node(value: HoconValue, path: &mut Vec<String>, locations: &Locations, above: &Origin) -> Node {
+    let origin = locations.at(path).unwrap_or_else(|| above.clone());
     let content = match value {
         HoconValue::Object(fields) => {
-            return object(fields.into_iter().collect(), path, places, &origin);
+            return object(fields.into_iter().collect(), path, locations, &origin);
         }
-        // Lists can be put together from many places; their items share the list's place.
+        // A list can be concatenated from several places, so its items get the list's origin.
         HoconValue::Array(items) => Content::List(
             items
                 .into_iter()
-                .map(|item| node(item, &mut Vec::new(), &Places::default(), &origin))
+                .map(|item| node(item, &mut Vec::new(), &Locations::default(), &origin))
                 .collect(),
         ),
         HoconValue::Scalar(scalar) => {
@@ -167,12 +167,12 @@ fn node(value: HoconValue, path: &mut Vec<String>, places: &Places, above: &Orig
 fn object(
     fields: BTreeMap<String, HoconValue>,
     path: &mut Vec<String>,
-    places: &Places,
+    locations: &Locations,
     origin: &Origin,
 ) -> Node {
     let field = |(name, value): (String, HoconValue)| {
         path.push(name.clone());
-        let field = node(value, path, places, origin);
+        let field = node(value, path, locations, origin);
         path.pop();
         (name, field)
     };

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use crate::decoder::Decoder;
 use crate::field::{Field, join, key};
 use crate::json::json;
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
-use crate::reading::Reading;
 use crate::secrets::{REDACTED, has_redacted, redacted};
 use crate::{Change, Finding, Key, Origin};
 
@@ -52,7 +52,7 @@ pub struct DocumentList(pub Vec<Document>);
 ///
 /// # Errors
 ///
-/// What a name must look like.
+/// If the name is invalid; the message states the rules.
 pub fn check_document_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
@@ -81,27 +81,27 @@ pub(crate) fn is_document(path: &[String], collections: &[Key]) -> bool {
     collections.iter().any(matches)
 }
 
-fn read_all(node: Option<Node>, reading: &mut Reading) -> BTreeMap<String, Arc<Document>> {
+fn read_all(node: Option<Node>, decoder: &mut Decoder) -> BTreeMap<String, Arc<Document>> {
     let mut documents = BTreeMap::new();
-    for (name, node) in reading.fields(node) {
-        if let Some(document) = reading.at(&name, |reading| read_one(&name, node, reading)) {
+    for (name, node) in decoder.fields(node) {
+        if let Some(document) = decoder.at(&name, |decoder| read_one(&name, node, decoder)) {
             documents.insert(name, Arc::new(document));
         }
     }
     documents
 }
 
-fn read_one(name: &str, node: Node, reading: &mut Reading) -> Option<Document> {
+fn read_one(name: &str, node: Node, decoder: &mut Decoder) -> Option<Document> {
     match &node.content {
         Content::Object(_) => {}
         // A later layer has deleted it.
         Content::Scalar(scalar) if scalar.form == Form::Null => return None,
         Content::Scalar(_) | Content::List(_) => {
-            reading.refuse(&node, "an object");
+            decoder.refuse(&node, "an object");
             return None;
         }
     }
-    let (path, origin) = (reading.path(), node.origin.clone());
+    let (path, origin) = (decoder.path(), node.origin.clone());
     let value = json(node);
     let problem = check_document_name(name).err().or_else(|| {
         has_redacted(&value)
@@ -109,11 +109,11 @@ fn read_one(name: &str, node: Node, reading: &mut Reading) -> Option<Document> {
     });
     if let Some(problem) = problem {
         let finding = Finding::new(&origin, format!("`{path}`: {problem}"));
-        reading.findings.push(finding);
+        decoder.findings.push(finding);
         return None;
     }
     let shown = redacted(&value).to_string();
-    reading.accept_text(shown.clone(), &origin);
+    decoder.accept_text(shown.clone(), &origin);
     Some(Document {
         path,
         value,
@@ -135,8 +135,8 @@ impl Field for Documents {
         keys.push(declare(declaration, path, ID));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        Self(reading.at(declaration.name, |reading| read_all(node, reading)))
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        Self(decoder.at(declaration.name, |decoder| read_all(node, decoder)))
     }
 }
 
@@ -145,11 +145,11 @@ impl Field for TypedDocuments {
         keys.push(declare(declaration, path, &format!("<type>.{ID}")));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let mut documents = BTreeMap::new();
-            for (kind, node) in reading.fields(node) {
-                let of_kind = reading.at(&kind, |reading| read_all(Some(node), reading));
+            for (kind, node) in decoder.fields(node) {
+                let of_kind = decoder.at(&kind, |decoder| read_all(Some(node), decoder));
                 let named = |(name, document)| (format!("{kind}:{name}"), document);
                 documents.extend(of_kind.into_iter().map(named));
             }
@@ -166,21 +166,21 @@ impl Field for DocumentList {
         });
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let Some(node) = node else {
-                reading.accept_text("[]".to_owned(), &Origin::Default);
+                decoder.accept_text("[]".to_owned(), &Origin::Default);
                 return Self::default();
             };
             let Content::List(items) = node.content else {
-                reading.refuse(&node, "a list of objects");
+                decoder.refuse(&node, "a list of objects");
                 return Self::default();
             };
             if items.is_empty() {
-                reading.accept_text("[]".to_owned(), &node.origin);
+                decoder.accept_text("[]".to_owned(), &node.origin);
             }
             // The component checks the name, which is a field here.
-            let item = |(index, node)| reading.at_item(index, |it| read_one("item", node, it));
+            let item = |(index, node)| decoder.at_item(index, |it| read_one("item", node, it));
             Self(items.into_iter().enumerate().filter_map(item).collect())
         })
     }

@@ -1,14 +1,14 @@
-//! The values in force.
+//! Effective values.
 
 use crate::Origin;
 
-/// A key with the value in force and where it came from.
+/// A key with its effective value and origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effective {
     /// The key as an operator writes it: `listeners.tcp.default.bind`.
     pub path: String,
     /// The value as HOCON.
     pub text: String,
-    /// Who said so.
+    /// Where the value was set.
     pub origin: Origin,
 }

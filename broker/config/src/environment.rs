@@ -7,8 +7,8 @@ use crate::document::parse_value;
 use crate::node::Node;
 use crate::{Finding, Origin, limits};
 
-/// What the names of overriding variables start with; two underscores divide keys, so that
-/// variables such as `SKEIN_TARGET_DIR` mean nothing here.
+/// The prefix of overriding variables. Its double underscore excludes unrelated variables such as
+/// `SKEIN_TARGET_DIR`.
 const PREFIX: &str = "SKEIN__";
 
 /// The tree that the variables `SKEIN__A__B=value` make; names are read in lower case.
@@ -29,7 +29,7 @@ pub(crate) fn overrides(environment: &BTreeMap<String, String>) -> Result<Node, 
     }))
 }
 
-/// All values in one tree, of which later ones count; else every mistake.
+/// Merges the trees in order, or returns all errors.
 pub(crate) fn merged(
     values: impl Iterator<Item = Result<Node, Finding>>,
 ) -> Result<Node, Vec<Finding>> {

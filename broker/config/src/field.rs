@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use crate::decoder::Decoder;
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node, Scalar};
-use crate::reading::Reading;
 use crate::value::Value;
 use crate::{Key, Origin};
 
-/// Anything that can stand at a key.
+/// A type that can be the value of a key.
 pub(crate) trait Field: Sized {
     /// Appends the keys at and below `declaration`, which belongs to the section at `path`.
     fn keys(declaration: &Declaration, path: &str, keys: &mut Vec<Key>);
 
-    /// Reads the field, or takes its default if `node` is none. Mistakes go to `reading`, and the
-    /// result is then a stand-in that nobody will use.
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self;
+    /// Reads the field, or its default if `node` is `None`. On an error, records it in `decoder`
+    /// and returns a placeholder.
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self;
 }
 
 /// A group of fields with fixed names.
@@ -23,12 +23,12 @@ pub(crate) trait Section: Sized {
     /// Appends the keys of the section at `path`.
     fn keys(path: &str, keys: &mut Vec<Key>);
 
-    /// Reads the fields and refuses those that nobody declared.
-    fn read(fields: BTreeMap<String, Node>, reading: &mut Reading) -> Self;
+    /// Reads the fields and rejects unknown ones.
+    fn read(fields: BTreeMap<String, Node>, decoder: &mut Decoder) -> Self;
 }
 
-/// The key of a field: one that is a word of Rust's has a mark in front there.
-pub(crate) fn written(field: &'static str) -> &'static str {
+/// The key of a field, without the `r#` of a raw identifier.
+pub(crate) fn key_name(field: &'static str) -> &'static str {
     field.strip_prefix("r#").unwrap_or(field)
 }
 
@@ -62,11 +62,11 @@ impl<T: Value> Field for T {
         keys.push(key(declaration, path, T::kind()));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
         let default = declared::<T>(declaration.default);
-        reading.at(declaration.name, |reading| {
+        decoder.at(declaration.name, |decoder| {
             let Some(node) = node else {
-                reading.accept(&default, &Origin::Default);
+                decoder.accept(&default, &Origin::Default);
                 return default;
             };
             let value = match &node.content {
@@ -81,20 +81,20 @@ impl<T: Value> Field for T {
                 })
             };
             if let Some(value) = value.filter(inside) {
-                reading.accept(&value, &node.origin);
+                decoder.accept(&value, &node.origin);
                 return value;
             }
-            let wanted = match range {
+            let expected = match range {
                 Some((low, high)) => format!("{} from {low} to {high}", T::kind()),
                 None => T::kind(),
             };
-            reading.refuse(&node, &wanted);
+            decoder.refuse(&node, &expected);
             default
         })
     }
 }
 
-/// A value that stands in a declaration.
+/// Parses a default or a range bound.
 fn declared<T: Value>(text: &str) -> T {
     T::parse(&Scalar::text(text)).expect("declarations are valid, a test reads them all")
 }
@@ -105,13 +105,13 @@ impl<T: Section> Field for BTreeMap<String, T> {
         T::keys(&format!("{}.<name>", join(path, declaration.name)), keys);
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let mut sections = Self::new();
-            for (name, node) in reading.fields(node) {
-                let section = reading.at(&name, |reading| {
-                    let fields = reading.fields(Some(node));
-                    T::read(fields, reading)
+            for (name, node) in decoder.fields(node) {
+                let section = decoder.at(&name, |decoder| {
+                    let fields = decoder.fields(Some(node));
+                    T::read(fields, decoder)
                 });
                 sections.insert(name, section);
             }
@@ -126,23 +126,23 @@ impl<T: Section> Field for Vec<T> {
         T::keys(&format!("{}[]", join(path, declaration.name)), keys);
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let Some(node) = node else {
-                reading.accept_text("[]".to_owned(), &Origin::Default);
+                decoder.accept_text("[]".to_owned(), &Origin::Default);
                 return Self::new();
             };
             let Content::List(items) = node.content else {
-                reading.refuse(&node, "a list of objects");
+                decoder.refuse(&node, "a list of objects");
                 return Self::new();
             };
             if items.is_empty() {
-                reading.accept_text("[]".to_owned(), &node.origin);
+                decoder.accept_text("[]".to_owned(), &node.origin);
             }
             let item = |(index, node)| {
-                reading.at_item(index, |reading| {
-                    let fields = reading.fields(Some(node));
-                    T::read(fields, reading)
+                decoder.at_item(index, |decoder| {
+                    let fields = decoder.fields(Some(node));
+                    T::read(fields, decoder)
                 })
             };
             items.into_iter().enumerate().map(item).collect()
@@ -181,16 +181,16 @@ macro_rules! section {
 
             fn read(
                 mut fields: std::collections::BTreeMap<String, $crate::node::Node>,
-                reading: &mut $crate::reading::Reading,
+                decoder: &mut $crate::decoder::Decoder,
             ) -> Self {
                 let section = Self {$(
                     $field: <$type as $crate::field::Field>::read(
                         &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($applies)?], [$($range)?]),
-                        fields.remove($crate::field::written(stringify!($field))),
-                        reading,
+                        fields.remove($crate::field::key_name(stringify!($field))),
+                        decoder,
                     ),
                 )*};
-                reading.refuse_unknown(fields, &[$($crate::field::written(stringify!($field))),*]);
+                decoder.refuse_unknown(fields, &[$($crate::field::key_name(stringify!($field))),*]);
                 section
             }
         }
@@ -208,11 +208,11 @@ macro_rules! section {
             fn read(
                 declaration: &$crate::key::Declaration,
                 node: Option<$crate::node::Node>,
-                reading: &mut $crate::reading::Reading,
+                decoder: &mut $crate::decoder::Decoder,
             ) -> Self {
-                reading.at(declaration.name, |reading| {
-                    let fields = reading.fields(node);
-                    <Self as $crate::field::Section>::read(fields, reading)
+                decoder.at(declaration.name, |decoder| {
+                    let fields = decoder.fields(node);
+                    <Self as $crate::field::Section>::read(fields, decoder)
                 })
             }
         }
@@ -223,7 +223,7 @@ macro_rules! section {
 macro_rules! declaration {
     ($field:ident, [$($doc:literal)*], [$($default:literal)?], [$($applies:ident)?], [$($range:literal)?]) => {
         $crate::key::Declaration {
-            name: $crate::field::written(stringify!($field)),
+            name: $crate::field::key_name(stringify!($field)),
             about: concat!($($doc, "\n"),*),
             default: concat!($($default)?),
             range: $crate::field::declaration!(@range $($range)?),

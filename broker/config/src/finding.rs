@@ -1,15 +1,15 @@
-//! What is wrong with a configuration.
+//! Configuration errors.
 
 use core::fmt;
 
 use crate::Origin;
 
-/// One mistake in a configuration. Nothing has been applied.
+/// One error in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Where the mistake stands.
+    /// Where the offending value was set.
     pub origin: Origin,
-    /// What is wrong, in a sentence without a dot that names the key.
+    /// The message, which names the key and has no final period.
     pub message: String,
 }
 
@@ -34,10 +34,10 @@ impl fmt::Display for Finding {
     }
 }
 
-/// A configuration that was refused, with everything that is wrong with it.
+/// All errors of a rejected configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct LoadError {
-    /// The mistakes, in the order of the keys; never empty.
+    /// The errors in key order; never empty.
     pub findings: Vec<Finding>,
 }
 

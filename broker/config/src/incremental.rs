@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::environment::overrides;
 use crate::node::{Content, Node};
 use crate::{
-    Changes, Config, Effective, LoadError, Loaded, Written, check_document_name, load_written,
+    Changes, Config, Effective, FileSnapshot, LoadError, Loaded, check_document_name, load_written,
 };
 
 /// The prefix of a rule's key.
@@ -20,7 +20,7 @@ const RULES: &str = "rule_engine.rules.";
 ///
 /// As [`load_written`].
 pub fn load_incremental(
-    written: &Written,
+    written: &FileSnapshot,
     changes: &Changes,
     environment: impl IntoIterator<Item = (String, String)>,
     former: &Config,
@@ -32,7 +32,7 @@ pub fn load_incremental(
 
 /// `None` on any error, which a full load then reports.
 fn try_load(
-    written: &Written,
+    written: &FileSnapshot,
     changes: &Changes,
     environment: &BTreeMap<String, String>,
     former: &Config,

@@ -1,4 +1,4 @@
-//! Values of configuration files for those who speak JSON.
+//! Converts between configuration trees and JSON.
 
 use serde_json::{Map, Value};
 
@@ -7,11 +7,11 @@ use crate::limits::DEPTH_MAX;
 use crate::node::{Content, Form, Node, Scalar};
 use crate::{KEYS_MAX, LoadError, Origin};
 
-/// A value as it stands in a configuration file, as JSON.
+/// Parses a HOCON value and converts it to JSON.
 ///
 /// # Errors
 ///
-/// If it can't stand there.
+/// If `text` is not a valid value.
 pub fn json_of(text: &str) -> Result<Value, LoadError> {
     let node = parse_value(text, &Origin::Default);
     node.map(json).map_err(|finding| LoadError {
@@ -19,10 +19,9 @@ pub fn json_of(text: &str) -> Result<Value, LoadError> {
     })
 }
 
-/// A tree as JSON.
-/// The tree of an object as the API stores it, which this reads several times faster than the HOCON parser.
+/// Parses a compact JSON object, as the API stores it, several times faster than the HOCON parser.
 ///
-/// `None` if that parser could read it otherwise, or refuse it.
+/// `None` if that parser could read it differently, or refuse it.
 pub(crate) fn plain_object(text: &str, origin: &Origin) -> Option<Node> {
     // No more keys than bytes.
     if !text.starts_with("{\"") || text.len() >= KEYS_MAX {
@@ -67,7 +66,7 @@ pub(crate) fn json(node: Node) -> Value {
         }
         Content::Scalar(Scalar { raw, form }) => match form {
             Form::Boolean | Form::Null | Form::Number => {
-                // Not if it is written in a way that JSON would change.
+                // Keep it as a string if JSON would change its spelling.
                 let value = serde_json::from_str::<Value>(&raw).ok();
                 let written = value.as_ref().map(Value::to_string);
                 let value = value.filter(|_| written.as_ref() == Some(&raw));

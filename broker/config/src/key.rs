@@ -1,4 +1,4 @@
-//! What is known of every key: the source of the reference page.
+//! Key metadata, from which the reference page is generated.
 
 /// When a changed value takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -7,7 +7,7 @@ pub enum Applies {
     AtStart,
     /// When the broker starts, and again at a SIGHUP.
     AtReload,
-    /// While the broker runs, through the control endpoint.
+    /// Immediately, when it is changed through the API.
     AtRunTime,
 }
 
@@ -16,15 +16,15 @@ pub enum Applies {
 pub struct Key {
     /// Dotted path; `<name>` stands for a name that the operator chooses, `[]` for an item of a list.
     pub path: String,
-    /// What may be written, with its unit.
+    /// A description of the type, with its unit.
     pub kind: String,
-    /// What holds if nobody writes the key.
+    /// The default value.
     pub default: String,
-    /// Smallest and largest value, if there are such.
+    /// The allowed range, if any.
     pub range: Option<String>,
     /// When a change takes effect.
     pub applies: Applies,
-    /// What the key is for.
+    /// The description.
     pub about: String,
 }
 

@@ -1,19 +1,18 @@
-//! The configuration of the broker: HOCON files and environment variables into checked values.
+//! Loads and validates the broker's configuration from HOCON files and environment variables.
 //!
-//! Two steps. The *file form* ([`Config`]) is what an operator wrote over the built-in defaults:
-//! every key is declared once, in `section/`, with its type, default, range and description, and
-//! from that one declaration come the reader, the names proposed for mistyped keys, the list of
-//! values in force with their origins ([`Loaded::values`]) and the reference page
-//! ([`reference_page`]). [`load`] applies units and ranges and checks what must hold between keys;
-//! the *checked form* is what the engine takes, made from an accepted [`Config`] in `settings.rs`.
+//! Each key of [`Config`] is declared once, in `section/`, with its type, default, range and
+//! description. The decoder, typo suggestions, [`Loaded::values`] and [`reference_page`] derive
+//! from that declaration. [`load`] parses and validates; `settings.rs` converts the result for the
+//! engine.
 //!
-//! Files are read in `read.rs` and nowhere else; the environment is an argument. All mistakes are
-//! reported at once, each with file and line. Start with `config.rs`.
+//! Only `read.rs` reads files, and the environment is an argument. All errors are reported
+//! together, each with its file and line. Start with `config.rs`.
 
 mod access_lists;
 mod changes;
 mod check;
 mod config;
+mod decoder;
 mod document;
 mod documents;
 mod effective;
@@ -25,26 +24,25 @@ mod incremental;
 mod json;
 mod key;
 mod limits;
+mod locations;
 mod node;
 mod origin;
-mod places;
 mod read;
-mod reading;
 mod reference;
 mod secrets;
 mod section;
 mod settings;
+mod snapshot;
 mod streams;
 mod suggest;
 pub mod value;
-mod written;
 
 pub use access_lists::AccessLists;
 pub use changes::{CHANGES_FILE, Change, Changes, Scope, is_account_key, is_node_key, is_part};
 pub use check::has_port;
 pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,
-    load_in_force, load_roughly, load_written,
+    load_in_force, load_lenient, load_written,
 };
 pub use documents::{Document, DocumentList, Documents, TypedDocuments, check_document_name};
 pub use effective::Effective;
@@ -59,5 +57,5 @@ pub use read::{open_regular, read_regular_text, read_text, text_of};
 pub use reference::reference_page;
 pub use secrets::{REDACTED, for_viewer, redacted, restore_secrets, scrubbed};
 pub use section::*;
+pub use snapshot::FileSnapshot;
 pub use streams::{check_stream_name, key_expression, stream_key};
-pub use written::Written;

@@ -1,7 +1,7 @@
 //! Bounds on a configuration, checked on its syntax tree before any substitution is resolved.
 //!
 //! The resolver recurses and copies without bounds of its own, and opens included files as UTF-8.
-//! So [`Survey`] reads every included file first, and inlines those that need decoding.
+//! So [`LimitCheck`] reads every included file first, and inlines those that need decoding.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -39,9 +39,9 @@ const EXPANDED_BYTES_MAX: usize = 4 << 20;
 /// Bytes that the estimate counts at least for each key and value.
 const NODE_BYTES_MIN: usize = 8;
 
-/// What has been seen of one configuration.
+/// Walks a configuration and counts it against the limits.
 #[derive(Default)]
-pub(crate) struct Survey {
+pub(crate) struct LimitCheck {
     bytes: usize,
     keys: usize,
     appends: usize,
@@ -79,16 +79,16 @@ pub(crate) fn too_many(count: usize, limit: usize, what: &str) -> Result<(), Str
     Ok(())
 }
 
-impl Survey {
+impl LimitCheck {
     /// The syntax tree of `text`, if it is within all bounds. Includes are relative to `folder`.
     pub(crate) fn parse(
         text: &str,
         (origin, folder): (&Origin, &Path),
         environment: &BTreeMap<String, String>,
     ) -> Result<AstNode, Finding> {
-        let mut survey = Self::default();
-        let (tree, _) = survey.document(text, origin, folder)?;
-        survey.check_expansion(environment)?;
+        let mut check = Self::default();
+        let (tree, _) = check.document(text, origin, folder)?;
+        check.check_expansion(environment)?;
         Ok(tree)
     }
 

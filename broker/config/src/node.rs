@@ -1,10 +1,10 @@
-//! A configuration as a tree, before anybody knows what its keys mean.
+//! The untyped configuration tree.
 
 use std::collections::BTreeMap;
 
 use crate::Origin;
 
-/// What a scalar looked like where it was written.
+/// The syntactic type of a scalar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Boolean,
@@ -21,7 +21,7 @@ pub(crate) struct Scalar {
 }
 
 impl Scalar {
-    /// Text as it stands in a default, a range or an environment variable.
+    /// A string scalar, for a default, a range bound or an environment variable.
     pub(crate) fn text(raw: &str) -> Self {
         Self {
             raw: raw.to_owned(),
@@ -37,7 +37,7 @@ pub(crate) struct Node {
     pub(crate) origin: Origin,
 }
 
-/// What stands at a key.
+/// The value of a node.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Content {
     List(Vec<Node>),
@@ -71,7 +71,7 @@ impl Node {
         }
     }
 
-    /// Whether something stands at `path` below this node.
+    /// Whether a value exists at the relative `path`.
     pub(crate) fn contains(&self, path: &[String]) -> bool {
         match (&self.content, path) {
             (_, []) => true,
@@ -82,7 +82,7 @@ impl Node {
         }
     }
 
-    /// Removes what stands at `path` below this node.
+    /// Removes the value at the relative `path`.
     pub(crate) fn remove(&mut self, path: &[String]) {
         let (Content::Object(fields), [name, rest @ ..]) = (&mut self.content, path) else {
             return;
@@ -94,7 +94,7 @@ impl Node {
         }
     }
 
-    /// What stands here, as a reader of an error message knows it.
+    /// Describes the value for an error message.
     pub(crate) fn describe(&self) -> String {
         match &self.content {
             Content::List(_) => "a list".to_owned(),

@@ -4,17 +4,17 @@ use core::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Where the value that is in force was written.
+/// Where an effective value was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// An operator changed it while the broker ran.
+    /// A run-time change.
     Change {
-        /// Who.
+        /// The user or API key that made it.
         by: Arc<str>,
-        /// When, as text.
+        /// The timestamp.
         at: Arc<str>,
     },
-    /// Nobody wrote it: the built-in default.
+    /// The built-in default.
     Default,
     /// A configuration file.
     File {

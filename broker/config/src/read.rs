@@ -67,7 +67,7 @@ fn bytes_of(input: impl Read, bytes_max: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The changes that a broker has kept; none if there is no such file.
+/// Reads the stored run-time changes; empty if the file is missing.
 pub(crate) fn changes(path: &Path) -> Result<Changes, LoadError> {
     let refused = |message: String| {
         let origin = Origin::File {

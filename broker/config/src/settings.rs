@@ -1,4 +1,4 @@
-//! The checked form: what the engine of each shard is told.
+//! Converts a validated configuration to engine settings.
 
 mod listener;
 mod rates;
@@ -25,7 +25,7 @@ use crate::value::{
 };
 use crate::{Config, FlappingDetectConfig, Listener, MqttConfig, RetainerConfig, RewriteConfig};
 
-/// Why a text from an accepted configuration is what it should be.
+/// The `expect` message for values that validation has already parsed.
 const CHECKED: &str = "checked on loading";
 
 impl Config {
@@ -34,8 +34,7 @@ impl Config {
     /// Limits that hold for the whole process (retained and delayed messages) are shared out evenly, because
     /// shards don't count them together. Only enabled listeners are among the settings, in the order of their names: the same as [`Self::listening`].
     ///
-    /// Nobody may connect until the caller puts something else into [`Settings::access`], which takes
-    /// more than the configuration.
+    /// [`Settings::access`] denies all clients until the caller replaces it.
     ///
     /// # Panics
     ///
@@ -103,7 +102,7 @@ impl Config {
         }
     }
 
-    /// What the engines are told of one of the listeners.
+    /// The engine's settings for one listener.
     #[must_use]
     pub fn listener_settings(&self, listener: &Listener) -> ListenerSettings {
         let zone = self.zones.0.get(&listener.config.zone);
@@ -121,10 +120,10 @@ impl Config {
         }
     }
 
-    /// The number of a zone; that of `mqtt` if there is none of this name.
+    /// The number of a zone, or of the default zone if the name is unknown.
     fn zone(&self, name: &str) -> Zone {
-        let place = self.zones.0.keys().position(|zone| zone == name);
-        let number = place.and_then(|place| u8::try_from(place + 1).ok());
+        let index = self.zones.0.keys().position(|zone| zone == name);
+        let number = index.and_then(|index| u8::try_from(index + 1).ok());
         Zone(number.unwrap_or_default())
     }
 
@@ -227,7 +226,7 @@ fn connect(config: &MqttConfig, retain: bool) -> ConnectLimits {
         wildcard_available: config.wildcard_subscription,
         shared_available: config.shared_subscription,
         response_information: (!response.is_empty()).then(|| response.as_str().into()),
-        // A 3.1 client with an id longer than that version's 23 characters is taken as it is.
+        // Client IDs longer than the 23 characters of MQTT 3.1 are accepted.
         ..ConnectLimits::default()
     }
 }
@@ -319,7 +318,7 @@ fn strategy(strategy: SharedStrategy) -> Strategy {
     }
 }
 
-/// A level that the range check has let through.
+/// Converts a validated QoS level.
 fn qos(level: u8) -> Qos {
     match level {
         0 => Qos::AtMostOnce,
@@ -328,7 +327,7 @@ fn qos(level: u8) -> Qos {
     }
 }
 
-/// A limit where zero means none, as in the field.
+/// A limit for which zero also means unlimited.
 fn count(limit: Limit<u32>) -> Option<u32> {
     limit.finite().filter(|count| *count > 0)
 }

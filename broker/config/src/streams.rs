@@ -19,7 +19,7 @@ const PREFIXES: [&str; 5] = ["$delayed/", "$exclusive/", "$queue/", "$share/", "
 const USER_PROPERTY: &str = "message.headers.properties.User-Property.";
 
 /// A field, and what is wrong with it.
-type Mistake = (&'static str, &'static str);
+type FieldError = (&'static str, &'static str);
 
 /// The configuration key that declares a stream or a queue.
 #[must_use]
@@ -32,7 +32,7 @@ pub fn stream_key(name: &str, is_queue: bool) -> String {
 ///
 /// # Errors
 ///
-/// What a name must look like.
+/// If the name is invalid; the message states the rules.
 pub fn check_stream_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
@@ -142,7 +142,7 @@ fn define(
     name: &str,
     stream: &StreamConfig,
     dispatch: Option<&DispatchConfig>,
-) -> Result<StreamDefinition, Mistake> {
+) -> Result<StreamDefinition, FieldError> {
     let filter = TopicFilter::try_from(stream.topic_filter.as_str());
     let filter = filter.map_err(|_| ("topic_filter", "is required and must be a topic filter"))?;
     if PREFIXES.iter().any(|it| filter.as_str().starts_with(it)) {
@@ -175,7 +175,7 @@ fn define(
 fn define_queue(
     dispatch: &DispatchConfig,
     filter: &TopicFilter,
-) -> Result<QueueDefinition, Mistake> {
+) -> Result<QueueDefinition, FieldError> {
     if !["random", "round_robin", "least_inflight"].contains(&dispatch.dispatch_strategy.as_str()) {
         return Err((
             "dispatch_strategy",

@@ -25,16 +25,20 @@ pub(crate) fn nearest<'a>(
         .min_by_key(|&(edits, candidate)| (edits, !candidate.starts_with(name), candidate))
 }
 
-/// The key called `name` that is closest to `place`, the path at which `name` was written.
+/// The key called `name` that is closest to `parent`, the path at which `name` was written.
 ///
 /// A key of another section is proposed only if its name leaves no doubt: it has several words,
 /// and exactly one key outside lists and named objects has it.
-pub(crate) fn namesake<'a>(name: &str, place: &[String], known: &'a [Key]) -> Option<&'a str> {
+pub(crate) fn same_name_elsewhere<'a>(
+    name: &str,
+    parent: &[String],
+    known: &'a [Key],
+) -> Option<&'a str> {
     let suffix = format!(".{name}");
     let paths = known.iter().map(|key| key.path.as_str());
     let paths = paths.filter(|path| path.ends_with(&suffix));
     let shared = |path: &str| {
-        let written = place.iter().filter(|part| !part.starts_with('['));
+        let written = parent.iter().filter(|part| !part.starts_with('['));
         let parts = path.split('.').zip(written);
         let parts = parts.take_while(|(part, written)| {
             part.starts_with('<') || part.trim_end_matches("[]") == *written
@@ -43,7 +47,7 @@ pub(crate) fn namesake<'a>(name: &str, place: &[String], known: &'a [Key]) -> Op
     };
     // Of equals, the last is the maximum.
     let closest = paths.clone().rev().max_by_key(|path| shared(path))?;
-    if place.is_empty() || shared(closest) > 0 {
+    if parent.is_empty() || shared(closest) > 0 {
         return Some(closest);
     }
     let mut fixed = paths.filter(|path| !path.contains(['[', '<']));

@@ -1,4 +1,4 @@
-//! Whatever stands in a file or a variable, it is read or refused in sentences.
+//! Property tests: any file or variable either loads or fails with located errors.
 #![allow(
     clippy::disallowed_methods,
     reason = "the tests write the files that are read"

@@ -1,4 +1,4 @@
-//! Runs the fuzz target over its corpus, and over what becomes of that by chance. `FUZZ_SECONDS=60` goes on for so long.
+//! Runs the fuzz target on its corpus and on random mutations. `FUZZ_SECONDS` extends the run.
 #![allow(
     clippy::disallowed_methods,
     reason = "the corpus is files, and the environment says for how long to go on"
@@ -12,7 +12,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Signs and words that mean something.
+/// Tokens that are significant to the parser.
 const WORDS: [&str; 24] = [
     "{",
     "}",
@@ -54,7 +54,7 @@ fn corpus() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn the_corpus_holds_however_it_is_changed() {
+fn the_corpus_and_its_mutations_pass() {
     let inputs = corpus();
     assert!(inputs.len() >= 20);
     for input in &inputs {
@@ -63,7 +63,7 @@ fn the_corpus_holds_however_it_is_changed() {
     let seconds = std::env::var("FUZZ_SECONDS")
         .ok()
         .and_then(|text| text.parse().ok());
-    let (start, wanted) = (Instant::now(), Duration::from_secs(seconds.unwrap_or(0)));
+    let (start, budget) = (Instant::now(), Duration::from_secs(seconds.unwrap_or(0)));
     let mut random = 1_u64;
     let mut next = |below: usize| {
         random = random
@@ -72,7 +72,7 @@ fn the_corpus_holds_however_it_is_changed() {
         usize::try_from(random >> 33).expect("31 bits") % below.max(1)
     };
     let mut runs = 0;
-    while runs < 400 || start.elapsed() < wanted {
+    while runs < 400 || start.elapsed() < budget {
         let mut input = inputs[next(inputs.len())].clone();
         for _ in 0..=next(4) {
             let at = next(input.len() + 1);
@@ -90,9 +90,9 @@ fn the_corpus_holds_however_it_is_changed() {
                 }
             }
         }
-        // Kept, so that whatever goes wrong can be played again.
-        let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("config-input");
-        fs::write(kept, &input).expect("there is room for a small file");
+        // Save the input, so that a failure can be reproduced.
+        let saved = Path::new(env!("CARGO_TARGET_TMPDIR")).join("config-input");
+        fs::write(saved, &input).expect("there is room for a small file");
         texts::texts(&input);
         runs += 1;
     }

@@ -1,6 +1,6 @@
 //! The `database` section of authenticators and authorization sources.
 
-use super::load::{mistakes, read};
+use super::load::{errors, read};
 
 #[test]
 fn database_keys_that_depend_on_each_other_are_checked() {
@@ -13,7 +13,7 @@ authentication = [
 ]
 authorization.sources = [{type = postgresql, database.verify_hostname = false}]
 ";
-    let found = mistakes(read("databases", text));
+    let found = errors(read("databases", text));
     let expected = [
         "`authentication[0].database.sentinel` is required with `redis_type = sentinel`",
         "`authentication[1].database.sentinel` needs `redis_type = sentinel`",

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_config::{Change, Changes, Loaded, load_incremental, load_written};
 use serde_json::{Value, json};
 
-use crate::load::{mistakes, read};
+use crate::load::{errors, read};
 
 const FILE: &str = r#"
 rule_engine.rules.hot { sql = "SELECT * FROM \"t\"", description = "from the file" }
@@ -108,7 +108,7 @@ fn bad_names_and_hidden_secrets_are_refused() {
             "give the secret itself",
         ),
     ] {
-        let found = mistakes(read("documents-bad", text));
+        let found = errors(read("documents-bad", text));
         assert!(found[0].contains(expected), "{found:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Files and environment variables in, values with their origin or all mistakes out.
+//! Loading files and environment variables: values, origins and errors.
 #![allow(
     clippy::disallowed_methods,
     reason = "the tests write the files that are read"
@@ -35,8 +35,8 @@ fn variables(pairs: &[(&str, &str)]) -> Result<Loaded, LoadError> {
     )
 }
 
-/// The mistakes without the folder of the file.
-pub(super) fn mistakes(result: Result<Loaded, LoadError>) -> Vec<String> {
+/// The error messages, without the file's directory.
+pub(super) fn errors(result: Result<Loaded, LoadError>) -> Vec<String> {
     let findings = result.expect_err("refused").findings;
     let short = |text: String| match text.find("skein.conf") {
         Some(start) => text[start..].to_owned(),
@@ -70,7 +70,7 @@ fn line(loaded: &Loaded, path: &str) -> (String, Option<usize>) {
 }
 
 #[test]
-fn nothing_written_gives_the_defaults_on_loopback() {
+fn an_empty_configuration_listens_on_loopback() {
     let Loaded { config, values, .. } = load(None, []).unwrap();
     let listener = &config.listeners.0[0].config;
     assert_eq!(listener.bind.to_string(), "127.0.0.1:1883");
@@ -149,7 +149,7 @@ fn substitutions_see_the_file_and_the_environment_given() {
         "size = 2MB\nmqtt.max_packet_size = ${size}\nnode.name = ${NAME}\nnode.data_dir = ${?ABSENT}",
     );
     let environment = [("NAME".to_owned(), "edge-7".to_owned())];
-    // `size` itself is no key, and says so; the rest was read.
+    // The only error is that `size` is not a known key.
     let refused = load(Some(&path), environment.clone()).unwrap_err();
     assert_eq!(refused.findings.len(), 1, "{refused}");
     assert!(
@@ -172,7 +172,7 @@ fn substitutions_see_the_file_and_the_environment_given() {
     assert_eq!(loaded.config.node.name, "edge-7");
     assert_eq!(line(&loaded, "retainer.max_payload_size").1, Some(2));
     assert!(
-        mistakes(read("substitutions_2", "a = 1\nnode.name = ${ABSENT}"))[0]
+        errors(read("substitutions_2", "a = 1\nnode.name = ${ABSENT}"))[0]
             .starts_with("skein.conf:2: ")
     );
 }
@@ -181,7 +181,7 @@ fn substitutions_see_the_file_and_the_environment_given() {
 fn an_object_put_in_by_substitution_has_the_line_of_its_key() {
     let text = "listeners.tcp.default { bind = 1884, backlog_note = 1 }\n";
     assert_eq!(
-        mistakes(read("object_1", text)),
+        errors(read("object_1", text)),
         ["skein.conf:1: unknown key `listeners.tcp.default.backlog_note`"]
     );
     let text = "listeners.tcp.default { max_connections = 5\n bind = \"127.0.0.1:1\" }\nlisteners.tcp.other = ${listeners.tcp.default} {\n bind = \"127.0.0.1:2\" }";
@@ -214,7 +214,7 @@ fn lists_append_and_keep_their_objects() {
 fn an_unknown_key_is_refused_with_the_nearest_known_one() {
     let text = "mqtt {\n max_pakcet_size = 1MB\n}\nlisteners.tcp.default.bnd = 1\nmqt.max_inflight = 3\nmax_qos_allowed = 1\nzzz = 1";
     assert_eq!(
-        mistakes(read("unknown", text)),
+        errors(read("unknown", text)),
         [
             "skein.conf:4: unknown key `listeners.tcp.default.bnd`, did you mean `listeners.tcp.default.bind`?",
             "skein.conf:2: unknown key `mqtt.max_pakcet_size`, did you mean `mqtt.max_packet_size`?",
@@ -226,9 +226,9 @@ fn an_unknown_key_is_refused_with_the_nearest_known_one() {
 }
 
 #[test]
-fn every_bad_value_is_named_with_what_is_wanted() {
+fn each_invalid_value_is_reported_with_the_expected_type() {
     let text = "mqtt.max_qos_allowed = 3\nmqtt.idle_timeout = 15\nmqtt.max_packet_size = 1GB\nlog.level = loud\nlisteners.tcp.default.messages_rate = 10\nretainer = 1\nnode.name = null\napi.enable = maybe";
-    let found = mistakes(read("bad", text));
+    let found = errors(read("bad", text));
     let expected = [
         "skein.conf:7: `node.name` must be text, not null",
         "skein.conf:5: `listeners.tcp.default.messages_rate` must be a rate such as `1000/s` or `300/5m` or `infinity`, not `10`",
@@ -243,7 +243,7 @@ fn every_bad_value_is_named_with_what_is_wanted() {
 }
 
 #[test]
-fn what_is_no_hocon_is_refused_with_its_line() {
+fn syntax_errors_are_reported_with_their_line() {
     let starts = [
         ("mqtt {\n max_inflight = 3", "skein.conf:"),
         (
@@ -262,7 +262,7 @@ fn what_is_no_hocon_is_refused_with_its_line() {
         ("[1]", "skein.conf: "),
     ];
     for (index, (text, start)) in starts.iter().enumerate() {
-        let found = mistakes(read(&format!("no_hocon_{index}"), text));
+        let found = errors(read(&format!("no_hocon_{index}"), text));
         assert!(found[0].starts_with(start), "{text}: {found:?}");
     }
     let absent = load(Some(&PathBuf::from("absent.conf")), []).unwrap_err();
@@ -340,7 +340,7 @@ fn variables_hold_hocon_or_plain_text() {
 
 #[test]
 fn a_bad_variable_is_named() {
-    let found = mistakes(variables(&[
+    let found = errors(variables(&[
         ("SKEIN__MQTT__MAX_PAKCET_SIZE", "1MB"),
         ("SKEIN__MQTT__MAX_INFLIGHT", "many"),
     ]));
@@ -357,7 +357,7 @@ fn a_bad_variable_is_named() {
         ("SKEIN__MQTT__MAX_INFLIGHT", "{a"),
         ("SKEIN__MQTT__MAX_INFLIGHT", "3\nnode.name = x"),
     ] {
-        let found = mistakes(variables(&[(name, value)]));
+        let found = errors(variables(&[(name, value)]));
         assert!(
             found[0].starts_with(&format!("environment variable {name}: ")),
             "{found:?}"
@@ -366,7 +366,7 @@ fn a_bad_variable_is_named() {
 }
 
 #[test]
-fn what_must_hold_between_keys_is_checked() {
+fn cross_key_constraints_are_checked() {
     let text = r##"
 node.name = "a/b"
 listeners.tcp.other.bind = "127.0.0.1:1883"
@@ -380,7 +380,7 @@ listeners.tcp.kept { bind = "127.0.0.1:0", durability = relaxed }
 listeners.tcp.lost { bind = "127.0.0.1:0", durability = memory }
 zones { kept.durability = strict, lost.durability = memory }
 "##;
-    let found = mistakes(read("between", text));
+    let found = errors(read("between", text));
     let starts = [
         "skein.conf:2: `node.name` must be a word",
         "skein.conf:3: `listeners.tcp.other.bind` is 127.0.0.1:1883, which is already used by `listeners.tcp.default.bind`",
@@ -404,7 +404,7 @@ zones { kept.durability = strict, lost.durability = memory }
 }
 
 #[test]
-fn what_access_control_needs_is_checked() {
+fn access_control_settings_are_validated() {
     let text = r#"
 authentication = [
   {}
@@ -424,7 +424,7 @@ authentication = [
 ]
 authorization.sources = [{}, {path = acl}, {enable = false}, {type = redis, database.keyfile = k}]
 "#;
-    let found = mistakes(read("access", text));
+    let found = errors(read("access", text));
     let expected = [
         "`authentication[0].file` is required",
         "skein.conf:2: `authentication[1].secret_file` or `public_key_file` or `endpoint` is required, and only one of them",
@@ -444,13 +444,13 @@ authorization.sources = [{}, {path = acl}, {enable = false}, {type = redis, data
 }
 
 #[test]
-fn whoever_looks_for_other_nodes_needs_their_key() {
+fn seeds_require_a_cluster_key() {
     for (name, place) in [
         ("seeds", "cluster.seeds = [\"10.0.0.1:7946\"]"),
         ("seeds_srv", "cluster.seeds_srv = _skein._tcp.example.org"),
         ("seeds_file", "cluster.seeds_file = others"),
     ] {
-        let found = mistakes(read(name, place));
+        let found = errors(read(name, place));
         assert_eq!(found.len(), 1, "{found:#?}");
         assert!(found[0].contains("`cluster.key_file` is required"));
         let text = format!("{place}\ncluster.key_file = key");
@@ -459,11 +459,11 @@ fn whoever_looks_for_other_nodes_needs_their_key() {
 }
 
 #[test]
-fn shared_keys_stand_in_for_certificates_and_exclude_them() {
+fn psk_replaces_and_excludes_certificates() {
     let text = "listeners.ssl.keys { bind = \"127.0.0.1:0\", ssl_options.psk_file = keys }";
     assert!(read("keys", text).is_ok());
     let text = "listeners.ssl.both { bind = \"127.0.0.1:0\", ssl_options { psk_file = keys, certfile = c, keyfile = k } }";
-    let found = mistakes(read("certificates", text));
+    let found = errors(read("certificates", text));
     assert_eq!(found.len(), 1, "{found:#?}");
     assert!(
         found[0].contains("can't be combined with certificates"),
@@ -472,7 +472,7 @@ fn shared_keys_stand_in_for_certificates_and_exclude_them() {
 }
 
 #[test]
-fn what_is_shown_reads_back_to_the_same_values() {
+fn effective_values_round_trip() {
     let text = "listeners.tcp.\"odd name\" { bind = \"[::1]:0\", messages_rate = 300/5m, tcp_options.keepalive = \"240,30,5\" }\nmqtt.mqueue_priorities { \"a/b\" = 7 }\nnode { cpus = \"0-2,5\", shards = 2 }\nmqtt.server_keepalive = 1m";
     let first = read("shown_1", text).unwrap();
     let shown = |value: &broker_config::Effective| format!("{} = {}\n", value.path, value.text);
@@ -491,10 +491,10 @@ fn what_is_shown_reads_back_to_the_same_values() {
 }
 
 #[test]
-fn listeners_say_who_may_connect_and_mistakes_in_that_are_named() {
+fn listener_restrictions_are_validated() {
     let text = "listeners.tcp.default {\n  access_rules = [\"allow 10.0.0.0/8\"]\n  mqtt_versions = []\n  zone = x\n}\nzones.a.mqtt.upgrade_qos = true\n";
     assert_eq!(
-        mistakes(read("access", text)),
+        errors(read("access", text)),
         [
             "skein.conf:2: `listeners.tcp.default.access_rules` must end with `allow all` or `deny all`",
             "skein.conf:3: `listeners.tcp.default.mqtt_versions` must list at least one version",
@@ -544,7 +544,7 @@ fn each_example_works_when_it_is_uncommented() {
 }
 
 #[test]
-fn revocation_lists_are_fetched_for_clients_that_show_certificates() {
+fn crl_checks_require_peer_verification() {
     let text = |options: &str| {
         format!(
             "listeners.ssl.a {{ bind = \"127.0.0.1:0\", ssl_options {{ certfile = c, keyfile = k, enable_crl_check = true, {options} }} }}"
@@ -556,7 +556,7 @@ fn revocation_lists_are_fetched_for_clients_that_show_certificates() {
     )
     .unwrap();
     assert_eq!(
-        mistakes(read("crl", &text("crl_cache { refresh_interval = 1m }"))),
+        errors(read("crl", &text("crl_cache { refresh_interval = 1m }"))),
         [
             "skein.conf:1: `listeners.ssl.a.ssl_options.enable_crl_check` needs `verify = verify_peer`"
         ]
@@ -581,7 +581,7 @@ fn ocsp_responses_come_from_a_file_or_from_a_responder() {
         "ocsp_file = f, sni = [{certfile = c, keyfile = k, ocsp_responder = \"https://ca/\"}], ocsp_responder = auto",
     );
     assert_eq!(
-        mistakes(read("ocsp", &both)),
+        errors(read("ocsp", &both)),
         [
             "skein.conf:1: `listeners.ssl.a.ssl_options.ocsp_responder` can't be combined with `ocsp_file`",
             "skein.conf:1: `listeners.ssl.a.ssl_options.sni[0].ocsp_responder` must be `auto` or begin with `http://`",

@@ -73,14 +73,13 @@ fn every_default_is_inside_its_range_and_shown() {
         for text in ends.chain((!key.default.is_empty()).then_some(key.default.as_str())) {
             let name = format!("SKEIN__{}", path.replace('.', "__").to_uppercase());
             let result = load(None, variables(Some((name, text.to_owned()))));
-            // Addresses may collide with each other, which is another matter.
             assert!(result.is_ok(), "{path} = {text}: {}", result.unwrap_err());
         }
     }
 }
 
 #[test]
-fn every_key_refuses_what_it_can_not_mean() {
+fn every_key_rejects_invalid_values() {
     for key in keys().iter().filter(|key| is_scalar(key)) {
         let path = example(&key.path);
         let name = format!("SKEIN__{}", path.replace('.', "__").to_uppercase());

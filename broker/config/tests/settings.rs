@@ -25,7 +25,7 @@ fn defaults_are_those_of_the_engine() {
     let (ours, engine) = (config(&[]).settings(1), Settings::default());
     let engine = Settings {
         node: "skein@127.0.0.1".into(),
-        // Whoever has a configuration says who may connect.
+        // The caller must install an access policy.
         access: Arc::new(Closed),
         ..engine
     };
@@ -85,7 +85,7 @@ fn limits_on_messages_are_shared_out_over_the_shards_and_those_on_connections_ar
 }
 
 #[test]
-fn there_are_rates_for_subscriptions_and_for_what_clients_get() {
+fn subscribe_and_delivery_rates_reach_the_engine() {
     let settings = config(&[
         ("listeners.tcp.default.subscribes_rate", "10/s"),
         ("listeners.tcp.default.total_subscribes_rate", "20/s"),
@@ -118,7 +118,7 @@ fn there_are_rates_for_subscriptions_and_for_what_clients_get() {
 }
 
 #[test]
-fn a_zone_has_a_patience_of_its_own() {
+fn a_zone_can_override_flapping_detection() {
     let settings = config(&[
         ("flapping_detect.enable", "true"),
         ("flapping_detect.max_count", "7"),
@@ -127,11 +127,11 @@ fn a_zone_has_a_patience_of_its_own() {
         ("zones.c.mqtt.max_inflight", "9"),
     ])
     .settings(1);
-    let patience = [0, 1, 2, 3].map(|zone| {
+    let thresholds = [0, 1, 2, 3].map(|zone| {
         let flapping = settings.zone(Zone(zone)).flapping;
         flapping.map(|it| it.disconnects_max)
     });
-    assert_eq!(patience, [Some(7), Some(9), None, Some(7)]);
+    assert_eq!(thresholds, [Some(7), Some(9), None, Some(7)]);
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn rules_and_groups_reach_the_engine() {
 }
 
 #[test]
-fn a_zone_has_what_it_says_and_otherwise_what_mqtt_says() {
+fn a_zone_inherits_unset_mqtt_keys() {
     let settings = config(&[
         ("mqtt.max_inflight", "7"),
         ("mqtt.max_qos_allowed", "1"),

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
-use broker_config::{Changes, Config, Effective, Loaded, NodeConfig, Written};
+use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig};
 use broker_control::{ConfigAction, Control, ReloadRequest};
 use broker_integration::{Catalog, Integration};
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
@@ -44,7 +44,7 @@ pub(crate) struct Reload {
     /// The configured log level, which a temporary override may hide.
     log_level: String,
     /// The file as of the last reload. Run-time changes build on this, not on later edits.
-    written: Written,
+    written: FileSnapshot,
     /// The configuration last applied, including values that wait for a restart.
     config: Config,
     /// Authentication, authorization and bans.

@@ -1,4 +1,4 @@
-//! What authentication and authorization need to be able to work.
+//! Validates authenticators and ACL sources.
 
 use wire_message::FilterRef;
 
@@ -6,15 +6,15 @@ use super::Findings;
 use crate::value::{Mechanism, PasswordBackend, RedisType, SourceType, TokenPlace};
 use crate::{AuthenticationConfig, Config, DatabaseConfig, HttpConfig, LdapConfig};
 
-/// What stands in a claim for something of the client's.
-const FOR_CLIENTS: [&str; 2] = ["${clientid}", "${username}"];
+/// The placeholders allowed in `verify_claims`.
+const CLAIM_PLACEHOLDERS: [&str; 2] = ["${clientid}", "${username}"];
 
 pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
     for (path, authentication) in config.authenticators() {
         if authentication.enable {
             authenticator(&path, authentication, findings);
             let (http, ldap) = (&authentication.http, &authentication.ldap);
-            identities(&path, (http, &authentication.database, ldap), findings);
+            credentials(&path, (http, &authentication.database, ldap), findings);
             let is_mysql = authentication.backend == PasswordBackend::MySql;
             database(&path, &authentication.database, is_mysql, findings);
             if !authentication.bootstrap_file.is_empty()
@@ -58,7 +58,7 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
             findings.add(&format!("{path}.{key}"), "is required");
         }
         if source.enable {
-            either(
+            inline_or_file(
                 &path,
                 ("rules", &source.rules),
                 ("path", &source.path),
@@ -66,7 +66,7 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
             );
             let is_mysql = source.r#type == SourceType::MySql;
             database(&path, &source.database, is_mysql, findings);
-            identities(
+            credentials(
                 &path,
                 (&source.http, &source.database, &source.ldap),
                 findings,
@@ -93,15 +93,20 @@ fn database(path: &str, config: &DatabaseConfig, is_mysql: bool, findings: &mut 
 }
 
 /// A value is given inline or in a file, not both.
-fn either(path: &str, inline: (&str, &str), file: (&str, &str), findings: &mut Findings<'_>) {
+fn inline_or_file(
+    path: &str,
+    inline: (&str, &str),
+    file: (&str, &str),
+    findings: &mut Findings<'_>,
+) {
     if !inline.1.is_empty() && !file.1.is_empty() {
         let problem = format!("can't be given together with `{}`", file.0);
         findings.add(&format!("{path}.{}", inline.0), &problem);
     }
 }
 
-/// What the broker proves to others needs a certificate and its key, or one password.
-fn identities(
+/// Checks backend credentials: each password has one source, and a certificate has its key.
+fn credentials(
     path: &str,
     (http, database, ldap): (&HttpConfig, &DatabaseConfig, &LdapConfig),
     findings: &mut Findings<'_>,
@@ -119,7 +124,7 @@ fn identities(
         ),
         ("ldap.password", &ldap.password, &ldap.password_file),
     ] {
-        either(
+        inline_or_file(
             path,
             (key, secret.expose()),
             (&format!("{key}_file"), file),
@@ -157,17 +162,17 @@ fn authenticator(path: &str, config: &AuthenticationConfig, findings: &mut Findi
         }
         Mechanism::PasswordBased => {}
         Mechanism::Scram => {
-            let able = [
+            let supported = [
                 PasswordBackend::BuiltInDatabase,
                 PasswordBackend::File,
                 PasswordBackend::Http,
             ];
-            if !able.contains(&config.backend) {
+            if !supported.contains(&config.backend) {
                 let problem = "must be `file`, `built_in_database` or `http`: other backends do not support SCRAM";
                 findings.add(&format!("{path}.backend"), problem);
             }
         }
-        Mechanism::Jwt => tokens(path, config, findings),
+        Mechanism::Jwt => jwt(path, config, findings),
         Mechanism::Cinfo => {
             if config.checks.is_empty() {
                 findings.add(&format!("{path}.checks"), "is required");
@@ -181,7 +186,7 @@ fn authenticator(path: &str, config: &AuthenticationConfig, findings: &mut Findi
     }
 }
 
-fn tokens(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>) {
+fn jwt(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>) {
     let keys = [
         &config.secret_file,
         &config.public_key_file,
@@ -197,17 +202,23 @@ fn tokens(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>
         findings.add(&format!("{path}.verify_claims"), problem);
     }
     let mut texts = config.verify_claims.0.values();
-    if let Some(unknown) = texts.find_map(|text| unknown(text)) {
-        let known = FOR_CLIENTS.map(|known| format!("`{known}`")).join(" and ");
+    if let Some(unknown) = texts.find_map(|text| unknown_placeholder(text)) {
+        let known = CLAIM_PLACEHOLDERS
+            .map(|known| format!("`{known}`"))
+            .join(" and ");
         let problem = format!("uses the unknown placeholder `{unknown}`; supported are {known}");
         findings.add(&format!("{path}.verify_claims"), &problem);
     }
 }
 
-/// The first thing in a text that is written as if it stood for something of the client's, and does not.
-fn unknown(text: &str) -> Option<&str> {
-    let mut places = text.match_indices("${").map(|(place, _)| &text[place..]);
-    let unknown = places.find(|rest| !FOR_CLIENTS.iter().any(|known| rest.starts_with(known)))?;
+/// The first unsupported placeholder in `text`.
+fn unknown_placeholder(text: &str) -> Option<&str> {
+    let mut placeholders = text.match_indices("${").map(|(start, _)| &text[start..]);
+    let unknown = placeholders.find(|rest| {
+        !CLAIM_PLACEHOLDERS
+            .iter()
+            .any(|known| rest.starts_with(known))
+    })?;
     let end = unknown.find('}').map_or(unknown.len(), |end| end + 1);
     Some(&unknown[..end])
 }

@@ -1,4 +1,4 @@
-//! What must hold for those that the broker tells how it is, and for those that ask.
+//! Validates CORS and telemetry settings.
 
 use wire_message::FilterRef;
 
@@ -6,7 +6,7 @@ use super::{Findings, has_port};
 use crate::Config;
 use crate::value::literal;
 
-/// Topics that can be followed. More would leave operators too few places to watch from.
+/// Maximum trace topics. Each uses one of the packet trace slots that operators also need.
 const TRACE_TOPICS_MAX: usize = 4;
 
 pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
@@ -46,16 +46,16 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
     }
 }
 
-/// Whether a browser would write this into `Origin`: lower case, no path, and no port that goes without saying.
+/// Whether `text` is a serialized origin: lower case, without a path or a default port.
 fn is_origin(text: &str) -> bool {
-    let (host, usual) = match (text.strip_prefix("http://"), text.strip_prefix("https://")) {
+    let (host, default_port) = match (text.strip_prefix("http://"), text.strip_prefix("https://")) {
         (Some(host), _) => (host, ":80"),
         (_, Some(host)) => (host, ":443"),
         _ => return false,
     };
     let fits =
         |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-:[]".contains(&byte);
-    !host.is_empty() && host.bytes().all(fits) && !host.ends_with(usual)
+    !host.is_empty() && host.bytes().all(fits) && !host.ends_with(default_port)
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! What must hold for what clients speak below MQTT.
+//! Validates listener transports.
 
 use super::Findings;
 use crate::value::{TicketKeys, TlsVersion, Verify};
 use crate::{Listener, ListenerKind, SslOptionsConfig};
 
-/// What a listener needs for what its clients speak below MQTT.
+/// Checks the PROXY, WebSocket, QUIC, UDP and TLS options of a listener.
 pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
     let path = listener.path();
     if listener.config.proxy_protocol && listener.config.trusted_proxies.0.is_empty() {
@@ -34,14 +34,14 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
 }
 
 fn tls_options(listener: &Listener, tls: &SslOptionsConfig, findings: &mut Findings<'_>) {
-    let place = listener.tls_path();
+    let prefix = listener.tls_path();
     let is_used = listener.config.enable;
     let mut needs = |is_needed: bool, key: &str, value: &str| {
         if is_used && is_needed && value.is_empty() {
-            findings.add(&format!("{place}.{key}"), "is required");
+            findings.add(&format!("{prefix}.{key}"), "is required");
         }
     };
-    let is_certified = tls.psk_file.is_empty();
+    let uses_certificates = tls.psk_file.is_empty();
     needs(tls.uses_certfile(), "certfile", &tls.certfile);
     needs(tls.uses_certfile(), "keyfile", &tls.keyfile);
     let sm = &tls.sm;
@@ -69,24 +69,24 @@ fn tls_options(listener: &Listener, tls: &SslOptionsConfig, findings: &mut Findi
         needs(true, &format!("sni[{index}].keyfile"), &sni.keyfile);
     }
     if tls.enable_crl_check && tls.verify != Verify::Peer {
-        let key = format!("{place}.enable_crl_check");
+        let key = format!("{prefix}.enable_crl_check");
         findings.add(&key, "needs `verify = verify_peer`");
     }
-    staples(tls, &place, findings);
-    if !is_certified
+    staples(tls, &prefix, findings);
+    if !uses_certificates
         && (!tls.certfile.is_empty()
             || !tls.sni.is_empty()
             || tls.has_sm()
             || tls.verify == Verify::Peer)
     {
-        let shared = format!("{place}.psk_file");
+        let shared = format!("{prefix}.psk_file");
         findings.add(
             &shared,
             "can't be combined with certificates: use a separate listener for them",
         );
     }
     if tls.versions.0.is_empty() {
-        let versions = format!("{place}.versions");
+        let versions = format!("{prefix}.versions");
         findings.add(&versions, "must list at least one version");
     }
 }
@@ -96,11 +96,11 @@ fn staples(tls: &SslOptionsConfig, path: &str, findings: &mut Findings<'_>) {
     let own = (String::new(), &tls.ocsp_file, &tls.ocsp_responder);
     let others = tls.sni.iter().enumerate();
     let others = others.map(|(index, sni)| {
-        let place = format!("sni[{index}].");
-        (place, &sni.ocsp_file, &sni.ocsp_responder)
+        let prefix = format!("sni[{index}].");
+        (prefix, &sni.ocsp_file, &sni.ocsp_responder)
     });
-    for (place, file, responder) in [own].into_iter().chain(others) {
-        let key = format!("{path}.{place}ocsp_responder");
+    for (prefix, file, responder) in [own].into_iter().chain(others) {
+        let key = format!("{path}.{prefix}ocsp_responder");
         if responder.is_empty() {
             continue;
         }
@@ -113,7 +113,7 @@ fn staples(tls: &SslOptionsConfig, path: &str, findings: &mut Findings<'_>) {
     }
 }
 
-/// What other kinds can do and QUIC can't.
+/// Rejects options that QUIC does not support.
 fn quic(listener: &Listener, findings: &mut Findings<'_>) {
     let path = listener.path();
     let mut refuse = |is_wrong: bool, key: &str, problem: &str| {
@@ -147,7 +147,7 @@ fn quic(listener: &Listener, findings: &mut Findings<'_>) {
     }
 }
 
-/// What gateways over UDP and DTLS don't support.
+/// Rejects options that UDP and DTLS do not support.
 fn datagrams(listener: &Listener, findings: &mut Findings<'_>) {
     let path = listener.path();
     if listener.config.proxy_protocol {

@@ -1,4 +1,4 @@
-//! What viewers, error messages and logs get to see of settings.
+//! Redacts settings for viewers, error messages and logs.
 
 use serde_json::Value;
 use wire_text::is_inline_pem;
@@ -8,7 +8,7 @@ use crate::Effective;
 use crate::files::takes_pem;
 use crate::value::literal;
 
-/// What stands for a part of a URL, or for a whole section.
+/// Replaces a part of a URL, or a whole section.
 const HIDDEN: &str = "***";
 
 /// A field holds a URL, or a part of one, if its name ends with one of these.
@@ -63,7 +63,7 @@ pub fn scrubbed(message: &str) -> String {
     let mut message = message.to_owned();
     while let Some(start) = message.find("-----BEGIN") {
         let rest = &message[start..];
-        // Behind the dashes that close the last line. Without them, nothing tells where the key ends.
+        // Redact through the END line or, if there is none, to the end of the message.
         let end = rest.find("-----END").and_then(|end| {
             let label = end + "-----END".len();
             Some(label + rest[label..].find("-----")? + "-----".len())
@@ -83,10 +83,10 @@ pub fn scrubbed(message: &str) -> String {
 /// `text` with [`without_credentials`] applied to each URL, which goes up to one of `ends`.
 fn hide_in_urls(text: &str, ends: &[char]) -> String {
     let (mut shown, mut rest) = (String::new(), text);
-    while let Some((before, behind)) = rest.split_once("://") {
-        let (url, behind) = behind.split_at(behind.find(ends).unwrap_or(behind.len()));
+    while let Some((before, after)) = rest.split_once("://") {
+        let (url, after) = after.split_at(after.find(ends).unwrap_or(after.len()));
         shown.extend([before, "://", &without_credentials(url)]);
-        rest = behind;
+        rest = after;
     }
     shown + rest
 }

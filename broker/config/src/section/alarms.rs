@@ -1,10 +1,10 @@
-//! `alarms`: from when on something is the matter.
+//! `alarms`: alarm thresholds.
 
 use crate::field::section;
 use crate::value::Interval;
 
 section! {
-    /// From when on there is an alarm. Shares are in percent, and an alarm about one is over at ten less.
+    /// Alarm thresholds.
     pub struct AlarmsConfig {
         /// Host CPU usage, in percent, that raises an alarm when it lasts for 30 seconds. The alarm clears 10 points lower.
         cpu: u8 = "90"; in "1..100",

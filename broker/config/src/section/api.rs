@@ -1,11 +1,11 @@
-//! `api`: the control endpoint.
+//! `api`: the REST API.
 
 use crate::Documents;
 use crate::field::section;
 use crate::value::{Bind, ByteCount, Limit, List, Network, Rate};
 
 section! {
-    /// The HTTP endpoint for operators.
+    /// Settings of the REST API.
     pub struct ApiConfig {
         /// Enable the REST API.
         enable: bool = "true",
@@ -32,7 +32,7 @@ section! {
 }
 
 section! {
-    /// With a certificate the endpoint speaks HTTPS, and nothing else. Files are PEM, and read again when they change.
+    /// The API's TLS settings. With a certificate it serves only HTTPS.
     pub struct ApiTlsConfig {
         /// Server certificate (PEM), followed by its intermediate CAs. If set, the API serves only HTTPS. Reloaded when the file changes.
         certfile: String = "",

@@ -1,4 +1,4 @@
-//! `authentication`: how clients prove who they are.
+//! `authentication`: the authenticator chain.
 
 use super::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
 use crate::field::section;
@@ -8,7 +8,7 @@ use crate::value::{
 };
 
 section! {
-    /// One way to prove who one is. The first that knows a client decides about it.
+    /// One authenticator. The first that recognizes a client decides.
     pub struct AuthenticationConfig {
         /// Enable this authenticator.
         enable: bool = "true" => AtReload,
@@ -67,17 +67,17 @@ section! {
         http: HttpConfig,
         /// The database, for `backend = postgresql`, `mysql`, `mongodb` or `redis`.
         database: DatabaseConfig,
-        /// How it keeps passwords, or the built-in database does.
+        /// The password hash format of the backend.
         password_hash_algorithm: HashConfig,
         /// The directory, for `backend = ldap`.
         ldap: LdapConfig,
-        /// How much it is asked.
+        /// Timeout, connection pool and cache of the backend.
         questions: QuestionsConfig,
     }
 }
 
 section! {
-    /// One check.
+    /// One check of the `cinfo` mechanism.
     pub struct CheckConfig {
         /// Condition in the syntax of `precondition`, such as `"clientid ~ 'gw-.*' and cert_common_name == clientid"`. Required.
         is_match: String = "" => AtReload,
@@ -87,7 +87,7 @@ section! {
 }
 
 section! {
-    /// What holds for all authentication.
+    /// Settings shared by all authenticators.
     pub struct AuthenticationSettingsConfig {
         /// Allow anonymous clients: those with neither user name nor password, and all clients while `authentication` is empty. `loopback`
         /// allows only local clients. `auto`: `loopback` while `authentication` is empty, otherwise `false`.
@@ -97,14 +97,13 @@ section! {
         threads: u8 = "1"; in "1..64",
         /// Authentication timeout. When it expires, the client is refused with 0x89, Server busy.
         timeout: Interval = "5s"; in "100ms..1m",
-        /// What wrong passwords cost.
+        /// Brute-force protection.
         wrong_passwords: WrongPasswordsConfig,
     }
 }
 
 section! {
-    /// Who guesses at passwords has to wait. Counted for each user, and for each address, which may have 20 times as
-    /// many. A user has a count of his own at an address from which he was let in before.
+    /// Backoff after failed logins, per user and per address.
     pub struct WrongPasswordsConfig {
         /// Brute-force protection: failed logins per user before backoff starts. An address is allowed 20 times as many. A user has a
         /// separate count for an address from which it has logged in before.

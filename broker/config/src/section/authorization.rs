@@ -1,11 +1,11 @@
-//! `authorization`: what clients may do.
+//! `authorization`: ACL sources and policy.
 
 use super::{DatabaseConfig, HttpConfig, LdapConfig, QuestionsConfig};
 use crate::field::section;
 use crate::value::{DenyAction, Interval, List, Permission, SourceType};
 
 section! {
-    /// What clients may publish and subscribe to. Without `sources` that is everything.
+    /// Publish and subscribe permissions. Without `sources`, everything is allowed.
     pub struct AuthorizationConfig {
         /// Decision when no ACL rule matches. Without `sources`, everything is allowed.
         no_match: Permission = "deny" => AtReload,
@@ -14,7 +14,7 @@ section! {
         /// Include the listener's `mountpoint` in the topics that ACL rules and backends see. Otherwise they see topics as the client sent
         /// them.
         include_mountpoint: bool = "false",
-        /// What is remembered of what servers and databases have said.
+        /// The cache of backend decisions.
         cache: AuthorizationCacheConfig,
         /// ACL sources, checked in order. The first match decides.
         sources: Vec<AuthorizationSourceConfig>,
@@ -22,8 +22,7 @@ section! {
 }
 
 section! {
-    /// What a server or a database has said about a client holds for the same connection, action, topic and quality of service, so that it
-    /// is not asked for each message. Rules that are with the broker need none of that.
+    /// Caches backend decisions per connection, action, topic and QoS.
     pub struct AuthorizationCacheConfig {
         /// Cache the decisions of authorization backends per connection, action, topic and QoS. Local ACL rules need no cache.
         enable: bool = "true" => AtReload,
@@ -54,13 +53,13 @@ section! {
         database: DatabaseConfig,
         /// The directory, for `type = ldap`.
         ldap: LdapConfig,
-        /// How much it is asked.
+        /// Timeout, connection pool and cache of the backend.
         questions: QuestionsConfig,
     }
 }
 
 section! {
-    /// Who may not connect.
+    /// The ban file.
     pub struct BannedConfig {
         /// File of banned clients, users and networks. Empty: none.
         file: String = "" => AtReload,

@@ -1,10 +1,10 @@
-//! `cluster`: several machines as one broker.
+//! `cluster`: membership and replication.
 
 use crate::field::section;
 use crate::value::{Auto, ByteCount, HostPort, Interval, Limit, List};
 
 section! {
-    /// Several machines as one broker.
+    /// Cluster membership and replication.
     pub struct ClusterConfig {
         /// File with the cluster key, identical on all nodes; create it with `skein cluster keygen`. Empty: the broker is standalone, and
         /// the other keys of this section are ignored.
@@ -57,8 +57,7 @@ section! {
 }
 
 section! {
-    /// With a certificate this node speaks TLS 1.3 with others, and both ends show theirs. Datagrams stay sealed with the
-    /// cluster's key, which every node needs all the same. Files are PEM, and read again when they change, for new connections.
+    /// Mutual TLS 1.3 between nodes. Datagrams are still encrypted with the cluster key.
     pub struct ClusterTlsConfig {
         /// This node's certificate (PEM), followed by its intermediate CAs. Enables mutual TLS 1.3 between nodes, in addition to the
         /// cluster key. It must be valid for server authentication; its names are not checked.

@@ -1,4 +1,4 @@
-//! Databases that know clients.
+//! Database backends for authentication and authorization.
 
 use crate::field::section;
 use crate::value::{Filter, HashFunction, MacFunction, RedisType, SaltPosition, Secret};
@@ -51,8 +51,8 @@ section! {
 }
 
 section! {
-    /// How a database or a server keeps passwords whose hashes don't say so themselves, as `$argon2id$...` and `$2b$...` do. The built-in database
-    /// takes such hashes from other brokers, and keeps new passwords in the same way.
+    /// The format of password hashes that do not name their algorithm. The built-in database also
+    /// uses it for new passwords.
     pub struct HashConfig {
         /// Password hash algorithm, for stored hashes that do not name their own, as `argon2id`, `bcrypt` and `scrypt` hashes do. Digests
         /// are hexadecimal. The built-in database also uses it for new passwords. `auto`: detect it from each hash; the built-in database

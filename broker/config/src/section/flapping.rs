@@ -1,10 +1,10 @@
-//! `flapping_detect`: clients that come and go too often.
+//! `flapping_detect`: temporary bans for clients that disconnect too often.
 
 use crate::field::section;
 use crate::value::Interval;
 
 section! {
-    /// Clients that come and go too often stay outside for a while, told 0x8A, Banned. Who is connected stays.
+    /// Flapping detection.
     pub struct FlappingDetectConfig {
         /// Enable flapping detection: a client that disconnects too often is temporarily refused with 0x8A, Banned. Existing connections
         /// stay.

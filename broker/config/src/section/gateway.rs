@@ -16,10 +16,10 @@ pub use stomp::{StompConfig, StompFrameConfig};
 
 use super::listeners::section as read_section;
 use super::{AuthenticationConfig, Listener, ListenerKind};
+use crate::decoder::Decoder;
 use crate::field::{Field, Section, declaration, join, section};
 use crate::key::Declaration;
 use crate::node::{Content, Node, Scalar};
-use crate::reading::Reading;
 use crate::value::{Auto, ByteCount, Interval, WhenStopped};
 use crate::{Config, Key, Origin};
 
@@ -47,7 +47,7 @@ pub const GATEWAYS: &[GatewayKind] = &[
         port: 61613,
         mountpoint: "",
         keys: <StompConfig as Section>::keys,
-        read: |fields, reading| ProtocolConfig::Stomp(Section::read(fields, reading)),
+        read: |fields, decoder| ProtocolConfig::Stomp(Section::read(fields, decoder)),
     },
     GatewayKind {
         name: "mqttsn",
@@ -56,7 +56,7 @@ pub const GATEWAYS: &[GatewayKind] = &[
         port: 1884,
         mountpoint: "",
         keys: <MqttSnConfig as Section>::keys,
-        read: |fields, reading| ProtocolConfig::MqttSn(Section::read(fields, reading)),
+        read: |fields, decoder| ProtocolConfig::MqttSn(Section::read(fields, decoder)),
     },
     GatewayKind {
         name: "coap",
@@ -65,7 +65,7 @@ pub const GATEWAYS: &[GatewayKind] = &[
         port: 5683,
         mountpoint: "",
         keys: <CoapConfig as Section>::keys,
-        read: |fields, reading| ProtocolConfig::Coap(Section::read(fields, reading)),
+        read: |fields, decoder| ProtocolConfig::Coap(Section::read(fields, decoder)),
     },
     GatewayKind {
         name: "lwm2m",
@@ -74,7 +74,7 @@ pub const GATEWAYS: &[GatewayKind] = &[
         port: 5783,
         mountpoint: "lwm2m/${endpoint_name}/",
         keys: <Lwm2mConfig as Section>::keys,
-        read: |fields, reading| ProtocolConfig::Lwm2m(Box::new(Section::read(fields, reading))),
+        read: |fields, decoder| ProtocolConfig::Lwm2m(Box::new(Section::read(fields, decoder))),
     },
 ];
 
@@ -92,11 +92,11 @@ pub struct GatewayKind {
     /// Its default mount point.
     mountpoint: &'static str,
     keys: fn(&str, &mut Vec<Key>),
-    read: fn(Fields, &mut Reading) -> ProtocolConfig,
+    read: fn(Fields, &mut Decoder) -> ProtocolConfig,
 }
 
 section! {
-    /// What every gateway has.
+    /// Settings common to all gateways.
     pub struct GatewaySettings {
         /// Enable the gateway. Its `listeners.<kind>.<name>` take the keys of MQTT listeners, and its `authentication` takes those of
         /// MQTT's authenticator chain: see [Gateways](gateways.md).
@@ -126,7 +126,7 @@ section! {
 pub struct GatewayConfig {
     /// Its index in [`GATEWAYS`].
     pub number: usize,
-    /// What every gateway has.
+    /// Settings common to all gateways.
     pub common: GatewaySettings,
     /// Its own authenticator chain. Each entry names the listeners that it is for.
     pub authentication: Vec<AuthenticationConfig>,
@@ -134,7 +134,7 @@ pub struct GatewayConfig {
     listeners: Vec<Listener>,
 }
 
-/// What a listener knows of its gateway.
+/// The gateway settings that a listener needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenerGateway {
     /// The gateway's index in [`GATEWAYS`].
@@ -186,7 +186,7 @@ impl GatewayKind {
 }
 
 impl Config {
-    /// Puts the listeners of gateways behind those for MQTT.
+    /// Appends the gateways' listeners to the MQTT listeners.
     pub(crate) fn gather_listeners(&mut self) {
         let all = self.gateway.0.iter().flat_map(|gateway| &gateway.listeners);
         self.listeners.0.extend(all.cloned());
@@ -218,7 +218,7 @@ impl Config {
 }
 
 impl Field for GatewaysConfig {
-    /// The keys of listeners and authenticators are described where they stand for MQTT.
+    /// Listener and authenticator keys are documented in their MQTT sections.
     fn keys(declaration: &Declaration, path: &str, keys: &mut Vec<Key>) {
         let path = join(path, declaration.name);
         <GatewaySettings as Section>::keys(&format!("{path}.<gateway>"), keys);
@@ -227,27 +227,27 @@ impl Field for GatewaysConfig {
         }
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
-            let (mut fields, mut gateways) = (reading.fields(node), Vec::new());
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
+            let (mut fields, mut gateways) = (decoder.fields(node), Vec::new());
             for (number, kind) in GATEWAYS.iter().enumerate() {
                 if let Some(node) = fields.remove(kind.name) {
-                    gateways.push(reading.at(kind.name, |reading| gateway(number, node, reading)));
+                    gateways.push(decoder.at(kind.name, |decoder| gateway(number, node, decoder)));
                 }
             }
             let names: Vec<_> = GATEWAYS.iter().map(|kind| kind.name).collect();
-            reading.refuse_unknown(fields, &names);
+            decoder.refuse_unknown(fields, &names);
             Self(gateways)
         })
     }
 }
 
-fn gateway(number: usize, node: Node, reading: &mut Reading) -> GatewayConfig {
-    let (kind, mut fields) = (&GATEWAYS[number], reading.fields(Some(node)));
+fn gateway(number: usize, node: Node, decoder: &mut Decoder) -> GatewayConfig {
+    let (kind, mut fields) = (&GATEWAYS[number], decoder.fields(Some(node)));
     set_default(&mut fields, "mountpoint", kind.mountpoint);
     let common = ["enable", "enable_stats", "idle_timeout", "mountpoint"];
     let common = common.iter().filter_map(|name| fields.remove_entry(*name));
-    let common: GatewaySettings = Section::read(common.collect(), reading);
+    let common: GatewaySettings = Section::read(common.collect(), decoder);
     let (named, mut chain) = (fields.remove("listeners"), fields.remove("authentication"));
     // EMQX has a single authenticator here.
     if let Some(node) = chain
@@ -257,14 +257,14 @@ fn gateway(number: usize, node: Node, reading: &mut Reading) -> GatewayConfig {
         node.content = Content::List(vec![node.clone()]);
     }
     let declared = declaration!(authentication, [], [], [], []);
-    let mut authentication: Vec<AuthenticationConfig> = Field::read(&declared, chain, reading);
+    let mut authentication: Vec<AuthenticationConfig> = Field::read(&declared, chain, decoder);
     let shared = ListenerGateway {
         number,
-        protocol: (kind.read)(fields, reading),
+        protocol: (kind.read)(fields, decoder),
         idle_timeout: common.idle_timeout,
         udp_options: None,
     };
-    let mut listeners = reading.at("listeners", |reading| listeners(&shared, named, reading));
+    let mut listeners = decoder.at("listeners", |decoder| listeners(&shared, named, decoder));
     for Listener { config, .. } in &mut listeners {
         config.enable &= common.enable;
         let own = Some(&config.mountpoint).filter(|own| !own.is_empty());
@@ -292,27 +292,27 @@ fn gateway(number: usize, node: Node, reading: &mut Reading) -> GatewayConfig {
 fn listeners(
     gateway: &ListenerGateway,
     node: Option<Node>,
-    reading: &mut Reading,
+    decoder: &mut Decoder,
 ) -> Vec<Listener> {
     let (own, mut kinds, mut listeners) =
-        (&GATEWAYS[gateway.number], reading.fields(node), Vec::new());
+        (&GATEWAYS[gateway.number], decoder.fields(node), Vec::new());
     for (&kind, port) in own.listener_kinds().iter().zip(own.port..) {
-        let read = |name: &str, node: Node, reading: &mut Reading| {
-            let mut fields = reading.fields(Some(node));
+        let read = |name: &str, node: Node, decoder: &mut Decoder| {
+            let mut fields = decoder.fields(Some(node));
             own.complete(kind, port, &mut fields);
             let udp_options = own.is_datagram.then(|| fields.remove("udp_options"));
-            let udp_options = udp_options.map(|node| read_section("udp_options", node, reading));
+            let udp_options = udp_options.map(|node| read_section("udp_options", node, decoder));
             Listener {
                 gateway: Some(ListenerGateway {
                     udp_options,
                     ..gateway.clone()
                 }),
-                ..Listener::read(kind, name, fields, reading)
+                ..Listener::read(kind, name, fields, decoder)
             }
         };
-        reading.at(kind.word(), |reading| {
-            for (name, node) in reading.fields(kinds.remove(kind.word())) {
-                listeners.push(reading.at(&name, |reading| read(&name, node, reading)));
+        decoder.at(kind.word(), |decoder| {
+            for (name, node) in decoder.fields(kinds.remove(kind.word())) {
+                listeners.push(decoder.at(&name, |decoder| read(&name, node, decoder)));
             }
         });
     }
@@ -321,7 +321,7 @@ fn listeners(
         .iter()
         .map(|kind| kind.word())
         .collect();
-    reading.refuse_unknown(kinds, &words);
+    decoder.refuse_unknown(kinds, &words);
     listeners
 }
 

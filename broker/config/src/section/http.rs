@@ -1,12 +1,10 @@
-//! Questions over HTTP, about who a client is or what it may do.
+//! The HTTP backend for authentication and authorization.
 
 use crate::field::section;
 use crate::value::{HttpMethod, Pairs};
 
 section! {
-    /// A server that knows clients. In `url`, `headers` and `body`, `${clientid}`, `${username}`, `${peerhost}` and `${peerport}`
-    /// stand for the client's; `${password}` as well if it connects; `${action}`, `${topic}`, `${qos}` and `${retain}` if it wants to
-    /// publish or subscribe.
+    /// An HTTP backend. `url`, `headers` and `body` may contain placeholders.
     pub struct HttpConfig {
         /// URL of the HTTP service, such as `https://auth.example.org/mqtt`. Required. The path may contain the placeholders of `body`; the
         /// host may not.

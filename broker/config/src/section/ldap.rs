@@ -1,10 +1,10 @@
-//! Directories that know clients.
+//! The LDAP backend for authentication and authorization.
 
 use crate::field::section;
 use crate::value::{LdapMethod, Secret};
 
 section! {
-    /// A directory that is asked over LDAP.
+    /// An LDAP directory.
     pub struct LdapConfig {
         /// URL of the LDAP server: `ldap://host:389`, or `ldaps://host:636` for TLS.
         url: String = "ldap://127.0.0.1:389" => AtReload,

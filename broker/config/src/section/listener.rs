@@ -1,4 +1,4 @@
-//! What every listener has, whatever its clients speak below MQTT.
+//! Settings common to all listener kinds.
 
 use super::{TcpOptionsConfig, UnixOptionsConfig};
 use crate::field::section;

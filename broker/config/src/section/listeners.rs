@@ -8,15 +8,15 @@ use super::{
     GATEWAYS, ListenerConfig, ListenerGateway, QuicOptionsConfig, SslOptionsConfig, WebSocketConfig,
 };
 use crate::Key;
+use crate::decoder::Decoder;
 use crate::field::{Field, Section, join};
 use crate::key::Declaration;
 use crate::node::Node;
-use crate::reading::Reading;
 
-/// What stands between the sockets of a listener and MQTT.
+/// The transport of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListenerKind {
-    /// Nothing.
+    /// Plain TCP.
     Tcp,
     /// TLS.
     Ssl,
@@ -24,7 +24,7 @@ pub enum ListenerKind {
     Ws,
     /// WebSocket over TLS.
     Wss,
-    /// QUIC, which has TLS inside and UDP below.
+    /// QUIC.
     Quic,
     /// UDP, for gateways.
     Udp,
@@ -72,8 +72,8 @@ impl ListenerKind {
         matches!(self, Self::Ws | Self::Wss)
     }
 
-    /// Where a listener of the kind listens unless it says so.
-    const fn usual_bind(self) -> &'static str {
+    /// The default listen address.
+    const fn default_bind(self) -> &'static str {
         match self {
             Self::Tcp => "127.0.0.1:1883",
             Self::Ssl => "127.0.0.1:8883",
@@ -86,27 +86,27 @@ impl ListenerKind {
     }
 }
 
-/// One listener with what belongs to its kind.
+/// A listener with its transport options.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Listener {
-    /// What its clients speak.
+    /// The transport.
     pub kind: ListenerKind,
-    /// What the operator calls it.
+    /// The name in the configuration.
     pub name: String,
-    /// What every listener has.
+    /// Settings common to all kinds.
     pub config: ListenerConfig,
     /// TLS, for the kinds that have it.
     pub ssl_options: Option<SslOptionsConfig>,
     /// WebSocket, for the kinds that have it.
     pub websocket: Option<WebSocketConfig>,
-    /// QUIC, for the kind that is.
+    /// Options of a QUIC listener.
     pub quic_options: Option<QuicOptionsConfig>,
     /// Its gateway, unless it is for MQTT.
     pub gateway: Option<ListenerGateway>,
 }
 
 impl Listener {
-    /// The place of its keys: `listeners.tcp.default`.
+    /// Its configuration key, such as `listeners.tcp.default`.
     #[must_use]
     pub fn path(&self) -> String {
         let name = crate::check::segment(&self.name);
@@ -117,7 +117,7 @@ impl Listener {
         }
     }
 
-    /// The place of its TLS options: `listeners.ssl.default.ssl_options`.
+    /// The key of its TLS options, such as `listeners.ssl.default.ssl_options`.
     #[must_use]
     pub fn tls_path(&self) -> String {
         join(&self.path(), self.kind.tls_key())
@@ -127,21 +127,21 @@ impl Listener {
         kind: ListenerKind,
         name: &str,
         mut fields: BTreeMap<String, Node>,
-        reading: &mut Reading,
+        decoder: &mut Decoder,
     ) -> Self {
         let mut below = |has: bool, field: &str| has.then(|| fields.remove(field));
         let ssl_options = below(kind.has_tls(), kind.tls_key());
         let websocket = below(kind.has_web_socket(), "websocket");
         let quic_options = below(kind == ListenerKind::Quic, "quic_options");
-        set_default(&mut fields, "bind", kind.usual_bind());
+        set_default(&mut fields, "bind", kind.default_bind());
         Self {
             kind,
             gateway: None,
             name: name.to_owned(),
-            config: Section::read(fields, reading),
-            ssl_options: ssl_options.map(|node| section(kind.tls_key(), node, reading)),
-            websocket: websocket.map(|node| section("websocket", node, reading)),
-            quic_options: quic_options.map(|node| section("quic_options", node, reading)),
+            config: Section::read(fields, decoder),
+            ssl_options: ssl_options.map(|node| section(kind.tls_key(), node, decoder)),
+            websocket: websocket.map(|node| section("websocket", node, decoder)),
+            quic_options: quic_options.map(|node| section("quic_options", node, decoder)),
         }
     }
 }
@@ -172,31 +172,31 @@ impl Field for ListenersConfig {
         <QuicOptionsConfig as Section>::keys(&format!("{path}.quic.<name>.quic_options"), keys);
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
-            let mut kinds = reading.fields(node);
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
+            let mut kinds = decoder.fields(node);
             let mut listeners = Vec::new();
             for kind in ListenerKind::ALL {
                 let named = kinds.remove(kind.word());
-                reading.at(kind.word(), |reading| {
-                    for (name, node) in reading.fields(named) {
-                        let read = |reading: &mut Reading| {
-                            Listener::read(kind, &name, reading.fields(Some(node)), reading)
+                decoder.at(kind.word(), |decoder| {
+                    for (name, node) in decoder.fields(named) {
+                        let read = |decoder: &mut Decoder| {
+                            Listener::read(kind, &name, decoder.fields(Some(node)), decoder)
                         };
-                        listeners.push(reading.at(&name, read));
+                        listeners.push(decoder.at(&name, read));
                     }
                 });
             }
-            reading.refuse_unknown(kinds, &ListenerKind::ALL.map(ListenerKind::word));
+            decoder.refuse_unknown(kinds, &ListenerKind::ALL.map(ListenerKind::word));
             Self(listeners)
         })
     }
 }
 
-/// The section `name` of a listener.
-pub(super) fn section<T: Section>(name: &str, node: Option<Node>, reading: &mut Reading) -> T {
-    reading.at(name, |reading| {
-        let fields = reading.fields(node);
-        T::read(fields, reading)
+/// Reads the subsection `name`.
+pub(super) fn section<T: Section>(name: &str, node: Option<Node>, decoder: &mut Decoder) -> T {
+    decoder.at(name, |decoder| {
+        let fields = decoder.fields(node);
+        T::read(fields, decoder)
     })
 }

@@ -1,10 +1,10 @@
-//! `opentelemetry`: figures and log records for a collector.
+//! `opentelemetry`: export of metrics, logs and traces.
 
 use crate::field::section;
 use crate::value::{Interval, List, LogLevel, Pairs};
 
 section! {
-    /// What a collector is told by OTLP over HTTP, in JSON.
+    /// Export over OTLP/HTTP with JSON encoding.
     pub struct OpentelemetryConfig {
         /// Base URL of the collector, for OTLP over HTTP in JSON. `/v1/metrics` and `/v1/logs` are appended.
         endpoint: String = "http://127.0.0.1:4318" => AtReload,
@@ -12,7 +12,7 @@ section! {
         headers: Pairs = "" => AtReload,
         /// CA bundle (PEM) used to verify the collector. Empty: the system's CAs.
         cacertfile: String = "" => AtReload,
-        /// Figures.
+        /// Metric export.
         metrics: OpentelemetryMetricsConfig,
         /// Log records.
         logs: OpentelemetryLogsConfig,
@@ -23,7 +23,7 @@ section! {
 }
 
 section! {
-    /// Figures for the collector.
+    /// Metric export.
     pub struct OpentelemetryMetricsConfig {
         /// Export metrics.
         enable: bool = "false" => AtReload,

@@ -1,10 +1,10 @@
-//! `overload_protection`: a shard that can't keep up takes no new clients.
+//! `overload_protection`: admission control for overloaded shards.
 
 use crate::field::section;
 use crate::value::Interval;
 
 section! {
-    /// A shard that can't keep up refuses new clients, told 0x89, Server Busy, until it does. Who is connected stays and is served.
+    /// When an overloaded shard refuses new clients.
     pub struct OverloadProtectionConfig {
         /// Enable overload protection: an overloaded shard refuses new clients with 0x89, Server busy. Connected clients are still served.
         enable: bool = "true",

@@ -1,10 +1,10 @@
-//! How much a server is asked, and what it means that it does not answer.
+//! `questions`: how requests to an authentication or authorization backend are made.
 
 use crate::field::section;
 use crate::value::{Interval, Silence};
 
 section! {
-    /// Questions to a server that knows clients.
+    /// Timeout, connection pool, failure policy and cache of a backend.
     pub struct QuestionsConfig {
         /// Request timeout of the backend.
         timeout: Interval = "2s" => AtReload; in "10ms..1m",

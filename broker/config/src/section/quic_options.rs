@@ -1,4 +1,4 @@
-//! `quic_options`: what stands between UDP and MQTT.
+//! `quic_options`: the QUIC settings of a listener.
 
 use crate::field::section;
 use crate::value::{ByteCount, Interval, Limit};

@@ -1,4 +1,4 @@
-//! `rewrite`: other topics in place of those that clients name.
+//! `rewrite`: topic rewrite rules.
 
 use crate::field::section;
 use crate::value::RewriteAction;

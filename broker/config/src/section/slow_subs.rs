@@ -1,4 +1,4 @@
-//! `slow_subs`: subscribers that took long for a message.
+//! `slow_subs`: slow subscriber tracking.
 
 use shard_engine::{SlowKind, SlowSettings};
 
@@ -6,7 +6,7 @@ use crate::field::section;
 use crate::value::{Interval, SlowTime};
 
 section! {
-    /// Subscribers that took long for a message, kept for a while. `skein slow` shows them beside those that keep one waiting now.
+    /// Records slow deliveries for `skein slow`.
     pub struct SlowSubsConfig {
         /// Record slow deliveries. `skein slow` lists them together with the subscribers that are slow right now.
         enable: bool = "false" => AtReload,
@@ -23,7 +23,7 @@ section! {
 }
 
 impl SlowSubsConfig {
-    /// What the engines are told; `None`: they keep nobody.
+    /// The engine's settings; `None` if tracking is disabled.
     #[must_use]
     pub fn settings(&self) -> Option<SlowSettings> {
         self.enable.then(|| SlowSettings {

@@ -38,7 +38,7 @@ section! {
         /// Download CRLs from the distribution points in client certificates, in addition to `crlfiles`. A client is refused until its CRL
         /// is available. Requires `verify = verify_peer`.
         enable_crl_check: bool = "false",
-        /// Lists that were fetched.
+        /// The cache of downloaded CRLs.
         crl_cache: CrlCacheConfig,
         /// Key log file for decrypting captured traffic with Wireshark. The secrets of all connections are appended to it, so anyone who
         /// can read it can decrypt their traffic. Empty: disabled.
@@ -103,7 +103,7 @@ impl SslOptionsConfig {
 }
 
 section! {
-    /// Revocation lists that were fetched. They are in `node.data_dir`, and count until they end, whether their authority can be reached or not.
+    /// The cache of downloaded CRLs, in `node.data_dir`.
     pub struct CrlCacheConfig {
         /// Refresh interval of downloaded CRLs, and so the longest delay until a revocation applies. While its distribution point is
         /// unreachable, a CRL is used until it expires.
@@ -114,7 +114,7 @@ section! {
 }
 
 section! {
-    /// A certificate for clients that ask for its host names.
+    /// A certificate selected by SNI.
     pub struct SniConfig {
         /// Certificate (PEM), followed by its intermediate CAs.
         certfile: String = "",

@@ -1,10 +1,10 @@
-//! `statsd`: figures for a system that is told them.
+//! `statsd`: metric export over UDP.
 
 use crate::field::section;
 use crate::value::{Interval, Pairs, StatsdForm};
 
 section! {
-    /// Figures sent by UDP, in the form of `StatsD`.
+    /// Settings of the `StatsD` exporter.
     pub struct StatsdConfig {
         /// Export metrics to a `StatsD` server over UDP.
         enable: bool = "false" => AtReload,

@@ -1,10 +1,10 @@
-//! `store`: what outlasts the process.
+//! `store`: persistence.
 
 use crate::field::section;
 use crate::value::{Auto, ByteCount, Durability, Interval, Limit};
 
 section! {
-    /// What outlasts the process, in `node.data_dir`.
+    /// Persistence in `node.data_dir`.
     pub struct StoreConfig {
         /// Enable persistence of sessions, their queues, and retained and delayed messages. If `false`, they are lost when the process
         /// ends, and data already on disk is left untouched.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::decoder::Decoder;
 use crate::field::{Field, Section, section};
 use crate::json::json;
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
-use crate::reading::Reading;
 use crate::value::{ByteCount, Interval, Limit};
 use crate::{Documents, Key};
 
@@ -85,15 +85,15 @@ impl Section for QueueConfig {
         <DispatchConfig as Section>::keys(path, keys);
     }
 
-    fn read(fields: BTreeMap<String, Node>, reading: &mut Reading) -> Self {
+    fn read(fields: BTreeMap<String, Node>, decoder: &mut Decoder) -> Self {
         let mut keys = Vec::new();
         <DispatchConfig as Section>::keys("", &mut keys);
         let (dispatch, stream) = fields
             .into_iter()
             .partition(|(name, _)| keys.iter().any(|key| key.path == *name));
         Self {
-            stream: Section::read(stream, reading),
-            dispatch: Section::read(dispatch, reading),
+            stream: Section::read(stream, decoder),
+            dispatch: Section::read(dispatch, decoder),
         }
     }
 }
@@ -107,20 +107,20 @@ impl<T: Section> Field for Declared<T> {
         Documents::keys(declaration, path, keys);
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let mut declared = BTreeMap::new();
-            for (name, node) in reading.fields(node) {
+            for (name, node) in decoder.fields(node) {
                 if matches!(&node.content, Content::Scalar(scalar) if scalar.form == Form::Null) {
                     continue;
                 }
-                let section = reading.at(&name, |reading| {
-                    reading.accept_text(json(node.clone()).to_string(), &node.origin);
+                let section = decoder.at(&name, |decoder| {
+                    decoder.accept_text(json(node.clone()).to_string(), &node.origin);
                     // It is listed as one value, not field by field.
-                    let listed = reading.values.len();
-                    let fields = reading.fields(Some(node));
-                    let section = T::read(fields, reading);
-                    reading.values.truncate(listed);
+                    let listed = decoder.values.len();
+                    let fields = decoder.fields(Some(node));
+                    let section = T::read(fields, decoder);
+                    decoder.values.truncate(listed);
                     section
                 });
                 declared.insert(name, section);

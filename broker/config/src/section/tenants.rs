@@ -1,10 +1,10 @@
-//! `tenants`: isolation, and limits that clients share.
+//! `tenants`: isolation and quotas.
 
 use crate::field::section;
 use crate::value::{Auto, ByteCount, ByteRate, Limit, Rate};
 
 section! {
-    /// Limits for all clients together of which an attribute says the same. Each node of a cluster counts by itself.
+    /// Quotas shared by clients with the same tenant attribute, counted per node.
     pub struct TenantsConfig {
         /// Client attribute that identifies the tenant, such as `tenant`; see `mqtt.client_attrs_init`. The limits of this section apply to
         /// all clients of a tenant together, per node. Clients without the attribute are not limited. Empty: no tenants.

@@ -1,4 +1,4 @@
-//! `websocket`: what stands between HTTP and MQTT.
+//! `websocket`: the WebSocket settings of a listener.
 
 use crate::field::section;
 use crate::value::{ByteCount, Limit, List};

@@ -1,35 +1,35 @@
-//! `zones`: other limits for the clients of some listeners.
+//! `zones`: overrides for groups of listeners.
 
 use std::collections::BTreeMap;
 
+use super::listeners::section;
 use super::{FlappingDetectConfig, MqttConfig, TenantsConfig};
 use crate::Key;
-use crate::field::{Field, Section, declaration};
+use crate::decoder::Decoder;
+use crate::field::{Field, declaration};
 use crate::key::Declaration;
 use crate::node::{Content, Node};
-use crate::reading::Reading;
 use crate::value::{Auto, Durability};
 
-/// What holds in each zone, by its name.
+/// All zones by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ZonesConfig(pub BTreeMap<String, ZoneConfig>);
 
-/// What holds for the clients of a zone.
+/// The settings of one zone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ZoneConfig {
-    /// In place of `mqtt`.
+    /// Overrides `mqtt`.
     pub mqtt: MqttConfig,
-    /// In place of `flapping_detect`.
+    /// Overrides `flapping_detect`.
     pub flapping_detect: FlappingDetectConfig,
-    /// For all of them together, as for a tenant's. They need no attribute.
+    /// Quotas shared by all clients of the zone.
     pub limits: TenantsConfig,
-    /// What they may rely on, unless their listener says it; `auto`: what `store.durability` says.
+    /// The default durability of its listeners; `auto` means `store.durability`.
     pub durability: Auto<Durability>,
 }
 
 impl ZonesConfig {
-    /// Keys of `mqtt` that no zone can have for itself: they are about topics and the way of messages, which are the same
-    /// for all clients.
+    /// Keys of `mqtt` that a zone cannot override, because routing is shared by all clients.
     pub(crate) const SHARED: [&str; 10] = [
         "ignore_loop_deliver",
         "max_topic_length",
@@ -43,15 +43,15 @@ impl ZonesConfig {
         "validate_payload_format",
     ];
 
-    /// Sections of which a zone can have its own.
-    const OWN: [&str; 2] = ["flapping_detect", "mqtt"];
+    /// Sections that a zone can override.
+    const OVERRIDABLE: [&str; 2] = ["flapping_detect", "mqtt"];
 
-    /// Puts what these sections say for all below what the zones say themselves.
-    pub(crate) fn complete(tree: &mut Node) {
+    /// Fills in each zone's unset keys from the global sections.
+    pub(crate) fn inherit_globals(tree: &mut Node) {
         let Content::Object(fields) = &mut tree.content else {
             return;
         };
-        let common = Self::OWN.map(|name| (name, fields.get(name).cloned()));
+        let common = Self::OVERRIDABLE.map(|name| (name, fields.get(name).cloned()));
         let Some(Content::Object(zones)) = fields.get_mut("zones").map(|node| &mut node.content)
         else {
             return;
@@ -73,28 +73,28 @@ impl ZonesConfig {
 }
 
 impl Field for ZonesConfig {
-    /// None of its own: each is described where it stands in `flapping_detect`, `mqtt`, `tenants` or `store`.
+    /// Zone keys are documented under `flapping_detect`, `mqtt`, `tenants` and `store`.
     fn keys(_: &Declaration, _: &str, _: &mut Vec<Key>) {}
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let mut zones = BTreeMap::new();
-            for (name, node) in reading.fields(node) {
-                let zone = reading.at(&name, |reading| {
-                    let mut fields = reading.fields(Some(node));
+            for (name, node) in decoder.fields(node) {
+                let zone = decoder.at(&name, |decoder| {
+                    let mut fields = decoder.fields(Some(node));
                     let (mqtt, limits) = (fields.remove("mqtt"), fields.remove("limits"));
                     let flapping = fields.remove("flapping_detect");
                     let durability = fields.remove("durability");
                     let known = ["durability", "flapping_detect", "limits", "mqtt"];
-                    reading.refuse_unknown(fields, &known);
+                    decoder.refuse_unknown(fields, &known);
                     ZoneConfig {
-                        mqtt: section(reading, "mqtt", mqtt),
-                        flapping_detect: section(reading, "flapping_detect", flapping),
-                        limits: section(reading, "limits", limits),
+                        mqtt: section("mqtt", mqtt, decoder),
+                        flapping_detect: section("flapping_detect", flapping, decoder),
+                        limits: section("limits", limits, decoder),
                         durability: Field::read(
                             &declaration!(durability, [], ["auto"], [], []),
                             durability,
-                            reading,
+                            decoder,
                         ),
                     }
                 });
@@ -103,11 +103,4 @@ impl Field for ZonesConfig {
             Self(zones)
         })
     }
-}
-
-fn section<S: Section>(reading: &mut Reading, name: &str, node: Option<Node>) -> S {
-    reading.at(name, |reading| {
-        let fields = reading.fields(node);
-        S::read(fields, reading)
-    })
 }

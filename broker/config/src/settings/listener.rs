@@ -1,4 +1,4 @@
-//! What holds for the connections of one listener.
+//! Converts listener settings for the engine.
 
 use std::sync::Arc;
 

@@ -1,26 +1,26 @@
-//! Rates as the engines have them.
+//! Converts rate limits for the engine.
 
 use core::time::Duration;
 
 use shard_engine::DeliveryRates;
-use shard_session::Rate as Engine;
+use shard_session::Rate as EngineRate;
 
 use crate::ApiConfig;
 use crate::value::{Auto, ByteCount, ByteRate, Limit, Rate};
 
 /// A rate of connections or messages; none: no limit.
-pub(super) fn count_rate(limit: Limit<Rate>, burst: Option<u32>) -> Option<Engine> {
+pub(super) fn count_rate(limit: Limit<Rate>, burst: Option<u32>) -> Option<EngineRate> {
     let limit = limit.finite();
     limit.map(|Rate { amount, per }| rate(amount, per, burst.map(u64::from)))
 }
 
-/// The same for bytes.
-pub(super) fn byte_rate(limit: Limit<ByteRate>, burst: Option<ByteCount>) -> Option<Engine> {
+/// A rate of bytes; `None` if unlimited.
+pub(super) fn byte_rate(limit: Limit<ByteRate>, burst: Option<ByteCount>) -> Option<EngineRate> {
     let limit = limit.finite();
     limit.map(|ByteRate { amount, per }| rate(amount, per, burst.map(|bytes| bytes.0)))
 }
 
-/// Rates of messages and bytes with their bursts, for what clients get.
+/// The delivery rate limits.
 pub(super) fn deliveries(
     (messages, messages_burst): (Limit<Rate>, Auto<u32>),
     (bytes, bytes_burst): (Limit<ByteRate>, Auto<ByteCount>),
@@ -31,9 +31,9 @@ pub(super) fn deliveries(
     }
 }
 
-/// `amount` in `per`; what may come at once is `amount` unless chosen.
-fn rate(amount: u64, per: Duration, burst: Option<u64>) -> Engine {
-    Engine {
+/// A rate of `amount` per period. The burst defaults to `amount`.
+fn rate(amount: u64, per: Duration, burst: Option<u64>) -> EngineRate {
+    EngineRate {
         units: amount.max(1),
         per,
         burst: burst.unwrap_or(amount).max(1),
@@ -41,9 +41,9 @@ fn rate(amount: u64, per: Duration, burst: Option<u64>) -> Engine {
 }
 
 impl ApiConfig {
-    /// How fast requests with one key may come; none: as fast as they do.
+    /// The request rate limit per API key; `None` if unlimited.
     #[must_use]
-    pub fn request_rate(&self) -> Option<Engine> {
+    pub fn request_rate(&self) -> Option<EngineRate> {
         let limit = self.max_request_rate.finite();
         limit.map(|limit| rate(limit.amount, limit.per, None))
     }

@@ -1,4 +1,4 @@
-//! What holds for each tenant.
+//! Converts tenant settings for the engine.
 
 use shard_engine::TenantSettings;
 
@@ -27,7 +27,7 @@ impl TenantsConfig {
         rest.unwrap_or(mountpoint)
     }
 
-    /// What holds for each tenant.
+    /// The quotas of each tenant.
     #[must_use]
     pub fn settings(&self) -> TenantSettings {
         TenantSettings {

@@ -4,11 +4,11 @@ use core::fmt;
 
 use serde_json::{Map, Value};
 
+use crate::decoder::Decoder;
 use crate::field::{Field, key};
 use crate::json::json;
 use crate::key::Declaration;
 use crate::node::{Content, Node};
-use crate::reading::Reading;
 use crate::{Key, Origin};
 
 /// Fields and their values, as JSON has them.
@@ -22,21 +22,21 @@ impl Field for Filter {
         keys.push(key(declaration, path, KIND.to_owned()));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let Some(node) = node else {
                 let filter = serde_json::from_str(declaration.default).map(Self);
                 let filter = filter.expect("defaults are JSON");
-                reading.accept_text(filter.to_string(), &Origin::Default);
+                decoder.accept_text(filter.to_string(), &Origin::Default);
                 return filter;
             };
             if !matches!(node.content, Content::Object(_)) {
-                reading.refuse(&node, KIND);
+                decoder.refuse(&node, KIND);
                 return Self::default();
             }
             let origin = node.origin.clone();
             let filter = Self(json(node).as_object().cloned().unwrap_or_default());
-            reading.accept_text(filter.to_string(), &origin);
+            decoder.accept_text(filter.to_string(), &origin);
             filter
         })
     }

@@ -4,10 +4,10 @@ use core::fmt;
 
 use super::{Value, literal};
 use crate::Key;
+use crate::decoder::Decoder;
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Node, Scalar};
-use crate::reading::Reading;
 use crate::secrets::is_private_key;
 
 /// Values in the order in which they were written: a list, or one text with commas between them.
@@ -45,23 +45,23 @@ impl<T: Value> Field for List<T> {
         keys.push(key(declaration, path, kind::<T>()));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
         let node = node.unwrap_or_else(|| Node {
             content: Content::Scalar(Scalar::text(declaration.default)),
             origin: crate::Origin::Default,
         });
-        reading.at(declaration.name, |reading| {
+        decoder.at(declaration.name, |decoder| {
             let is_null = matches!(node.content, Content::Scalar(_)) && scalar(&node).is_none();
             let Some(values) = parse(&node.content).filter(|_| !is_null) else {
-                reading.refuse(&node, &kind::<T>());
+                decoder.refuse(&node, &kind::<T>());
                 return Self(Vec::new());
             };
             let list = Self(values);
             let mut text = list.to_string();
-            if is_private_key(reading.name(), &text) {
+            if is_private_key(decoder.name(), &text) {
                 text = literal(crate::REDACTED);
             }
-            reading.accept_text(text, &node.origin);
+            decoder.accept_text(text, &node.origin);
             list
         })
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use super::literal;
 use crate::check::segment;
+use crate::decoder::Decoder;
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
-use crate::reading::Reading;
 use crate::secrets::is_secret;
 use crate::{Key, REDACTED};
 
@@ -36,24 +36,24 @@ impl Field for Pairs {
         keys.push(key(declaration, path, KIND.to_owned()));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let Some(node) = node else {
-                reading.accept_text("{}".to_owned(), &crate::Origin::Default);
+                decoder.accept_text("{}".to_owned(), &crate::Origin::Default);
                 return Self::default();
             };
             let Some(pairs) = parse(&node.content) else {
-                reading.refuse(&node, KIND);
+                decoder.refuse(&node, KIND);
                 return Self::default();
             };
-            let (path, mut shown) = (reading.path(), pairs.clone());
+            let (path, mut shown) = (decoder.path(), pairs.clone());
             let is_headers = path.ends_with(".http.headers");
             for (name, text) in &mut shown {
                 if is_headers && is_secret(name, text) {
                     REDACTED.clone_into(text);
                 }
             }
-            reading.accept_text(Self(shown).to_string(), &node.origin);
+            decoder.accept_text(Self(shown).to_string(), &node.origin);
             Self(pairs)
         })
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use super::Value;
 use crate::check::segment;
+use crate::decoder::Decoder;
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Node, Scalar};
-use crate::reading::Reading;
 use crate::{Key, Origin};
 
 /// Topics and their priority from 1 (served last) to 255; empty if `disabled`.
@@ -31,10 +31,10 @@ impl Field for Priorities {
         keys.push(key(declaration, path, KIND.to_owned()));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let Some(node) = node else {
-                reading.accept_text("disabled".to_owned(), &Origin::Default);
+                decoder.accept_text("disabled".to_owned(), &Origin::Default);
                 return Self::default();
             };
             let fields = match &node.content {
@@ -43,11 +43,11 @@ impl Field for Priorities {
                 Content::Scalar(_) | Content::List(_) => None,
             };
             let Some(fields) = fields else {
-                reading.refuse(&node, KIND);
+                decoder.refuse(&node, KIND);
                 return Self::default();
             };
             let priorities = Self(fields);
-            reading.accept_text(priorities.to_string(), &node.origin);
+            decoder.accept_text(priorities.to_string(), &node.origin);
             priorities
         })
     }

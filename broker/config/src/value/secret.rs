@@ -1,10 +1,10 @@
 //! Secrets that are written into the configuration itself.
 
 use super::{Secret, literal};
+use crate::decoder::Decoder;
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
-use crate::reading::Reading;
 use crate::{Finding, Key, Origin, REDACTED};
 
 const KIND: &str = "text";
@@ -20,10 +20,10 @@ impl Field for Secret {
         keys.push(key(declaration, path, KIND.to_owned()));
     }
 
-    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
-        reading.at(declaration.name, |reading| {
+    fn read(declaration: &Declaration, node: Option<Node>, decoder: &mut Decoder) -> Self {
+        decoder.at(declaration.name, |decoder| {
             let Some(node) = node else {
-                reading.accept_text(literal(""), &Origin::Default);
+                decoder.accept_text(literal(""), &Origin::Default);
                 return Self::default();
             };
             let secret = match &node.content {
@@ -31,18 +31,18 @@ impl Field for Secret {
                     Self::unresolved(scalar.raw.clone())
                 }
                 Content::Scalar(_) | Content::List(_) | Content::Object(_) => {
-                    reading.refuse(&node, KIND);
+                    decoder.refuse(&node, KIND);
                     return Self::default();
                 }
             };
             if secret.expose() == REDACTED {
-                let path = reading.path();
+                let path = decoder.path();
                 let problem = format!(
                     "`{path}`: `{REDACTED}` stands for a hidden secret; give the secret itself"
                 );
-                reading.findings.push(Finding::new(&node.origin, problem));
+                decoder.findings.push(Finding::new(&node.origin, problem));
             }
-            reading.accept_text(literal(&format!("{secret:?}")), &node.origin);
+            decoder.accept_text(literal(&format!("{secret:?}")), &node.origin);
             secret
         })
     }

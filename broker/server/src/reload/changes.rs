@@ -116,7 +116,7 @@ mod tests {
             own,
             ..Layers::default()
         };
-        layers.change_own(request, STANDALONE, &broker_config::Written::default())?;
+        layers.change_own(request, STANDALONE, &broker_config::FileSnapshot::default())?;
         Ok(layers.merged())
     }
 

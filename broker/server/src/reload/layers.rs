@@ -4,7 +4,7 @@
 //! that it would bring into a cluster have the scope [`STANDALONE`].
 
 use anyhow::{anyhow, bail};
-use broker_config::{Change, Changes, KEYS_MAX, Scope, Written, is_node_key, is_part};
+use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Scope, is_node_key, is_part};
 use broker_control::{ConfigChange, SharedConfig, changes_of};
 
 /// The scope of a single broker's changes.
@@ -71,12 +71,12 @@ impl Layers {
         &mut self,
         request: &ConfigChange,
         scope: Scope,
-        file: &Written,
+        file: &FileSnapshot,
     ) -> anyhow::Result<()> {
         for (key, change) in entries(request, scope)? {
             match change {
                 Some(change) => self.own.set(key, change),
-                None if self.own.take_back(&key) => {}
+                None if self.own.reset(&key) => {}
                 None => bail!("`{key}` has no run-time change to reset"),
             }
         }
@@ -98,13 +98,13 @@ impl Layers {
         &mut self,
         request: &ConfigChange,
         scope: Scope,
-        file: &Written,
+        file: &FileSnapshot,
     ) -> anyhow::Result<()> {
         for (key, change) in entries(request, scope)? {
             match change {
                 Some(change) if change.scope == scope => self.shared.set(key, change),
                 Some(_) => {}
-                None if self.shared.take_back(&key)
+                None if self.shared.reset(&key)
                     || self.own.0.keys().any(|own| is_part(own, &key)) => {}
                 None => bail!("`{key}` has no run-time change to reset"),
             }
@@ -119,7 +119,7 @@ impl Layers {
     pub(super) fn override_inherited(&mut self, request: &ConfigChange) -> anyhow::Result<()> {
         for (key, change) in entries(request, Scope::Inherited)? {
             let Some(change) = change else {
-                self.own.take_back(&key);
+                self.own.reset(&key);
                 continue;
             };
             let is_hidden =
@@ -262,7 +262,7 @@ mod tests {
             ("node.weight", Some("2")),
         ]);
         layers
-            .change_shared(&request, CLUSTER, &Written::default())
+            .change_shared(&request, CLUSTER, &FileSnapshot::default())
             .unwrap();
         layers.override_inherited(&request).unwrap();
         assert_eq!(
@@ -292,13 +292,13 @@ mod tests {
             let (mut layers, request) = (Layers::default(), change_of(&[(key, value)]));
             assert!(
                 layers
-                    .change_own(&request, STANDALONE, &Written::default())
+                    .change_own(&request, STANDALONE, &FileSnapshot::default())
                     .is_err(),
                 "{key}"
             );
             assert!(
                 layers
-                    .change_shared(&request, CLUSTER, &Written::default())
+                    .change_shared(&request, CLUSTER, &FileSnapshot::default())
                     .is_err(),
                 "{key}"
             );

@@ -6,7 +6,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_config::{CHANGES_FILE, Changes, Config, Effective, LoadError, Loaded, Scope, Written};
+use broker_config::{
+    CHANGES_FILE, Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope,
+};
 use broker_control::{AccessChain, ConfigChange, Control, NodeHistory, changes_of, write_private};
 use tracing::warn;
 
@@ -253,7 +255,7 @@ impl Reload {
         loaded: &Loaded,
     ) -> anyhow::Result<Option<String>> {
         let load = |written, changes| broker_config::load_written(written, changes, environment());
-        let file = Written::of(self.file.as_deref(), environment());
+        let file = FileSnapshot::of(self.file.as_deref(), environment());
         let (mut written, mut edited, mut pending_edits) = (&self.written, None, None);
         // Usually the file is unchanged, and nothing needs to be loaded again.
         if file.as_ref().ok() != Some(written) {

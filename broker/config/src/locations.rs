@@ -1,9 +1,8 @@
-//! On which line of which file each key was written last.
+//! Finds the file and line of each key's last assignment.
 //!
-//! The parser gives values without their place, but its tokens know their lines. This walks the
-//! tokens of a file and of what it includes, and notes where each key is assigned. It also refuses
-//! two slips that the parser lets through: a brace that closes nothing, and an equals sign inside
-//! a value, which is mostly a value forgotten on the line above.
+//! The parser's values have no positions, so this walks the tokens of a file and its includes. It
+//! also rejects two errors that the parser accepts: an unmatched closing brace, and an equals sign
+//! inside a value, which usually means a missing value on the previous line.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the enums are the parser's and may grow"
@@ -18,18 +17,18 @@ use hocon::{Token, TokenKind};
 use crate::document::{Reader, Source};
 use crate::{Finding, Origin};
 
-/// Includes within includes. Deeper: not followed, the parser has refused a circle already.
+/// Maximum include nesting. Deeper: not followed; the parser has already rejected cycles.
 const INCLUDE_DEPTH_MAX: usize = 32;
 
 /// Where keys were written.
 #[derive(Debug, Default)]
-pub(crate) struct Places {
+pub(crate) struct Locations {
     keys: BTreeMap<Vec<String>, Origin>,
-    /// Slips that the parser let through.
+    /// Syntax errors that the parser accepted.
     pub(crate) findings: Vec<Finding>,
 }
 
-impl Places {
+impl Locations {
     /// Where the key at `path` was written, if it was written as a key.
     pub(crate) fn at(&self, path: &[String]) -> Option<Origin> {
         self.keys.get(path).cloned()
@@ -37,10 +36,10 @@ impl Places {
 }
 
 /// Walks `source`, which the parser has accepted.
-pub(crate) fn find(source: &Source, reader: Reader<'_>) -> Places {
-    let mut places = Places::default();
-    walk_file(source, &[], reader, 0, &mut places);
-    places
+pub(crate) fn find(source: &Source, reader: Reader<'_>) -> Locations {
+    let mut locations = Locations::default();
+    walk_file(source, &[], reader, 0, &mut locations);
+    locations
 }
 
 fn walk_file(
@@ -48,7 +47,7 @@ fn walk_file(
     prefix: &[String],
     reader: Reader<'_>,
     depth: usize,
-    places: &mut Places,
+    locations: &mut Locations,
 ) {
     let Ok(tokens) = hocon::tokenize(&source.text) else {
         return;
@@ -60,7 +59,7 @@ fn walk_file(
         path,
         reader,
         depth,
-        places,
+        locations,
     };
     walk.skip_newlines();
     if walk.kind() == TokenKind::LBrace {
@@ -72,7 +71,7 @@ fn walk_file(
     }
     walk.skip_newlines();
     if walk.kind() == TokenKind::RBrace {
-        walk.complain("unmatched closing brace");
+        walk.report("unmatched closing brace");
     }
 }
 
@@ -82,7 +81,7 @@ struct Walk<'a> {
     path: Arc<PathBuf>,
     reader: Reader<'a>,
     depth: usize,
-    places: &'a mut Places,
+    locations: &'a mut Locations,
 }
 
 impl Walk<'_> {
@@ -103,9 +102,9 @@ impl Walk<'_> {
         }
     }
 
-    fn complain(&mut self, message: &str) {
+    fn report(&mut self, message: &str) {
         let finding = Finding::new(&self.origin(), message);
-        self.places.findings.push(finding);
+        self.locations.findings.push(finding);
     }
 
     fn skip_newlines(&mut self) {
@@ -121,7 +120,7 @@ impl Walk<'_> {
                 TokenKind::Newline | TokenKind::Comma => self.next += 1,
                 TokenKind::Unquoted if self.is_include() => self.include(prefix),
                 TokenKind::Unquoted | TokenKind::QuotedString => self.field(prefix),
-                // The end, the closing brace, or something that the parser has judged already.
+                // The end of the object or of the input.
                 _ => return,
             }
         }
@@ -166,7 +165,7 @@ impl Walk<'_> {
         for path in candidates {
             if let Some(text) = (self.reader)(&path) {
                 let source = Source { path, text };
-                walk_file(&source, prefix, self.reader, self.depth + 1, self.places);
+                walk_file(&source, prefix, self.reader, self.depth + 1, self.locations);
             }
         }
     }
@@ -178,19 +177,19 @@ impl Walk<'_> {
         prefix.extend(self.key());
         for length in outer + 1..prefix.len() {
             let above = prefix[..length].to_vec();
-            self.places
+            self.locations
                 .keys
                 .entry(above)
                 .or_insert_with(|| origin.clone());
         }
-        self.places.keys.insert(prefix.clone(), origin);
+        self.locations.keys.insert(prefix.clone(), origin);
         self.value(prefix);
         prefix.truncate(outer);
     }
 
-    /// What a substitution or scalar puts at or below `path` has no place but that of `path`.
+    /// Drops the locations below `path`, whose value a scalar or substitution has replaced.
     fn forget_below(&mut self, path: &[String]) {
-        let keys = &mut self.places.keys;
+        let keys = &mut self.locations.keys;
         let after = keys.range(path.to_vec()..).map(|(key, _)| key);
         let below = after.take_while(|key| key.starts_with(path));
         let below: Vec<_> = below
@@ -251,7 +250,7 @@ impl Walk<'_> {
                 }
                 TokenKind::LBracket => self.list(),
                 TokenKind::Equals | TokenKind::PlusEquals => {
-                    self.complain("an equals sign inside a value; put the value in quotes");
+                    self.report("an equals sign inside a value; put the value in quotes");
                     self.next += 1;
                 }
                 _ => {

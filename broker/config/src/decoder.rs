@@ -1,4 +1,4 @@
-//! A reading of the tree: what it has found so far, good and bad.
+//! State for decoding the tree into typed sections.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use crate::check::segment;
 use crate::files::{is_misplaced_content, takes_pem};
 use crate::node::{Content, Node};
 use crate::secrets::{is_private_key, is_quotable};
-use crate::suggest::{TYPO_EDITS, namesake, nearest};
+use crate::suggest::{TYPO_EDITS, nearest, same_name_elsewhere};
 use crate::value::{Value, literal};
 use crate::{Effective, Finding, Key, Origin, REDACTED};
 
-/// Where a reading stands in the tree, and what it has gathered.
-pub(crate) struct Reading {
+/// The current key path, and the effective values and errors collected so far.
+pub(crate) struct Decoder {
     path: Vec<String>,
     known: Vec<Key>,
     pub(crate) findings: Vec<Finding>,
     pub(crate) values: Vec<Effective>,
 }
 
-impl Reading {
+impl Decoder {
     /// Starts at the root; `known` are all declared keys.
     pub(crate) fn new(known: Vec<Key>) -> Self {
         Self {
@@ -29,7 +29,7 @@ impl Reading {
         }
     }
 
-    /// Reads what stands at `name` below the current place.
+    /// Runs `read` with `name` appended to the current path.
     pub(crate) fn at<R>(&mut self, name: &str, read: impl FnOnce(&mut Self) -> R) -> R {
         self.path.push(segment(name));
         let result = read(self);
@@ -37,7 +37,7 @@ impl Reading {
         result
     }
 
-    /// Reads the item `index` of the list at the current place.
+    /// Runs `read` with a list index appended to the current path.
     pub(crate) fn at_item<R>(&mut self, index: usize, read: impl FnOnce(&mut Self) -> R) -> R {
         self.path.push(format!("[{index}]"));
         let result = read(self);
@@ -45,7 +45,7 @@ impl Reading {
         result
     }
 
-    /// The current place as an operator writes it.
+    /// The current path in dotted form.
     pub(crate) fn path(&self) -> String {
         let mut path = String::new();
         for segment in &self.path {
@@ -57,7 +57,7 @@ impl Reading {
         path
     }
 
-    /// Notes the value in force at the current place.
+    /// Records the effective value at the current path.
     pub(crate) fn accept(&mut self, value: &impl Value, origin: &Origin) {
         let (path, mut text) = (self.path(), value.to_string());
         let name = self.name();
@@ -75,12 +75,12 @@ impl Reading {
         self.accept_text(literal(&text), origin);
     }
 
-    /// The last part of the current place.
+    /// The last segment of the current path.
     pub(crate) fn name(&self) -> &str {
         self.path.last().map_or("", String::as_str)
     }
 
-    /// Notes a value without a type of its own, already written as HOCON.
+    /// Records an effective value that is already formatted as HOCON.
     pub(crate) fn accept_text(&mut self, text: String, origin: &Origin) {
         self.values.push(Effective {
             path: self.path(),
@@ -89,17 +89,17 @@ impl Reading {
         });
     }
 
-    /// Notes that what stands at the current place is not `wanted`.
-    pub(crate) fn refuse(&mut self, node: &Node, wanted: &str) {
+    /// Records a type or range error at the current path.
+    pub(crate) fn refuse(&mut self, node: &Node, expected: &str) {
         let found = match &node.content {
             Content::Scalar(scalar) if !is_quotable(self.name(), &scalar.raw) => "text".to_owned(),
             Content::List(_) | Content::Object(_) | Content::Scalar(_) => node.describe(),
         };
-        let message = format!("`{}` must be {wanted}, not {found}", self.path());
+        let message = format!("`{}` must be {expected}, not {found}", self.path());
         self.findings.push(Finding::new(&node.origin, message));
     }
 
-    /// The fields of an object; a finding and none if `node` is something else.
+    /// The fields of an object. Records an error and returns none if `node` is not an object.
     pub(crate) fn fields(&mut self, node: Option<Node>) -> BTreeMap<String, Node> {
         let Some(node) = node else {
             return BTreeMap::new();
@@ -113,26 +113,27 @@ impl Reading {
         }
     }
 
-    /// Notes every field that no declaration took, with the name that was probably meant.
+    /// Records an error, with a suggestion, for each undeclared field.
     pub(crate) fn refuse_unknown(&mut self, left: BTreeMap<String, Node>, names: &[&'static str]) {
         for (name, node) in left {
-            let meant = self.meant(&name, names);
-            let path = self.at(&name, |reading| reading.path());
-            let message = match meant {
-                Some(meant) => format!("unknown key `{path}`, did you mean `{meant}`?"),
+            let suggestion = self.suggest(&name, names);
+            let path = self.at(&name, |decoder| decoder.path());
+            let message = match suggestion {
+                Some(suggestion) => format!("unknown key `{path}`, did you mean `{suggestion}`?"),
                 None => format!("unknown key `{path}`"),
             };
             self.findings.push(Finding::new(&node.origin, message));
         }
     }
 
-    /// The key that somebody who wrote `name` here had in mind: a sibling, or its namesake elsewhere.
-    fn meant(&mut self, name: &str, names: &[&'static str]) -> Option<String> {
+    /// Suggests a key for the unknown `name`: a similar sibling, or the same name in another
+    /// section.
+    fn suggest(&mut self, name: &str, names: &[&'static str]) -> Option<String> {
         let sibling = nearest(name, names.iter().copied());
         let is_typo = sibling.is_some_and(|(edits, _)| edits <= TYPO_EDITS);
-        if let Some(key) = namesake(name, &self.path, &self.known).filter(|_| !is_typo) {
+        if let Some(key) = same_name_elsewhere(name, &self.path, &self.known).filter(|_| !is_typo) {
             return Some(key.to_owned());
         }
-        sibling.map(|(_, sibling)| self.at(sibling, |reading| reading.path()))
+        sibling.map(|(_, sibling)| self.at(sibling, |decoder| decoder.path()))
     }
 }

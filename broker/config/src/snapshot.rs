@@ -1,4 +1,4 @@
-//! What a configuration file says, apart from the file.
+//! A snapshot of a configuration file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,13 +6,12 @@ use std::path::Path;
 use crate::node::{Content, Node};
 use crate::{Finding, LoadError, read};
 
-/// What a configuration file said when it was read, with all that it includes. It can be built upon whatever becomes of the
-/// file.
+/// A parsed configuration file with its includes, unaffected by later edits.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Written(pub(crate) Option<Node>);
+pub struct FileSnapshot(pub(crate) Option<Node>);
 
-impl Written {
-    /// What `file` says now.
+impl FileSnapshot {
+    /// Reads and parses `file`.
     ///
     /// # Errors
     ///
@@ -25,7 +24,7 @@ impl Written {
         Self::read(file, &environment).map_err(|findings| LoadError { findings })
     }
 
-    /// Reads `file`; without one nothing is written.
+    /// Reads `file`; without one, the snapshot is empty.
     pub(crate) fn read(
         file: Option<&Path>,
         environment: &BTreeMap<String, String>,
