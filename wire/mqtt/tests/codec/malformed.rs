@@ -6,7 +6,7 @@ use super::{from_client, from_server, packet};
 
 #[test]
 fn lengths_of_strings_are_checked_against_the_packet() {
-    let twins: [(u8, &[u8], Version); 6] = [
+    let cases: [(u8, &[u8], Version); 6] = [
         (
             0x10,
             b"\x00\x04MQTT\x04\x02\x00\x00\x00\x09id",
@@ -22,7 +22,7 @@ fn lengths_of_strings_are_checked_against_the_packet() {
         (0x82, b"\x00\x0a\x00\x04a/b", Version::V311),
         (0xa2, b"\x00\x0a\x00\x04a/b", Version::V311),
     ];
-    for (first_byte, body, version) in twins {
+    for (first_byte, body, version) in cases {
         let packet = packet(first_byte, &[body]);
         assert_eq!(
             from_client(&packet, version),
@@ -34,7 +34,7 @@ fn lengths_of_strings_are_checked_against_the_packet() {
 
 #[test]
 fn missing_fields_are_detected() {
-    let twins: [(u8, &[u8]); 6] = [
+    let cases: [(u8, &[u8]); 6] = [
         (0x10, b""),
         (0x10, b"\x00\x04MQTT"),
         (0x32, b"\x00\x01t\x00"),
@@ -42,7 +42,7 @@ fn missing_fields_are_detected() {
         (0x82, b"\x00\x0a\x00\x03a/b"),
         (0xa2, b""),
     ];
-    for (first_byte, body) in twins {
+    for (first_byte, body) in cases {
         for version in super::ALL {
             let packet = packet(first_byte, &[body]);
             let error = from_client(&packet, version);
@@ -64,7 +64,7 @@ fn missing_fields_are_detected() {
 
 #[test]
 fn bytes_after_the_last_field_are_refused() {
-    let twins: [(u8, &[u8], Version); 6] = [
+    let cases: [(u8, &[u8], Version); 6] = [
         (
             0x10,
             b"\x00\x04MQTT\x04\x02\x00\x00\x00\x01c\x00",
@@ -76,7 +76,7 @@ fn bytes_after_the_last_field_are_refused() {
         (0xe0, b"\x00\x00\x00", Version::V5),
         (0xf0, b"\x18\x04\x15\x00\x01m\x00", Version::V5),
     ];
-    for (first_byte, body, version) in twins {
+    for (first_byte, body, version) in cases {
         let packet = packet(first_byte, &[body]);
         let error = from_client(&packet, version);
         assert_eq!(
