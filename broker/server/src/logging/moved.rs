@@ -1,7 +1,7 @@
 //! Module paths of earlier releases, which log filters may still name.
 
 /// Modules that log and have moved: the crate's folder, the released path, and the present one.
-const MOVED: [(&str, &str, &str); 22] = [
+const MOVED: [(&str, &str, &str); 23] = [
     ("broker/api", "guard", "middleware"),
     ("broker/api", "publish", "routes::messages::publish"),
     (
@@ -40,6 +40,7 @@ const MOVED: [(&str, &str, &str); 22] = [
     ("broker/control", "managed::users", "access::dynamic::users"),
     ("broker/control", "sampler", "monitoring::history"),
     ("broker/control", "warnings", "tasks::warnings"),
+    ("broker/telemetry", "reach", "health"),
     ("shard/runtime", "shard::lanes", "shard::multi_stream"),
     ("shard/runtime", "whereabouts", "cpu_placement"),
     ("store/rocks", "mend", "rebuild"),
