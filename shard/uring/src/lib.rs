@@ -55,7 +55,7 @@ pub use outbox::Outbox;
 pub use probe::{OpenFiles, ProbeError, probe, raise_memory_lock, raise_open_files};
 pub use settings::{DriverSettings, SendPath, WakePath};
 pub use shared_bytes::SharedBytes;
-pub use slice::take_short_slices;
+pub use slice::{run_as_batch, take_short_slices};
 pub use slots::SocketKey;
 pub use tunnel::open_tunnel;
 pub use waker::Waker;

@@ -1,9 +1,12 @@
-//! Short scheduler time slices, which lower a thread's wake-up latency.
+//! Scheduler time slices, which decide how soon a thread runs after it wakes.
 
 use std::io;
 
 /// The shortest time slice that the kernel allows, in nanoseconds.
 const SLICE_NS: u64 = 100_000;
+
+/// Longer than the default slice, so that threads with that one can preempt a batch thread.
+const BATCH_SLICE_NS: u64 = 4_000_000;
 
 /// Size of the first version of `sched_attr`.
 const SCHED_ATTR_BYTES: libc::c_uint = 48;
@@ -25,6 +28,20 @@ const NO_FLAGS: libc::c_uint = 0;
 ///
 /// The OS error; the time slice is then unchanged.
 pub fn take_short_slices() -> io::Result<()> {
+    set_policy(libc::SCHED_OTHER, SLICE_NS)
+}
+
+/// Switches the calling thread to `SCHED_BATCH`: it keeps its CPU share, but does not preempt other threads when it wakes.
+/// Threads that it spawns inherit the policy. It has no effect under a policy other than `SCHED_OTHER`.
+///
+/// # Errors
+///
+/// The OS error; the policy is then unchanged.
+pub fn run_as_batch() -> io::Result<()> {
+    set_policy(libc::SCHED_BATCH, BATCH_SLICE_NS)
+}
+
+fn set_policy(policy: libc::c_int, slice_ns: u64) -> io::Result<()> {
     let (get, set) = (libc::SYS_sched_getattr, libc::SYS_sched_setattr);
     // SAFETY: all fields are integers, for which zero is valid.
     let mut attributes: libc::sched_attr = unsafe { core::mem::zeroed() };
@@ -39,7 +56,7 @@ pub fn take_short_slices() -> io::Result<()> {
         return Ok(());
     }
     // Preserve the other attributes, such as the nice value.
-    attributes.sched_runtime = SLICE_NS;
+    (attributes.sched_policy, attributes.sched_runtime) = (policy.unsigned_abs(), slice_ns);
     let pointer = &raw const attributes;
     // SAFETY: the kernel reads only as many bytes as the struct's `size` field, which it set above.
     let result = unsafe { libc::syscall(set, THIS_THREAD, pointer, NO_FLAGS) };
@@ -59,5 +76,15 @@ mod tests {
     fn any_thread_can_request_short_slices() {
         let requested = thread::spawn(|| take_short_slices().and_then(|()| take_short_slices()));
         requested.join().unwrap().unwrap();
+    }
+
+    #[test]
+    fn a_batch_thread_has_that_policy() {
+        let policy = thread::spawn(|| {
+            run_as_batch().unwrap();
+            // SAFETY: the call takes no pointer.
+            unsafe { libc::sched_getscheduler(THIS_THREAD) }
+        });
+        assert_eq!(policy.join().unwrap(), libc::SCHED_BATCH);
     }
 }
