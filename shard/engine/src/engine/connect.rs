@@ -54,8 +54,7 @@ impl Engine {
         }
         let transport_info = transport_info.as_deref();
         let connect = normalized(connect);
-        let connect =
-            &transport_info.map_or(connect, |transport_info| transport_info.apply(&connect));
+        let connect = &transport_info.map_or(connect, |info| info.apply(&connect));
         let settings = self.clients.settings.clone();
         let mqtt = settings.zone(self.clients.zone_at(key));
         let negotiated = match negotiate(connect, &mqtt.connect) {
@@ -75,20 +74,15 @@ impl Engine {
             self.clients.deny_will(principal, will, reason, out);
             return self.refuse_client(key, (connect, &client), reason, now, out);
         }
-        let granted =
-            match self
-                .auth_handler()
-                .admit_client(key, connect, &mut client, transport_info, out)
-            {
-                None => return Step::Parked,
-                Some(Err(reason)) => {
-                    return self.refuse_client(key, (connect, &client), reason, now, out);
-                }
-                Some(Ok(granted)) if self.auth_handler().is_held(key) => {
-                    return self.auth_handler().hold(key, granted, out);
-                }
-                Some(Ok(granted)) => granted,
-            };
+        let mut auth = self.auth_handler();
+        let granted = match auth.admit_client(key, connect, &mut client, transport_info, out) {
+            None => return Step::Parked,
+            Some(Err(reason)) => {
+                return self.refuse_client(key, (connect, &client), reason, now, out);
+            }
+            Some(Ok(granted)) if auth.is_held(key) => return auth.hold(key, granted, out),
+            Some(Ok(granted)) => granted,
+        };
         let renamed = granted.clone();
         let connect = &renamed.apply(connect);
         if let Some(reason) = self.deny_reason(key, connect, &negotiated, (&client, &granted)) {
@@ -113,9 +107,7 @@ impl Engine {
         // Acquire the tenant permit after the takeover, which frees that of the old connection.
         let granted = match self.clients.permit(key, granted) {
             Ok(granted) => granted,
-            Err(reason) => {
-                return self.reject(key, connect, (&client, &renamed), reason, now, out);
-            }
+            Err(code) => return self.reject(key, connect, (&client, &renamed), code, now, out),
         };
         let accepted = Accepted {
             client: &client,

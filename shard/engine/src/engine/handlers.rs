@@ -5,8 +5,8 @@ use super::admin::{QueryHandler, TraceHandler};
 use super::authorize::{AclHandler, PurgeHandler, RecheckHandler};
 use super::connect::{AuthHandler, ResumeHandler, WillHandler};
 use super::events::EventHandler;
-use super::publish::{BacklogHandler, BackpressureHandler, DelayedHandler};
-use super::subscribe::{InterestHandler, ReplayHandler};
+use super::publish::{BacklogHandler, BackpressureHandler, DelayedHandler, RetainHandler};
+use super::subscribe::{InterestHandler, RecordHandler, ReplayHandler};
 
 impl Engine {
     #[inline]
@@ -140,6 +140,24 @@ impl Engine {
             router: &self.router,
             cluster: &self.cluster,
             info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn retain_handler(&mut self) -> RetainHandler<'_> {
+        RetainHandler {
+            internal: &mut self.internal,
+            clients: &mut self.clients,
+            rings: &mut self.rings,
+            info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn record_handler(&mut self) -> RecordHandler<'_> {
+        RecordHandler {
+            clients: &mut self.clients,
+            router: &mut self.router,
         }
     }
 }

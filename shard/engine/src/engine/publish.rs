@@ -36,7 +36,7 @@ use crate::settings::RewriteAction;
 pub(crate) use self::backpressure::{BackpressureHandler, Shedding};
 pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler};
 pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog};
-pub(crate) use self::internal::InternalPublishes;
+pub(crate) use self::internal::{InternalPublishes, RetainHandler};
 pub(crate) use self::route::{LocalScope, Routed, Scope};
 
 /// Why a PUBLISH is rejected.

@@ -41,13 +41,14 @@ impl Engine {
                 self.run_retained(key, run, Ok(Watermarks::on(from, entry)), out);
             }
             (Request::StoreItem(key), RingReply::Stored(_, entry)) => {
-                self.item_stored(key, Ok(Watermarks::on(from, entry)), now);
+                self.retain_handler()
+                    .handle_reply(key, Ok(Watermarks::on(from, entry)), now);
             }
             (Request::Store(key, run), RingReply::NotStored(_, why)) => {
                 self.run_retained(key, run, Err(why), out);
             }
             (Request::StoreItem(key), RingReply::NotStored(_, why)) => {
-                self.item_stored(key, Err(why), now);
+                self.retain_handler().handle_reply(key, Err(why), now);
             }
             (Request::GroupBacklog, RingReply::GroupBacklog(_, page)) => {
                 self.backlog_page_done(*page, now, out);

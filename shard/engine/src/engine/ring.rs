@@ -58,14 +58,14 @@ impl Engine {
                 unreachable!("the driver passes handovers to `accept_handover`")
             }
             RingMessage::Backpressure(notice) => {
-                self.backpressure_handler().apply_block(&notice, out)
+                self.backpressure_handler().apply_block(&notice, out);
             }
             RingMessage::ExclusiveClaim(id, filter, session) => {
                 let claimed = self.interest_handler().claim(&filter, from, session);
                 Self::answer(from, RingReply::Claimed(id, claimed), out);
             }
             RingMessage::ExclusiveRelease(filter, session) => {
-                self.interest_handler().release(&filter, from, session)
+                self.interest_handler().release(&filter, from, session);
             }
             RingMessage::Barrier(id) => self.barrier(AfterBarrier::Reply(from, id), now, out),
             RingMessage::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
@@ -74,13 +74,13 @@ impl Engine {
                 Self::answer(from, RingReply::Known(id), out);
             }
             RingMessage::InterestRemove(interested) => {
-                self.interest_handler().remove_interest(&interested, from)
+                self.interest_handler().remove_interest(&interested, from);
             }
             RingMessage::Rpc(post) => self.handle_rpc(post.address, post.rpc, now, out),
             RingMessage::NodeReconnected(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => {
-                self.interest_handler().change_presence(&interested, from)
+                self.interest_handler().change_presence(&interested, from);
             }
             RingMessage::Packets(packets) => self.batch_forwarded(from, packets, 0, now, out),
             RingMessage::Publish(publish) => {

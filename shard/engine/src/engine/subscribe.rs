@@ -31,6 +31,7 @@ use crate::settings::RewriteAction;
 use crate::streams::is_stream_group;
 
 pub(crate) use self::interest::InterestHandler;
+pub(crate) use self::persistent::RecordHandler;
 pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
 pub(crate) use self::retained_replay::ReplayHandler;
 

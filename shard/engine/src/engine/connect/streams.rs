@@ -104,28 +104,28 @@ impl Engine {
     pub(crate) fn handle_blocked_streams(
         &mut self,
         key: ConnectionKey,
-        aside: &StreamReport,
+        report: &StreamReport,
         now: Instant,
         out: &mut Outputs,
     ) {
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return self.cluster.forward_stream_report(key, aside);
+            return self.cluster.forward_stream_report(key, report);
         };
-        let blocked = aside.blocked.iter().copied();
+        let blocked = report.blocked.iter().copied();
         let lost: Vec<_> = blocked
             .filter(|id| !session.outbound.mark_blocked(*id))
             .collect();
         let overflow = self.clients.mqtt_of(session_key).queue.overflow;
-        if overflow == Overflow::Backpressure && lost.len() + aside.dropped.len() > 0 {
+        if overflow == Overflow::Backpressure && lost.len() + report.dropped.len() > 0 {
             // This policy forbids silent drops. A persistent session keeps the messages in flight.
             return self.shed(session_key, Shedding::SlowConsumer, now, out);
         }
-        for id in lost.iter().chain(&aside.dropped) {
+        for id in lost.iter().chain(&report.dropped) {
             self.clients
                 .drop_blocked_delivery(session_key, *id, DropReason::Full);
         }
-        if aside.dropped_qos0 > 0 {
-            let count = u64::from(aside.dropped_qos0);
+        if report.dropped_qos0 > 0 {
+            let count = u64::from(report.dropped_qos0);
             self.clients.counters.delivery_dropped += count;
             self.clients.counters.delivery_dropped_queue_full += count;
             self.clients.note(session_key, Cause::QueueFull, None);

@@ -26,6 +26,8 @@ use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
 use crate::rules::Publisher;
 
+pub(crate) use self::retain::RetainHandler;
+
 #[derive(Debug)]
 struct InternalPublish {
     message: Arc<Message>,

@@ -335,7 +335,7 @@ impl Engine {
                 self.clients.resume(key, Wait::Rules, out);
             }
             Requester::Control(question) => {
-                self.clients.answer_when_durable(question, job.waits, out)
+                self.clients.answer_when_durable(question, job.waits, out);
             }
             Requester::Events => {
                 self.clients.rules.state.has_event_job = false;

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use shard_topics::{GroupId, Mark, Presence, SubscriptionId};
-use store_model::{Operation, PutSubscription, StreamPosition, Subscription};
+use store_model::StreamPosition;
 use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
 
-use crate::clients::to_record;
 use crate::engine::Engine;
-use crate::engine::events::text_of;
 use crate::interface::{Interested, Outputs, StreamBody, StreamRpc};
 use crate::key::{ConnectionKey, SessionKey, SubscribeKey};
 use crate::limits::TRANSACTION_OPERATIONS_MAX;
@@ -157,33 +155,6 @@ impl Engine {
         }
     }
 
-    /// Adds the position to the record of a subscription that has just been written without.
-    pub(crate) fn rewrite_position(&mut self, key: SessionKey, id: SubscriptionId) {
-        if let Some(position) = self.clients.streams.readers.position((key, id)) {
-            self.write_position(key, id, position);
-        }
-    }
-
-    fn write_position(
-        &mut self,
-        key: SessionKey,
-        id: SubscriptionId,
-        position: StreamPosition,
-    ) -> Option<()> {
-        let put = PutSubscription {
-            session: self.clients.stored(key)?,
-            filter: text_of(self.router.index().target(id)).into(),
-            subscription: Subscription {
-                position: Some(position),
-                ..to_record(&self.router.subscription(id, key)?)
-            },
-        };
-        self.clients
-            .store
-            .push(Operation::PutSubscription(Box::new(put)));
-        Some(())
-    }
-
     pub(super) fn run_readers(&mut self, now: Instant, out: &mut Outputs) {
         while let Some((id, mut reader)) = self.clients.streams.readers.next_stopped() {
             if reader.is_consumer
@@ -244,7 +215,8 @@ impl Engine {
                 count += 1;
             }
             if reader.position != before && !reader.is_consumer {
-                self.write_position(key, id, reader.position);
+                let position = reader.position;
+                self.record_handler().write_position(key, id, position);
             }
         }
         Some(self.clients.stream_room(key, options.qos)?.1)

@@ -1,73 +1,27 @@
-//! Storing the subscriptions of a session that is promoted to a stored one.
+//! Storing the subscriptions of a promoted session, and the positions of stream readers.
 
-use shard_topics::{Mark, Presence, SessionIndex, Subscription, SubscriptionId};
-use store_model::{Number, Operation, PutSubscription};
-use wire_message::Instant;
+use shard_topics::{SessionIndex, Subscription, SubscriptionId};
+use store_model::{Number, Operation, PutSubscription, StreamPosition};
 
-use super::{Progress, target};
-use crate::clients::{Wait, to_record};
-use crate::engine::Engine;
-use crate::engine::events::text_as_indexed;
-use crate::interface::{Interested, Outputs};
-use crate::key::{ConnectionKey, SessionKey};
-use crate::routing::Request;
+use super::target;
+use crate::clients::{Clients, to_record};
+use crate::engine::events::{text_as_indexed, text_of};
+use crate::key::SessionKey;
+use crate::routing::Router;
 
-impl Engine {
-    /// Stores a session's subscriptions and marks them as persistent at their owners. Returns true
-    /// if the connection is parked until all owners confirm.
-    pub(crate) fn store_subscriptions(
+/// Rewrites the stored records of existing subscriptions.
+pub(crate) struct RecordHandler<'a> {
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) router: &'a mut Router,
+}
+
+impl RecordHandler<'_> {
+    pub(super) fn store_subscription(
         &mut self,
-        connection: ConnectionKey,
-        session: SessionKey,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> bool {
-        let (Some(number), Some(state)) = (
-            self.clients.stored(session),
-            self.clients.sessions.get_mut(session),
-        ) else {
-            return false;
-        };
-        let before = core::mem::replace(&mut state.mark, Mark::Persistent);
-        let ids = state.subscriptions.as_slice().to_vec();
-        let key = self.subscribing.insert(Progress {
-            connection,
-            session,
-            packet_id: None,
-            items: Vec::new(),
-            started: 0,
-            awaited: 1,
-            skips_barrier: false,
-            needs_stored_barrier: false,
-        });
-        for id in ids.into_iter().map(SubscriptionId::from_bits) {
-            self.store_subscription(session, number, id);
-            self.rewrite_position(session, id);
-            if id.group().is_some() || before == Mark::Persistent {
-                // For group members, owners track only presence.
-                continue;
-            }
-            let target = self.router.index().target(id);
-            let [old, new] = [before, Mark::Persistent]
-                .map(|mark| Interested::new(target, mark, Presence::Offline));
-            let awaited = self
-                .interest_handler()
-                .announce(&new, Request::Interest(key), out);
-            self.interest_handler().withdraw(&old, out);
-            if let Some(progress) = self.subscribing.get_mut(key) {
-                progress.awaited += awaited;
-            }
-        }
-        // Release the initial count, which prevented completion before all requests were sent.
-        self.handle_subscribe_reply(key, now, out);
-        let waits = self.subscribing.contains(key);
-        if waits {
-            self.clients.park(connection, Wait::Subscribed);
-        }
-        waits
-    }
-
-    fn store_subscription(&mut self, key: SessionKey, session: Number, id: SubscriptionId) {
+        key: SessionKey,
+        session: Number,
+        id: SubscriptionId,
+    ) {
         let index = SessionIndex(key.index());
         let Some(subscription) = self.router.index().subscription(id, index) else {
             return;
@@ -99,5 +53,32 @@ impl Engine {
 
         let put = Operation::PutSubscription(Box::new(put));
         self.clients.store.push(put);
+    }
+
+    /// Adds the position to the record of a subscription that has just been written without.
+    pub(crate) fn rewrite_position(&mut self, key: SessionKey, id: SubscriptionId) {
+        if let Some(position) = self.clients.streams.readers.position((key, id)) {
+            self.write_position(key, id, position);
+        }
+    }
+
+    pub(crate) fn write_position(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        position: StreamPosition,
+    ) -> Option<()> {
+        let put = PutSubscription {
+            session: self.clients.stored(key)?,
+            filter: text_of(self.router.index().target(id)).into(),
+            subscription: store_model::Subscription {
+                position: Some(position),
+                ..to_record(&self.router.subscription(id, key)?)
+            },
+        };
+        self.clients
+            .store
+            .push(Operation::PutSubscription(Box::new(put)));
+        Some(())
     }
 }

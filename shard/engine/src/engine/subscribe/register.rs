@@ -1,6 +1,6 @@
 //! Registering validated subscriptions, and sending SUBACK once their owners confirm.
 
-use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use shard_topics::{Mark, Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use store_model::StreamPosition;
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
 use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
@@ -15,7 +15,7 @@ use crate::engine::events::{is_system, text_as_indexed};
 use crate::interface::{
     DeniedAction, DenyReason, Interested, MemoryPressure, Outputs, RingMessage,
 };
-use crate::key::{SessionKey, SubscribeKey};
+use crate::key::{ConnectionKey, SessionKey, SubscribeKey};
 use crate::routing::Request;
 
 impl Engine {
@@ -147,7 +147,7 @@ impl Engine {
 
     /// If the subscription reads a stream, SUBACK waits until its position is known.
     fn start_reading(&mut self, key: SubscribeKey, session: SessionKey, id: SubscriptionId) {
-        self.rewrite_position(session, id);
+        self.record_handler().rewrite_position(session, id);
         if self.start_reader(session, id, Some(key)) {
             self.expect_reply(key);
         }
@@ -313,6 +313,61 @@ impl Engine {
         // Release the initial count, which prevented completion before all requests were sent.
         self.handle_subscribe_reply(key, now, out);
         true
+    }
+
+    /// Stores a session's subscriptions and marks them as persistent at their owners. Returns true
+    /// if the connection is parked until all owners confirm.
+    pub(crate) fn store_subscriptions(
+        &mut self,
+        connection: ConnectionKey,
+        session: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let (Some(number), Some(state)) = (
+            self.clients.stored(session),
+            self.clients.sessions.get_mut(session),
+        ) else {
+            return false;
+        };
+        let before = core::mem::replace(&mut state.mark, Mark::Persistent);
+        let ids = state.subscriptions.as_slice().to_vec();
+        let key = self.subscribing.insert(Progress {
+            connection,
+            session,
+            packet_id: None,
+            items: Vec::new(),
+            started: 0,
+            awaited: 1,
+            skips_barrier: false,
+            needs_stored_barrier: false,
+        });
+        for id in ids.into_iter().map(SubscriptionId::from_bits) {
+            self.record_handler()
+                .store_subscription(session, number, id);
+            self.record_handler().rewrite_position(session, id);
+            if id.group().is_some() || before == Mark::Persistent {
+                // For group members, owners track only presence.
+                continue;
+            }
+            let target = self.router.index().target(id);
+            let [old, new] = [before, Mark::Persistent]
+                .map(|mark| Interested::new(target, mark, Presence::Offline));
+            let awaited = self
+                .interest_handler()
+                .announce(&new, Request::Interest(key), out);
+            self.interest_handler().withdraw(&old, out);
+            if let Some(progress) = self.subscribing.get_mut(key) {
+                progress.awaited += awaited;
+            }
+        }
+        // Release the initial count, which prevented completion before all requests were sent.
+        self.handle_subscribe_reply(key, now, out);
+        let waits = self.subscribing.contains(key);
+        if waits {
+            self.clients.park(connection, Wait::Subscribed);
+        }
+        waits
     }
 }
 

@@ -4,30 +4,37 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use shard_topics::TopicKey;
-use wire_message::Instant;
+use wire_message::{Instant, Message};
 
 use super::Ready;
-use crate::clients::TimerId;
-use crate::engine::Engine;
+use crate::clients::{Clients, TimerId};
+use crate::engine::publish::InternalPublishes;
 use crate::interface::{NotRetained, Outputs, Retaining, RingMessage};
 use crate::key::InternalKey;
 use crate::persistence::Watermarks;
-use crate::routing::Request;
+use crate::routing::{Request, Rings};
+use crate::settings::ShardInfo;
 
 /// How long a recovered will waits while its topic is fetched from other nodes.
 const FETCH_RETRY: Duration = Duration::from_millis(250);
 
-impl Engine {
-    /// Asks the topic's owner to retain an item's message. Returns whether it can be routed now.
-    pub(super) fn retain_item(
+/// Runs the retain step of internal publishes.
+pub(crate) struct RetainHandler<'a> {
+    pub(crate) internal: &'a mut InternalPublishes,
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) rings: &'a mut Rings,
+    pub(crate) info: &'a ShardInfo,
+}
+
+impl RetainHandler<'_> {
+    /// Asks the topic's owner to retain a message. Returns it if this shard must retain it now.
+    pub(super) fn request(
         &mut self,
         key: InternalKey,
-        now: Instant,
+
         out: &mut Outputs,
-    ) -> bool {
-        let Some(item) = self.internal.items.get(key) else {
-            return false;
-        };
+    ) -> Option<(Arc<Message>, Retaining)> {
+        let item = self.internal.items.get(key)?;
         let message = Arc::clone(&item.message);
         let retaining = item.will.unwrap_or(Retaining::Internal);
         let owner = TopicKey::new(message.topic(), self.info.seed).owner(self.info.shards);
@@ -36,34 +43,31 @@ impl Engine {
             && (self.clients.store.journal().is_congested() || self.rings.is_behind(owner))
         {
             self.internal.blocked.push(Ready::Item(key));
-            return false;
+            return None;
         }
         if owner != self.info.shard {
             let id = self.rings.register(Request::StoreItem(key));
             let entry = RingMessage::RetainedStore(id, message, retaining, true);
             self.rings.push(owner, entry, out);
-            return false;
+            return None;
         }
-        let before = self.clients.store.journal().operations();
-        let stored = self.store_retained(&message, retaining, now, out);
-        let stored = stored.map(|()| self.clients.waits_since(before));
-        self.apply_retain_result(key, stored, now)
+        Some((message, retaining))
     }
 
     /// Handles the reply of an owner on another shard.
-    pub(crate) fn item_stored(
+    pub(crate) fn handle_reply(
         &mut self,
         key: InternalKey,
         stored: Result<Watermarks, NotRetained>,
         now: Instant,
     ) {
-        if self.apply_retain_result(key, stored, now) {
+        if self.apply_result(key, stored, now) {
             self.internal.make_ready(key);
         }
     }
 
     /// Applies the owner's answer; true if the item can be routed now.
-    fn apply_retain_result(
+    pub(super) fn apply_result(
         &mut self,
         key: InternalKey,
         stored: Result<Watermarks, NotRetained>,

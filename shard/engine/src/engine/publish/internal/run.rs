@@ -214,4 +214,15 @@ impl Engine {
             self.internal.make_ready(key);
         }
     }
+
+    /// Retains an item's message. Returns whether it can be routed now.
+    fn retain_item(&mut self, key: InternalKey, now: Instant, out: &mut Outputs) -> bool {
+        let Some((message, retaining)) = self.retain_handler().request(key, out) else {
+            return false;
+        };
+        let before = self.clients.store.journal().operations();
+        let stored = self.store_retained(&message, retaining, now, out);
+        let stored = stored.map(|()| self.clients.waits_since(before));
+        self.retain_handler().apply_result(key, stored, now)
+    }
 }
