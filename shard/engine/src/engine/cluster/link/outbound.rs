@@ -13,6 +13,7 @@ use store_model::WallClock;
 use wire_message::{Instant, ShardId};
 
 use self::frame::Frame;
+use super::codec::void_qos0_publishes;
 use crate::engine::cluster::members::Members;
 use crate::interface::RingMessage;
 use crate::limits::{NODE_BYTES_MAX, NODE_WAIT_MAX, RING_ENTRIES, RING_RESERVE};
