@@ -156,7 +156,7 @@ impl Run<'_> {
             if is_json {
                 return writeln!(self.out, "{row}");
             }
-            let figures = COLUMNS.map(|name| {
+            let cells = COLUMNS.map(|name| {
                 row["stats"]
                     .get(name)
                     .map_or_else(|| "unknown".to_owned(), Value::to_string)
@@ -164,7 +164,7 @@ impl Run<'_> {
             writeln!(
                 self.out,
                 "{}",
-                line(text(&row["name"]), figures, text(&row["topic_filter"]))
+                line(text(&row["name"]), cells, text(&row["topic_filter"]))
             )
         })
     }

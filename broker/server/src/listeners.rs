@@ -182,7 +182,7 @@ mod tests {
     fn a_group_has_a_name_or_a_number() {
         assert_eq!(group_number("4711").ok(), Some(4711));
         assert_eq!(group_number("root").ok(), Some(0));
-        let error = group_number("no-such-group").expect_err("nobody has such a group");
+        let error = group_number("no-such-group").expect_err("the group does not exist");
         let text = "there is no group `no-such-group` in /etc/group";
         assert_eq!(error.to_string(), text);
     }

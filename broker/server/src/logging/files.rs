@@ -112,7 +112,7 @@ impl Files {
                 _ => {}
             }
         }
-        // With a count of 1, nothing was renamed.
+        // With a count of 1, the active file is still in place.
         remove(&self.path)?;
         self.active = open(&self.path)?;
         Ok(())

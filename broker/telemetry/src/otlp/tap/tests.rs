@@ -52,7 +52,7 @@ fn records_keep_their_fields_and_are_flushed_on_drop() {
     let log = tracing_subscriber::registry().with(tap);
     tracing::subscriber::with_default(log, || {
         tracing::info!(port = 7_u64, name = "a", is_open = true, "Listener is open");
-        tracing::debug!("Nobody wants to know");
+        tracing::debug!("Below the export level");
     });
     let served = thread::spawn(move || {
         let (stream, _) = listener.accept().expect("the exporter connects");
