@@ -1,11 +1,11 @@
-//! Who may connect and what clients may do, from the configuration and the files that it names.
+//! Builds authentication and authorization from the configuration and the files that it names.
 
+mod acl;
 mod addresses;
 mod backends;
-mod basis;
-mod beginning;
+mod bootstrap;
 mod check;
-mod rights;
+mod compare;
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -26,32 +26,32 @@ use broker_control::{AccessChain, DynamicAccess, Providers, Tenants};
 use tracing::{info, warn};
 use wire_message::Seed;
 
+use acl::{acl_cache_excludes, expand_zones, read_rules, sources};
 pub(crate) use backends::trust;
-use backends::{Database, Place};
-pub(crate) use basis::agree;
-pub(crate) use beginning::begin;
+use backends::{BackendBuilder, Database};
+pub(crate) use bootstrap::bootstrap_users;
 pub(crate) use check::problems;
-use rights::{acl_cache_excludes, name_listeners, rules_of, sources};
+pub(crate) use compare::is_equivalent;
 
-/// What decides about clients.
+/// The loaded access control configuration.
 #[derive(Clone)]
 pub(crate) struct Access {
-    /// With the shards.
+    /// The part that the shards evaluate.
     pub(crate) policy: Arc<Policy>,
-    /// On this side.
+    /// The part that the control plane evaluates.
     pub(crate) access_chain: AccessChain,
 }
 
-/// Reads everything and starts what asks backends. `former` is what has held until now. Nothing has changed if that fails. The tables need no secret seed: clients look into them,
-/// and nobody but the operator puts anything in.
+/// Reads all files and starts the backends. A failure leaves the `previous` policy in effect. The hash tables need no
+/// secret seed, because only the operator inserts keys.
 ///
 /// # Errors
 ///
-/// In one sentence which key names a file that can't be used, and why.
+/// The invalid key, and the reason.
 pub(crate) fn load(
     config: &Config,
     dynamic: &DynamicAccess,
-    former: Option<&Policy>,
+    previous: Option<&Policy>,
 ) -> anyhow::Result<Access> {
     let chain = config.authenticators();
     let chain = chain.filter(|(_, authentication)| authentication.enable);
@@ -83,8 +83,8 @@ pub(crate) fn load(
         cache_config: format!("{cache:?}").into(),
     };
     let policy = Policy::new(settings);
-    let policy = match former {
-        Some(former) => policy.after(former),
+    let policy = match previous {
+        Some(previous) => policy.after(previous),
         None => policy,
     };
     let policy = Arc::new(policy.with_dynamic_acl(dynamic.rules.dynamic_acl()));
@@ -101,7 +101,7 @@ pub(crate) fn load(
             },
             acl_cache_excludes: acl_cache_excludes(cache)?,
             dynamic: dynamic.clone(),
-            hash_form: beginning::kept(config),
+            hash_form: bootstrap::hash_settings(config),
             attributes: Arc::new(attributes),
             tenants: Arc::new(tenants(config)),
             providers: Arc::new(providers(config)),
@@ -110,17 +110,17 @@ pub(crate) fn load(
     })
 }
 
-/// Everybody who is asked about clients, and those who could be.
+/// Lists all authenticators and ACL sources, including disabled ones.
 fn providers(config: &Config) -> Providers {
     let mut providers = Providers::default();
-    for (index, way) in config.authentication.iter().enumerate() {
-        let (mechanism, key) = (way.mechanism, format!("authentication[{index}]"));
+    for (index, entry) in config.authentication.iter().enumerate() {
+        let (mechanism, key) = (entry.mechanism, format!("authentication[{index}]"));
         let kind = if matches!(mechanism, Mechanism::Cinfo | Mechanism::Jwt) {
             mechanism.to_string()
         } else {
-            format!("{mechanism}:{}", way.backend)
+            format!("{mechanism}:{}", entry.backend)
         };
-        providers.add(Purpose::Authentication, &kind, &key, way.enable);
+        providers.add(Purpose::Authentication, &kind, &key, entry.enable);
     }
     for (index, source) in config.authorization.sources.iter().enumerate() {
         let key = format!("authorization.sources[{index}]");
@@ -130,7 +130,7 @@ fn providers(config: &Config) -> Providers {
     providers
 }
 
-/// How what else is known of clients is made.
+/// Compiles the rules that derive client attributes.
 fn attributes(config: &Config) -> anyhow::Result<AttributeRules> {
     let mut rules = AttributeRules::default();
     for (index, attribute) in config.mqtt.client_attrs_init.iter().enumerate() {
@@ -154,9 +154,9 @@ fn tenants(config: &Config) -> Tenants {
     }
 }
 
-/// From where clients come in that prove nothing.
+/// The addresses from which anonymous clients are accepted.
 pub(crate) fn anonymous(config: &Config) -> Anonymous {
-    let authenticated = config.authentication.iter().any(|way| way.enable);
+    let authenticated = config.authentication.iter().any(|entry| entry.enable);
     match config.authentication_settings.allow_anonymous {
         AnonymousClients::Auto if authenticated => Anonymous::Nowhere,
         AnonymousClients::Auto | AnonymousClients::Loopback => Anonymous::Loopback,
@@ -165,7 +165,7 @@ pub(crate) fn anonymous(config: &Config) -> Anonymous {
     }
 }
 
-/// What wrong passwords cost.
+/// The back-off after failed logins.
 pub(crate) fn backoff(config: &Config) -> BackoffSettings {
     let config = &config.authentication_settings.wrong_passwords;
     let shared = config.shared_networks.0.iter();
@@ -177,7 +177,7 @@ pub(crate) fn backoff(config: &Config) -> BackoffSettings {
     }
 }
 
-/// An authenticator and for whom it is there.
+/// Builds an authenticator with its listeners and precondition.
 fn link(
     path: &str,
     config: &AuthenticationConfig,
@@ -198,14 +198,14 @@ fn link(
     })
 }
 
-/// What has to be true of a client, if anything has.
+/// Compiles a precondition; `None` if `text` is empty.
 fn precondition(text: &str, attributes: &AttributeRules) -> anyhow::Result<Option<Expression>> {
     if text.is_empty() {
         return Ok(None);
     }
     let expression = Expression::parse(text)?;
     let mut names = expression.attributes().into_iter();
-    // Those that a token or a server brings come after it.
+    // Attributes from a token or a backend are not known yet when it is evaluated.
     if let Some(name) = names.find(|name| !attributes.defines(name)) {
         bail!("`client_attrs.{name}` is not defined in `mqtt.client_attrs_init`");
     }
@@ -238,14 +238,14 @@ fn authenticator(
     config: &AuthenticationConfig,
     backends: &mut Backends,
 ) -> anyhow::Result<Authenticator> {
-    let mut place = Place {
+    let mut builder = BackendBuilder {
         path,
         questions: &config.questions,
         purpose: Purpose::Authentication,
         backends,
     };
     if config.mechanism == Mechanism::Jwt {
-        return Ok(Authenticator::Tokens(tokens(config, &mut place)?));
+        return Ok(Authenticator::Tokens(tokens(config, &mut builder)?));
     }
     let kind = match config.backend {
         PasswordBackend::BuiltInDatabase => return Ok(passwords(config, UserSource::Dynamic)),
@@ -263,14 +263,14 @@ fn authenticator(
             return Ok(passwords(config, UserSource::Static(users)));
         }
         PasswordBackend::Http if config.mechanism == Mechanism::Scram => {
-            let server = place.scram(&config.http, &config.password_hash_algorithm);
+            let server = builder.scram(&config.http, &config.password_hash_algorithm);
             return server.map(Authenticator::Scram);
         }
-        PasswordBackend::Http => return place.http(&config.http).map(Authenticator::Backend),
-        PasswordBackend::Ldap => return place.ldap(&config.ldap).map(Authenticator::Backend),
+        PasswordBackend::Http => return builder.http(&config.http).map(Authenticator::Backend),
+        PasswordBackend::Ldap => return builder.ldap(&config.ldap).map(Authenticator::Backend),
         PasswordBackend::MongoDb => {
             let hash = &config.password_hash_algorithm;
-            let query = place.mongodb(&config.database, Some(hash));
+            let query = builder.mongodb(&config.database, Some(hash));
             return query.map(Authenticator::Backend);
         }
         PasswordBackend::MySql => Database::MySql,
@@ -278,7 +278,7 @@ fn authenticator(
         PasswordBackend::Redis => Database::Redis,
     };
     let hash = Some(&config.password_hash_algorithm);
-    let query = place.database(kind, &config.database, hash);
+    let query = builder.database(kind, &config.database, hash);
     query.map(Authenticator::Backend)
 }
 
@@ -293,7 +293,10 @@ fn passwords(config: &AuthenticationConfig, source: UserSource) -> Authenticator
     })
 }
 
-fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Result<Tokens> {
+fn tokens(
+    config: &AuthenticationConfig,
+    builder: &mut BackendBuilder<'_>,
+) -> anyhow::Result<Tokens> {
     let claims = config.verify_claims.0.iter();
     let claims = claims.map(|(name, text)| (name.as_str().into(), text.as_str().into()));
     let settings = TokenSettings {
@@ -307,13 +310,13 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
     if !config.verify_claims.0.contains_key("aud") {
         warn!(
             code = "jwt_audience_unchecked",
-            authenticator = place.path,
+            authenticator = builder.path,
             "Tokens for any audience are accepted"
         );
     }
     if !config.endpoint.is_empty() {
-        let lasts = config.refresh_interval.0;
-        let (backend, request) = place.keys(&config.endpoint, &config.http, lasts)?;
+        let cache_ttl = config.refresh_interval.0;
+        let (backend, request) = builder.keys(&config.endpoint, &config.http, cache_ttl)?;
         return Ok(Tokens::with_jwks(backend, request, settings));
     }
     let is_public = config.secret_file.is_empty() && config.secret.expose().is_empty();
@@ -324,10 +327,10 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
             &config.public_key_file,
         )
     } else {
-        let secret = backends::resolve(&format!("{}.secret", place.path), &config.secret)?;
+        let secret = backends::resolve(&format!("{}.secret", builder.path), &config.secret)?;
         ("secret", secret, &config.secret_file)
     };
-    let mut key = format!("{}.{name}", place.path);
+    let mut key = format!("{}.{name}", builder.path);
     let (text, file) = if file.is_empty() {
         (inline, "the value")
     } else if is_pem(file) {
@@ -341,45 +344,45 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
     } else if config.secret_base64_encoded {
         TokenKey::encoded_secret(&text)
     } else {
-        // Editors end the last line.
+        // Editors add a final line break.
         TokenKey::secret(text.trim_end_matches(['\r', '\n']).as_bytes())
     };
     let token_key = token_key.map_err(|error| anyhow!("`{key}`: {file} {error}"))?;
     Ok(Tokens::new(token_key, settings))
 }
 
-/// Whether files of bans and rules can be used with `config`: what lines in them name may be gone.
+/// Checks the ban and ACL files against `config`, which may lack a zone that they name.
 ///
 /// # Errors
 ///
 /// As [`load`].
 pub(crate) fn check_files(config: &Config) -> anyhow::Result<()> {
-    bans_of(config)?;
+    read_bans(config)?;
     for (index, source) in config.authorization.sources.iter().enumerate() {
         if source.enable && source.r#type == SourceType::File {
-            rules_of(config, index)?;
+            read_rules(config, index)?;
         }
     }
     Ok(())
 }
 
 fn bans(config: &Config) -> anyhow::Result<Bans> {
-    let (file, bans) = (&config.banned.file, bans_of(config)?);
+    let (file, bans) = (&config.banned.file, read_bans(config)?);
     if !file.is_empty() {
         info!(code = "bans_read", file, bans = bans.len(), "Bans loaded");
     }
     Ok(bans)
 }
 
-fn bans_of(config: &Config) -> anyhow::Result<Bans> {
+fn read_bans(config: &Config) -> anyhow::Result<Bans> {
     let file = &config.banned.file;
     if file.is_empty() {
         return Ok(Bans::default());
     }
     let text = read("banned.file", file)?;
     let mut bans =
-        Bans::parse(&text, Seed(0)).map_err(|errors| mistakes("banned.file", file, &errors))?;
-    name_listeners(config, bans.conditions_mut()).context("`banned.file`")?;
+        Bans::parse(&text, Seed(0)).map_err(|errors| file_errors("banned.file", file, &errors))?;
+    expand_zones(config, bans.conditions_mut()).context("`banned.file`")?;
     Ok(bans)
 }
 
@@ -388,7 +391,7 @@ fn read(key: &str, file: &str) -> anyhow::Result<String> {
     text.with_context(|| format!("`{key}`: can't read {file}"))
 }
 
-fn mistakes(key: &str, file: &str, errors: &[impl ToString]) -> anyhow::Error {
+fn file_errors(key: &str, file: &str, errors: &[impl ToString]) -> anyhow::Error {
     let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
     anyhow!("`{key}`: {file}: {}", errors.join("; "))
 }

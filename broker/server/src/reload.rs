@@ -182,7 +182,7 @@ impl Reload {
 
     /// Loads access control on a blocking thread, because a large user file is slow to read.
     async fn read_access(&self, config: &Config, reread: Reread) -> anyhow::Result<Access> {
-        if reread == Reread::IfChanged && access::agree(config, &self.config) {
+        if reread == Reread::IfChanged && access::is_equivalent(config, &self.config) {
             return Ok(self.access.clone());
         }
         let config = config.clone();
@@ -196,7 +196,8 @@ impl Reload {
     /// Imports the bootstrap users, unless that was done before.
     async fn bootstrap_users(&self, config: &Config) -> anyhow::Result<()> {
         let (config, dynamic) = (config.clone(), self.access.access_chain.dynamic.clone());
-        tokio::task::spawn_blocking(move || access::begin(&config, &dynamic.users)).await?
+        tokio::task::spawn_blocking(move || access::bootstrap_users(&config, &dynamic.users))
+            .await?
     }
 
     /// Loads the API keys; `None` if they need no reload.

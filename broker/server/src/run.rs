@@ -224,7 +224,7 @@ fn open_database(
         dynamic.secret = membership.secret();
         dynamic.gate = membership.gate();
     }
-    access::begin(config, &dynamic.users)?;
+    access::bootstrap_users(config, &dynamic.users)?;
     Ok(dynamic)
 }
 

@@ -1,25 +1,25 @@
-//! Where servers are, of what operators write.
+//! Parsing of backend URLs.
 
 use broker_values::host_and_port;
 
-/// Where the server of a URL is; empty: that depends on the client.
+/// The URL for health checks; empty if the host has a placeholder.
 pub(super) fn root(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
-    let place = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    if place.is_empty() || place.contains("${") {
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    if authority.is_empty() || authority.contains("${") {
         return String::new();
     }
-    format!("{scheme}://{place}/")
+    format!("{scheme}://{authority}/")
 }
 
-/// Whether a directory is spoken with over TLS from the start, and where it is.
-pub(super) fn directory(url: &str) -> Option<(bool, String, u16)> {
-    let (is_secure, place, port) = match url.strip_prefix("ldaps://") {
-        Some(place) => (true, place, 636),
+/// Returns whether the scheme is `ldaps`, the host and the port.
+pub(super) fn parse_ldap_url(url: &str) -> Option<(bool, String, u16)> {
+    let (is_secure, authority, port) = match url.strip_prefix("ldaps://") {
+        Some(authority) => (true, authority, 636),
         None => (false, url.strip_prefix("ldap://")?, 389),
     };
-    let place = place.strip_suffix('/').unwrap_or(place);
-    let (host, port) = host_and_port(place, port).ok()?;
+    let authority = authority.strip_suffix('/').unwrap_or(authority);
+    let (host, port) = host_and_port(authority, port).ok()?;
     Some((is_secure, host, port))
 }
 
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_looked_after_where_its_url_begins() {
+    fn health_checks_use_the_root_of_the_url() {
         for (url, expected) in [
             ("http://a", "http://a/"),
             ("https://a:1/b?c=${clientid}", "https://a:1/"),
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_has_a_port_of_its_own() {
+    fn an_ldap_url_has_a_default_port() {
         for (url, is_secure, host, port) in [
             ("ldap://a", false, "a", 389),
             ("ldap://a:1/", false, "a", 1),
@@ -49,7 +49,7 @@ mod tests {
             ("ldaps://a:1", true, "a", 1),
         ] {
             assert_eq!(
-                directory(url),
+                parse_ldap_url(url),
                 Some((is_secure, host.to_owned(), port)),
                 "{url}"
             );
@@ -62,7 +62,7 @@ mod tests {
             "ldap://a/dc=b",
             "ldaps://:1",
         ] {
-            assert_eq!(directory(wrong), None, "{wrong}");
+            assert_eq!(parse_ldap_url(wrong), None, "{wrong}");
         }
     }
 }

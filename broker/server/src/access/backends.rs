@@ -22,7 +22,7 @@ use broker_config::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, Question
 use broker_net::{Login, SqlServer, Trust};
 use broker_values::host_or_socket;
 
-use super::addresses::{directory, root};
+use super::addresses::{parse_ldap_url, root};
 use super::read;
 
 /// Kinds of databases.
@@ -33,8 +33,8 @@ pub(super) enum Database {
     Redis,
 }
 
-/// What is told if the operator does not say.
-const fn usual(purpose: Purpose) -> &'static [&'static str] {
+/// The default fields of an HTTP request.
+const fn default_fields(purpose: Purpose) -> &'static [&'static str] {
     match purpose {
         Purpose::Authentication => &["clientid", "username", "password", "peerhost"],
         Purpose::Authorization => &[
@@ -43,8 +43,7 @@ const fn usual(purpose: Purpose) -> &'static [&'static str] {
     }
 }
 
-/// What databases are asked if the operator does not say.
-const fn usual_query(database: Database, purpose: Purpose) -> &'static str {
+const fn default_query(database: Database, purpose: Purpose) -> &'static str {
     match (database, purpose) {
         (Database::Redis, Purpose::Authentication) => {
             "HMGET mqtt_user:${username} password_hash salt is_superuser"
@@ -59,22 +58,22 @@ const fn usual_query(database: Database, purpose: Purpose) -> &'static str {
     }
 }
 
-/// What all backends at `path` have in common.
-pub(super) struct Place<'a> {
+/// Opens the backend of the authenticator or ACL source at `path`.
+pub(super) struct BackendBuilder<'a> {
     pub(super) path: &'a str,
     pub(super) questions: &'a QuestionsConfig,
     pub(super) purpose: Purpose,
     pub(super) backends: &'a mut Backends,
 }
 
-impl Place<'_> {
-    /// Starts a backend that is asked this.
-    fn open(&mut self, question: QueryTemplate, service: Service) -> anyhow::Result<BackendQuery> {
+impl BackendBuilder<'_> {
+    /// Starts a backend for the requests of `template`.
+    fn open(&mut self, template: QueryTemplate, service: Service) -> anyhow::Result<BackendQuery> {
         let ttl = self.questions.cache_ttl.0;
-        let is_remembered = self.purpose == Purpose::Authorization;
+        let caches_denials = self.purpose == Purpose::Authorization;
         Ok(BackendQuery {
-            backend: self.start(service, ttl, is_remembered)?,
-            template: question,
+            backend: self.start(service, ttl, caches_denials)?,
+            template,
             on_timeout: match self.questions.no_answer {
                 value::Silence::Deny => OnTimeout::Deny,
                 value::Silence::Ignore => OnTimeout::Ignore,
@@ -105,33 +104,37 @@ impl Place<'_> {
         Ok(id)
     }
 
-    /// A server that is asked over HTTP.
+    /// Opens an HTTP backend.
     ///
     /// # Errors
     ///
-    /// In one sentence which key can't be used, and why. The same for the others.
+    /// The invalid key, and the reason.
     pub(super) fn http(&mut self, config: &HttpConfig) -> anyhow::Result<BackendQuery> {
-        self.http_telling(config, usual(self.purpose))
+        self.http_with_fields(config, default_fields(self.purpose))
     }
 
-    /// The same for one that tells what is kept of passwords, which look like `hash`.
+    /// Opens an HTTP backend that returns SCRAM verifiers with the parameters of `hash`.
     pub(super) fn scram(
         &mut self,
         config: &HttpConfig,
         hash: &HashConfig,
     ) -> anyhow::Result<ScramServer> {
-        let form = ScramSettings {
+        let settings = ScramSettings {
             iterations: NonZeroU32::new(hash.iterations).unwrap_or(NonZeroU32::MIN),
             salt_bytes: hash.salt_bytes,
         };
-        let query = self.http_telling(config, &["clientid", "username", "peerhost"])?;
+        let query = self.http_with_fields(config, &["clientid", "username", "peerhost"])?;
         let path = self.path;
-        ScramServer::new(query, form).map_err(|why| anyhow!("`{path}.http`: {why}"))
+        ScramServer::new(query, settings).map_err(|why| anyhow!("`{path}.http`: {why}"))
     }
 
-    /// The same; `told` is what it is told if the operator does not say.
-    fn http_telling(&mut self, config: &HttpConfig, told: &[&str]) -> anyhow::Result<BackendQuery> {
-        let mut form = RequestSettings {
+    /// Opens an HTTP backend. `default_body` applies if no body is configured.
+    fn http_with_fields(
+        &mut self,
+        config: &HttpConfig,
+        default_body: &[&str],
+    ) -> anyhow::Result<BackendQuery> {
+        let mut settings = RequestSettings {
             method: match config.method {
                 HttpMethod::Get => Method::Get,
                 HttpMethod::Post => Method::Post,
@@ -140,49 +143,49 @@ impl Place<'_> {
             headers: pairs(&config.headers),
             body: pairs(&config.body),
         };
-        if form.body.is_empty() {
-            let names = told.iter();
-            form.body = names
+        if settings.body.is_empty() {
+            let names = default_body.iter();
+            settings.body = names
                 .map(|name| ((*name).to_owned(), format!("${{{name}}}")))
                 .collect();
         }
         let path = self.path;
-        let request = RequestTemplate::new(&form, self.purpose);
+        let request = RequestTemplate::new(&settings, self.purpose);
         let request = request.map_err(|error| anyhow!("`{path}.http`: {error}"))?;
-        let trust = trust_in_site(path, &config.url, config)?;
+        let trust = http_trust(path, &config.url, config)?;
         let root = root(&config.url);
         let service = Service::Http(HttpServer { root, trust });
         self.open(QueryTemplate::Http(request), service)
     }
 
-    /// Who publishes keys at `url`, and what it is asked.
+    /// Opens a JWKS endpoint, and builds its request.
     pub(super) fn keys(
         &mut self,
         url: &str,
         config: &HttpConfig,
-        lasts: Duration,
+        cache_ttl: Duration,
     ) -> anyhow::Result<(BackendId, HttpRequest)> {
         let path = self.path;
-        let form = RequestSettings {
+        let settings = RequestSettings {
             method: Method::Get,
             url: url.to_owned(),
             headers: pairs(&config.headers),
             body: Vec::new(),
         };
-        let template = RequestTemplate::new(&form, self.purpose);
+        let template = RequestTemplate::new(&settings, self.purpose);
         let template = template.map_err(|error| anyhow!("`{path}.endpoint`: {error}"))?;
         let request = template.constant_request().ok_or_else(|| {
             anyhow!(
                 "`{path}.endpoint`: placeholders (`${{...}}`) are not allowed, because all clients share the keys"
             )
         })?;
-        let trust = trust_in_site(path, url, config)?;
+        let trust = http_trust(path, url, config)?;
         let root = root(url);
-        let backend = self.start(Service::Http(HttpServer { root, trust }), lasts, false)?;
+        let backend = self.start(Service::Http(HttpServer { root, trust }), cache_ttl, false)?;
         Ok((backend, request))
     }
 
-    /// A database.
+    /// Opens an SQL or Redis backend.
     pub(super) fn database(
         &mut self,
         kind: Database,
@@ -191,11 +194,11 @@ impl Place<'_> {
     ) -> anyhow::Result<BackendQuery> {
         let (path, purpose) = (self.path, self.purpose);
         let query = match config.query.as_str() {
-            "" => usual_query(kind, purpose),
+            "" => default_query(kind, purpose),
             query => query,
         };
         let hash = hash.map_or_else(HashSettings::default, hash_form);
-        let question = match kind {
+        let template = match kind {
             Database::MySql => {
                 SqlTemplate::new(query, Dialect::MySql, purpose, hash).map(QueryTemplate::Sql)
             }
@@ -204,7 +207,7 @@ impl Place<'_> {
             }
             Database::Redis => RedisTemplate::new(query, purpose, hash).map(QueryTemplate::Redis),
         };
-        let question = question.map_err(|error| anyhow!("`{path}.database.query`: {error}"))?;
+        let template = template.map_err(|error| anyhow!("`{path}.database.query`: {error}"))?;
         let service = match kind {
             Database::MySql => Service::MySql {
                 server: sql_server(path, config, 3306)?,
@@ -213,13 +216,13 @@ impl Place<'_> {
             Database::PostgreSql => Service::PostgreSql(sql_server(path, config, 5432)?),
             Database::Redis => Service::Redis(redis::servers(path, config)?),
         };
-        self.open(question, service)
+        self.open(template, service)
     }
 
-    /// A directory.
+    /// Opens an LDAP backend.
     pub(super) fn ldap(&mut self, config: &LdapConfig) -> anyhow::Result<BackendQuery> {
         let path = self.path;
-        let form = LdapSettings {
+        let settings = LdapSettings {
             base: config.base_dn.clone(),
             filter: config.filter.clone(),
             binds: config.method == LdapMethod::Bind,
@@ -233,9 +236,9 @@ impl Place<'_> {
                 rules: config.acl_rule_attribute.as_str().into(),
             },
         };
-        let question = LdapTemplate::new(&form, self.purpose);
-        let question = question.map_err(|error| anyhow!("`{path}.ldap`: {error}"))?;
-        let (is_secure, host, port) = directory(&config.url).ok_or_else(|| {
+        let template = LdapTemplate::new(&settings, self.purpose);
+        let template = template.map_err(|error| anyhow!("`{path}.ldap`: {error}"))?;
+        let (is_secure, host, port) = parse_ldap_url(&config.url).ok_or_else(|| {
             let url = &config.url;
             anyhow!("`{path}.ldap.url`: {url} is neither ldap://host:port nor ldaps://host:port")
         })?;
@@ -256,12 +259,12 @@ impl Place<'_> {
                 (false, false) => TlsMode::Plain,
             },
         };
-        self.open(QueryTemplate::Ldap(question), Service::Ldap(server))
+        self.open(QueryTemplate::Ldap(template), Service::Ldap(server))
     }
 }
 
-fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::Result<SqlServer> {
-    let (host, port) = host_or_socket(&config.server, usual_port)
+fn sql_server(path: &str, config: &DatabaseConfig, default_port: u16) -> anyhow::Result<SqlServer> {
+    let (host, port) = host_or_socket(&config.server, default_port)
         .map_err(|_| anyhow!("`{path}.database.server` is not a host with an optional port"))?;
     Ok(SqlServer {
         host,
@@ -272,7 +275,7 @@ fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::R
             (&config.password, &config.password_file),
         )?,
         database: config.name.clone(),
-        trust: trust_in_database(path, config)?,
+        trust: database_trust(path, config)?,
     })
 }
 
@@ -283,7 +286,7 @@ fn pairs(pairs: &Pairs) -> Vec<(String, String)> {
         .collect()
 }
 
-/// How passwords are kept whose hash does not say so.
+/// The settings for hashes that do not name their own algorithm.
 pub(super) fn hash_form(config: &HashConfig) -> HashSettings {
     HashSettings {
         function: match config.name {
@@ -341,10 +344,10 @@ pub(super) fn resolve(key: &str, secret: &Secret) -> anyhow::Result<String> {
     Ok(secret.expose().to_owned())
 }
 
-/// Who may certify a server, and what the broker proves to it: the section at `path` names these files as `cacertfile`, `certfile` and
-/// `keyfile`, or holds their PEM text. Without the first it is whom the machine trusts.
+/// Loads `cacertfile`, `certfile` and `keyfile` of the section at `path`, each a path or PEM text. Without the first,
+/// the system's CAs are trusted.
 pub(crate) fn trust(path: &str, is_used: bool, files: [&str; 3]) -> anyhow::Result<Trust> {
-    let [authorities, own, key] = files;
+    let [authorities, chain, key] = files;
     if !is_used {
         return Ok(Trust::default());
     }
@@ -356,13 +359,13 @@ pub(crate) fn trust(path: &str, is_used: bool, files: [&str; 3]) -> anyhow::Resu
         let authorities = pem_name(authorities);
         trust.map_err(|error| anyhow!("`{name}`: {authorities} {error}"))?
     };
-    if own.is_empty() {
+    if chain.is_empty() {
         return Ok(trust);
     }
-    let [own_name, key_name] = ["certfile", "keyfile"].map(|name| format!("{path}.{name}"));
-    let trust = trust.with_identity(pem(&own_name, own)?, pem(&key_name, key)?.into());
-    let (own, key) = (pem_name(own), pem_name(key));
-    trust.map_err(|error| anyhow!("`{own_name}`, `{key_name}`: {own} and {key} {error}"))
+    let [chain_name, key_name] = ["certfile", "keyfile"].map(|name| format!("{path}.{name}"));
+    let trust = trust.with_identity(pem(&chain_name, chain)?, pem(&key_name, key)?.into());
+    let (chain, key) = (pem_name(chain), pem_name(key));
+    trust.map_err(|error| anyhow!("`{chain_name}`, `{key_name}`: {chain} and {key} {error}"))
 }
 
 /// PEM text that is given inline or by the name of its file.
@@ -374,7 +377,7 @@ fn pem(key: &str, value: &str) -> anyhow::Result<String> {
     }
 }
 
-/// What an error message may say in place of such a value.
+/// Names such a value in an error message, without quoting a key.
 fn pem_name(value: &str) -> &str {
     if is_pem(value) {
         "the inline PEM"
@@ -383,14 +386,14 @@ fn pem_name(value: &str) -> &str {
     }
 }
 
-fn trust_in_site(path: &str, url: &str, config: &HttpConfig) -> anyhow::Result<Trust> {
+fn http_trust(path: &str, url: &str, config: &HttpConfig) -> anyhow::Result<Trust> {
     let files = [&config.cacertfile, &config.certfile, &config.keyfile];
     let is_used = url.starts_with("https:");
     trust(&format!("{path}.http"), is_used, files.map(String::as_str))
 }
 
-/// `None`: it is spoken with without TLS.
-fn trust_in_database(path: &str, config: &DatabaseConfig) -> anyhow::Result<Option<Trust>> {
+/// `None` if TLS is disabled.
+fn database_trust(path: &str, config: &DatabaseConfig) -> anyhow::Result<Option<Trust>> {
     let files = [&config.cacertfile, &config.certfile, &config.keyfile].map(String::as_str);
     let trust = || trust(&format!("{path}.database"), true, files);
     config.ssl.then(trust).transpose()

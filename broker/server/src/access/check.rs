@@ -4,11 +4,11 @@ use broker_backends::Backends;
 use broker_config::Config;
 use broker_control::DynamicAccess;
 
-use super::{attributes, bans_of, beginning, link, load, sources};
+use super::{attributes, bootstrap, link, load, read_bans, sources};
 
-/// What a start would refuse. Unlike a start, this goes on after the first unusable entry.
+/// All errors that would prevent a start, not only the first.
 pub(crate) fn problems(config: &Config, warnings: &mut Vec<String>) -> Vec<anyhow::Error> {
-    let mut problems = Vec::from_iter(beginning::check(config, warnings).err());
+    let mut problems = Vec::from_iter(bootstrap::check(config, warnings).err());
     let Err(first) = load(config, &DynamicAccess::default(), None) else {
         return problems;
     };
@@ -20,7 +20,7 @@ pub(crate) fn problems(config: &Config, warnings: &mut Vec<String>) -> Vec<anyho
             problems.extend(link(&path, entry, &attributes, &mut backends).err());
         }
     }
-    problems.extend(bans_of(config).err());
+    problems.extend(read_bans(config).err());
     for index in 0..config.authorization.sources.len() {
         let mut alone = config.clone();
         for (other, source) in alone.authorization.sources.iter_mut().enumerate() {

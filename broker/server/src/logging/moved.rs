@@ -1,7 +1,7 @@
 //! Module paths of earlier releases, which log filters may still name.
 
 /// Modules that log and have moved: the crate's folder, the released path, and the present one.
-const MOVED: [(&str, &str, &str); 23] = [
+const MOVED: [(&str, &str, &str); 25] = [
     ("broker/api", "guard", "middleware"),
     ("broker/api", "publish", "routes::messages::publish"),
     (
@@ -41,6 +41,8 @@ const MOVED: [(&str, &str, &str); 23] = [
     ("broker/control", "sampler", "monitoring::history"),
     ("broker/control", "warnings", "tasks::warnings"),
     ("broker/telemetry", "reach", "health"),
+    ("broker/server", "access::beginning", "access::bootstrap"),
+    ("broker/server", "access::rights", "access::acl"),
     ("shard/runtime", "shard::lanes", "shard::multi_stream"),
     ("shard/runtime", "whereabouts", "cpu_placement"),
     ("store/rocks", "mend", "rebuild"),

@@ -7,22 +7,21 @@ use broker_config::{DatabaseConfig, HashConfig};
 use broker_net::mongodb::MongoServers;
 use broker_values::hosts_and_ports;
 
-use super::{Place, hash_form, login, trust_in_database};
+use super::{BackendBuilder, database_trust, hash_form, login};
 
-/// What is asked if the operator does not say: in which collection.
-const fn usual_collection(purpose: Purpose) -> &'static str {
+const fn default_collection(purpose: Purpose) -> &'static str {
     match purpose {
         Purpose::Authentication => "mqtt_user",
         Purpose::Authorization => "mqtt_acl",
     }
 }
 
-fn or<'a>(text: &'a str, usual: &'a str) -> &'a str {
-    if text.is_empty() { usual } else { text }
+fn or<'a>(text: &'a str, default: &'a str) -> &'a str {
+    if text.is_empty() { default } else { text }
 }
 
-impl Place<'_> {
-    /// One server of `MongoDB`, or several that hold the same.
+impl BackendBuilder<'_> {
+    /// Opens a `MongoDB` backend.
     pub(in crate::access) fn mongodb(
         &mut self,
         config: &DatabaseConfig,
@@ -35,9 +34,9 @@ impl Place<'_> {
             ));
         }
         let hash = hash.map_or_else(HashSettings::default, hash_form);
-        let collection = or(&config.collection, usual_collection(purpose));
-        let question = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
-        let question = question.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;
+        let collection = or(&config.collection, default_collection(purpose));
+        let template = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
+        let template = template.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;
         let addresses = hosts_and_ports(&config.server, 27017).map_err(|_| {
             anyhow!("`{path}.database.server` is not a list of hosts with optional ports")
         })?;
@@ -50,8 +49,8 @@ impl Place<'_> {
             )?,
             login_database: or(&config.auth_source, "admin").to_owned(),
             database: or(&config.name, "mqtt").to_owned(),
-            trust: trust_in_database(path, config)?,
+            trust: database_trust(path, config)?,
         };
-        self.open(QueryTemplate::Mongo(question), Service::MongoDb(servers))
+        self.open(QueryTemplate::Mongo(template), Service::MongoDb(servers))
     }
 }

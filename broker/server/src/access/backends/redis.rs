@@ -7,12 +7,12 @@ use broker_net::Login;
 use broker_net::redis::{RedisServers, RedisTopology};
 use broker_values::hosts_and_ports;
 
-use super::{login, password, trust_in_database};
+use super::{database_trust, login, password};
 
 /// The deployment that the authenticator or source at `path` uses.
 pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<RedisServers> {
     let section = format!("{path}.database");
-    let (topology, usual_port) = match config.redis_type {
+    let (topology, default_port) = match config.redis_type {
         RedisType::Cluster => (RedisTopology::Cluster, 6379),
         RedisType::Sentinel => {
             let key = format!("{section}.sentinel_password");
@@ -30,7 +30,7 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
         RedisType::Single => (RedisTopology::Single, 6379),
     };
     let server = &config.server;
-    let addresses = hosts_and_ports(server, usual_port)
+    let addresses = hosts_and_ports(server, default_port)
         .map_err(|_| anyhow!("`{section}.server` is not a list of hosts with optional ports"))?;
     if addresses.len() > 1 && config.redis_type == RedisType::Single {
         bail!("`{section}.server`: several servers need `redis_type = sentinel` or `cluster`");
@@ -50,6 +50,6 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
             (&config.password, &config.password_file),
         )?,
         database,
-        trust: trust_in_database(path, config)?,
+        trust: database_trust(path, config)?,
     })
 }

@@ -1,4 +1,4 @@
-//! What clients may do, from the configuration and the files that it names.
+//! Builds the ACL sources from the configuration and the files that it names.
 
 use std::sync::Arc;
 
@@ -12,30 +12,30 @@ use broker_config::value::SourceType;
 use broker_config::{AuthorizationCacheConfig, Config};
 use tracing::info;
 
-use super::backends::{Database, Place};
-use super::{mistakes, read};
+use super::backends::{BackendBuilder, Database};
+use super::{file_errors, read};
 
-/// Those who know what clients may do, in order.
+/// The enabled ACL sources, in order.
 pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Result<Vec<Source>> {
     let mut all = Vec::new();
-    // Files that follow each other are one set: it takes no longer to look into.
+    // Consecutive files share one index, so that they cost one lookup.
     let mut rules: Option<Vec<AclRule>> = None;
     let sources = config.authorization.sources.iter().enumerate();
     for (index, source) in sources.filter(|(_, source)| source.enable) {
         let path = format!("authorization.sources[{index}]");
-        let mut place = Place {
+        let mut builder = BackendBuilder {
             path: &path,
             questions: &source.questions,
             purpose: Purpose::Authorization,
             backends,
         };
         let mut database = |kind| {
-            // There are no passwords among rules.
-            place.database(kind, &source.database, None)
+            // ACL queries need no hash settings.
+            builder.database(kind, &source.database, None)
         };
         let query = match source.r#type {
             SourceType::File => {
-                let (file, more) = (&source.path, rules_of(config, index)?);
+                let (file, more) = (&source.path, read_rules(config, index)?);
                 let count = more.len();
                 info!(code = "rules_read", file, rules = count, "ACL rules loaded");
                 rules.get_or_insert_default().extend(more);
@@ -46,17 +46,17 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
                 all.push(Source::Dynamic);
                 continue;
             }
-            SourceType::MongoDb => place.mongodb(&source.database, None)?,
+            SourceType::MongoDb => builder.mongodb(&source.database, None)?,
             SourceType::MySql => database(Database::MySql)?,
             SourceType::PostgreSql => database(Database::PostgreSql)?,
             SourceType::Redis => database(Database::Redis)?,
-            SourceType::Http => place.http(&source.http)?,
-            SourceType::Ldap => place.ldap(&source.ldap)?,
+            SourceType::Http => builder.http(&source.http)?,
+            SourceType::Ldap => builder.ldap(&source.ldap)?,
         };
         all.extend(rules.take().map(RuleSet::new).map(Source::Rules));
-        let written = format!("{source:?}").into();
+        let config_text = format!("{source:?}").into();
         all.push(Source::Backend(BackendQuery {
-            config_text: written,
+            config_text,
             ..query
         }));
     }
@@ -64,7 +64,7 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
     Ok(all)
 }
 
-/// A rule that fits whatever touches a topic about which nothing is remembered.
+/// A rule that matches the topics whose results are never cached.
 pub(super) fn acl_cache_excludes(
     cache: &AuthorizationCacheConfig,
 ) -> anyhow::Result<Option<Arc<AclRule>>> {
@@ -85,7 +85,7 @@ pub(super) fn acl_cache_excludes(
 }
 
 /// The rules in the file of a source.
-pub(super) fn rules_of(config: &Config, source: usize) -> anyhow::Result<Vec<AclRule>> {
+pub(super) fn read_rules(config: &Config, source: usize) -> anyhow::Result<Vec<AclRule>> {
     let entry = &config.authorization.sources[source];
     let (key, file, rules) = if entry.path.is_empty() {
         let key = format!("authorization.sources[{source}].rules");
@@ -96,14 +96,14 @@ pub(super) fn rules_of(config: &Config, source: usize) -> anyhow::Result<Vec<Acl
         let rules = rules_of_file(&entry.path, &read(&key, &entry.path)?);
         (key, entry.path.as_str(), rules)
     };
-    let mut rules = rules.map_err(|errors| mistakes(&key, file, &errors))?;
+    let mut rules = rules.map_err(|errors| file_errors(&key, file, &errors))?;
     let conditions = rules.iter_mut().flat_map(|rule| &mut rule.conditions);
-    name_listeners(config, conditions).with_context(|| format!("`{key}`"))?;
+    expand_zones(config, conditions).with_context(|| format!("`{key}`"))?;
     Ok(rules)
 }
 
-/// Puts the listeners of a zone in place of `zone:<name>` in each of these conditions, and sees that all zones are there.
-pub(super) fn name_listeners<'a>(
+/// Replaces `zone:<name>` in the conditions by the zone's listeners, and checks that all zones exist.
+pub(super) fn expand_zones<'a>(
     config: &Config,
     conditions: impl Iterator<Item = &'a mut Condition>,
 ) -> anyhow::Result<()> {
@@ -125,8 +125,8 @@ pub(super) fn name_listeners<'a>(
             };
             check(zone)?;
             let all = config.listeners.0.iter();
-            let its = all.filter(|listener| listener.config.zone == zone);
-            names.extend(its.map(|listener| listener.to_string().into()));
+            let in_zone = all.filter(|listener| listener.config.zone == zone);
+            names.extend(in_zone.map(|listener| listener.to_string().into()));
         }
     }
     Ok(())

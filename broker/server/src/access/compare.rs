@@ -1,10 +1,10 @@
-//! What of a configuration decides about clients.
+//! Detects changes to the access control configuration.
 
 use broker_config::{Config, Listener};
 
-/// Whether [`super::load`] makes the same of two configurations, as long as the files that they name are the same.
-pub(crate) fn agree(one: &Config, other: &Config) -> bool {
-    // Only those that want no proof and those of a zone have a say in it.
+/// Whether [`super::load`] gives the same result for both configurations, provided that their files are unchanged.
+pub(crate) fn is_equivalent(one: &Config, other: &Config) -> bool {
+    // Only listeners without authentication or with a zone affect the policy.
     let listener = |it: &Listener| {
         let is_open = it.config.enable && !it.config.enable_authn;
         let zone = &it.config.zone;

@@ -1,4 +1,4 @@
-//! Users who are in the built-in database from the first start on.
+//! The initial users of the built-in database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,55 +12,58 @@ use tracing::{info, warn};
 
 use super::backends::hash_form;
 
-/// Users of all files together, at the most. More: the broker does not start. They are written in one piece.
+/// Maximum number of users in all files, which are written in one batch. Full: the broker does not start.
 const USERS_MAX: usize = 100_000;
 
-/// Those of them whose passwords have to be hashed, at the most, if that takes 20 ms each. More: as above. Nobody is served before
-/// that is done.
+/// Maximum number of passwords that need a slow hash, which delays the start. Full: the broker does not start.
 const HASHED_MAX: usize = 1000;
 
-/// Somebody, and where he stands.
-struct Named<'a> {
+/// A user with its position in a file.
+struct LocatedUser<'a> {
     imported: ImportedUser,
     file: &'a str,
     line: usize,
 }
 
-/// The entries that ask the built-in database, with their places.
-fn asking(config: &Config) -> impl Iterator<Item = (String, &AuthenticationConfig)> {
-    let ways = config.authenticators();
-    ways.filter(|(_, way)| {
-        let has_passwords = matches!(way.mechanism, Mechanism::PasswordBased | Mechanism::Scram);
-        way.enable && has_passwords && way.backend == PasswordBackend::BuiltInDatabase
+/// The enabled authenticators that use the built-in database, with their keys.
+fn built_in_authenticators(
+    config: &Config,
+) -> impl Iterator<Item = (String, &AuthenticationConfig)> {
+    let entries = config.authenticators();
+    entries.filter(|(_, entry)| {
+        let has_passwords = matches!(entry.mechanism, Mechanism::PasswordBased | Mechanism::Scram);
+        entry.enable && has_passwords && entry.backend == PasswordBackend::BuiltInDatabase
     })
 }
 
-/// How the built-in database keeps passwords: the first entry that asks it says so.
-pub(super) fn kept(config: &Config) -> HashSettings {
-    let first = asking(config).next();
-    let form = first.map(|(_, way)| hash_form(&way.password_hash_algorithm));
-    let form = form.unwrap_or_default();
-    let by_scram = asking(config).any(|(_, way)| way.mechanism == Mechanism::Scram);
+/// The hash settings of the built-in database, from the first authenticator that uses it.
+pub(super) fn hash_settings(config: &Config) -> HashSettings {
+    let first = built_in_authenticators(config).next();
+    let settings = first.map(|(_, entry)| hash_form(&entry.password_hash_algorithm));
+    let settings = settings.unwrap_or_default();
+    let by_scram =
+        built_in_authenticators(config).any(|(_, entry)| entry.mechanism == Mechanism::Scram);
     HashSettings {
-        function: form.function.or(by_scram.then_some("scram_sha256")),
-        ..form
+        function: settings.function.or(by_scram.then_some("scram_sha256")),
+        ..settings
     }
 }
 
-/// Has the users of `bootstrap_file` be there, if there have never been any.
+/// Imports `bootstrap_file` if the database has never had users.
 ///
 /// # Errors
 ///
-/// In one sentence which key names a file that can't be used, and what is wrong in which line. Then nobody is there.
-pub(crate) fn begin(config: &Config, dynamic: &UserStore) -> anyhow::Result<()> {
+/// The key, file and line that are invalid. No user is added then.
+pub(crate) fn bootstrap_users(config: &Config, dynamic: &UserStore) -> anyhow::Result<()> {
     if files(config).next().is_none() || !dynamic.is_uninitialized()? {
         return Ok(());
     }
-    let (form, mut warnings, mut assumed) = (kept(config), Vec::new(), BTreeSet::new());
+    let (settings, mut warnings, mut assumed) =
+        (hash_settings(config), Vec::new(), BTreeSet::new());
     let users = read_all(config, &mut warnings)?
         .into_iter()
         .map(|(name, it)| {
-            let user = it.user(form)?;
+            let user = it.user(settings)?;
             assumed.extend(it.imported.assumed_hash(&user));
             Ok(UserChange::Set(name, user))
         });
@@ -85,35 +88,36 @@ pub(crate) fn begin(config: &Config, dynamic: &UserStore) -> anyhow::Result<()> 
 ///
 /// # Errors
 ///
-/// As [`begin`].
+/// As [`bootstrap_users`].
 pub(super) fn check(config: &Config, warnings: &mut Vec<String>) -> anyhow::Result<()> {
     let has_started = Path::new(&config.node.data_dir).join("users").exists();
     let missing = files(config).find(|(_, file)| !Path::new(file).exists());
-    if let Some((place, _)) = missing.filter(|_| has_started) {
+    if let Some((label, _)) = missing.filter(|_| has_started) {
         warnings.push(format!(
-            "{place} is missing; it is needed until the database has had users"
+            "{label} is missing; it is needed until the database has had users"
         ));
         return Ok(());
     }
-    let form = kept(config);
+    let settings = hash_settings(config);
     let users = read_all(config, warnings)?;
     // Hashing passwords takes long.
     let mut hashed = users.values().filter(|it| !it.imported.is_plain());
-    hashed.try_for_each(|it| it.user(form).map(drop))
+    hashed.try_for_each(|it| it.user(settings).map(drop))
 }
 
-impl Named<'_> {
-    fn user(&self, form: HashSettings) -> anyhow::Result<User> {
-        let user = self.imported.user(form, &random_bytes()?);
+impl LocatedUser<'_> {
+    fn user(&self, settings: HashSettings) -> anyhow::Result<User> {
+        let user = self.imported.user(settings, &random_bytes()?);
         user.map_err(|why| anyhow!("`bootstrap_file`: {}: line {}: {why}", self.file, self.line))
     }
 }
 
-/// Each bootstrap file, after how messages name it.
+/// The label in messages and the path of each bootstrap file.
 fn files(config: &Config) -> impl Iterator<Item = (String, &str)> {
-    let entries = asking(config).filter(|(_, way)| !way.bootstrap_file.is_empty());
-    entries.map(|(path, way)| {
-        let file = way.bootstrap_file.as_str();
+    let entries =
+        built_in_authenticators(config).filter(|(_, entry)| !entry.bootstrap_file.is_empty());
+    entries.map(|(path, entry)| {
+        let file = entry.bootstrap_file.as_str();
         (format!("`{path}.bootstrap_file`: {file}"), file)
     })
 }
@@ -122,14 +126,14 @@ fn files(config: &Config) -> impl Iterator<Item = (String, &str)> {
 fn read_all<'a>(
     config: &'a Config,
     warnings: &mut Vec<String>,
-) -> anyhow::Result<BTreeMap<Box<str>, Named<'a>>> {
-    let (form, mut imported_users) = (kept(config), BTreeMap::new());
-    for (place, file) in files(config) {
-        let more = read(file, &mut imported_users).with_context(|| place.clone())?;
-        warnings.extend(more.iter().map(|warning| format!("{place}: {warning}")));
+) -> anyhow::Result<BTreeMap<Box<str>, LocatedUser<'a>>> {
+    let (settings, mut imported_users) = (hash_settings(config), BTreeMap::new());
+    for (label, file) in files(config) {
+        let more = read(file, &mut imported_users).with_context(|| label.clone())?;
+        warnings.extend(more.iter().map(|warning| format!("{label}: {warning}")));
     }
     let plain = imported_users.values().filter(|it| it.imported.is_plain());
-    if form.is_slow() && plain.count() > HASHED_MAX {
+    if settings.is_slow() && plain.count() > HASHED_MAX {
         bail!(
             "`bootstrap_file`: more than {HASHED_MAX} passwords have to be hashed; `skein users import` takes any number, and then \
              `skein users export` writes a list with their hashes"
@@ -141,7 +145,7 @@ fn read_all<'a>(
 /// Adds the users of a file, and returns its warnings.
 fn read<'a>(
     file: &'a str,
-    all: &mut BTreeMap<Box<str>, Named<'a>>,
+    all: &mut BTreeMap<Box<str>, LocatedUser<'a>>,
 ) -> anyhow::Result<Vec<RuleError>> {
     let text = broker_config::read_regular_text(file).context("it can't be read")?;
     let mut imported_users = UserImport::new(&text)?;
@@ -151,12 +155,12 @@ fn read<'a>(
             bail!("there are more than {USERS_MAX} users; `skein users import` takes any number");
         }
         let name = imported.name().into();
-        let named = Named {
+        let located = LocatedUser {
             imported,
             file,
             line,
         };
-        if all.insert(name, named).is_some() {
+        if all.insert(name, located).is_some() {
             bail!("line {line}: `user_id`: duplicate user");
         }
     }
@@ -172,14 +176,14 @@ mod tests {
 
     use super::*;
 
-    /// A broker's folder with such a list, and what became of it.
-    struct Place {
+    /// A data directory after the bootstrap.
+    struct Fixture {
         _folder: TempDir,
         outcome: Result<(), String>,
         dynamic: DynamicAccess,
     }
 
-    fn begun(list: &str, more: &str) -> Place {
+    fn bootstrapped(list: &str, more: &str) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("first.csv");
         fs::write(&file, list).unwrap();
@@ -191,12 +195,13 @@ mod tests {
         fs::write(&written, text).unwrap();
         let config = broker_config::load(Some(&written), []).unwrap().config;
         let dynamic = DynamicAccess::open(folder.path()).unwrap();
-        let outcome = begin(&config, &dynamic.users).map_err(|error| format!("{error:#}"));
+        let outcome =
+            bootstrap_users(&config, &dynamic.users).map_err(|error| format!("{error:#}"));
         if outcome.is_ok() {
             fs::remove_file(file).unwrap();
-            begin(&config, &dynamic.users).expect("nobody looks at it again");
+            bootstrap_users(&config, &dynamic.users).expect("the file is not read again");
         }
-        Place {
+        Fixture {
             _folder: folder,
             outcome,
             dynamic,
@@ -204,9 +209,9 @@ mod tests {
     }
 
     #[test]
-    fn users_are_there_with_passwords_as_they_are_to_be_kept() {
+    fn bootstrap_passwords_are_hashed_as_configured() {
         let list = "user_id,password,is_superuser\n00:1a,open,true\nbob, shut ,false\n";
-        for (more, begin) in [
+        for (more, prefix) in [
             ("", "$argon2id$"),
             ("mechanism = scram", "SCRAM-SHA-256$"),
             (
@@ -218,18 +223,18 @@ mod tests {
                 "$sha256$suffix$",
             ),
         ] {
-            let place = begun(list, more);
-            assert_eq!(place.outcome, Ok(()));
-            let find = |name| place.dynamic.users.find(name).unwrap().unwrap();
+            let fixture = bootstrapped(list, more);
+            assert_eq!(fixture.outcome, Ok(()));
+            let find = |name| fixture.dynamic.users.find(name).unwrap().unwrap();
             let (first, bob) = (find("00:1a"), find("bob"));
             assert!(first.superuser && first.password.verify(b"open"));
             assert!(!bob.superuser && bob.password.verify(b" shut "));
-            assert!(bob.password.to_text().starts_with(begin), "{more}");
+            assert!(bob.password.to_text().starts_with(prefix), "{more}");
         }
     }
 
     #[test]
-    fn a_list_with_a_mistake_is_refused_with_its_line_and_field() {
+    fn an_invalid_list_is_refused_with_its_line_and_field() {
         let damaged = format!("user_id,password_hash,salt\na,{},NaCl", "00".repeat(31));
         let many = "user_id,password\n".to_owned();
         let many = (0..=HASHED_MAX).fold(many, |list, number| list + &format!("{number},x\n"));
@@ -248,13 +253,13 @@ mod tests {
             ),
             (&many, "more than 1000 passwords have to be hashed"),
         ] {
-            let place = begun(list, "");
-            let error = place.outcome.expect_err("it has a mistake");
+            let fixture = bootstrapped(list, "");
+            let error = fixture.outcome.expect_err("the list is invalid");
             assert!(error.contains("bootstrap_file`: "), "{error}");
             assert!(error.contains(expected), "{error}");
             assert!(
-                place.dynamic.users.is_uninitialized().unwrap(),
-                "nobody is there"
+                fixture.dynamic.users.is_uninitialized().unwrap(),
+                "no user was added"
             );
         }
     }
