@@ -1,4 +1,4 @@
-//! Values with units: what a scalar can mean.
+//! The types of configuration values.
 
 mod access_rule;
 mod auto;
@@ -30,10 +30,10 @@ pub use bind::Bind;
 pub use broker_values::{ByteCount, Interval, Secret};
 pub use choice::{
     AnonymousClients, CertificateName, DenyAction, Durability, HashFunction, HttpMethod,
-    LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, NodeRole, Overlapping,
-    PasswordBackend, Permission, PskFormat, QueueOverflow, RedisType, RewriteAction, SaltPosition,
-    SharedStrategy, Silence, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys,
-    TlsVersion, TokenPlace, UserIdType, Verdict, Verify, WhenStopped,
+    LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, NodeRole, OnMissing,
+    Overlapping, PasswordBackend, Permission, PskFormat, QueueOverflow, RedisType, RewriteAction,
+    SaltPosition, SharedStrategy, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys,
+    TlsVersion, TokenField, UserIdType, Verdict, Verify, WhenStopped,
 };
 pub use choice::{CoapQos, NodeIo, NotifyType, UpdateCondition, ValidateAddress};
 pub use cpu_list::CpuList;
@@ -53,16 +53,16 @@ pub use tcp_keepalive::TcpKeepAlive;
 
 use crate::node::Scalar;
 
-/// A scalar with a meaning. `Display` writes what `parse` reads.
+/// A value that is parsed from a scalar. `parse` accepts the output of `Display`.
 pub(crate) trait Value: Sized + Display + PartialOrd {
-    /// What may be written, for error messages and the reference page.
+    /// Describes the syntax, for error messages and the reference page.
     fn kind() -> String;
 
-    /// The value, or none if the scalar is no such thing.
+    /// Returns `None` if the scalar is invalid.
     fn parse(scalar: &Scalar) -> Option<Self>;
 }
 
-/// Whether `text` means itself in HOCON without quotes.
+/// Whether `text` needs no quotes in HOCON.
 pub(crate) fn plain(text: &str) -> bool {
     let safe = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte);
     !text.is_empty() && !text.contains("//") && text.bytes().all(safe)

@@ -18,8 +18,8 @@ use broker_access::{
 };
 use broker_backends::Backends;
 use broker_config::value::{
-    AnonymousClients, DenyAction, Mechanism, PasswordBackend, Permission, Silence, SourceType,
-    TokenPlace, UserIdType, Verdict, is_pem,
+    AnonymousClients, DenyAction, Mechanism, OnMissing, PasswordBackend, Permission, SourceType,
+    TokenField, UserIdType, Verdict, is_pem,
 };
 use broker_config::{AuthenticationConfig, Config};
 use broker_control::{AccessChain, DynamicAccess, Providers, Tenants};
@@ -300,10 +300,10 @@ fn tokens(
     let claims = config.verify_claims.0.iter();
     let claims = claims.map(|(name, text)| (name.as_str().into(), text.as_str().into()));
     let settings = TokenSettings {
-        in_username: config.from == TokenPlace::Username,
+        in_username: config.from == TokenField::Username,
         claims: claims.collect(),
         acl_claim: config.acl_claim_name.as_str().into(),
-        is_required: config.on_missing_jwt == Silence::Deny,
+        is_required: config.on_missing_jwt == OnMissing::Deny,
         disconnect_after_expire: config.disconnect_after_expire,
         nbf_leeway: config.nbf_leeway.0,
     };

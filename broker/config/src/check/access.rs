@@ -3,7 +3,7 @@
 use wire_message::FilterRef;
 
 use super::Findings;
-use crate::value::{Mechanism, PasswordBackend, RedisType, SourceType, TokenPlace};
+use crate::value::{Mechanism, PasswordBackend, RedisType, SourceType, TokenField};
 use crate::{AuthenticationConfig, Config, DatabaseConfig, HttpConfig, LdapConfig};
 
 /// The placeholders allowed in `verify_claims`.
@@ -197,7 +197,7 @@ fn jwt(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>) {
     if keys.into_iter().filter(|key| !key.is_empty()).count() != 1 {
         let problem = "or `public_key_file` or `endpoint` is required, and only one of them";
         findings.add(&format!("{path}.secret_file"), problem);
-    } else if config.from == TokenPlace::Username && claims_username(config) {
+    } else if config.from == TokenField::Username && claims_username(config) {
         let problem = "can't use `${username}`, because the user name is the token itself";
         findings.add(&format!("{path}.verify_claims"), problem);
     }

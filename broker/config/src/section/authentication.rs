@@ -3,8 +3,8 @@
 use super::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
 use crate::field::section;
 use crate::value::{
-    AnonymousClients, Interval, List, Mechanism, Network, Pairs, PasswordBackend, Secret, Silence,
-    TokenPlace, UserIdType, Verdict,
+    AnonymousClients, Interval, List, Mechanism, Network, OnMissing, Pairs, PasswordBackend,
+    Secret, TokenField, UserIdType, Verdict,
 };
 
 section! {
@@ -36,7 +36,7 @@ section! {
         /// Whether users in `file` or the built-in database are identified by user name or client ID.
         user_id_type: UserIdType = "username" => AtReload,
         /// CONNECT field that carries the JWT. With `username`, the claim `sub` becomes the client's user name.
-        from: TokenPlace = "password" => AtReload,
+        from: TokenField = "password" => AtReload,
         /// File with the HMAC secret that verifies tokens, at least 32 bytes. `mechanism = jwt` requires this, `public_key_file` or
         /// `endpoint`.
         secret_file: String = "" => AtReload,
@@ -53,7 +53,7 @@ section! {
         /// JWKS refresh interval. A token with an unknown key ID triggers an earlier refresh.
         refresh_interval: Interval = "5m" => AtReload; in "10s..1d",
         /// What to do with a client that sends no token: try the next authenticator (`ignore`), or refuse it (`deny`).
-        on_missing_jwt: Silence = "ignore" => AtReload,
+        on_missing_jwt: OnMissing = "ignore" => AtReload,
         /// Required claims and their values, such as `{sub = "${username}", aud = mqtt}`. The only placeholders are `${clientid}` and
         /// `${username}`. If a token's `aud` is a list, one member must match. Without `aud` here, tokens for any audience are accepted.
         verify_claims: Pairs = "" => AtReload,

@@ -1,7 +1,7 @@
 //! `questions`: how requests to an authentication or authorization backend are made.
 
 use crate::field::section;
-use crate::value::{Interval, Silence};
+use crate::value::{Interval, OnMissing};
 
 section! {
     /// Timeout, connection pool, failure policy and cache of a backend.
@@ -12,7 +12,7 @@ section! {
         pool_size: u16 = "8" => AtReload; in "1..256",
         /// What to do when the backend is unreachable or times out: `deny` the request, or try the next authenticator or ACL source
         /// (`ignore`). A query that the backend rejects always denies.
-        no_answer: Silence = "deny" => AtReload,
+        no_answer: OnMissing = "deny" => AtReload,
         /// Time to live of cached backend responses. The cache key includes the password, except for user records from a database. Refused
         /// logins are never cached. `0s` disables the cache.
         cache_ttl: Interval = "0s" => AtReload; in "0s..1d",

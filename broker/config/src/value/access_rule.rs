@@ -5,12 +5,12 @@ use core::fmt;
 use super::{Network, Value};
 use crate::node::Scalar;
 
-/// `allow` or `deny`, and for whom: `all`, an address or a network.
+/// `allow` or `deny`, followed by `all`, an address or a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccessRule {
-    /// Whether those are let in.
+    /// Whether matching clients are accepted.
     pub allows: bool,
-    /// Who; none: all.
+    /// The matching addresses; `None` matches all.
     pub network: Option<Network>,
 }
 

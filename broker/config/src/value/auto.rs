@@ -11,7 +11,7 @@ use crate::node::Scalar;
 pub enum Auto<T> {
     /// The broker chooses; the key's description says what.
     Auto,
-    /// This.
+    /// An explicit value.
     Of(T),
 }
 
@@ -25,7 +25,7 @@ impl<T> Auto<T> {
     }
 }
 
-/// What the broker will choose is neither less nor more than anything, so no range refuses `auto`.
+/// `auto` is unordered, so that it passes every range check.
 impl<T: PartialOrd> PartialOrd for Auto<T> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         match (self, other) {

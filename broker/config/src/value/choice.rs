@@ -57,53 +57,53 @@ pub use gateway::{CoapQos, NotifyType, UpdateCondition, ValidateAddress};
 pub use node::{NodeIo, NodeRole};
 
 choice! {
-    /// Which clients need not say who they are.
+    /// Where anonymous clients are accepted from.
     pub enum AnonymousClients {
-        /// What is safe: see the key.
+        /// Loopback only, unless an authenticator is enabled.
         Auto = "auto",
-        /// None.
+        /// Nowhere.
         No = "false",
-        /// Those on the same machine.
+        /// Loopback addresses.
         Loopback = "loopback",
-        /// All.
+        /// Anywhere.
         Yes = "true",
     }
 
-    /// What happens to a client that tries what it may not.
+    /// The response to an unauthorized operation.
     pub enum DenyAction {
-        /// It is disconnected.
+        /// Disconnect the client.
         Disconnect = "disconnect",
-        /// It is told, as far as its version can be.
+        /// Refuse only the operation.
         Ignore = "ignore",
     }
 
-    /// How passwords are kept.
+    /// A password hash algorithm.
     pub enum HashFunction {
-        /// By Argon2id.
+        /// Argon2id.
         Argon2id = "argon2id",
-        /// As each hash says.
+        /// Detected from each hash.
         Auto = "auto",
-        /// By bcrypt.
+        /// bcrypt.
         Bcrypt = "bcrypt",
-        /// By MD5, which nobody should use.
+        /// MD5 (insecure).
         Md5 = "md5",
-        /// By PBKDF2.
+        /// PBKDF2.
         Pbkdf2 = "pbkdf2",
-        /// As they are, which nobody should do.
+        /// Plain text (insecure).
         Plain = "plain",
-        /// By scrypt.
+        /// scrypt.
         Scrypt = "scrypt",
-        /// By SHA-1, which nobody should use.
+        /// SHA-1 (insecure).
         Sha1 = "sha1",
-        /// By SHA-256.
+        /// SHA-256.
         Sha256 = "sha256",
-        /// By SHA-512.
+        /// SHA-512.
         Sha512 = "sha512",
-        /// By SM3.
+        /// SM3.
         Sm3 = "sm3",
     }
 
-    /// What PBKDF2 does again and again.
+    /// The HMAC hash function for PBKDF2.
     pub enum MacFunction {
         /// HMAC with SHA-1.
         Sha1 = "sha1",
@@ -123,17 +123,17 @@ choice! {
         Text = "text",
     }
 
-    /// Where a salt stands.
+    /// The position of the salt.
     pub enum SaltPosition {
-        /// There is none.
+        /// No salt.
         Disable = "disable",
         /// Before the password.
         Prefix = "prefix",
-        /// Behind it.
+        /// After the password.
         Suffix = "suffix",
     }
 
-    /// Who has to know a subscription before its client is told that it holds.
+    /// The nodes that must have a subscription before SUBACK is sent.
     pub enum SubscribeWait {
         /// All nodes of the cluster.
         Cluster = "cluster",
@@ -141,37 +141,37 @@ choice! {
         Node = "node",
     }
 
-    /// How clients prove who they are.
+    /// An authentication mechanism.
     pub enum Mechanism {
-        /// By what is true of them.
+        /// Checks on client information.
         Cinfo = "cinfo",
-        /// By a signed JSON Web Token.
+        /// JSON Web Token.
         Jwt = "jwt",
-        /// By a password.
+        /// Password.
         PasswordBased = "password_based",
-        /// By a password that is not sent.
+        /// SCRAM.
         Scram = "scram",
     }
 
-    /// What follows if something is true of a client.
+    /// The result of a matching client check.
     pub enum Verdict {
-        /// It may connect.
+        /// Accept the client.
         Allow = "allow",
-        /// It may not.
+        /// Refuse the client.
         Deny = "deny",
-        /// The next entry is asked.
+        /// Continue with the next entry.
         Ignore = "ignore",
     }
 
-    /// Who knows passwords.
+    /// The source of users and passwords.
     pub enum PasswordBackend {
-        /// The broker, which is told while it runs.
+        /// The built-in database.
         BuiltInDatabase = "built_in_database",
         /// A file with users.
         File = "file",
-        /// A server.
+        /// An HTTP server.
         Http = "http",
-        /// A directory.
+        /// An LDAP server.
         Ldap = "ldap",
         /// `MongoDB`.
         MongoDb = "mongodb",
@@ -183,23 +183,23 @@ choice! {
         Redis = "redis",
     }
 
-    /// What a rule says.
+    /// The effect of an ACL rule.
     pub enum Permission {
-        /// Yes.
+        /// Allow.
         Allow = "allow",
-        /// No.
+        /// Deny.
         Deny = "deny",
     }
 
-    /// What rules are read from.
+    /// The type of an ACL source.
     pub enum SourceType {
-        /// Rules that come and go while the broker runs.
+        /// The built-in database.
         BuiltInDatabase = "built_in_database",
         /// A file.
         File = "file",
-        /// A server.
+        /// An HTTP server.
         Http = "http",
-        /// A directory.
+        /// An LDAP server.
         Ldap = "ldap",
         /// `MongoDB`.
         MongoDb = "mongodb",
@@ -211,31 +211,31 @@ choice! {
         Redis = "redis",
     }
 
-    /// How figures with labels are told to a `StatsD` server.
+    /// The encoding of metric labels for `StatsD`.
     pub enum StatsdForm {
-        /// With tags, as Datadog's agent and others read them.
+        /// Datadog tags.
         Datadog = "datadog",
-        /// With longer names, which every server reads.
+        /// Part of the metric name.
         Plain = "plain",
     }
 
-    /// What it means that somebody does not answer.
-    pub enum Silence {
-        /// No.
+    /// The result when a backend's response or a token is missing.
+    pub enum OnMissing {
+        /// Deny the request.
         Deny = "deny",
-        /// Nothing.
+        /// Continue with the next entry.
         Ignore = "ignore",
     }
 
-    /// Where a client puts its token.
-    pub enum TokenPlace {
-        /// Into the password.
+    /// The CONNECT field that carries the token.
+    pub enum TokenField {
+        /// The password.
         Password = "password",
-        /// Into the user name.
+        /// The user name.
         Username = "username",
     }
 
-    /// What users are known by.
+    /// The field that identifies a user.
     pub enum UserIdType {
         /// The client id.
         ClientId = "clientid",
@@ -243,7 +243,7 @@ choice! {
         Username = "username",
     }
 
-    /// What of a client's certificate stands for a name.
+    /// The field of a client certificate that is used as a name.
     pub enum CertificateName {
         /// The first of the subject's alternative names: a host name, an address, a mail address or a URI.
         AlternativeName = "san",
@@ -257,23 +257,23 @@ choice! {
         Subject = "dn",
     }
 
-    /// What clients may rely on whose sessions outlive their connections.
+    /// The durability of persistent sessions.
     pub enum Durability {
         /// Sessions are not stored.
         Memory = "memory",
-        /// They are stored, and nothing waits for that.
+        /// Acknowledgements do not wait for the disk.
         Relaxed = "relaxed",
         /// Nothing is acknowledged before it is on the disk.
         Strict = "strict",
     }
 
-    /// Which log records are written.
+    /// A log level.
     pub enum LogLevel {
-        /// None.
+        /// No logging.
         Off = "off",
-        /// Something of ours is broken.
+        /// Failures of the broker.
         Error = "error",
-        /// An operator should look this week.
+        /// Conditions that need an operator's attention.
         Warning = "warning",
         /// Listeners, configuration, start and stop.
         Info = "info",
@@ -283,11 +283,11 @@ choice! {
         Trace = "trace",
     }
 
-    /// How log records are written.
+    /// A log format.
     pub enum LogFormat {
-        /// One JSON object a line.
+        /// One JSON object per line.
         Json = "json",
-        /// For people.
+        /// Plain text.
         Text = "text",
     }
 
@@ -341,31 +341,31 @@ choice! {
         LeastInflight = "least_inflight",
         /// A member on the publisher's shard if there is one.
         Local = "local",
-        /// By chance.
+        /// Random.
         Random = "random",
-        /// In turns.
+        /// Round robin.
         RoundRobin = "round_robin",
-        /// The same member until it goes.
+        /// The same member until it leaves.
         Sticky = "sticky",
     }
 
-    /// Which time counts of a message for a slow subscriber.
+    /// The latency by which slow subscribers are ranked.
     pub enum SlowTime {
-        /// Until it was sent.
+        /// From arrival until sending.
         Internal = "internal",
-        /// From then on.
+        /// From sending until the acknowledgement.
         Response = "response",
-        /// Both.
+        /// The sum of both.
         Whole = "whole",
     }
 
-    /// How clients come back without a whole handshake.
+    /// The keys for TLS session resumption.
     pub enum TicketKeys {
-        /// They don't.
+        /// No resumption.
         Disabled = "disabled",
-        /// With tickets that other machines with the same file take, too.
+        /// Keys from a file, which nodes can share.
         KeyFile = "key_file",
-        /// With tickets of this process.
+        /// Keys generated by this process.
         OwnKeys = "own_keys",
     }
 
@@ -377,19 +377,19 @@ choice! {
         Tls13 = "tlsv1.3",
     }
 
-    /// Whether clients' certificates are looked at.
+    /// Client certificate verification.
     pub enum Verify {
-        /// No.
+        /// Disabled.
         None = "verify_none",
-        /// Yes.
+        /// Enabled.
         Peer = "verify_peer",
     }
 
-    /// What becomes of a listener's clients when it stops while the broker runs.
+    /// What happens to the clients of a listener that is stopped.
     pub enum WhenStopped {
-        /// They are told to go.
+        /// They are disconnected.
         Disconnect = "disconnect",
-        /// They stay.
+        /// They stay connected.
         Keep = "keep",
     }
 }

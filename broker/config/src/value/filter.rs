@@ -1,4 +1,4 @@
-//! What documents have to be like that are searched for.
+//! `MongoDB` query filters.
 
 use core::fmt;
 

@@ -1,4 +1,4 @@
-//! Where listeners listen.
+//! Listener addresses.
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -12,14 +12,14 @@ const PATH_BYTES_MAX: usize = 107;
 /// An address with a port, as in [`Bind`], or the path of a Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListenAddress {
-    /// For clients everywhere.
+    /// An IP address and a port.
     Internet(SocketAddr),
-    /// For clients on this machine.
+    /// A Unix socket.
     Unix(String),
 }
 
 impl ListenAddress {
-    /// The address, if it is one of the internet.
+    /// The IP address and port; `None` for a Unix socket.
     #[must_use]
     pub const fn internet(&self) -> Option<SocketAddr> {
         match self {

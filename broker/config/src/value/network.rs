@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::Value;
 use crate::node::Scalar;
 
-/// Addresses with a common start: `10.0.0.0/8`, or one alone.
+/// A network such as `10.0.0.0/8`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Network(pub IpNet);
 

@@ -1,4 +1,4 @@
-//! Names and texts that the operator chooses.
+//! Free-form string maps.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use crate::node::{Content, Form, Node};
 use crate::secrets::is_secret;
 use crate::{Key, REDACTED};
 
-/// Texts by name.
+/// A map from names to strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pairs(pub BTreeMap<String, String>);
 

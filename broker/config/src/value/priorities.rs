@@ -15,7 +15,7 @@ use crate::{Key, Origin};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Priorities(pub BTreeMap<String, u8>);
 
-/// Where topics without a priority stand.
+/// The priority of topics that are not listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DefaultPriority {
     /// Before all that have one.

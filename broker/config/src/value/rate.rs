@@ -11,7 +11,7 @@ use crate::node::Scalar;
 pub struct Rate {
     /// Events.
     pub amount: u64,
-    /// The time in which they may happen; not zero.
+    /// The period; not zero.
     pub per: Duration,
 }
 
@@ -20,7 +20,7 @@ pub struct Rate {
 pub struct ByteRate {
     /// Bytes.
     pub amount: u64,
-    /// The time in which they may pass; not zero.
+    /// The period; not zero.
     pub per: Duration,
 }
 

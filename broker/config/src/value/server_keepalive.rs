@@ -12,7 +12,7 @@ use crate::node::Scalar;
 /// MQTT 5.0 section 3.2.2.3.14.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ServerKeepAlive {
-    /// What the client asked for holds.
+    /// The client's value applies.
     Disabled,
     /// Every 5.0 client gets this many seconds; 0 switches keep alive off.
     Seconds(u16),

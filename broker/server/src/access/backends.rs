@@ -75,8 +75,8 @@ impl BackendBuilder<'_> {
             backend: self.start(service, ttl, caches_denials)?,
             template,
             on_timeout: match self.questions.no_answer {
-                value::Silence::Deny => OnTimeout::Deny,
-                value::Silence::Ignore => OnTimeout::Ignore,
+                value::OnMissing::Deny => OnTimeout::Deny,
+                value::OnMissing::Ignore => OnTimeout::Ignore,
             },
             config_text: Box::default(),
         })

@@ -6,19 +6,19 @@ use crate::node::Scalar;
 use crate::value::Value;
 
 choice! {
-    /// How a server is asked.
+    /// The HTTP method of a backend.
     pub enum HttpMethod {
-        /// With everything in the URL.
+        /// GET, with parameters in the query string.
         Get = "get",
-        /// With a body.
+        /// POST, with parameters in the body.
         Post = "post",
     }
 
-    /// Who checks a password that a directory knows.
+    /// How a password is verified with LDAP.
     pub enum LdapMethod {
-        /// The directory.
+        /// By binding as the client.
         Bind = "bind",
-        /// The broker.
+        /// By comparing it with the entry's hash.
         Hash = "hash",
     }
 
