@@ -72,11 +72,11 @@ impl Bridges {
             let key = (task.role(), task.header().id.clone());
             // Connectors come first, and a connector does not find itself here.
             let connector = (Role::Connector, task.connector().header.id.clone());
-            let connector = running.units.get(&connector).map(Unit::line);
+            let connector = running.units.get(&connector).map(Unit::slot);
             let unit = match old.remove(&key) {
                 Some(unit) if unit.runs(&task, connector.as_ref()) => unit,
-                former => {
-                    let mut unit = Unit::new(task, connector, former, &self.host);
+                previous => {
+                    let mut unit = Unit::new(task, connector, previous, &self.host);
                     match &handle {
                         Some(Ok(handle)) => unit.start(handle, &self.node),
                         Some(Err(reason)) => unit.fail(reason),
@@ -86,7 +86,7 @@ impl Bridges {
                 }
             };
             if key.0 == Role::Connector {
-                unit.line().set_sources(&plan);
+                unit.slot().set_sources(&plan);
             }
             running.units.insert(key, unit);
         }

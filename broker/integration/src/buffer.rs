@@ -78,7 +78,7 @@ struct State {
 }
 
 impl Buffers {
-    /// Has the buffers be those of `store`. A cluster node passes its number of shards.
+    /// Attaches the buffers to `store`. A cluster node passes its number of shards.
     pub(crate) fn attach(&self, store: StoreHandle, shards: Option<usize>) {
         if let Some(shards) = shards {
             _ = self.backing.shards.set(shards);

@@ -41,7 +41,7 @@ impl ManagedRule {
     }
 }
 
-/// Everything that a configuration says about data integration.
+/// The compiled data integration configuration.
 #[derive(Default)]
 pub struct Catalog {
     /// The rules by ID, which is the order in which they run.
@@ -60,7 +60,7 @@ pub struct Catalog {
     pub(crate) options: RuleOptions,
 }
 
-/// What a process compiles all of its catalogs with.
+/// The context in which all catalogs of a process are compiled.
 #[derive(Debug)]
 pub(crate) struct Compiler {
     pub(crate) node: Box<str>,
@@ -84,16 +84,16 @@ pub(crate) fn schema_error(error: &broker_formats::Error) -> String {
 }
 
 impl Compiler {
-    /// Compiles what differs from `former`. It may block for some milliseconds per rule, and seconds per schema.
+    /// Compiles what differs from `previous`. It may block for some milliseconds per rule, and seconds per schema.
     pub(crate) fn compile(
         &self,
         config: &Config,
-        former: &Catalog,
+        previous: &Catalog,
         origin: SchemaOrigin,
     ) -> Result<Catalog, String> {
         let schemas = values(&config.schema_registry.schemas.0);
-        let registry = if schemas == former.schemas {
-            former.registry.clone()
+        let registry = if schemas == previous.schemas {
+            previous.registry.clone()
         } else {
             let documents = schemas.iter().map(|(name, value)| (name.as_str(), value));
             let compiled = self.schemas.registry(documents, origin);
@@ -103,7 +103,7 @@ impl Compiler {
             .map(|documents| values(&documents.0));
         let plan = Plan::compile(&bridges[0], &bridges[1], &bridges[2])
             .map_err(|error| error.to_string())?;
-        let extensions = Arc::new(self.plugins.compile(config, &former.extensions)?);
+        let extensions = Arc::new(self.plugins.compile(config, &previous.extensions)?);
         let mut catalog = Catalog {
             rules: BTreeMap::new(),
             rule_documents: config.rule_engine.rules.clone(),
@@ -119,9 +119,9 @@ impl Compiler {
         };
         let mut rules = Vec::new();
         for (id, document) in &config.rule_engine.rules.0 {
-            let known = former.rule_documents.0.get(id);
+            let known = previous.rule_documents.0.get(id);
             let is_unchanged = known.is_some_and(|it| Arc::ptr_eq(it, document));
-            let rule = match former.rules.get(id) {
+            let rule = match previous.rules.get(id) {
                 Some(rule) if is_unchanged => Ok(Arc::clone(rule)),
                 other => self.rule(id, &document.value, &catalog, other),
             };
@@ -157,12 +157,12 @@ impl Compiler {
         id: &str,
         document: &Value,
         catalog: &Catalog,
-        former: Option<&Arc<ManagedRule>>,
+        previous: Option<&Arc<ManagedRule>>,
     ) -> Result<Arc<ManagedRule>, String> {
         let definition =
             RuleDefinition::deserialize(document).map_err(|error| error.to_string())?;
-        let rule = match former {
-            Some(former) if former.definition == definition => Arc::clone(former),
+        let rule = match previous {
+            Some(previous) if previous.definition == definition => Arc::clone(previous),
             Some(_) | None => Arc::new(ManagedRule {
                 id: id.into(),
                 rule: Arc::new(
@@ -172,9 +172,9 @@ impl Compiler {
                 ),
                 actions: definition.compile_actions()?,
                 definition,
-                state: former.map_or_else(
+                state: previous.map_or_else(
                     || Arc::new(RuleState::new(self.shards)),
-                    |former| Arc::clone(&former.state),
+                    |previous| Arc::clone(&previous.state),
                 ),
             }),
         };
@@ -221,10 +221,15 @@ impl Catalog {
         Ok(rule)
     }
 
-    /// Logs the warnings of the rules that differ from `former`, except those that `POST /rules` has returned to their author.
-    pub(crate) fn log_warnings(&self, former: &Self) {
+    /// Logs the warnings of the rules that differ from `previous`, except those that `POST /rules` has returned to their author.
+    pub(crate) fn log_warnings(&self, previous: &Self) {
         for (id, rule) in &self.rules {
-            let is_known = || former.rules.get(id).is_some_and(|it| Arc::ptr_eq(it, rule));
+            let is_known = || {
+                previous
+                    .rules
+                    .get(id)
+                    .is_some_and(|it| Arc::ptr_eq(it, rule))
+            };
             for warning in rule.rule.warnings() {
                 if !is_known() && !rule.definition.metadata.contains_key("created_at") {
                     warn!(code = "rule_warning", rule = id, %warning, "A rule uses a name that is always undefined");
@@ -233,16 +238,16 @@ impl Catalog {
         }
     }
 
-    /// Whether putting it into force after `former` would change nothing.
-    pub(crate) fn is_like(&self, former: &Self) -> bool {
-        let (own, other) = (&self.options, &former.options);
+    /// Whether applying it after `previous` would change nothing.
+    pub(crate) fn is_equivalent(&self, previous: &Self) -> bool {
+        let (own, other) = (&self.options, &previous.options);
         let same = |(own, other)| Arc::ptr_eq(own, other);
-        self.rules.len() == former.rules.len()
-            && self.rules.values().zip(former.rules.values()).all(same)
-            && self.schemas == former.schemas
-            && self.extensions.is_like(&former.extensions)
+        self.rules.len() == previous.rules.len()
+            && self.rules.values().zip(previous.rules.values()).all(same)
+            && self.schemas == previous.schemas
+            && self.extensions.is_equivalent(&previous.extensions)
             // Bridges read their certificates and secrets again.
-            && self.bridges.iter().chain(&former.bridges).all(BTreeMap::is_empty)
+            && self.bridges.iter().chain(&previous.bridges).all(BTreeMap::is_empty)
             && (self.rules.is_empty() || own.sees_system == other.sees_system && own.listeners == other.listeners)
     }
 }
@@ -261,7 +266,7 @@ mod tests {
 
     use super::*;
 
-    fn compile(rule: &Value, former: &Catalog) -> Result<Catalog, String> {
+    fn compile(rule: &Value, previous: &Catalog) -> Result<Catalog, String> {
         let variables = [("SKEIN__RULE_ENGINE__RULES__R".to_owned(), rule.to_string())];
         let config = broker_config::load(None, variables).unwrap().config;
         let compiler = Compiler {
@@ -272,7 +277,7 @@ mod tests {
             jq: Arc::new(JqPool::new(Duration::from_secs(1))),
             schemas: SchemaCompiler::default(),
         };
-        compiler.compile(&config, former, SchemaOrigin::Change)
+        compiler.compile(&config, previous, SchemaOrigin::Change)
     }
 
     #[test]
@@ -326,9 +331,9 @@ mod tests {
     fn a_changed_rule_keeps_its_metrics_and_an_unchanged_one_is_not_compiled_again() {
         let rule = json!({"sql": "SELECT * FROM \"t\""});
         let first = compile(&rule, &Catalog::default()).unwrap();
-        assert!(compile(&rule, &first).unwrap().is_like(&first));
+        assert!(compile(&rule, &first).unwrap().is_equivalent(&first));
         let changed = compile(&json!({"sql": "SELECT qos FROM \"t\""}), &first).unwrap();
-        assert!(!changed.is_like(&first));
+        assert!(!changed.is_equivalent(&first));
         assert!(Arc::ptr_eq(
             &changed.rules["r"].state,
             &first.rules["r"].state

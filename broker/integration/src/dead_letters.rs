@@ -26,7 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a read waits for a message that is counted and not yet written.
 const WRITE_WAIT: Duration = Duration::from_secs(2);
 
-/// What the queues of a node share.
+/// The state that the queues of a node share.
 #[derive(Debug, Default)]
 pub(crate) struct Removals {
     /// Held from reading the start of a queue until removing it.

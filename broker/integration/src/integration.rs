@@ -1,4 +1,4 @@
-//! Putting a catalog into force: on the shards, on the workers and in the bridges.
+//! Applies a catalog to the shards, the workers and the bridges.
 
 mod rule_sets;
 
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     bridges: Bridges,
     pub(crate) trials: Trials,
     pub(crate) broker: OnceLock<BrokerHandle>,
-    /// The tasks of deferred rules by the name of their buffer. Locked while shards are told, so that the last set holds.
+    /// The tasks of deferred rules by buffer name. Locked while the shards are updated, so that the latest set wins.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
     editing: tokio::sync::Mutex<()>,
     /// Held while the catalog is replaced, so that a purge never meets a new buffer of the same name.
@@ -60,7 +60,7 @@ impl Integration {
     ///
     /// # Errors
     ///
-    /// The first mistake, with its key.
+    /// The first error, with its key.
     pub fn new(
         config: &Config,
         shards: usize,
@@ -145,7 +145,7 @@ impl Integration {
     ///
     /// # Errors
     ///
-    /// The first mistake, with its key.
+    /// The first error, with its key.
     pub async fn prepare(&self, config: &Config) -> Result<Catalog, String> {
         self.plugins().fetch_missing(config).await?;
         let (shared, config) = (Arc::clone(&self.0), config.clone());
@@ -179,13 +179,13 @@ impl Integration {
         .await
     }
 
-    /// Puts `catalog` into force. It holds for every message that arrives after this returns.
+    /// Activates `catalog` for every message that arrives after this returns.
     pub async fn apply(&self, catalog: Catalog) {
-        let (shared, former) = (&self.0, self.catalog());
-        if catalog.is_like(&former) {
+        let (shared, previous) = (&self.0, self.catalog());
+        if catalog.is_equivalent(&previous) {
             return;
         }
-        catalog.log_warnings(&former);
+        catalog.log_warnings(&previous);
         let catalog = Arc::new(catalog);
         let applying = shared.applying.lock().await;
         shared.catalog.send_replace(Arc::clone(&catalog));
@@ -193,11 +193,11 @@ impl Integration {
         shared.run(&catalog).await;
         self.plugins().apply(&catalog.extensions).await;
         shared.distribute().await;
-        self.plugins().retire(&former.extensions).await;
-        let actions = former.plan.actions().map(|(name, _)| name);
+        self.plugins().retire(&previous.extensions).await;
+        let actions = previous.plan.actions().map(|(name, _)| name);
         let actions =
             actions.filter(|name| catalog.plan.actions().all(|(other, _)| other != *name));
-        let rules = former
+        let rules = previous
             .rules
             .iter()
             .filter(|(id, _)| !catalog.rules.contains_key(*id));
@@ -230,7 +230,7 @@ impl Integration {
         }
     }
 
-    /// What is in force.
+    /// The active catalog.
     #[must_use]
     pub fn catalog(&self) -> Arc<Catalog> {
         self.0.catalog()

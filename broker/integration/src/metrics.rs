@@ -64,7 +64,7 @@ impl RuleMetrics {
     }
 }
 
-/// What a node remembers about a rule.
+/// The metrics and recent errors of a rule on this node.
 #[derive(Debug)]
 pub struct RuleState {
     pub(crate) counters: Arc<RuleCounters>,

@@ -19,7 +19,7 @@ use crate::{now_ns, seed};
 /// The pause while an action's buffer is full, or the store can't be read.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// What a worker runs rules on.
+/// The input of a worker.
 pub(crate) enum Input {
     Alarm(Alarm),
     /// An event that a shard recorded for one rule.

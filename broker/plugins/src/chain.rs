@@ -17,9 +17,9 @@ use crate::limits::ACCESS_WAIT;
 use crate::plugins::Node;
 use crate::{Extensions, Server};
 
-/// Those who decide about one thing, in their order.
+/// The plugins and servers of one hook point, in call order.
 #[derive(Debug)]
-struct Deciders {
+struct HookList {
     plugins: Vec<Arc<Plugin>>,
     servers: Vec<Arc<Server>>,
     node: Arc<Node>,
@@ -28,25 +28,25 @@ struct Deciders {
 /// The access hooks of a node.
 #[derive(Debug)]
 pub(crate) struct Chain {
-    authentication: Arc<Deciders>,
-    authorization: Arc<Deciders>,
+    authentication: Arc<HookList>,
+    authorization: Arc<HookList>,
     ports: BTreeMap<String, u16>,
 }
 
 impl Chain {
     pub(crate) fn new(extensions: &Extensions, node: &Arc<Node>) -> Self {
-        let deciders = |point, has: fn(&Plugin) -> bool| {
+        let hooks = |point, has: fn(&Plugin) -> bool| {
             let servers = extensions.enabled_servers();
             let servers = servers.filter(|server| server.registration().has(point));
-            Arc::new(Deciders {
+            Arc::new(HookList {
                 plugins: extensions.running().filter(|it| has(it)).cloned().collect(),
                 servers: servers.cloned().collect(),
                 node: Arc::clone(node),
             })
         };
         Self {
-            authentication: deciders(Point::Authenticate, |it| it.settings().authenticates),
-            authorization: deciders(Point::Authorize, |it| it.settings().authorizes),
+            authentication: hooks(Point::Authenticate, |it| it.settings().authenticates),
+            authorization: hooks(Point::Authorize, |it| it.settings().authorizes),
             ports: extensions.ports.clone(),
         }
     }
@@ -55,9 +55,9 @@ impl Chain {
         !self.authenticates() && !self.authorizes()
     }
 
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
-        self.authentication.is_like(&other.authentication)
-            && self.authorization.is_like(&other.authorization)
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        self.authentication.is_equivalent(&other.authentication)
+            && self.authorization.is_equivalent(&other.authorization)
             && (self.is_empty() || self.ports == other.ports)
     }
 }
@@ -75,7 +75,7 @@ impl AccessHooks for Chain {
     async fn authenticate(&self, credentials: Credentials, is_allowed: bool) -> Option<Decision> {
         let port = self.ports.get(&*credentials.listener).copied();
         let request = exhook::authentication(&self.authentication.node, &credentials, port);
-        let ask = move |plugin: &Plugin, cx: &mut HookContext| {
+        let call = move |plugin: &Plugin, cx: &mut HookContext| {
             let certificate = credentials.certificate.as_deref();
             let login = Login {
                 client: Client {
@@ -90,27 +90,28 @@ impl AccessHooks for Chain {
             };
             plugin.authenticate(cx, &login)
         };
-        self.authentication.decide(ask, request, is_allowed).await
+        self.authentication.decide(call, request, is_allowed).await
     }
 
     async fn authorize(
         &self,
-        asker: OwnedPrincipal,
-        wish: AclRequest,
+        principal: OwnedPrincipal,
+        acl_request: AclRequest,
         is_allowed: bool,
     ) -> Option<Decision> {
-        let port = self.ports.get(&*asker.listener).copied();
-        let request = exhook::authorization(&self.authorization.node, (&asker, port), &wish);
-        let ask = move |plugin: &Plugin, cx: &mut HookContext| {
-            let (action, topic, qos, retain) = match &wish {
+        let port = self.ports.get(&*principal.listener).copied();
+        let request =
+            exhook::authorization(&self.authorization.node, (&principal, port), &acl_request);
+        let call = move |plugin: &Plugin, cx: &mut HookContext| {
+            let (action, topic, qos, retain) = match &acl_request {
                 AclRequest::Publish { topic, qos, retain } => ("publish", topic, *qos, *retain),
                 AclRequest::Subscribe { filter, qos } => ("subscribe", filter, *qos, false),
             };
             let request = Request {
                 client: Client {
-                    id: asker.principal().client,
-                    username: asker.username.as_deref(),
-                    peer: Some(asker.peer),
+                    id: principal.principal().client,
+                    username: principal.username.as_deref(),
+                    peer: Some(principal.peer),
                     attributes: &[],
                 },
                 action,
@@ -120,39 +121,39 @@ impl AccessHooks for Chain {
             };
             plugin.authorize(cx, &request)
         };
-        self.authorization.decide(ask, request, is_allowed).await
+        self.authorization.decide(call, request, is_allowed).await
     }
 }
 
-impl Deciders {
+impl HookList {
     const fn is_empty(&self) -> bool {
         self.plugins.is_empty() && self.servers.is_empty()
     }
 
-    fn is_like(&self, other: &Self) -> bool {
+    fn is_equivalent(&self, other: &Self) -> bool {
         are_same(&self.plugins, &other.plugins) && are_same(&self.servers, &other.servers)
     }
 
     /// The first plugin that does not continue decides. After the last, the servers get `request`.
     async fn decide(
         self: &Arc<Self>,
-        ask: impl Fn(&Plugin, &mut HookContext) -> Access + Send + 'static,
+        call: impl Fn(&Plugin, &mut HookContext) -> Access + Send + 'static,
         request: exhook::AccessRequest,
         is_allowed: bool,
     ) -> Option<Decision> {
-        let (deciders, asked_at) = (Arc::clone(self), Instant::now());
+        let (hooks, queued_at) = (Arc::clone(self), Instant::now());
         let decided = self.node.executor.spawn(async move {
             let mut cx = HookContext {
                 thread: usize::MAX,
                 now_ms: now_ms(),
                 ..HookContext::default()
             };
-            let decision = deciders.plugins.iter().find_map(|plugin| {
-                let is_late = asked_at.elapsed() > ACCESS_WAIT;
+            let decision = hooks.plugins.iter().find_map(|plugin| {
+                let is_late = queued_at.elapsed() > ACCESS_WAIT;
                 let outcome = match if is_late {
                     Access::Failed
                 } else {
-                    ask(plugin, &mut cx)
+                    call(plugin, &mut cx)
                 } {
                     Access::Continue => return None,
                     Access::Allow => HookOutcome::Allow,
@@ -163,9 +164,9 @@ impl Deciders {
                 let by = format!("the plugin `{}`", plugin.settings().name);
                 Some(Decision { by, outcome })
             });
-            deciders.node.publish(cx.publications).await;
+            hooks.node.publish(cx.publications).await;
             match decision {
-                None => request.decide(&deciders.servers, is_allowed).await,
+                None => request.decide(&hooks.servers, is_allowed).await,
                 decided => decided,
             }
         });

@@ -1,4 +1,4 @@
-//! An item of `plugins.installed`: what the operator says about a plugin.
+//! An item of `plugins.installed`: the configuration of a plugin.
 
 use broker_values::{ByteCount, parse};
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct PluginEntry {
     /// The topic filters of its publish hook, in place of the manifest's.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
-    /// What becomes of a message when its publish hook fails.
+    /// How a message is handled when the publish hook fails.
     pub failed_action: FailedAction,
     /// The fuel of one call.
     pub fuel: u64,
@@ -33,7 +33,7 @@ pub struct PluginEntry {
     pub max_memory: ByteCount,
 }
 
-/// What a failed call means.
+/// How a failed call is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FailedAction {
@@ -67,7 +67,7 @@ impl PluginEntry {
     /// The first key that is unknown or invalid.
     pub fn parse(document: &Value) -> Result<Self, String> {
         let entry: Self = parse(document).map_err(|error| error.to_string())?;
-        check_checksum(&entry.sha256).map_err(|why| format!("sha256: {why}"))?;
+        check_checksum(&entry.sha256).map_err(|reason| format!("sha256: {reason}"))?;
         if !(1000..=FUEL_MAX).contains(&entry.fuel) {
             return Err(format!("fuel: expected 1000 to {FUEL_MAX}"));
         }
@@ -75,11 +75,11 @@ impl PluginEntry {
             let max = ByteCount(MEMORY_BYTES_MAX);
             return Err(format!("max_memory: expected 64KB to {max}"));
         }
-        filters(&entry.topics).map_err(|why| format!("topics: {why}"))?;
+        filters(&entry.topics).map_err(|reason| format!("topics: {reason}"))?;
         Ok(entry)
     }
 
-    /// What the host starts the plugin with.
+    /// The sandbox settings, from the manifest and this entry.
     pub(crate) fn settings(&self, package: &Package) -> Result<PluginSettings, String> {
         let mut settings = package.manifest.settings()?;
         if !self.topics.is_empty() && !settings.interest.publish.is_empty() {

@@ -17,7 +17,7 @@ use crate::{Package, PluginEntry, Server};
 /// An installed plugin.
 #[derive(Debug)]
 pub struct Installed {
-    /// What the configuration says.
+    /// Its configuration.
     pub entry: PluginEntry,
     /// Its package.
     pub package: Arc<Package>,
@@ -26,7 +26,7 @@ pub struct Installed {
     pub(crate) failure: Mutex<Option<(Instant, String)>>,
 }
 
-/// Everything that a configuration says about extensions, in the order in which they are called.
+/// The configured plugins and ExHook servers, in call order.
 #[derive(Debug, Default)]
 pub struct Extensions {
     /// The installed plugins.
@@ -38,15 +38,19 @@ pub struct Extensions {
 }
 
 impl Installed {
-    /// Why a call has failed last on this node.
+    /// The reason for the latest failed call on this node.
     #[must_use]
     pub fn last_failure(&self) -> Option<String> {
-        lock(&self.failure).clone().map(|(_, why)| why)
+        lock(&self.failure).clone().map(|(_, reason)| reason)
     }
 
-    fn compile(document: &Document, former: &Extensions, node: &Node) -> Result<Arc<Self>, String> {
+    fn compile(
+        document: &Document,
+        previous: &Extensions,
+        node: &Node,
+    ) -> Result<Arc<Self>, String> {
         let entry = PluginEntry::parse(&document.value)?;
-        let same = former
+        let same = previous
             .plugins
             .iter()
             .find(|it| it.entry.sha256 == entry.sha256);
@@ -75,15 +79,15 @@ impl Installed {
 }
 
 impl Extensions {
-    /// Loads what differs from `former`.
+    /// Loads the extensions, reusing the unchanged ones of `previous`.
     pub(crate) fn compile(
         config: &Config,
-        former: &Self,
+        previous: &Self,
         node: &Arc<Node>,
     ) -> Result<Self, String> {
-        let plugin = |document: &Document| Installed::compile(document, former, node);
+        let plugin = |document: &Document| Installed::compile(document, previous, node);
         let server = |document: &Document| {
-            let same = former
+            let same = previous
                 .servers
                 .iter()
                 .find(|it| it.document == document.value);
@@ -132,12 +136,12 @@ impl Extensions {
             .map(|plugin| Arc::clone(plugin) as Arc<dyn Hook>)
     }
 
-    /// Whether putting them into force after `former` would change nothing.
+    /// Whether applying them after `previous` would change nothing.
     #[must_use]
-    pub fn is_like(&self, former: &Self) -> bool {
-        are_same(&self.plugins, &former.plugins)
-            && are_same(&self.servers, &former.servers)
-            && (self.servers.is_empty() || self.ports == former.ports)
+    pub fn is_equivalent(&self, previous: &Self) -> bool {
+        are_same(&self.plugins, &previous.plugins)
+            && are_same(&self.servers, &previous.servers)
+            && (self.servers.is_empty() || self.ports == previous.ports)
     }
 }
 
@@ -152,11 +156,11 @@ fn each<T>(
     documents: &[Document],
     compile: impl Fn(&Document) -> Result<T, String>,
 ) -> Result<Vec<T>, String> {
-    let one = |(place, document): (usize, &Document)| {
+    let one = |(index, document): (usize, &Document)| {
         let name = &document.value["name"];
-        let compiled = if place >= EXTENSIONS_MAX {
+        let compiled = if index >= EXTENSIONS_MAX {
             Err(format!("the list has more than {EXTENSIONS_MAX} items"))
-        } else if documents[..place]
+        } else if documents[..index]
             .iter()
             .any(|it| it.value["name"] == *name)
         {
@@ -165,7 +169,7 @@ fn each<T>(
             compile(document)
         };
         let name = name.as_str().unwrap_or("without a name");
-        compiled.map_err(|why| format!("`{}` ({name}): {why}", document.path))
+        compiled.map_err(|reason| format!("`{}` ({name}): {reason}", document.path))
     };
     documents.iter().enumerate().map(one).collect()
 }

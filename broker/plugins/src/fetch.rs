@@ -14,7 +14,7 @@ use crate::limits::PACKAGE_BYTES_MAX;
 pub const PACKAGES_PATH: &str = "/api/v5/plugin_packages";
 
 /// How long one node may take for a package.
-const FETCH_TIME: Duration = Duration::from_secs(20);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The package from the first node that has it.
 pub(crate) async fn fetch(broker: &BrokerHandle, sha256: &str) -> Option<Bytes> {
@@ -22,14 +22,16 @@ pub(crate) async fn fetch(broker: &BrokerHandle, sha256: &str) -> Option<Bytes> 
     members.retain(|member| member.state != MemberState::Gone);
     members.sort_by_key(|member| member.state != MemberState::Up);
     for member in members {
-        if let Ok(Some(archive)) = timeout(FETCH_TIME, ask(broker, member.id, sha256)).await {
+        if let Ok(Some(archive)) =
+            timeout(FETCH_TIMEOUT, fetch_from(broker, member.id, sha256)).await
+        {
             return Some(archive);
         }
     }
     None
 }
 
-async fn ask(broker: &BrokerHandle, node: NodeId, sha256: &str) -> Option<Bytes> {
+async fn fetch_from(broker: &BrokerHandle, node: NodeId, sha256: &str) -> Option<Bytes> {
     let request = Request::get(format!("{PACKAGES_PATH}/{sha256}"));
     let request = request.body(Body::empty()).ok()?;
     let body = broker.send_to_node(node, request).await.ok()?.into_body();

@@ -15,7 +15,7 @@ use crate::{Package, checksum};
 pub struct Folder(PathBuf);
 
 impl Folder {
-    /// That at `data_dir`.
+    /// Uses the directory `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> Self {
         Self(data_dir.into())
     }
@@ -41,7 +41,8 @@ impl Folder {
         fs::remove_file(path).is_ok() && is_fresh
     }
 
-    /// At the top, so that a command run as root makes no folder that the broker can't write to. Backups skip the name.
+    /// The file is in the data directory itself, so that a command run as root creates no folder that the broker can't
+    /// write to. Backups skip it.
     fn allowance(&self, sha256: &str) -> PathBuf {
         self.0.join(format!(".allow-plugin-{sha256}"))
     }
@@ -50,7 +51,7 @@ impl Folder {
     ///
     /// # Errors
     ///
-    /// As the system gives them.
+    /// The file cannot be written.
     pub fn store(&self, archive: &[u8]) -> io::Result<()> {
         self.write(&format!("{}.tar.gz", checksum(archive)), archive)
     }
@@ -59,7 +60,7 @@ impl Folder {
     ///
     /// # Errors
     ///
-    /// It is not there, or has been damaged.
+    /// The file is missing or corrupt.
     pub fn archive(&self, sha256: &str) -> io::Result<Vec<u8>> {
         check_checksum(sha256).map_err(io::Error::other)?;
         let (file, mut archive) = (File::open(self.package_path(sha256))?, Vec::new());
@@ -73,7 +74,7 @@ impl Folder {
 
     /// Deletes the package with this checksum, if it is there.
     pub fn discard(&self, sha256: &str) {
-        // One that stays only takes space.
+        // A leftover file only wastes space.
         _ = fs::remove_file(self.package_path(sha256));
     }
 
@@ -101,6 +102,6 @@ impl Folder {
 pub(crate) fn check_checksum(text: &str) -> Result<(), &'static str> {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let is_valid = text.len() == 64 && text.bytes().all(is_digit);
-    let why = "expected a SHA-256 checksum: 64 lower-case hexadecimal digits";
-    is_valid.then_some(()).ok_or(why)
+    let reason = "expected a SHA-256 checksum: 64 lower-case hexadecimal digits";
+    is_valid.then_some(()).ok_or(reason)
 }

@@ -1,12 +1,12 @@
-//! What extends the broker: WebAssembly plugins and ExHook servers.
+//! Broker extensions: WebAssembly plugins and ExHook servers.
 //!
-//! [`Plugins::compile`] turns a configuration into immutable [`Extensions`], and [`Plugins::apply`] puts those into force.
+//! [`Plugins::compile`] turns a configuration into immutable [`Extensions`], and [`Plugins::apply`] activates them.
 //! The configuration names each [`Package`] by its checksum; a node that lacks one fetches it from its peers.
 //!
 //! Invariants:
 //!
 //! - A package is read in memory and stored as one file. No path in it is ever used as a path.
-//! - A configuration is in force whole or not at all, so a plugin is never missing from the chain for a moment.
+//! - A configuration is applied atomically, so a plugin is never missing from the chain for a moment.
 //! - Hooks are called in the order of the configuration: all plugins, then all ExHook servers.
 
 #![allow(

@@ -1,4 +1,4 @@
-//! `plugin.json`: what a plugin is, and what it wants to be called for.
+//! `plugin.json`: the name, version and hooks of a plugin.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -51,7 +51,7 @@ pub struct Hooks {
 
 impl Manifest {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, PackageError> {
-        let invalid = |why: String| PackageError::File("plugin.json", why);
+        let invalid = |reason: String| PackageError::File("plugin.json", reason);
         let json: Value = serde_json::from_slice(text).map_err(|it| invalid(it.to_string()))?;
         // First, because another ABI may have other fields.
         if let Some(abi) = json["abi"]
@@ -72,7 +72,7 @@ impl Manifest {
     }
 
     fn check(&self) -> Result<(), String> {
-        check_name(&self.name).map_err(|why| format!("name: {why}"))?;
+        check_name(&self.name).map_err(|reason| format!("name: {reason}"))?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-+".contains(&byte);
         let version = self.version.as_bytes();
         if version.len() > 32
@@ -85,9 +85,9 @@ impl Manifest {
             if names.len() > NAMES_MAX {
                 return Err(format!("{key}: at most {NAMES_MAX}"));
             }
-            for (place, name) in names.iter().enumerate() {
-                check_name(name).map_err(|why| format!("{key}: {why}"))?;
-                if names[..place].contains(name) {
+            for (index, name) in names.iter().enumerate() {
+                check_name(name).map_err(|reason| format!("{key}: {reason}"))?;
+                if names[..index].contains(name) {
                     return Err(format!("{key}: `{name}` is there twice"));
                 }
             }
@@ -95,7 +95,7 @@ impl Manifest {
         self.settings().map(drop)
     }
 
-    /// What the host needs to know, without what the operator sets.
+    /// The sandbox settings that the manifest determines.
     pub(crate) fn settings(&self) -> Result<PluginSettings, String> {
         let Hooks {
             authenticate,
@@ -108,7 +108,7 @@ impl Manifest {
         Ok(PluginSettings {
             name: self.name.clone(),
             interest: HookInterest {
-                publish: filters(publish).map_err(|why| format!("hooks.publish: {why}"))?,
+                publish: filters(publish).map_err(|reason| format!("hooks.publish: {reason}"))?,
                 events: events.iter().try_fold(EventSet::default(), add)?,
                 subscribe: *subscribe,
                 ..HookInterest::default()
@@ -125,8 +125,8 @@ impl Manifest {
 /// Checks the name of a plugin, a function or a counter.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    let begins_well = name.starts_with(|first: char| first.is_ascii_lowercase());
-    if begins_well && name.len() <= 48 && name.bytes().all(is_allowed) {
+    let starts_with_letter = name.starts_with(|first: char| first.is_ascii_lowercase());
+    if starts_with_letter && name.len() <= 48 && name.bytes().all(is_allowed) {
         return Ok(());
     }
     Err("expected up to 48 lower-case letters, digits and `_`, beginning with a letter".to_owned())

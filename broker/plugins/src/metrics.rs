@@ -1,4 +1,4 @@
-//! What monitoring systems are told about extensions.
+//! The metrics of extensions.
 
 use broker_control::metrics::{Family, Kind, Sample};
 

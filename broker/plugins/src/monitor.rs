@@ -21,19 +21,23 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// How long a plugin's alarm outlasts its last failure.
 const ALARM_TIME: Duration = Duration::from_mins(1);
 
-/// Looks at the extensions several times a second. Sleeps while none runs.
+/// Polls the extensions for logs and failures. Sleeps while none runs.
 pub(crate) async fn watch(broker: BrokerHandle, mut extensions: watch::Receiver<Arc<Extensions>>) {
     let mut raised = BTreeMap::<String, String>::new();
     loop {
         let current = Arc::clone(&extensions.borrow_and_update());
-        let of_plugins = current.plugins.iter().filter_map(|plugin| look(plugin));
+        let of_plugins = current
+            .plugins
+            .iter()
+            .filter_map(|plugin| poll_plugin(plugin));
         let of_servers = current.enabled_servers().filter_map(|server| {
             server.sample();
-            let (name, ServerStatus::Disconnected(why)) = (&server.settings.name, server.status())
+            let (name, ServerStatus::Disconnected(reason)) =
+                (&server.settings.name, server.status())
             else {
                 return None;
             };
-            let message = format!("The ExHook server `{name}` is not connected: {why}");
+            let message = format!("The ExHook server `{name}` is not connected: {reason}");
             Some((format!("exhook:{name}"), message))
         });
         let alarms: BTreeMap<_, _> = of_plugins.chain(of_servers).collect();
@@ -54,8 +58,8 @@ pub(crate) async fn watch(broker: BrokerHandle, mut extensions: watch::Receiver<
     }
 }
 
-/// Logs what a plugin has logged. Returns its alarm, if it has failed lately.
-fn look(installed: &Installed) -> Option<(String, String)> {
+/// Forwards a plugin's log lines. Returns its alarm if it has failed recently.
+fn poll_plugin(installed: &Installed) -> Option<(String, String)> {
     let (running, plugin) = (installed.running.as_ref()?, installed.entry.name.as_str());
     for LogLine { level, text } in running.take_log() {
         let text = text.replace(char::is_control, " ");
@@ -75,18 +79,18 @@ fn look(installed: &Installed) -> Option<(String, String)> {
         }
     }
     let mut failure = lock(&installed.failure);
-    if let Some(why) = running.take_failure() {
-        *failure = Some((Instant::now(), why.replace(char::is_control, " ")));
+    if let Some(reason) = running.take_failure() {
+        *failure = Some((Instant::now(), reason.replace(char::is_control, " ")));
     }
-    let (_, why) = failure
+    let (_, reason) = failure
         .as_ref()
         .filter(|(at, _)| at.elapsed() < ALARM_TIME)?;
-    let message = format!("A call of the plugin `{plugin}` has failed: {why}");
+    let message = format!("A call of the plugin `{plugin}` has failed: {reason}");
     Some((format!("plugin:{plugin}"), message))
 }
 
-/// Shows alarms to the plugins that want them. No shard raises these events.
-pub(crate) async fn show_alarms(
+/// Sends alarm events to the plugins that subscribe to them. No shard raises these events.
+pub(crate) async fn forward_alarms(
     node: Weak<Node>,
     mut alarms: broadcast::Receiver<Alarm>,
     extensions: watch::Receiver<Arc<Extensions>>,
@@ -99,14 +103,14 @@ pub(crate) async fn show_alarms(
         };
         let extensions = Arc::clone(&extensions.borrow());
         let name = node.name.clone();
-        let shown = tokio::task::spawn_blocking(move || show(&alarm, &name, &extensions));
-        if let Ok(cx) = shown.await {
+        let task = tokio::task::spawn_blocking(move || dispatch_alarm(&alarm, &name, &extensions));
+        if let Ok(cx) = task.await {
             node.publish(cx.publications).await;
         }
     }
 }
 
-fn show(alarm: &Alarm, node: &str, extensions: &Extensions) -> HookContext {
+fn dispatch_alarm(alarm: &Alarm, node: &str, extensions: &Extensions) -> HookContext {
     let details = serde_json::to_string(&alarm.details).unwrap_or_default();
     let columns = shard_rules::Alarm {
         name: &alarm.name,

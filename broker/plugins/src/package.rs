@@ -31,7 +31,7 @@ pub enum PackageError {
     /// It is built for another version of the ABI.
     #[error("the plugin is built for ABI version {0}, and this broker has version {ABI_VERSION}")]
     Abi(u64),
-    /// It is no gzip-compressed tar archive.
+    /// It is not a gzip-compressed tar archive.
     #[error("the package is not a valid .tar.gz archive: {0}")]
     Archive(String),
     /// One of its [`FILES`] is invalid.
@@ -95,15 +95,15 @@ impl Package {
         let mut take = |name: &'static str| {
             let content = files.remove(name).ok_or(PackageError::Missing(name))?;
             if name != MODULE && content.len() > TEXT_BYTES_MAX {
-                let why = format!("it has more than {TEXT_BYTES_MAX} bytes");
-                return Err(PackageError::File(name, why));
+                let reason = format!("it has more than {TEXT_BYTES_MAX} bytes");
+                return Err(PackageError::File(name, reason));
             }
             Ok(content)
         };
         let manifest = Manifest::parse(&take(MANIFEST)?)?;
         if folder != manifest.id() {
-            let why = "must be called `name-version`, as the manifest has them";
-            return Err(PackageError::Path(folder, why));
+            let reason = "must be called `name-version`, as the manifest has them";
+            return Err(PackageError::Path(folder, reason));
         }
         let (module, readme, schema) = (take(MODULE)?, take(README)?, take(SCHEMA)?);
         let settings = manifest.settings().map_err(invalid(MANIFEST))?;
@@ -150,7 +150,7 @@ impl Package {
     ///
     /// # Errors
     ///
-    /// Where that does not match the schema.
+    /// The first value that violates the schema.
     pub fn complete(&self, config: &Value) -> Result<Value, String> {
         self.schema.complete(config)
     }
@@ -180,7 +180,7 @@ fn entries(tar: impl Read) -> Result<(String, BTreeMap<String, Vec<u8>>), Packag
         }
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let shown = &path[..path.floor_char_boundary(200)];
-        let refuse = |why| Err(PackageError::Path(shown.to_owned(), why));
+        let refuse = |reason| Err(PackageError::Path(shown.to_owned(), reason));
         let kind = entry.header().entry_type();
         let parts: Vec<_> = path
             .split('/')

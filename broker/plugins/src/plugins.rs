@@ -1,4 +1,4 @@
-//! Putting extensions into force on a node.
+//! The life cycle of a node's extensions.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
@@ -16,7 +16,7 @@ use crate::executor::{Executor, lock};
 use crate::exhook::Servers;
 use crate::{Extensions, Folder, PluginEntry, Server, fetch, metrics, monitor};
 
-/// The plugins and ExHook servers of a node. Clones are the same.
+/// A shared handle to the plugins and ExHook servers of a node.
 #[derive(Clone, Debug)]
 pub struct Plugins(Arc<Shared>);
 
@@ -24,13 +24,13 @@ pub struct Plugins(Arc<Shared>);
 struct Shared {
     node: Arc<Node>,
     extensions: watch::Sender<Arc<Extensions>>,
-    /// What access control has been given. Locked while it is told, so that the last chain holds.
-    told: tokio::sync::Mutex<Option<Arc<Chain>>>,
-    /// What it has been started with.
-    first: Mutex<Option<Arc<Chain>>>,
+    /// The hooks that access control uses. Locked during an update, so that the latest one wins.
+    applied_chain: tokio::sync::Mutex<Option<Arc<Chain>>>,
+    /// The hooks that access control started with.
+    initial_chain: Mutex<Option<Arc<Chain>>>,
 }
 
-/// What all extensions of a node share.
+/// The state that all extensions of a node share.
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) cluster: String,
@@ -39,7 +39,7 @@ pub(crate) struct Node {
     pub(crate) folder: Folder,
     pub(crate) executor: Executor,
     pub(crate) broker: OnceLock<BrokerHandle>,
-    /// Told when an ExHook server has registered other hooks than before.
+    /// Notified when an ExHook server changes its registration.
     pub(crate) registered: Notify,
 }
 
@@ -71,13 +71,13 @@ impl Node {
 }
 
 impl Plugins {
-    /// Those of a node with so many shards. It has none before [`Self::select`].
+    /// Creates the handle. It has no extensions until [`Self::select`].
     #[must_use]
     pub fn new(config: &Config, shards: usize) -> Self {
         let node = Node {
             name: config.node.name.clone(),
             cluster: config.cluster.name.clone(),
-            started: SystemTime::now(),
+            started: SystemTime::current(),
             shards,
             folder: Folder::new(&config.node.data_dir),
             executor: Executor::default(),
@@ -87,37 +87,37 @@ impl Plugins {
         Self(Arc::new(Shared {
             node: Arc::new(node),
             extensions: watch::Sender::default(),
-            told: tokio::sync::Mutex::default(),
-            first: Mutex::default(),
+            applied_chain: tokio::sync::Mutex::default(),
+            initial_chain: Mutex::default(),
         }))
     }
 
-    /// Where packages are kept.
+    /// The package directory.
     #[must_use]
     pub fn folder(&self) -> &Folder {
         &self.0.node.folder
     }
 
-    /// What is in force.
+    /// The active extensions.
     #[must_use]
     pub fn extensions(&self) -> Arc<Extensions> {
         Arc::clone(&self.0.extensions.borrow())
     }
 
-    /// Loads and starts the plugins of `config` that differ from `former`, which blocks. Nothing calls them yet.
+    /// Loads and starts the plugins of `config` that differ from `previous`, which blocks. Nothing calls them yet.
     ///
     /// # Errors
     ///
-    /// The first mistake, with its key.
-    pub fn compile(&self, config: &Config, former: &Extensions) -> Result<Extensions, String> {
-        Extensions::compile(config, former, &self.0.node)
+    /// The first error, with its key.
+    pub fn compile(&self, config: &Config, previous: &Extensions) -> Result<Extensions, String> {
+        Extensions::compile(config, previous, &self.0.node)
     }
 
     /// Fetches the packages that `config` names and this node lacks.
     ///
     /// # Errors
     ///
-    /// One could not be stored. That no node has one is reported by [`Self::compile`].
+    /// A package cannot be stored. [`Self::compile`] reports one that no node has.
     pub async fn fetch_missing(&self, config: &Config) -> Result<(), String> {
         let (Some(broker), extensions) = (self.0.node.broker.get(), self.extensions()) else {
             return Ok(());
@@ -131,8 +131,8 @@ impl Plugins {
                 continue;
             };
             let (folder, sha256) = (self.folder().clone(), entry.sha256.clone());
-            let is_there = spawn_blocking(move || folder.archive(&sha256).is_ok()).await;
-            if is_there.is_ok_and(|is_there| !is_there)
+            let exists = spawn_blocking(move || folder.archive(&sha256).is_ok()).await;
+            if exists.is_ok_and(|exists| !exists)
                 && let Some(archive) = fetch::fetch(broker, &entry.sha256).await
             {
                 let folder = self.folder().clone();
@@ -150,7 +150,7 @@ impl Plugins {
         self.0.extensions.send_replace(Arc::clone(extensions));
     }
 
-    /// What shards call, in order.
+    /// The hooks for the shards, in call order.
     #[must_use]
     pub fn hooks(&self) -> Vec<Arc<dyn Hook>> {
         let extensions = self.extensions();
@@ -159,12 +159,12 @@ impl Plugins {
         extensions.plugin_hooks().chain(servers).collect()
     }
 
-    /// What access control starts with.
+    /// The initial hooks for access control.
     #[must_use]
     pub fn access_hooks(&self) -> Option<Arc<dyn AccessHooks>> {
         let chain = Arc::new(Chain::new(&self.extensions(), &self.0.node));
         let chain = Some(chain).filter(|chain| !chain.is_empty());
-        lock(&self.0.first).clone_from(&chain);
+        lock(&self.0.initial_chain).clone_from(&chain);
         chain.map(|chain| chain as _)
     }
 
@@ -175,54 +175,56 @@ impl Plugins {
         self.extensions().enabled_servers().for_each(Server::start);
         tokio::spawn(monitor::watch(broker.clone(), extensions.clone()));
         let alarms = broker.alarm_changes();
-        let shown = monitor::show_alarms(Arc::downgrade(node), alarms, extensions.clone());
-        tokio::spawn(shown);
+        let task = monitor::forward_alarms(Arc::downgrade(node), alarms, extensions.clone());
+        tokio::spawn(task);
         broker.add_metrics(Box::new(move || metrics::families(&extensions.borrow())));
     }
 
-    /// Puts `extensions` into force for access control. The caller gives the shards their [`Self::hooks`].
+    /// Activates `extensions` for access control. The caller gives the shards their [`Self::hooks`].
     pub async fn apply(&self, extensions: &Arc<Extensions>) {
         extensions.enabled_servers().for_each(Server::start);
         join_all(extensions.enabled_servers().map(|it| it.first_attempt())).await;
         self.select(extensions);
-        self.tell_access_control().await;
+        self.update_access_hooks().await;
     }
 
-    /// Waits until an ExHook server registers other hooks than before, and then does as [`Self::apply`].
+    /// Waits until an ExHook server changes its registration, then updates the hooks of access control.
     pub async fn follow_registration(&self) {
         self.0.node.registered.notified().await;
-        self.tell_access_control().await;
+        self.update_access_hooks().await;
     }
 
-    async fn tell_access_control(&self) {
-        let mut told = self.0.told.lock().await;
-        let former = told.take().or_else(|| lock(&self.0.first).take());
+    async fn update_access_hooks(&self) {
+        let mut applied_chain = self.0.applied_chain.lock().await;
+        let previous = applied_chain
+            .take()
+            .or_else(|| lock(&self.0.initial_chain).take());
         let chain = Arc::new(Chain::new(&self.extensions(), &self.0.node));
-        let is_same = former.map_or(chain.is_empty(), |former| chain.is_like(&former));
+        let is_same = previous.map_or(chain.is_empty(), |previous| chain.is_equivalent(&previous));
         if let Some(broker) = self.0.node.broker.get().filter(|_| !is_same) {
             broker.set_access_hooks(Arc::clone(&chain) as _).await;
         }
-        *told = Some(chain);
+        *applied_chain = Some(chain);
     }
 
-    /// Cleans up after what only `former` had, once no shard calls it.
-    pub async fn retire(&self, former: &Arc<Extensions>) {
-        let (now, folder) = (self.extensions(), self.folder().clone());
-        for server in former.enabled_servers() {
-            if !now.servers.iter().any(|it| Arc::ptr_eq(it, server)) {
-                let mut others = now.enabled_servers();
+    /// Stops the servers and deletes the files that only `previous` used. Call it once no shard uses them.
+    pub async fn retire(&self, previous: &Arc<Extensions>) {
+        let (current, folder) = (self.extensions(), self.folder().clone());
+        for server in previous.enabled_servers() {
+            if !current.servers.iter().any(|it| Arc::ptr_eq(it, server)) {
+                let mut others = current.enabled_servers();
                 drop(server.stop(others.all(|it| it.settings.url != server.settings.url)));
             }
         }
-        let former = Arc::clone(former);
+        let previous = Arc::clone(previous);
         let clean = move || {
-            for sha256 in former.plugins.iter().map(|it| &it.entry.sha256) {
-                if now.plugins.iter().all(|it| it.entry.sha256 != *sha256) {
+            for sha256 in previous.plugins.iter().map(|it| &it.entry.sha256) {
+                if current.plugins.iter().all(|it| it.entry.sha256 != *sha256) {
                     folder.discard(sha256);
                 }
             }
-            for server in &former.servers {
-                if now
+            for server in &previous.servers {
+                if current
                     .servers
                     .iter()
                     .all(|it| it.settings.name != server.settings.name)

@@ -66,7 +66,7 @@ const FILES: [(&str, &str); 12] = [
 ///
 /// # Errors
 ///
-/// What a name must look like.
+/// The name is invalid.
 pub fn template(name: &str) -> Result<Vec<(&'static str, String)>, String> {
     check_name(name)?;
     let file = |(path, text): (&'static str, &str)| (path, text.replace("transformer", name));

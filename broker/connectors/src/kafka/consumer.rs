@@ -372,8 +372,8 @@ mod tests {
         offsets
             .add_partition_offset("t", 0, Offset::Offset(offset))
             .unwrap();
-        let former: BaseConsumer = source.config(&kafka, "test").create().unwrap();
-        former.commit(&offsets, CommitMode::Sync).unwrap();
+        let previous: BaseConsumer = source.config(&kafka, "test").create().unwrap();
+        previous.commit(&offsets, CommitMode::Sync).unwrap();
         let session = kafka.connect(&Identity::default()).await.unwrap();
         let inlet = Failing::default();
         let run = source.run(&kafka, &session, &inlet);

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::backoff::{Backoff, within};
-use super::connector::Line;
+use super::connector::ConnectionSlot;
 use super::judge::Judge;
 use super::lane::Lane;
 use super::metrics::Counters;
@@ -26,7 +26,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A running action.
 pub(super) struct Producer {
     pub(super) plan: Arc<ActionPlan>,
-    pub(super) line: Arc<Line>,
+    pub(super) slot: Arc<ConnectionSlot>,
     pub(super) host: Arc<dyn Host>,
     pub(super) counters: Arc<Counters>,
     pub(super) window: Arc<Window>,
@@ -50,7 +50,7 @@ struct Problems {
 impl Producer {
     pub(super) fn new(
         plan: Arc<ActionPlan>,
-        line: Arc<Line>,
+        slot: Arc<ConnectionSlot>,
         host: &Arc<dyn Host>,
         counters: Arc<Counters>,
         window: Arc<Window>,
@@ -59,7 +59,7 @@ impl Producer {
         let judge = Judge::new(options.hold_after_rejections, options.reject_after.0);
         Self {
             plan,
-            line,
+            slot,
             host: Arc::clone(host),
             counters,
             window,
@@ -154,7 +154,7 @@ impl Producer {
         loop {
             // During an outage, following each commit would only take CPU time from the shards.
             if self.plan.options.request_ttl.0.is_none() {
-                self.line.connection().await;
+                self.slot.connection().await;
             }
             let result = reader.read().await;
             self.set_retrying(None, result.as_ref().err().map(String::as_str));
@@ -179,7 +179,7 @@ impl Producer {
         let options = self.plan.header.health;
         let mut backoff = Backoff::new(options);
         loop {
-            let connection = self.line.connection().await;
+            let connection = self.slot.connection().await;
             let check = self.plan.action.health(&connection);
             if let Err(reason) = within(options.health_check_timeout.0, check).await {
                 self.health.set(Status::Disconnected, &reason);
@@ -190,7 +190,7 @@ impl Producer {
             backoff = Backoff::new(options);
             tokio::select! {
                 () = sleep(options.health_check_interval.0) => {}
-                () = self.line.lost(&connection) => {}
+                () = self.slot.lost(&connection) => {}
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::limits::{PAUSE_FIRST, PAUSE_MAX};
 use crate::plan::{ConnectorPlan, Plan};
 
 /// A running connector, as its actions and sources see it.
-pub(super) struct Line {
+pub(super) struct ConnectionSlot {
     pub(super) plan: Arc<ConnectorPlan>,
     pub(super) health: Health,
     pub(super) sources: watch::Sender<SourceSettings>,
@@ -24,7 +24,7 @@ pub(super) struct Line {
     failed_connects: AtomicU64,
 }
 
-impl Line {
+impl ConnectionSlot {
     pub(super) fn new(plan: Arc<ConnectorPlan>) -> Self {
         Self {
             plan,
@@ -120,7 +120,7 @@ impl Line {
     }
 }
 
-struct Close<'a>(&'a Line);
+struct Close<'a>(&'a ConnectionSlot);
 
 impl Drop for Close<'_> {
     fn drop(&mut self) {

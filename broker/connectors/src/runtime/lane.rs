@@ -111,7 +111,7 @@ impl Lane {
                 continue;
             }
             let time_left = self.time_left(&entries[0]);
-            let connection = timeout(time_left, self.producer.line.connection()).await;
+            let connection = timeout(time_left, self.producer.slot.connection()).await;
             if let Ok(connection) = connection {
                 self.step(connection).await;
             }
@@ -121,11 +121,11 @@ impl Lane {
     async fn step(&mut self, connection: AnyConnection) {
         let current = (
             Arc::downgrade(&connection),
-            self.producer.line.failed_connects(),
+            self.producer.slot.failed_connects(),
         );
         match self.connection.replace(current.clone()) {
             Some((_, failed)) if failed != current.1 => self.schedule.outage(),
-            Some((former, _)) if !former.ptr_eq(&current.0) => self.schedule.reconnected(),
+            Some((previous, _)) if !previous.ptr_eq(&current.0) => self.schedule.reconnected(),
             Some(_) | None => {}
         }
         let has_more = self.held.is_some() || !self.queue.is_empty();
@@ -243,7 +243,7 @@ impl Lane {
                     let first = entries.len() as u64 - retried;
                     producer.counters.update(|it| it.retried += first);
                     batch.retried[indexes].fill(true);
-                    producer.line.suspect();
+                    producer.slot.suspect();
                 }
             }
         }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Status;
 use super::backoff::Backoff;
-use super::connector::Line;
+use super::connector::ConnectionSlot;
 use super::metrics::Counters;
 use super::unit::Health;
 use crate::contract::Inlet;
@@ -18,7 +18,7 @@ use crate::{Host, SourceMessage};
 /// A running source.
 pub(super) struct Consumer {
     pub(super) plan: Arc<SourcePlan>,
-    pub(super) line: Arc<Line>,
+    pub(super) slot: Arc<ConnectionSlot>,
     pub(super) host: Arc<dyn Host>,
     pub(super) counters: Arc<Counters>,
     pub(super) health: Health,
@@ -26,18 +26,18 @@ pub(super) struct Consumer {
 
 impl Consumer {
     pub(super) async fn run(self: Arc<Self>) {
-        let (connector, source) = (&*self.line.plan.connector, &self.plan.source);
+        let (connector, source) = (&*self.slot.plan.connector, &self.plan.source);
         let mut backoff = Backoff::new(self.plan.header.health);
         loop {
-            let connection = self.line.connection().await;
+            let connection = self.slot.connection().await;
             let since = Instant::now();
             tokio::select! {
                 result = source.consume(connector, &connection, &*self) => {
                     let Err(reason) = result;
                     self.health.set(Status::Disconnected, &reason);
-                    self.line.suspect();
+                    self.slot.suspect();
                 }
-                () = self.line.lost(&connection) => self.health.set(Status::Connecting, ""),
+                () = self.slot.lost(&connection) => self.health.set(Status::Connecting, ""),
             }
             if since.elapsed() > PAUSE_MAX {
                 backoff = Backoff::new(self.plan.header.health);

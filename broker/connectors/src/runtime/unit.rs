@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use utoipa::ToSchema;
 
 use super::action::Producer;
-use super::connector::Line;
+use super::connector::ConnectionSlot;
 use super::metrics::Counters;
 use super::monitor::Observed;
 use super::source::Consumer;
@@ -110,12 +110,12 @@ impl Task {
 
 pub(super) struct Unit {
     task: Task,
-    line: Arc<Line>,
+    slot: Arc<ConnectionSlot>,
     worker: Worker,
     /// Dropping it aborts the task.
     spawned: JoinSet<()>,
     host: Arc<dyn Host>,
-    lasting: Lasting,
+    inherited: InheritedState,
 }
 
 enum Worker {
@@ -126,7 +126,7 @@ enum Worker {
 
 /// What a unit hands to its replacement.
 #[derive(Default)]
-struct Lasting {
+struct InheritedState {
     counters: Arc<Counters>,
     window: Option<Arc<Window>>,
     /// Held by the running task, so that a replacement starts after it has stopped.
@@ -138,65 +138,66 @@ struct Lasting {
 }
 
 impl Unit {
-    /// Stops `former`, and takes its place. A connector has no `line` yet.
+    /// Stops `previous`, and takes its place. A connector has no `slot` yet.
     pub(super) fn new(
         task: Task,
-        line: Option<Arc<Line>>,
-        former: Option<Self>,
+        slot: Option<Arc<ConnectionSlot>>,
+        previous: Option<Self>,
         host: &Arc<dyn Host>,
     ) -> Self {
-        let mut lasting = former.map(|unit| unit.lasting).unwrap_or_default();
-        let line = line.unwrap_or_else(|| Arc::new(Line::new(Arc::clone(task.connector()))));
+        let mut inherited = previous.map(|unit| unit.inherited).unwrap_or_default();
+        let slot =
+            slot.unwrap_or_else(|| Arc::new(ConnectionSlot::new(Arc::clone(task.connector()))));
         let worker = match &task {
             Task::Connector(_) => Worker::Connector,
             Task::Action(plan) => {
                 let open = || Arc::new(Window::new(host.buffer(&plan.header.id)));
-                let window = Arc::clone(lasting.window.get_or_insert_with(open));
-                let (plan, counters) = (Arc::clone(plan), Arc::clone(&lasting.counters));
-                let producer = Producer::new(plan, Arc::clone(&line), host, counters, window);
+                let window = Arc::clone(inherited.window.get_or_insert_with(open));
+                let (plan, counters) = (Arc::clone(plan), Arc::clone(&inherited.counters));
+                let producer = Producer::new(plan, Arc::clone(&slot), host, counters, window);
                 Worker::Action(Arc::new(producer))
             }
             Task::Source(plan) => Worker::Source(Arc::new(Consumer {
                 plan: Arc::clone(plan),
-                line: Arc::clone(&line),
+                slot: Arc::clone(&slot),
                 host: Arc::clone(host),
-                counters: Arc::clone(&lasting.counters),
+                counters: Arc::clone(&inherited.counters),
                 health: Health::default(),
             })),
         };
         Self {
             task,
-            line,
+            slot,
             worker,
             spawned: JoinSet::new(),
             host: Arc::clone(host),
-            lasting,
+            inherited,
         }
     }
 
-    /// Whether it already runs `task`, on `line` if that is an action or a source.
-    pub(super) fn runs(&self, task: &Task, line: Option<&Arc<Line>>) -> bool {
+    /// Whether it already runs `task`, on `slot` if that is an action or a source.
+    pub(super) fn runs(&self, task: &Task, slot: Option<&Arc<ConnectionSlot>>) -> bool {
         self.task.header().written == task.header().written
-            && line.is_none_or(|line| Arc::ptr_eq(line, &self.line))
+            && slot.is_none_or(|slot| Arc::ptr_eq(slot, &self.slot))
     }
 
-    pub(super) fn line(&self) -> Arc<Line> {
-        Arc::clone(&self.line)
+    pub(super) fn slot(&self) -> Arc<ConnectionSlot> {
+        Arc::clone(&self.slot)
     }
 
     pub(super) fn start(&mut self, handle: &Handle, node: &str) {
         if !self.task.header().enable {
             return;
         }
-        let turn = Arc::clone(&self.lasting.turn).lock_owned();
+        let turn = Arc::clone(&self.inherited.turn).lock_owned();
         match &self.worker {
             Worker::Connector => {
                 let identity = Identity {
                     node: node.to_owned(),
                     connector: self.task.header().name().to_owned(),
-                    sources: Some(self.line.sources.subscribe()),
+                    sources: Some(self.slot.sources.subscribe()),
                 };
-                self.spawned.spawn_on(self.line().run(identity), handle)
+                self.spawned.spawn_on(self.slot().run(identity), handle)
             }
             Worker::Action(producer) => {
                 let producer = Arc::clone(producer);
@@ -216,12 +217,12 @@ impl Unit {
 
     /// Records that it could not be started.
     pub(super) fn fail(&self, reason: &str) {
-        self.line.health.set(Status::Disconnected, reason);
+        self.slot.health.set(Status::Disconnected, reason);
     }
 
     pub(super) fn remove(self) {
         let (role, id) = (self.task.role(), &self.task.header().id);
-        self.lasting.observed.clear(&*self.host, role, id);
+        self.inherited.observed.clear(&*self.host, role, id);
     }
 
     pub(super) fn report(&self) -> Report {
@@ -232,16 +233,16 @@ impl Unit {
     }
 
     pub(super) fn reset_metrics(&mut self) {
-        self.lasting.dead_letter_baseline = self.dead_letters();
-        let lasting = &mut self.lasting;
-        lasting.observed.reset_rates();
-        lasting.counters.update(|metrics| {
+        self.inherited.dead_letter_baseline = self.dead_letters();
+        let inherited = &mut self.inherited;
+        inherited.observed.reset_rates();
+        inherited.counters.update(|metrics| {
             *metrics = Metrics {
                 inflight: metrics.inflight,
                 ..Metrics::default()
             };
         });
-        lasting.baseline = lasting
+        inherited.baseline = inherited
             .window
             .as_ref()
             .map(|it| it.depth())
@@ -255,17 +256,17 @@ impl Unit {
             Task::Action(plan) => Some(plan.options.max_buffer_bytes.0),
             Task::Connector(_) | Task::Source(_) => None,
         };
-        let Lasting {
+        let InheritedState {
             counters, observed, ..
-        } = &mut self.lasting;
+        } = &mut self.inherited;
         counters.update(|metrics| observed.rates(&report.metrics, elapsed, metrics));
         observed.alarms(&*self.host, &report, capacity);
     }
 
     /// Its report, without the settings.
     fn summary(&self) -> Report {
-        let (header, connector) = (self.task.header(), &self.line.plan.header);
-        let (status, reason) = match (&self.worker, self.line.health.current()) {
+        let (header, connector) = (self.task.header(), &self.slot.plan.header);
+        let (status, reason) = match (&self.worker, self.slot.health.current()) {
             _ if !header.enable => (Status::Disconnected, "disabled".to_owned()),
             _ if !connector.enable => {
                 (Status::Disconnected, "its connector is disabled".to_owned())
@@ -297,13 +298,13 @@ impl Unit {
     }
 
     fn metrics(&self) -> Metrics {
-        let Lasting {
+        let InheritedState {
             counters,
             window,
             baseline,
             dead_letter_baseline,
             ..
-        } = &self.lasting;
+        } = &self.inherited;
         // Entries are counted and finished under this lock, so the figures add up.
         let (counted, depth) = counters.update(|it| (*it, window.as_ref().map(|it| it.depth())));
         let depth = depth.unwrap_or_default();

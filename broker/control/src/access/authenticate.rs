@@ -268,12 +268,12 @@ impl Worker {
                         job.progress.set_answer(answer);
                         worker.enqueue(job, |queues| &queues.fast);
                     });
-                    let question = BackendRequest {
+                    let query = BackendRequest {
                         request,
                         deadline,
                         callback,
                     };
-                    backends.submit(backend, question);
+                    backends.submit(backend, query);
                 }
             }
         }

@@ -152,13 +152,13 @@ async fn verdict(
         let answer = match slot {
             Ok(_slot) => {
                 let (sender, response) = oneshot::channel();
-                let question = BackendRequest {
+                let query = BackendRequest {
                     request,
                     deadline: started + *time_left,
                     // The receiver may have been dropped.
                     callback: Box::new(move |answer| _ = sender.send(answer)),
                 };
-                access.backends.submit(backend, question);
+                access.backends.submit(backend, query);
                 response.await.ok().flatten()
             }
             Err(_) => None,

@@ -54,18 +54,23 @@ pub(crate) fn authentication(
 
 pub(crate) fn authorization(
     node: &Node,
-    (asker, port): (&OwnedPrincipal, Option<u16>),
-    wish: &AclRequest,
+    (principal, port): (&OwnedPrincipal, Option<u16>),
+    acl_request: &AclRequest,
 ) -> AccessRequest {
     let client = Client {
-        id: asker.principal().client,
-        username: asker.username.as_deref(),
-        peer: Some(asker.peer),
+        id: principal.principal().client,
+        username: principal.username.as_deref(),
+        peer: Some(principal.peer),
         attributes: &[],
     };
-    let fields = first(info(node, &client, port, asker.principal().certificate()))
-        .integer(2, matches!(wish, AclRequest::Subscribe { .. }))
-        .bytes(3, wish.intent().topic());
+    let fields = first(info(
+        node,
+        &client,
+        port,
+        principal.principal().certificate(),
+    ))
+    .integer(2, matches!(acl_request, AclRequest::Subscribe { .. }))
+    .bytes(3, acl_request.intent().topic());
     AccessRequest {
         point: Point::Authorize,
         fields,
@@ -74,7 +79,7 @@ pub(crate) fn authorization(
 }
 
 impl AccessRequest {
-    /// Asks the servers in their order. The last result counts.
+    /// Calls the servers in order. The last result applies.
     pub(crate) async fn decide(
         self,
         servers: &[Arc<Server>],
@@ -83,8 +88,9 @@ impl AccessRequest {
         let mut decision = None;
         for server in servers {
             let request = self.fields.clone().integer(self.result_number, result);
-            let asked = server.ask(self.point, request, |response| Ok(response.bool_result));
-            let (outcome, is_last) = match asked.await {
+            let call =
+                server.call_with_result(self.point, request, |response| Ok(response.bool_result));
+            let (outcome, is_last) = match call.await {
                 Ok(Some((true, is_last))) => (HookOutcome::Allow, is_last),
                 Ok(Some((false, is_last))) => (HookOutcome::Deny, is_last),
                 Err(_) if server.settings.failed_action == FailedAction::Deny => {

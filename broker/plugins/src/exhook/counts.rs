@@ -6,11 +6,11 @@ use core::time::Duration;
 /// Calls of a hook, or of all hooks of a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallCounts {
-    /// Those that were answered.
+    /// Successful calls.
     pub succeed: u64,
-    /// Those that failed, timed out or were dropped.
+    /// Calls that failed, timed out or were dropped.
     pub failed: u64,
-    /// Calls per second, lately.
+    /// Calls per second in the last sample.
     pub rate: u64,
     /// The highest rate so far.
     pub max_rate: u64,
@@ -20,7 +20,7 @@ pub struct CallCounts {
 pub(super) struct Counters {
     succeed: AtomicU64,
     failed: AtomicU64,
-    /// Both at the last sample.
+    /// The total number of calls at the last sample.
     sampled: AtomicU64,
     rate: AtomicU64,
     max_rate: AtomicU64,
@@ -36,7 +36,7 @@ impl Counters {
         counter.fetch_add(1, Relaxed);
     }
 
-    /// Updates the rate, `span` after the last time.
+    /// Updates the rate. `span` is the time since the last sample.
     pub(super) fn sample(&self, span: Duration) {
         let total = self.succeed.load(Relaxed) + self.failed.load(Relaxed);
         let calls = total.saturating_sub(self.sampled.swap(total, Relaxed));

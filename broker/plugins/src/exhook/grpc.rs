@@ -19,13 +19,13 @@ use crate::limits::RESPONSE_BYTES_MAX;
 
 const SERVICE: &str = "emqx.exhook.v2.HookProvider";
 
-/// How long a server's host may be silent before its connection is given up.
-const SILENCE: Duration = Duration::from_secs(20);
+/// The TCP keep-alive time and user timeout.
+const DEAD_PEER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The flow control window of a response.
 const WINDOW_BYTES: u32 = 1 << 20;
 
-/// Where a server is.
+/// The address and TLS settings of a server.
 #[derive(Debug)]
 pub(super) struct Endpoint {
     /// The scheme and the authority.
@@ -35,7 +35,7 @@ pub(super) struct Endpoint {
     tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
 }
 
-/// A connection. Clones are the same; it closes when the last is dropped.
+/// A shared connection, which closes when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Channel {
     sender: SendRequest<Bytes>,
@@ -80,7 +80,7 @@ impl Endpoint {
             _ => return Err("url: expected http://host:port or https://host:port".to_owned()),
         };
         let address = host_and_port(authority, if is_tls { 443 } else { 80 });
-        let (host, port) = address.map_err(|why| format!("url: {why}"))?;
+        let (host, port) = address.map_err(|reason| format!("url: {reason}"))?;
         let tls = || {
             let trust = Trust::from_settings(ssl).map_err(|error| error.to_string())?;
             let mut config = trust.client_config();
@@ -103,8 +103,8 @@ impl Endpoint {
         let stream = dial::tcp(&self.host, self.port).await?;
         let socket = SockRef::from(&stream);
         socket
-            .set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))
-            .and_then(|()| socket.set_tcp_user_timeout(Some(SILENCE)))
+            .set_tcp_keepalive(&TcpKeepalive::new().with_time(DEAD_PEER_TIMEOUT))
+            .and_then(|()| socket.set_tcp_user_timeout(Some(DEAD_PEER_TIMEOUT)))
             .map_err(|error| format!("cannot enable TCP keep-alive: {error}"))?;
         let Some((config, name)) = self.tls.clone() else {
             return self.handshake(stream).await;
@@ -195,11 +195,11 @@ fn check_status(headers: &HeaderMap) -> Result<(), String> {
     match text("grpc-status") {
         Some("0") => Ok(()),
         Some(status) => {
-            let why = format!(
+            let reason = format!(
                 "gRPC status {status}: {}",
                 text("grpc-message").unwrap_or("")
             );
-            Err(why[..why.floor_char_boundary(200)].to_owned())
+            Err(reason[..reason.floor_char_boundary(200)].to_owned())
         }
         None => Err("the response has no gRPC status".to_owned()),
     }

@@ -54,7 +54,7 @@ points! {
 /// The names of hooks, each with its topic filters.
 pub(super) type HookSpecs = BTreeMap<String, Vec<String>>;
 
-/// The hooks that a server wants, each with its topic filters. No filter means all topics outside `$SYS/`.
+/// The hooks that a server has registered, with their topic filters. No filter means all topics outside `$SYS/`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Registration(pub(super) BTreeMap<Point, Vec<TopicFilter>>);
 
@@ -66,7 +66,7 @@ impl Registration {
             let point = point.ok_or_else(|| format!("it registers the unknown hook `{name}`"))?;
             Ok((
                 *point,
-                filters(topics).map_err(|why| format!("`{name}`: {why}"))?,
+                filters(topics).map_err(|reason| format!("`{name}`: {reason}"))?,
             ))
         };
         specs.iter().map(one).collect::<Result<_, _>>().map(Self)
@@ -76,7 +76,7 @@ impl Registration {
         self.0.contains_key(&point)
     }
 
-    /// Whether it wants a call about this topic, or about no message at all.
+    /// Whether the hook is registered, and matches `topic` if the event has one.
     pub(super) fn wants(&self, point: Point, topic: Option<TopicRef<'_>>) -> bool {
         self.0.get(&point).is_some_and(|filters| {
             topic.is_none_or(|topic| match filters[..] {

@@ -8,7 +8,7 @@ use wire_message::Qos;
 
 use crate::plugins::Node;
 
-/// What servers are told about the broker.
+/// The broker's version in requests.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(super) const DESCRIPTION: &str = "Skein";
 
@@ -68,7 +68,7 @@ pub(super) fn client_info(node: &Node, client: &Client<'_>) -> Fields {
         .integer(13, client.peer.map_or(0, |peer| peer.port()))
 }
 
-/// `ClientInfo` with what only a connection knows.
+/// `ClientInfo` with the port, protocol and mount point.
 pub(super) fn connected_info(node: &Node, connection: &Connection<'_>) -> Fields {
     client_info(node, connection.client)
         .integer(6, connection.local.map_or(0, |local| local.port()))

@@ -24,12 +24,12 @@ use crate::limits::{ATTEMPTS_MAX, EVENT_BYTES_MAX};
 use crate::plugins::Node;
 
 /// The first pause between attempts to connect, and the longest once the server has been loaded.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+const RECONNECT_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 
 /// How long a change of the configuration, or the end of the process, waits for a server.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LIFECYCLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a queued event costs besides its request.
+/// The memory overhead of a queued event.
 const EVENT_BYTES: usize = 256;
 
 /// The state of a server on this node.
@@ -55,7 +55,7 @@ type Queued = (Arc<Server>, Point, Fields, OwnedSemaphorePermit);
 pub struct Server {
     /// Its settings.
     pub settings: ServerSettings,
-    /// What they were made of, with secrets.
+    /// The source of the settings, including secrets.
     pub document: Value,
     pub(super) node: Arc<Node>,
     endpoint: Endpoint,
@@ -64,9 +64,9 @@ pub struct Server {
     /// By [`Point`], and last their sum.
     counters: Box<[Counters]>,
     sampled_at: Mutex<Instant>,
-    /// Bounded by `room`.
+    /// Bounded by `capacity`.
     queues: Box<[mpsc::UnboundedSender<Queued>]>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     /// The other ends of the queues, until it is started.
     unstarted: Mutex<Vec<mpsc::UnboundedReceiver<Queued>>>,
     connector: Mutex<Option<AbortHandle>>,
@@ -76,8 +76,8 @@ impl Server {
     /// A server with the hooks that it registered last, also before a restart: it must not be bypassed while it is down.
     pub(crate) fn new(document: &Value, node: &Arc<Node>) -> Result<Arc<Self>, String> {
         let settings = ServerSettings::parse(document)?;
-        let remembered = fs::read(node.folder.path(&file_name(&settings))).unwrap_or_default();
-        let remembered = serde_json::from_slice(&remembered).unwrap_or_default();
+        let stored = fs::read(node.folder.path(&file_name(&settings))).unwrap_or_default();
+        let stored = serde_json::from_slice(&stored).unwrap_or_default();
         let queues = (0..settings.pool_size).map(|_| mpsc::unbounded_channel());
         let (queues, unstarted): (Vec<_>, _) = queues.unzip();
         Ok(Arc::new(Self {
@@ -86,13 +86,13 @@ impl Server {
             document: document.clone(),
             node: Arc::clone(node),
             link: watch::Sender::new(None),
-            registration: Mutex::new(Arc::new(Registration::new(&remembered).unwrap_or_default())),
+            registration: Mutex::new(Arc::new(Registration::new(&stored).unwrap_or_default())),
             counters: (0..=Point::ALL.len())
                 .map(|_| Counters::default())
                 .collect(),
             sampled_at: Mutex::new(Instant::now()),
             queues: queues.into(),
-            room: Arc::new(Semaphore::new(EVENT_BYTES_MAX)),
+            capacity: Arc::new(Semaphore::new(EVENT_BYTES_MAX)),
             unstarted: Mutex::new(unstarted),
             connector: Mutex::default(),
         }))
@@ -105,7 +105,7 @@ impl Server {
             _ if !self.settings.enable => ServerStatus::Disabled,
             None => ServerStatus::Connecting,
             Some(Ok(_)) => ServerStatus::Connected,
-            Some(Err(why)) => ServerStatus::Disconnected(why.clone()),
+            Some(Err(reason)) => ServerStatus::Disconnected(reason.clone()),
         }
     }
 
@@ -131,7 +131,7 @@ impl Server {
     }
 
     pub(crate) fn forget_registration(&self) {
-        // It is not there if the server has never answered.
+        // The file is missing if the server has never responded.
         _ = fs::remove_file(self.node.folder.path(&file_name(&self.settings)));
     }
 
@@ -145,7 +145,7 @@ impl Server {
         }
     }
 
-    /// Begins to connect, unless it has.
+    /// Starts connecting. Further calls do nothing.
     pub(crate) fn start(self: &Arc<Self>) {
         let (queues, executor) = (
             core::mem::take(&mut *lock(&self.unstarted)),
@@ -156,7 +156,7 @@ impl Server {
         }
         for mut queue in queues {
             executor.spawn(async move {
-                while let Some((server, point, request, _room)) = queue.recv().await {
+                while let Some((server, point, request, _permit)) = queue.recv().await {
                     // The outcome is counted.
                     _ = server.call(point, request, |_| Ok(())).await;
                 }
@@ -169,7 +169,7 @@ impl Server {
     /// Waits a moment for the outcome of its first attempt to connect.
     pub(crate) async fn first_attempt(&self) {
         // A slow server's hooks follow later.
-        _ = timeout(PATIENCE, self.channel()).await;
+        _ = timeout(LIFECYCLE_TIMEOUT, self.channel()).await;
     }
 
     /// Stops reconnecting. Calls that are under way or queued still use the connection.
@@ -184,13 +184,17 @@ impl Server {
         self.node.executor.spawn(async move {
             if let Some(Ok(channel)) = link {
                 // Nothing depends on the answer.
-                _ = timeout(PATIENCE, channel.call("OnProviderUnloaded", &request.0)).await;
+                _ = timeout(
+                    LIFECYCLE_TIMEOUT,
+                    channel.call("OnProviderUnloaded", &request.0),
+                )
+                .await;
             }
         })
     }
 
     async fn stay_connected(self: Arc<Self>) {
-        let (mut pause, mut longest) = (PAUSES.0, self.settings.auto_reconnect.0);
+        let (mut pause, mut pause_max) = (RECONNECT_DELAYS.0, self.settings.auto_reconnect.0);
         loop {
             let attempted_at = Instant::now();
             match self.within_timeout(self.load()).await {
@@ -209,14 +213,14 @@ impl Server {
                         () = retired => {}
                     }
                     self.link.send_replace(None);
-                    (pause, longest) = (PAUSES.0, Some(PAUSES.1));
+                    (pause, pause_max) = (RECONNECT_DELAYS.0, Some(RECONNECT_DELAYS.1));
                     sleep(pause.saturating_sub(attempted_at.elapsed())).await;
                 }
-                Err(why) => {
-                    self.link.send_replace(Some(Err(why)));
-                    let Some(longest) = longest else { return };
+                Err(reason) => {
+                    self.link.send_replace(Some(Err(reason)));
+                    let Some(pause_max) = pause_max else { return };
                     sleep(pause).await;
-                    pause = (2 * pause).min(longest).max(PAUSES.0);
+                    pause = (2 * pause).min(pause_max).max(RECONNECT_DELAYS.0);
                 }
             }
         }
@@ -256,7 +260,7 @@ impl Server {
         link.unwrap_or_else(|| Err("it is stopped".to_owned()))
     }
 
-    /// Has later calls wait for a new connection, if `channel` is still the current one.
+    /// Makes later calls wait for a new connection, if `channel` is still the current one.
     fn retire(&self, channel: &Channel) {
         self.link.send_if_modified(|link| {
             let is_current = matches!(link, Some(Ok(current)) if current.is_same(channel));
@@ -297,7 +301,7 @@ impl Server {
         done.unwrap_or_else(|_| Err(format!("no answer within {limit}")))
     }
 
-    /// Calls a hook, has `read` interpret the response, and counts the outcome.
+    /// Calls a hook, decodes the response with `read`, and counts the outcome.
     async fn call<T>(
         &self,
         point: Point,
@@ -319,8 +323,8 @@ impl Server {
         result
     }
 
-    /// Calls a hook with a result. Returns what `read` makes of it, unless it is to be ignored, and whether it ends the chain.
-    pub(super) async fn ask<T>(
+    /// Calls a hook. Returns the decoded result and whether it ends the chain, or `None` if it is to be ignored.
+    pub(super) async fn call_with_result<T>(
         &self,
         point: Point,
         request: Fields,
@@ -338,12 +342,13 @@ impl Server {
     }
 
     fn count(&self, point: Point, has_succeeded: bool) {
-        for place in [point as usize, Point::ALL.len()] {
-            self.counters[place].count(has_succeeded);
+        for index in [point as usize, Point::ALL.len()] {
+            self.counters[index].count(has_succeeded);
         }
     }
 
-    /// What queues an event behind the earlier ones of `client`; `None` if there is no room. Shards call this.
+    /// Reserves queue space, and returns a callback that queues the event in order for `client`; `None` if the queue is
+    /// full. Runs on shards.
     pub(super) fn notification(
         self: &Arc<Self>,
         point: Point,
@@ -351,7 +356,7 @@ impl Server {
         request: Fields,
     ) -> Option<Notification> {
         let bytes = u32::try_from(EVENT_BYTES + request.0.len()).unwrap_or(u32::MAX >> 3);
-        let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
+        let Ok(permit) = Arc::clone(&self.capacity).try_acquire_many_owned(bytes) else {
             self.count(point, false);
             return None;
         };
@@ -359,7 +364,7 @@ impl Server {
         let (server, queue) = (Arc::clone(self), usize::try_from(queue).unwrap_or(0));
         Some(Notification(Box::new(move || {
             // It fails only when the process ends.
-            _ = server.queues[queue].send((Arc::clone(&server), point, request, room));
+            _ = server.queues[queue].send((Arc::clone(&server), point, request, permit));
         })))
     }
 }

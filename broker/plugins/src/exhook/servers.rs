@@ -29,7 +29,7 @@ const EVENTS: [(Point, EventKind); 8] = [
 
 type Registered = Arc<[(Arc<Server>, Arc<Registration>)]>;
 
-/// The enabled servers in their order, with what they had registered when this was made.
+/// The enabled servers in call order, with a snapshot of their registrations.
 #[derive(Debug)]
 pub(crate) struct Servers {
     registered: Registered,
@@ -64,7 +64,7 @@ impl Servers {
         })
     }
 
-    /// Queues a request for each server that wants it, behind the earlier ones about `client`.
+    /// Queues a request for each matching server, in order for `client`.
     fn notify(
         &self,
         cx: &mut HookContext,
@@ -106,7 +106,9 @@ impl Hook for Servers {
         let (servers, node) = (Arc::clone(&self.registered), Arc::clone(&self.node));
         let (retain, message) = (message.retain, proto::Message::new(&node, client, message));
         Reply::Later(PendingVerdict(Box::pin(async move {
-            let verdict = node.executor.spawn(ask(servers, message, retain));
+            let verdict = node
+                .executor
+                .spawn(call_publish_hooks(servers, message, retain));
             verdict.await.unwrap_or(Verdict::Refuse)
         })))
     }
@@ -218,8 +220,12 @@ fn connect(node: &Node, connection: &Connection<'_>) -> Fields {
     })
 }
 
-/// Passes a message through the servers that want it.
-async fn ask(servers: Registered, mut message: proto::Message, retain: bool) -> Verdict {
+/// Passes a message through the matching servers.
+async fn call_publish_hooks(
+    servers: Registered,
+    mut message: proto::Message,
+    retain: bool,
+) -> Verdict {
     let mut verdict = Verdict::Pass;
     for (server, registration) in &*servers {
         if !registration.wants(Point::Publish, TopicRef::new(&message.topic).ok()) {
@@ -228,11 +234,11 @@ async fn ask(servers: Registered, mut message: proto::Message, retain: bool) -> 
         let read = |response: ValuedResponse| {
             let answer = response
                 .message
-                .map(|answer| judge(&message, answer, retain));
+                .map(|answer| publish_verdict(&message, answer, retain));
             answer.transpose()
         };
-        let asked = server.ask(Point::Publish, first(message.encode_to_vec()), read);
-        let (answer, is_last) = match asked.await {
+        let call = server.call_with_result(Point::Publish, first(message.encode_to_vec()), read);
+        let (answer, is_last) = match call.await {
             Ok(Some(answer)) => answer,
             Err(_) if server.settings.refuse_publish_on_failure => return Verdict::Refuse,
             Err(_) if server.settings.failed_action == FailedAction::Deny => break,
@@ -255,8 +261,12 @@ async fn ask(servers: Registered, mut message: proto::Message, retain: bool) -> 
     verdict
 }
 
-/// What a server's `answer` makes of the message that it was `sent`.
-fn judge(sent: &proto::Message, answer: proto::Message, retain: bool) -> Result<Verdict, String> {
+/// Derives the verdict by comparing the returned message with the one that was sent.
+fn publish_verdict(
+    sent: &proto::Message,
+    answer: proto::Message,
+    retain: bool,
+) -> Result<Verdict, String> {
     if answer
         .headers
         .get("allow_publish")

@@ -20,7 +20,7 @@ pub struct ServerSettings {
     pub url: String,
     /// The time limit of one call.
     pub request_timeout: Interval,
-    /// What a failed call of a hook with a result means. For `message.publish`, `deny` only skips the later servers.
+    /// How the failure of a hook with a result is handled. For `message.publish`, `deny` only skips the later servers.
     pub failed_action: FailedAction,
     /// Whether a message is refused when its call of `message.publish` fails. It is shown only if it is set, because earlier
     /// versions refuse the key.
@@ -78,7 +78,8 @@ impl Default for ServerSettings {
 impl ServerSettings {
     pub(super) fn parse(document: &Value) -> Result<Self, String> {
         let settings: Self = parse(document).map_err(|error| error.to_string())?;
-        broker_config::check_document_name(&settings.name).map_err(|why| format!("name: {why}"))?;
+        broker_config::check_document_name(&settings.name)
+            .map_err(|reason| format!("name: {reason}"))?;
         let times = Duration::from_millis(1)..=Duration::from_mins(5);
         if !times.contains(&settings.request_timeout.0) {
             return Err("request_timeout: expected 1ms to 5m".to_owned());
@@ -89,7 +90,7 @@ impl ServerSettings {
         Ok(settings)
     }
 
-    /// As the API shows them: with defaults, and without secrets.
+    /// The settings for the API: with defaults, and without secrets.
     #[must_use]
     pub fn shown(&self) -> Value {
         shown(self)
