@@ -53,7 +53,7 @@ const MOVED: [(&str, &str, &str); 25] = [
 /// matching prefix decides.
 pub(super) fn present<L: Copy>(modules: &[(String, L)]) -> impl Iterator<Item = (String, L)> {
     MOVED.iter().filter_map(|(name, released, present)| {
-        let name = name.replace('/', "_");
+        let name = name.replace("broker/server", "skein").replace('/', "_");
         let [released, present] = [released, present].map(|path| format!("{name}::{path}"));
         let matching = modules
             .iter()
