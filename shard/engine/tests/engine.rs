@@ -12,6 +12,7 @@ mod dividing;
 mod editions;
 mod exchanges;
 mod extensions;
+mod fast_path;
 mod flapping;
 mod grants;
 mod greedy;

@@ -40,6 +40,10 @@ pub(crate) struct Broker {
     out: Outputs,
     /// Entries pushed into rings so far.
     pub(crate) entries: usize,
+    /// The number of ring entries that were batches of raw packets.
+    pub(crate) raw_batches: usize,
+    /// The number of sends to clients.
+    pub(crate) sends: usize,
     /// What the outputs being performed have sent.
     sent: Vec<(ConnectionKey, u32)>,
     pub(crate) store: Option<MemoryStore>,
@@ -191,6 +195,8 @@ impl Broker {
             rings: VecDeque::new(),
             out: Outputs::default(),
             entries: 0,
+            raw_batches: 0,
+            sends: 0,
             sent: Vec::new(),
             store: None,
             store_rests: false,
@@ -377,6 +383,11 @@ impl Broker {
     /// Whether the driver is not to read the connection.
     pub(crate) fn is_paused(&self, client: Client) -> bool {
         self.peers[client.0].paused
+    }
+
+    /// The bytes received since the last call.
+    pub(crate) fn take_bytes(&mut self, client: Client) -> Vec<u8> {
+        std::mem::take(&mut self.peers[client.0].received)
     }
 
     /// The packets received since the last call, as text.

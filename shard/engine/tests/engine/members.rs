@@ -7,6 +7,7 @@ use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, ConnectProperties, PacketId, Version};
 
+use super::clients::{lasting, packet_ids};
 use super::harness::Broker;
 
 #[test]
@@ -77,4 +78,18 @@ fn a_group_s_only_member_gets_again_what_it_has_not_acknowledged() {
         let member = broker.connect(&lasting);
         assert!(broker.messages(member).is_empty(), "{shards}");
     }
+}
+
+#[test]
+fn a_cached_route_queues_for_the_last_member_after_it_disconnects() {
+    let mut broker = Broker::new();
+    let member = broker.connect(&lasting("member"));
+    broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
+    let publisher = broker.client(Version::V5, "publisher");
+    broker.publish(publisher, "t", "caches the route", Qos::AtLeastOnce);
+    let ids = packet_ids(&mut broker, member);
+    broker.puback(member, ids[0]);
+    broker.lose(member);
+    broker.publish(publisher, "t", "queued", Qos::AtLeastOnce);
+    assert_eq!(broker.gauge(|gauges| gauges.queued_messages), 1);
 }

@@ -14,6 +14,7 @@ mod dividing;
 mod editions;
 mod exchanges;
 mod extensions;
+mod fast_path;
 mod flapping;
 mod grants;
 mod greedy;

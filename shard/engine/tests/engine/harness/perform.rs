@@ -1,6 +1,6 @@
 //! Performing an engine's outputs, as a driver does.
 
-use shard_engine::{ConnectionKey, ControlOutput, Input, Output};
+use shard_engine::{ConnectionKey, ControlOutput, Input, Output, RingMessage};
 
 use super::{Broker, Item, shard_id};
 
@@ -81,6 +81,7 @@ impl Broker {
                 self.posted.push((shard, node, entry));
             }
             Output::Push { to, entry } => {
+                self.raw_batches += usize::from(matches!(entry, RingMessage::Packets(_)));
                 let input = Input::Entry { from, entry };
                 self.rings.push_back((to, Item::Input(input)));
             }
@@ -122,5 +123,6 @@ impl Broker {
         self.peers[client].received.extend_from_slice(bytes);
         let bytes = u32::try_from(bytes.len()).expect("short");
         self.sent.push((connection, bytes));
+        self.sends += 1;
     }
 }
