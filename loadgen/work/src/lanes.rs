@@ -24,7 +24,7 @@ use subscribing::Subscribing;
 pub struct Lanes {
     all: Vec<Lane>,
     /// Number of client-initiated data lanes.
-    data_lanes: u32,
+    data_streams: u32,
     /// Whether the broker is asked to open lanes for subscriptions.
     requests_broker_streams: bool,
     version: Version,
@@ -58,10 +58,10 @@ impl Lanes {
     /// Creates the lanes for a new connection; `None` in single-stream mode.
     #[must_use]
     pub fn new(transport: &Transport) -> Option<Self> {
-        let data_lanes = u32::from(transport.quic_streams);
-        (data_lanes > 0).then(|| Self {
-            all: (0..=data_lanes).map(|_| Lane::default()).collect(),
-            data_lanes,
+        let data_streams = u32::from(transport.quic_streams);
+        (data_streams > 0).then(|| Self {
+            all: (0..=data_streams).map(|_| Lane::default()).collect(),
+            data_streams,
             requests_broker_streams: transport.quic_own_streams,
             version: Version::V5,
             deliveries: Deliveries::default(),
@@ -217,7 +217,7 @@ impl Lanes {
         let publish = Publish::decode(packet, self.version, Side::Server).ok();
         let stamp = publish.and_then(|publish| Stamp::parse(publish.payload, 0));
         // A payload without a stamp clears a retained message.
-        stamp.map_or(0, |stamp| 1 + (stamp.sequence % self.data_lanes) as usize)
+        stamp.map_or(0, |stamp| 1 + (stamp.sequence % self.data_streams) as usize)
     }
 
     /// Sends an acknowledgement on the lane of its PUBLISH, with the original packet id.

@@ -265,7 +265,7 @@ fn scenario_files_run_at_any_scale() {
 /// Sensors with churn, and one subscriber.
 const MIXED: &str = r#"
 name = "small mix"
-description = "Sensors that come and go, and somebody who watches them."
+description = "Sensors with churn, and one subscriber."
 
 [[group]]
 name = "sensors"

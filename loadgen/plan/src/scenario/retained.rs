@@ -12,7 +12,7 @@ const PUBLISHERS: u32 = 10;
 /// `messages` are stored under topics of their own; then `subscribers` fetch all of them by a
 /// wildcard; then the messages are removed.
 ///
-/// In a closed loop the broker's acknowledgements open the window, since nobody is there to receive.
+/// A closed loop is paced by acknowledgements, because no subscriber is online.
 ///
 /// # Errors
 ///

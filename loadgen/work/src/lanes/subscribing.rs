@@ -36,11 +36,11 @@ impl Lanes {
             };
         }
         let requests = subscribe.requests.iter().collect::<Vec<_>>();
-        let parts = requests.len().min(self.data_lanes as usize);
+        let parts = requests.len().min(self.data_streams as usize);
         for part in 0..parts {
             let requests = requests.iter().copied().skip(part);
             let requests: Vec<FilterRequest<'_>> =
-                requests.step_by(self.data_lanes as usize).collect();
+                requests.step_by(self.data_streams as usize).collect();
             let packet = Packet::Subscribe(Subscribe {
                 properties,
                 requests: FilterRequests::new(&requests),
@@ -68,7 +68,7 @@ impl Lanes {
         let part = lane.checked_sub(1).ok_or(LaneError)?;
         let slots = subscribing.codes.iter_mut().skip(part);
         for (place, code) in slots
-            .step_by(self.data_lanes as usize)
+            .step_by(self.data_streams as usize)
             .zip(suback.codes.iter())
         {
             *place = code;
