@@ -210,7 +210,7 @@ impl Engine {
                 self.interest_handler().claim(filter, from, *session);
             }
             Restored::Interest(interested) => {
-                self.interest_handler().add_interest(interested, from)
+                self.interest_handler().add_interest(interested, from);
             }
         }
     }

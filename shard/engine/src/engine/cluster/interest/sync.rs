@@ -22,7 +22,7 @@ impl InterestSync<'_> {
     pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
         let changes = self.router.interest_mut().take_changes();
         if !changes.is_empty() {
-            let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+            let outbox = &mut Outbox::new(&self.cluster.members, self.rings);
             self.cluster.scans.announce(&changes, outbox, out);
         }
     }
@@ -42,7 +42,7 @@ impl InterestSync<'_> {
         // A digest comparison may get no reply, so it is not tracked. Unknown parts are requested
         // once.
         if repair_request.unknown == 0 || self.cluster.interest_requests.insert((peer, shard)) {
-            let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
+            let mut outbox = Outbox::new(&self.cluster.members, self.rings);
             outbox.send_interest(peer, shard, Content::RepairRequest(repair_request), out);
         }
     }

@@ -189,8 +189,12 @@ impl Engine {
                 for (message, group) in spool::messages(&frame) {
                     match group {
                         Some(group) => {
-                            self.outbox_writer()
-                                .write_for_group(partition.0, group, None, &message)
+                            self.outbox_writer().write_for_group(
+                                partition.0,
+                                group,
+                                None,
+                                &message,
+                            );
                         }
                         None => {
                             _ = self.outbox_writer().write_outbox(
@@ -198,7 +202,7 @@ impl Engine {
                                 PUBLISH_DUE,
                                 &message,
                                 None,
-                            )
+                            );
                         }
                     }
                 }

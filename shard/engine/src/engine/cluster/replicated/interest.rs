@@ -164,7 +164,7 @@ impl InterestSync<'_> {
             .replication()
             .readiness
             .status_for(to, position, is_request);
-        let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
+        let mut outbox = Outbox::new(&self.cluster.members, self.rings);
         match to.node {
             Some(peer) => outbox.send_interest(peer, to.shard, Content::Status(status), out),
             None => outbox.send(to, Rpc::Status(status), out),

@@ -223,7 +223,7 @@ impl Engine {
                 ControlFlow::Break(()) => return,
                 ControlFlow::Continue(None) => {}
                 ControlFlow::Continue(Some((to, report))) => {
-                    self.send_claim_message(to, report, out)
+                    self.send_claim_message(to, report, out);
                 }
             }
         }

@@ -84,7 +84,7 @@ impl Engine {
             }
             Request::Moved(peer) => self.handle_address_change(connection, peer, now, out),
             Request::StreamReport(report) => {
-                self.handle_blocked_streams(connection, &report, now, out)
+                self.handle_blocked_streams(connection, &report, now, out);
             }
             Request::Recall(id) => self.recall_tunneled(connection, id, now, out),
             Request::StreamLost(ids) => self.stream_lost(connection, &ids, now, out),
