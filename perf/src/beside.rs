@@ -110,7 +110,9 @@ fn measure(setup: Setup<'_>, background: Background, seconds: u32) -> Result<Sam
         bail!("promises were broken: {:?}", report.checks.violations);
     }
     let measured = report.measured().next().context("nothing was measured")?;
-    let felt = measured.felt().context("nothing was delivered")?;
+    let felt = measured
+        .primary_latency()
+        .context("nothing was delivered")?;
     let done = beside.end()?;
     Ok(Sample {
         p50_ns: float(felt.p50_ns),

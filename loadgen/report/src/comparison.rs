@@ -1,72 +1,133 @@
 //! Compares the reports of several runs.
 
 mod figures;
-mod page;
-mod text;
 
-use crate::report::Report;
+use crate::chart::{Chart, Stroke, percentiles};
+use crate::document::{Block, Document, Table};
+use crate::limits;
+use crate::report::{Checks, Report, Verdict};
 use crate::run::Run;
 use crate::stage::Stage;
-use crate::summary::results;
-use figures::{Figure, figures};
+use crate::units::count;
+
+/// Labels of the latencies that get a chart.
+const CHARTS: [&str; 4] = [
+    "from intended",
+    "from sent",
+    "to acknowledged",
+    "to CONNACK",
+];
 
 /// A comparison of reports, with the first as the baseline.
 #[derive(Debug)]
 pub struct Comparison<'a> {
-    reports: Vec<&'a Report>,
+    reports: &'a [Report],
     names: Vec<String>,
-    notes: Vec<String>,
-    stages: Vec<Paired<'a>>,
-}
-
-/// The stages of one name, and their figures.
-#[derive(Debug)]
-struct Paired<'a> {
-    name: &'a str,
-    /// The stage of each report, `None` where a report has none of that name.
-    stages: Vec<Option<&'a Stage>>,
-    figures: Vec<Figure>,
 }
 
 impl<'a> Comparison<'a> {
-    /// Compares the measured stages of `reports`, those of the same name with each other.
-    ///
-    /// Where each report has a single measured stage those are compared whatever their names.
+    /// Matches measured stages by name, or regardless of name if each report has only one.
     #[must_use]
     pub fn of(reports: &'a [Report]) -> Self {
-        let stages = reports.iter().map(results).collect::<Vec<_>>();
-        let single = stages.iter().all(|stages| stages.len() == 1);
-        let paired = match stages.first() {
-            None => Vec::new(),
-            Some(first) => first
-                .iter()
-                .map(|stage| {
-                    let same = |stages: &Vec<&'a Stage>| {
-                        let named = |other: &&&Stage| single || other.name == stage.name;
-                        stages.iter().find(named).copied()
-                    };
-                    let stages = stages.iter().map(same).collect::<Vec<_>>();
-                    Paired {
-                        name: &stage.name,
-                        figures: figures(&stages),
-                        stages,
-                    }
-                })
-                .collect(),
-        };
-        Self {
-            names: names(reports),
-            notes: notes(reports),
-            reports: reports.iter().collect(),
-            stages: paired,
-        }
+        let names = names(reports);
+        Self { reports, names }
     }
 
-    /// Caveats that limit comparability; empty if the runs are valid and differ only in the broker.
+    /// The figures side by side as plain text, each with its ratio to the baseline.
     #[must_use]
-    pub fn notes(&self) -> &[String] {
-        &self.notes
+    pub fn text(&self) -> String {
+        self.document().text()
     }
+
+    /// The figures and latency curves as a self-contained page.
+    #[must_use]
+    pub fn html(&self) -> String {
+        let mut document = self.document();
+        for (name, report) in self.names.iter().zip(self.reports) {
+            document.heading(name);
+            document.code(report.run.shell_command());
+            document.list(report.run.details());
+        }
+        document.html()
+    }
+
+    fn document(&self) -> Document {
+        let mut document = Document::new(&self.names.join(" vs. "));
+        document.push(Block::Problems(Verdict::Spoiled, "CAVEAT", self.caveats()));
+        for (index, (name, stages)) in self.matched_stages().into_iter().enumerate() {
+            if index < limits::STAGES {
+                document.push(Block::Charts(self.charts(index, name, &stages)));
+            }
+            document.table(figures::table(name, &self.names, &stages));
+        }
+        let mut checks = Table::new("whole run").columns(&self.names);
+        let verdicts = self.reports.iter().map(|it| it.verdict.to_string());
+        checks.row("verdict", verdicts);
+        for (index, (label, _)) in Checks::default().violation_counts().into_iter().enumerate() {
+            let cell = |report: &Report| count(report.checks.violation_counts()[index].1);
+            checks.row(label, self.reports.iter().map(cell));
+        }
+        document.table(checks);
+        document
+    }
+
+    /// The name of each stage of the baseline, and its counterpart in every report.
+    fn matched_stages(&self) -> Vec<(&'a str, Vec<Option<&'a Stage>>)> {
+        let all: Vec<_> = self.reports.iter().map(Report::result_stages).collect();
+        let is_single = all.iter().all(|stages| stages.len() == 1);
+        let mut matched = Vec::new();
+        for &stage in all.first().into_iter().flatten() {
+            let is_match = |other: &&Stage| is_single || other.name == stage.name;
+            let stages = all.iter().map(|it| it.iter().copied().find(is_match));
+            matched.push((stage.name.as_str(), stages.collect()));
+        }
+        matched
+    }
+
+    fn charts(&self, index: usize, name: &str, stages: &[Option<&Stage>]) -> Vec<Chart> {
+        let chart = |label: &str| {
+            let lines = stages.iter().enumerate().filter_map(|(run, stage)| {
+                let (_, latency) = (*stage)?.latencies().find(|it| it.0 == label)?;
+                percentiles::line(&self.names[run], run, Stroke::Solid, latency)
+            });
+            let id = format!("{}-{index}", label.replace(' ', "-"));
+            percentiles::chart(id, &format!("Latency {label}, {name}"), lines.collect())
+        };
+        CHARTS.into_iter().filter_map(chart).collect()
+    }
+
+    /// Invalid runs, and differences from the baseline other than the broker.
+    fn caveats(&self) -> Vec<String> {
+        let mut caveats = Vec::new();
+        for (report, name) in self.reports.iter().zip(&self.names) {
+            let baseline = conditions(&self.reports[0].run);
+            for ((label, own), (_, base)) in conditions(&report.run).into_iter().zip(baseline) {
+                if own != base {
+                    caveats.push(format!("{name}: {label} is {own:?} instead of {base:?}"));
+                }
+            }
+            if report.verdict != Verdict::Ok {
+                caveats.push(format!("{name}: the run is {}", report.verdict));
+            }
+        }
+        caveats
+    }
+}
+
+/// The properties that must be equal for runs to be comparable.
+fn conditions(run: &Run) -> Vec<(&'static str, String)> {
+    let mut conditions = vec![
+        ("scenario", run.scenario.clone()),
+        ("processor", run.machine.processor.clone()),
+        ("core count", run.machine.cores.to_string()),
+        ("kernel", run.machine.kernel.clone()),
+        ("process count", run.processes.to_string()),
+        ("thread count", run.threads.to_string()),
+        ("loadgen version", run.version.clone()),
+        ("group count", run.groups.len().to_string()),
+    ];
+    conditions.extend(run.groups.iter().map(|group| ("load", group.describe())));
+    conditions
 }
 
 /// The run name of each report, with a suffix for duplicates.
@@ -91,65 +152,6 @@ fn letter(index: usize) -> String {
         Ok(index @ 0..26) => char::from(b'A' + index).to_string(),
         Ok(26..) | Err(_) => (index + 1).to_string(),
     }
-}
-
-/// What differs between the first run and the others besides the broker.
-fn notes(reports: &[Report]) -> Vec<String> {
-    let mut notes = Vec::new();
-    let Some((first, others)) = reports.split_first() else {
-        return notes;
-    };
-    let names = names(reports);
-    for (other, name) in others.iter().zip(names.iter().skip(1)) {
-        let of = |subject: &str, a: String, b: String| {
-            (a != b).then(|| format!("{name}: another {subject}, {b} instead of {a}"))
-        };
-        let (a, b) = (&first.run, &other.run);
-        notes.extend(of("scenario", a.scenario.clone(), b.scenario.clone()));
-        notes.extend(load(a, b).map(|text| format!("{name}: another load, {text}")));
-        notes.extend(of("machine", machine(a), machine(b)));
-        notes.extend(of(
-            "kernel",
-            a.machine.kernel.clone(),
-            b.machine.kernel.clone(),
-        ));
-        let threads = |run: &Run| format!("{} × {}", run.processes, run.threads);
-        notes.extend(of("number of processes × threads", threads(a), threads(b)));
-        notes.extend(of(
-            "version of loadgen",
-            a.version.clone(),
-            b.version.clone(),
-        ));
-    }
-    for (report, name) in reports.iter().zip(&names) {
-        if report.verdict != crate::report::Verdict::Ok {
-            notes.push(format!("{name}: the run is {}", report.verdict));
-        }
-    }
-    notes
-}
-
-/// How the clients of two runs differ, the first difference only.
-fn load(a: &Run, b: &Run) -> Option<String> {
-    if a.groups.len() != b.groups.len() {
-        return Some(format!(
-            "{} groups instead of {}",
-            b.groups.len(),
-            a.groups.len()
-        ));
-    }
-    a.groups.iter().zip(&b.groups).find_map(|(a, b)| {
-        let differs =
-            |of: &str, a: &str, b: &str| (a != b).then(|| format!("{of}: {b:?} instead of {a:?}"));
-        differs("group", &a.name, &b.name)
-            .or_else(|| differs("clients", &a.clients.to_string(), &b.clients.to_string()))
-            .or_else(|| differs("published", &a.publishes, &b.publishes))
-            .or_else(|| differs("subscribed", &a.subscribes, &b.subscribes))
-    })
-}
-
-fn machine(run: &Run) -> String {
-    format!("{} with {} cores", run.machine.processor, run.machine.cores)
 }
 
 #[cfg(test)]

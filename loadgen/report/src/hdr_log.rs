@@ -12,15 +12,15 @@ use crate::tally::Tally;
 /// The logs of a run, growing interval by interval.
 ///
 /// Values are nanoseconds, in the column `Interval_Max` as well. Times are seconds after the start
-/// of the run, which each log gives in its head.
+/// of the run, which each log gives in its header.
 #[derive(Debug)]
 pub struct HdrLogs {
     started: Duration,
-    head: String,
+    header: String,
     /// Pending output by tag.
     texts: BTreeMap<String, Vec<u8>>,
     /// Tags whose header has been returned.
-    begun: BTreeSet<String>,
+    started_tags: BTreeSet<String>,
 }
 
 /// Text to append to a log file.
@@ -41,9 +41,9 @@ impl HdrLogs {
         let comment = comment.replace(['\r', '\n'], " ");
         Self {
             started: Duration::from_millis(started_unix_ms),
-            head: format!("[{comment}; values in nanoseconds]"),
+            header: format!("[{comment}; values in nanoseconds]"),
             texts: BTreeMap::new(),
-            begun: BTreeSet::new(),
+            started_tags: BTreeSet::new(),
         }
     }
 
@@ -61,19 +61,19 @@ impl HdrLogs {
     #[expect(clippy::missing_panics_doc, reason = "the log writer emits UTF-8")]
     pub fn take(&mut self) -> Vec<LogChunk> {
         let texts = core::mem::take(&mut self.texts).into_iter();
-        let pieces = texts.map(|(tag, bytes)| LogChunk {
+        let chunks = texts.map(|(tag, bytes)| LogChunk {
             name: format!("{tag}.hlog"),
             text: String::from_utf8(bytes).expect("the log writer emits UTF-8"),
-            is_first: self.begun.insert(tag),
+            is_first: self.started_tags.insert(tag),
         });
-        pieces.collect()
+        chunks.collect()
     }
 
     fn push_histogram(&mut self, tag: &str, at_s: f64, seconds: f64, histogram: &Histogram) {
         if !self.texts.contains_key(tag) {
-            let is_first = !self.begun.contains(tag);
-            let head = if is_first { self.head() } else { Vec::new() };
-            self.texts.insert(tag.to_owned(), head);
+            let is_first = !self.started_tags.contains(tag);
+            let header = if is_first { self.header() } else { Vec::new() };
+            self.texts.insert(tag.to_owned(), header);
         }
         let bytes = self.texts.get_mut(tag).expect("the tag was inserted above");
         let tag = Tag::new(tag).expect("tags are made without blanks and commas");
@@ -89,10 +89,10 @@ impl HdrLogs {
     }
 
     /// The log header, in the format of the Java tools.
-    fn head(&self) -> Vec<u8> {
+    fn header(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         IntervalLogWriterBuilder::new()
-            .add_comment(&self.head)
+            .add_comment(&self.header)
             .add_comment("[Histogram log format version 1.3]")
             .with_start_time(SystemTime::UNIX_EPOCH + self.started)
             .begin_log_with(&mut bytes, &mut V2DeflateSerializer::new())
@@ -132,15 +132,15 @@ mod tests {
     fn a_log_reads_back_with_its_times_tags_and_values() {
         let mut logs = HdrLogs::new(1_700_000_000_250, "p2p,\nrun 7");
         logs.push("measure", 2.0, 1.0, &tally(&[1_000, 2_000]));
-        let mut pieces = logs.take();
+        let mut chunks = logs.take();
         logs.push("measure", 3.0, 1.0, &tally(&[5_000_000_000]));
-        pieces.extend(logs.take());
+        chunks.extend(logs.take());
         assert!(logs.take().is_empty());
-        let firsts = pieces.iter().map(|piece| piece.is_first);
+        let firsts = chunks.iter().map(|chunk| chunk.is_first);
         assert_eq!(firsts.collect::<Vec<_>>(), [true, false]);
-        let named = |piece: &LogChunk| piece.name == "measure.intended.hlog";
-        assert!(pieces.iter().all(named));
-        let text = pieces.iter().map(|piece| piece.text.as_str());
+        let named = |chunk: &LogChunk| chunk.name == "measure.intended.hlog";
+        assert!(chunks.iter().all(named));
+        let text = chunks.iter().map(|chunk| chunk.text.as_str());
         let text = text.collect::<String>();
         assert!(text.starts_with(
             "#[p2p, run 7; values in nanoseconds]\n#[Histogram log format version 1.3]\n\

@@ -1,7 +1,7 @@
 //! Histograms of nanoseconds: their bounds, and their text form (base64 of `HdrHistogram` V2).
 //!
 //! The module also serves as `#[serde(with = "loadgen_report::histogram")]` for fields of type
-//! [`Histogram`], so that they travel over pipes as that text.
+//! [`Histogram`], which are then serialized as that text.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn adding_is_as_recording_all_in_one() {
+    fn merging_equals_recording_in_one_histogram() {
         let (mut all, mut parts) = (empty(), [empty(), empty()]);
         for value in 1..1000 {
             all.record(value * value).unwrap();
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_histogram_is_refused() {
+    fn invalid_encodings_are_rejected() {
         assert!(matches!(decode("?"), Err(DecodeError::Base64(_))));
         assert!(matches!(decode("AAAA"), Err(DecodeError::Format(_))));
         let mut values = empty();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_travel_as_text() {
+    fn fields_serialize_as_base64() {
         #[derive(serde::Deserialize, serde::Serialize)]
         struct Sample(#[serde(with = "crate::histogram")] Histogram);
         let mut values = empty();

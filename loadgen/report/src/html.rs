@@ -1,163 +1,92 @@
 //! The HTML report: verdict, warnings, key figures, charts and tables.
 
-mod tables;
-mod time_series;
-
-use std::fmt::Write as _;
-
-use crate::chart::{Line, Stroke};
-use crate::curve::{percentile_chart, percentile_curve};
+use crate::chart::{Chart, Stroke, percentiles, time_series};
+use crate::document::{Block, Document};
 use crate::limits;
-use crate::page::{Page, Problem, escape};
 use crate::report::{Report, Verdict};
-use crate::run::Run;
+use crate::run::Group;
 use crate::stage::Stage;
-use crate::summary::{latencies, meaning, results};
-use crate::units::{self, Unit};
+use crate::tables::{self, Detail};
+use crate::units::{Unit, bytes, nanoseconds};
 
-/// Renders a self-contained page that also works without JavaScript.
-///
-/// An undecodable histogram gets no curve, but its summary still appears in the tables.
+/// Renders a self-contained page. An invalid histogram gets no curve, but appears in the tables.
 #[must_use]
 pub fn html(report: &Report) -> String {
-    let mut page = Page::new(&format!("{}: {}", report.run.name, report.verdict));
-    push_head(&mut page, &report.run, report.verdict);
-    let (violations, warnings) = (&report.checks.violations, &report.warnings);
-    page.problems(Problem::Violation, "What the broker did wrong", violations);
-    page.problems(
-        Problem::Warning,
-        "What makes the figures doubtful",
-        warnings,
-    );
-    let stages = results(report);
-    for stage in stages.iter().take(limits::STAGES) {
-        if stages.len() > 1 {
-            page.html(&format!("<h3>{}</h3>\n", escape(&stage.name)));
-        }
-        page.tiles(&tiles(stage));
-    }
-    let mut figures = Vec::new();
+    let (run, stages) = (&report.run, report.result_stages());
+    let mut document = Document::new(&run.name);
+    document.verdict = Some(report.verdict);
+    document.paragraph(report.verdict.meaning());
+    document.code(run.shell_command());
+    document.paragraph(&run.transport);
+    document.list(run.groups.iter().map(Group::describe));
+    let (violations, warnings) = (report.checks.violations.clone(), report.warnings.clone());
+    document.push(Block::Problems(Verdict::Violated, "Violations", violations));
+    document.push(Block::Problems(Verdict::Spoiled, "Warnings", warnings));
+
+    let mut charts = Vec::new();
     for (index, stage) in stages.iter().take(limits::STAGES).enumerate() {
-        figures.extend(percentiles(stage, &format!("percentiles-{index}")));
+        if stages.len() > 1 {
+            document.heading(&stage.name);
+        }
+        document.push(Block::Tiles(key_figures(stage)));
+        charts.extend(latency_chart(stage, index));
     }
-    figures.extend(time_series::figures(report));
-    page.charts(&figures);
-    page.heading("Figures");
+    charts.extend(time_series::charts(report));
+    document.push(Block::Charts(charts));
     for stage in stages {
-        tables::push_stage(&mut page, stage, &report.run);
+        let length = Unit::Seconds.format(stage.seconds);
+        document.heading(format!("{}, {length}", stage.name));
+        tables::push_stage(&mut document, stage, run, Detail::Full);
     }
-    tables::push_checks(&mut page, &report.checks);
-    page.heading("The run");
-    tables::push_run(&mut page, report);
-    tables::push_time_series(&mut page, report);
-    page.finish()
-}
 
-/// Adds the page header with the run description and verdict.
-pub(crate) fn push_head(page: &mut Page, run: &Run, verdict: Verdict) {
-    let mut head = format!(
-        "<header><h1>{}</h1><span class=\"verdict {verdict}\">{}</span> \
-         <span class=\"soft\">{}</span>\n",
-        escape(&run.name),
-        verdict.to_string().to_uppercase(),
-        meaning(verdict),
-    );
-    let _ = writeln!(head, "<p class=\"code\">{}</p>", escape(&command(run)));
-    if !run.transport.is_empty() {
-        let _ = writeln!(head, "<p>over {}</p>", escape(&run.transport));
-    }
-    for group in run.groups.iter().take(limits::GROUPS) {
-        let clients = units::count(u64::from(group.clients));
-        let mut text = format!("<b>{}</b>: {clients} clients", escape(&group.name));
-        for (verb, what) in [
-            ("publish", &group.publishes),
-            ("subscribe to", &group.subscribes),
-        ] {
-            if !what.is_empty() {
-                let _ = write!(text, ", {verb} {}", escape(what));
-            }
-        }
-        let _ = writeln!(head, "<p>{text}</p>");
-    }
-    let _ = writeln!(
-        head,
-        "<p class=\"soft\">{} · {} · {} cores · {} · Linux {}</p></header>",
-        units::utc(run.started_unix_ms),
-        escape(&run.machine.processor),
-        run.machine.cores,
-        units::bytes(run.machine.memory_bytes),
-        escape(&run.machine.kernel),
-    );
-    page.html(&head);
-}
-
-/// The command line as it can be pasted into a shell.
-pub(crate) fn command(run: &Run) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
-    let quoted = |word: &String| {
-        if !word.is_empty() && word.chars().all(plain) {
-            word.clone()
-        } else {
-            format!("'{}'", word.replace('\'', "'\\''"))
-        }
+    document.heading("Run");
+    document.list(run.details());
+    document.table(tables::checks(&report.checks));
+    let all_stages = report.stages.iter().map(|it| (it.name.clone(), it));
+    document.table(tables::overview(all_stages));
+    let count: usize = report.stages.iter().map(|it| it.intervals.len()).sum();
+    let shown = count.min(limits::INTERVALS);
+    let summary = if shown < count {
+        format!("The first {shown} of {count} intervals; the JSON report has all")
+    } else {
+        format!("All {count} intervals")
     };
-    run.command.iter().map(quoted).collect::<Vec<_>>().join(" ")
+    document.push(Block::Details(summary, tables::intervals(report)));
+    document.html()
 }
 
-/// The key figures of a stage, as value and label.
-fn tiles(stage: &Stage) -> Vec<(String, String)> {
-    let mut tiles = Vec::new();
-    let mut push = |value: String, name: &str| tiles.push((value, name.to_owned()));
-    let rate = |count| Unit::PerSecond.format(units::rate(count, stage.seconds));
-    let of = &stage.messages;
-    if of.delivered > 0 {
-        push(rate(of.delivered), "delivered");
+fn key_figures(stage: &Stage) -> Vec<(&'static str, String)> {
+    let (mut tiles, messages) = (Vec::new(), &stage.messages);
+    for (label, total) in [("delivered", messages.delivered), ("sent", messages.sent)] {
+        tiles.extend((total > 0).then(|| (label, stage.format_rate(total))));
     }
-    if of.sent > 0 {
-        push(rate(of.sent), "sent");
+    if tiles.is_empty() {
+        let rate = stage.format_rate(stage.connections.connected);
+        tiles.push(("connections accepted", rate));
     }
-    if of.sent + of.delivered == 0 {
-        push(rate(stage.connections.connected), "connections accepted");
-    }
-    if let Some(felt) = stage.felt() {
-        push(units::nanoseconds(felt.p50_ns), "latency, median");
-        push(units::nanoseconds(felt.p99_ns), "latency, 99 %");
-        push(units::nanoseconds(felt.p999_ns), "latency, 99.9 %");
-        push(units::nanoseconds(felt.max_ns), "latency, max");
+    if let Some(latency) = stage.primary_latency() {
+        tiles.push(("latency p50", nanoseconds(latency.p50_ns)));
+        tiles.push(("latency p99", nanoseconds(latency.p99_ns)));
+        tiles.push(("latency p99.9", nanoseconds(latency.p999_ns)));
+        tiles.push(("latency max", nanoseconds(latency.max_ns)));
     }
     if let Some(broker) = &stage.broker {
-        if let Some(cost) = broker.cpu_us_per_message {
-            push(Unit::Microseconds.format(cost), "broker CPU/msg");
-        }
-        push(
-            Unit::Share.format(broker.cpu_s / stage.seconds),
-            "broker CPU",
-        );
-        push(units::bytes(broker.resident_bytes_max), "broker memory");
+        let (cost, utilization) = (broker.cpu_us_per_message, stage.broker_utilization());
+        tiles.extend(cost.map(|cost| ("broker CPU/msg", Unit::Microseconds.format(cost))));
+        tiles.push(("broker CPU", Unit::Share.format_option(utilization)));
+        tiles.push(("broker memory", bytes(broker.resident_bytes_max)));
     }
     tiles
 }
 
-/// The chart of a stage's latencies by percentile.
-fn percentiles(stage: &Stage, id: &str) -> Option<String> {
-    let mut lines = Vec::new();
-    for (index, (name, latency)) in latencies(stage).into_iter().enumerate() {
-        let own = name.starts_with("generator");
-        let Ok(histogram) = latency.to_histogram() else {
-            continue;
-        };
-        lines.push(Line {
-            name: name.to_owned(),
-            colour: if own { 5 } else { index },
-            stroke: if own || name == "from sent" {
-                Stroke::Dashed
-            } else {
-                Stroke::Solid
-            },
-            points: percentile_curve(&histogram),
-        });
-    }
-    lines.retain(|line| line.name != "generator's turn");
+fn latency_chart(stage: &Stage, number: usize) -> Option<Chart> {
+    let latencies = stage.latencies().enumerate();
+    let lines = latencies.filter_map(|(index, (name, latency))| match name {
+        "generator loop" => None,
+        "generator lag" => percentiles::line(name, 5, Stroke::Dashed, latency),
+        "from sent" => percentiles::line(name, index, Stroke::Dashed, latency),
+        _ => percentiles::line(name, index, Stroke::Solid, latency),
+    });
     let title = format!("Latency by percentile, {}", stage.name);
-    (!lines.is_empty()).then(|| percentile_chart(&title, "", lines).figure(id))
+    percentiles::chart(format!("percentiles-{number}"), &title, lines.collect())
 }

@@ -43,10 +43,10 @@ pub struct Interval {
     /// The 99th percentile of the generator's send lag; `None` without scheduled sends.
     #[serde(default)]
     pub lag_p99_ns: Option<u64>,
-    /// CPU seconds that the broker took in it; `None` if it was not watched.
+    /// CPU seconds that the broker took in it; `None` if it was not monitored.
     #[serde(default)]
     pub broker_cpu_s: Option<f64>,
-    /// The broker's resident memory at its end; `None` if it was not watched.
+    /// The broker's resident memory at its end; `None` if it was not monitored.
     #[serde(default)]
     pub broker_resident_bytes: Option<u64>,
 }

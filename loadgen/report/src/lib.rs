@@ -10,36 +10,33 @@
 //! Invariants: pages show only data from the report; external text is escaped; an unknown schema is
 //! rejected, while unknown fields are ignored.
 
-pub mod chart;
-mod columns;
+mod chart;
 mod comparison;
-mod curve;
+pub mod document;
 mod hdr_log;
 pub mod histogram;
 mod html;
 mod interval;
-mod judge;
 mod latency;
 mod limits;
 mod merge;
-pub mod page;
 mod progress;
 mod prometheus;
 mod report;
 mod run;
 mod stage;
 mod summary;
+mod tables;
 mod tally;
 pub mod units;
+mod verdict;
 
 pub use comparison::Comparison;
-pub use curve::{percentile_chart, percentile_curve};
 pub use hdr_log::{HdrLogs, LogChunk};
 pub use histogram::Histogram;
 pub use html::html;
 pub use interval::Interval;
 pub use latency::Latency;
-pub use merge::MergeError;
 pub use progress::progress;
 pub use prometheus::{Live, prometheus};
 pub use report::{Checks, ReadError, Report, SCHEMA, Verdict};

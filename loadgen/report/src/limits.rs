@@ -7,7 +7,7 @@ pub(crate) const PROBLEMS: usize = 5;
 pub(crate) const GROUPS: usize = 4;
 
 /// Stages that the summary shows with all their figures. Full: all stages get one line each.
-pub(crate) const STAGES_WHOLE: usize = 2;
+pub(crate) const DETAILED_STAGES: usize = 2;
 
 /// Stages that the summary shows with one line each. Full: it says how many more there are.
 pub(crate) const STAGES: usize = 16;

@@ -53,7 +53,7 @@ pub fn progress(stage: &str, interval: &Interval) -> String {
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "a float becomes the nearest whole number, none is needed beyond"
+    reason = "rounded, and not negative"
 )]
 fn clock(seconds: f64) -> String {
     let whole = seconds.round() as u64;
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_what_the_sender_owes_and_leaves_out_what_there_is_not() {
+    fn a_line_flags_a_late_sender_and_omits_missing_values() {
         let interval = Interval {
             at_s: 3599.0,
             seconds: 2.0,

@@ -4,34 +4,10 @@ use std::fmt::Write as _;
 
 use crate::histogram::Histogram;
 use crate::run::Run;
-use crate::stage::{Connections, Messages};
 use crate::tally::Tally;
 use crate::units;
 
-/// Upper bounds of the latencies' buckets in nanoseconds, a 1-2-5 series from 10 us to 10 s.
-const BUCKETS_NS: [u64; 19] = [
-    10_000,
-    20_000,
-    50_000,
-    100_000,
-    200_000,
-    500_000,
-    1_000_000,
-    2_000_000,
-    5_000_000,
-    10_000_000,
-    20_000_000,
-    50_000_000,
-    100_000_000,
-    200_000_000,
-    500_000_000,
-    1_000_000_000,
-    2_000_000_000,
-    5_000_000_000,
-    10_000_000_000,
-];
-
-/// What a scrape shows.
+/// The current state of a run, for one scrape.
 #[derive(Clone, Copy, Debug)]
 pub struct Live<'a> {
     /// The run.
@@ -40,195 +16,109 @@ pub struct Live<'a> {
     pub stage: &'a str,
     /// Clients connected now.
     pub connected: u64,
-    /// All that was counted since the run began, over all stages.
+    /// Totals since the start of the run.
     pub total: &'a Tally,
     /// CPU seconds of the generator since the run began.
     pub generator_cpu_s: f64,
-    /// CPU seconds of the broker since the run began; `None` if it is not watched.
+    /// CPU seconds of the broker since the run began; `None` if it is not monitored.
     pub broker_cpu_s: Option<f64>,
-    /// The broker's resident memory; `None` if it is not watched.
+    /// The broker's resident memory; `None` if it is not monitored.
     pub broker_resident_bytes: Option<u64>,
 }
 
 /// Renders the body of a scrape response.
 #[must_use]
 pub fn prometheus(live: &Live<'_>) -> String {
-    let mut text = String::new();
-    let labels = format!(
-        "{{scenario=\"{}\",run=\"{}\",stage=\"{}\",version=\"{}\"}}",
-        escape(&live.run.scenario),
-        escape(&live.run.id),
-        escape(live.stage),
-        escape(&live.run.version),
+    let (mut text, run) = (String::new(), live.run);
+    let labels: [&str; 4] = [&run.scenario, &run.id, live.stage, &run.version];
+    let [scenario, id, stage, version] = labels.map(escape);
+    let name = declare(&mut text, "run_info", "gauge", "Run and stage; always 1.");
+    _ = writeln!(
+        text,
+        "{name}{{scenario=\"{scenario}\",run=\"{id}\",stage=\"{stage}\",version=\"{version}\"}} 1"
     );
-    head(
-        &mut text,
-        "loadgen_run_info",
-        "gauge",
-        "The run and its stage, always 1.",
-    );
-    let _ = writeln!(text, "loadgen_run_info{labels} 1");
-    head(
-        &mut text,
-        "loadgen_connections",
-        "gauge",
-        "Clients connected now.",
-    );
-    let _ = writeln!(text, "loadgen_connections {}", live.connected);
-    for (name, help, value) in counters(live.total) {
-        head(&mut text, name, "counter", help);
-        let _ = writeln!(text, "{name} {value}");
-    }
+    let name = declare(&mut text, "connections", "gauge", "Connected clients.");
+    _ = writeln!(text, "{name} {}", live.connected);
+    push_counters(&mut text, live.total);
     push_histograms(&mut text, live.total);
-    push_resources(&mut text, live);
+    let generator_cpu_s = Some(live.generator_cpu_s);
+    for (process, cpu_s) in [
+        ("generator", generator_cpu_s),
+        ("broker", live.broker_cpu_s),
+    ] {
+        let Some(cpu_s) = cpu_s else { continue };
+        let name = format!("{process}_cpu_seconds_total");
+        let name = declare(&mut text, &name, "counter", "User and system CPU time.");
+        _ = writeln!(text, "{name} {cpu_s}");
+    }
+    if let Some(bytes) = live.broker_resident_bytes {
+        let help = "Resident memory of the broker.";
+        let name = declare(&mut text, "broker_resident_memory_bytes", "gauge", help);
+        _ = writeln!(text, "{name} {bytes}");
+    }
     text
 }
 
-/// Name, help text and value.
-type Counter = (&'static str, &'static str, u64);
-
-fn counters(total: &Tally) -> impl Iterator<Item = Counter> {
-    let connections = connection_counters(&total.connections).into_iter();
-    connections.chain(message_counters(&total.messages))
-}
-
-fn connection_counters(of: &Connections) -> [Counter; 8] {
-    [
-        (
-            "loadgen_connections_attempted_total",
-            "Connections begun.",
-            of.attempted,
-        ),
-        (
-            "loadgen_connections_accepted_total",
-            "Connections that the broker accepted.",
-            of.connected,
-        ),
-        (
-            "loadgen_connections_refused_total",
-            "Connections that the broker refused.",
-            of.refused,
-        ),
-        (
-            "loadgen_connections_failed_total",
-            "Connections that came to nothing.",
-            of.failed,
-        ),
-        (
-            "loadgen_connections_lost_total",
-            "Connections that ended against the client's will.",
-            of.lost,
-        ),
-        (
-            "loadgen_connections_closed_total",
-            "Connections that the client ended.",
-            of.closed,
-        ),
-        (
-            "loadgen_tls_full_handshakes_total",
-            "TLS handshakes that began a new session.",
-            of.tls_full,
-        ),
-        (
-            "loadgen_tls_resumed_handshakes_total",
-            "TLS handshakes that resumed a former session.",
-            of.tls_resumed,
-        ),
-    ]
-}
-
-fn message_counters(messages: &Messages) -> [Counter; 7] {
-    [
-        (
-            "loadgen_messages_scheduled_total",
-            "Messages due by the schedule.",
-            messages.scheduled,
-        ),
-        (
-            "loadgen_messages_sent_total",
-            "Messages sent.",
-            messages.sent,
-        ),
-        (
-            "loadgen_messages_acknowledged_total",
-            "Messages whose exchange the broker completed.",
-            messages.acknowledged,
-        ),
-        (
-            "loadgen_messages_refused_total",
-            "Messages that the broker refused.",
-            messages.refused,
-        ),
-        (
-            "loadgen_messages_delivered_total",
-            "Messages that arrived, each copy.",
-            messages.delivered,
-        ),
-        (
-            "loadgen_sent_bytes_total",
-            "Bytes of the PUBLISH packets sent.",
-            messages.sent_bytes,
-        ),
-        (
-            "loadgen_delivered_bytes_total",
-            "Bytes of the PUBLISH packets that arrived.",
-            messages.delivered_bytes,
-        ),
-    ]
+fn push_counters(text: &mut String, total: &Tally) {
+    let mut push = |name: &str, help: &str, value: u64| {
+        let name = declare(text, &format!("{name}_total"), "counter", help);
+        _ = writeln!(text, "{name} {value}");
+    };
+    let it = &total.connections;
+    push("connections_attempted", "Connect attempts.", it.attempted);
+    push("connections_accepted", "Accepted connects.", it.connected);
+    push("connections_refused", "Refused connects.", it.refused);
+    push("connections_failed", "Failed connects.", it.failed);
+    push("connections_lost", "Unplanned disconnects.", it.lost);
+    push("connections_closed", "Planned disconnects.", it.closed);
+    push("tls_full_handshakes", "Full TLS handshakes.", it.tls_full);
+    push("tls_resumed_handshakes", "TLS resumptions.", it.tls_resumed);
+    let it = &total.messages;
+    push("messages_scheduled", "Messages scheduled.", it.scheduled);
+    push("messages_sent", "Messages sent.", it.sent);
+    push(
+        "messages_acknowledged",
+        "Completed QoS 1 and 2 publishes.",
+        it.acknowledged,
+    );
+    push("messages_refused", "Messages refused.", it.refused);
+    push("messages_delivered", "Deliveries received.", it.delivered);
+    push("sent_bytes", "PUBLISH bytes sent.", it.sent_bytes);
+    push(
+        "delivered_bytes",
+        "PUBLISH bytes received.",
+        it.delivered_bytes,
+    );
 }
 
 fn push_histograms(text: &mut String, total: &Tally) {
-    let name = "loadgen_message_latency_seconds";
-    head(
-        text,
-        name,
-        "histogram",
-        "Time to a message's arrival, or to its acknowledgement.",
-    );
-    push_histogram(
-        text,
-        name,
-        "from=\"intended\",to=\"delivered\"",
-        &total.intended,
-    );
-    push_histogram(text, name, "from=\"sent\",to=\"delivered\"", &total.sent);
-    push_histogram(
-        text,
-        name,
-        "from=\"sent\",to=\"acknowledged\"",
-        &total.acknowledged,
-    );
-    let others = [
-        (
-            "loadgen_connect_latency_seconds",
-            "Time from a connection's begin to its CONNACK.",
-            &total.connect,
-        ),
-        (
-            "loadgen_handshake_latency_seconds",
-            "Time from TCP's being there to MQTT's beginning: TLS, WebSocket, or both; all of QUIC.",
-            &total.handshake,
-        ),
-        (
-            "loadgen_recovery_latency_seconds",
-            "Time from a change of a connection's address to the broker's first answer there.",
-            &total.recovery,
-        ),
-        (
-            "loadgen_generator_lag_seconds",
-            "Time by which the generator itself sent late.",
-            &total.lag,
-        ),
-        (
-            "loadgen_generator_turn_seconds",
-            "Length of the workers' turns.",
-            &total.turn,
-        ),
-    ];
-    for (name, help, histogram) in others {
-        head(text, name, "histogram", help);
-        push_histogram(text, name, "", histogram);
+    let help = "Time until a message is delivered or acknowledged.";
+    let name = declare(text, "message_latency_seconds", "histogram", help);
+    for (labels, histogram) in [
+        ("from=\"intended\",to=\"delivered\"", &total.intended),
+        ("from=\"sent\",to=\"delivered\"", &total.sent),
+        ("from=\"sent\",to=\"acknowledged\"", &total.acknowledged),
+    ] {
+        push_histogram(text, &name, labels, histogram);
     }
+    let mut push = |name: &str, help: &str, histogram: &Histogram| {
+        let name = declare(text, &format!("{name}_seconds"), "histogram", help);
+        push_histogram(text, &name, "", histogram);
+    };
+    push("connect_latency", "Time until CONNACK.", &total.connect);
+    let help = "Duration of the TLS, WebSocket or QUIC handshake.";
+    push("handshake_latency", help, &total.handshake);
+    let help = "Time from an address change to the broker's first packet at the new address.";
+    push("recovery_latency", help, &total.recovery);
+    push("generator_lag", "Send delay in the generator.", &total.lag);
+    push("generator_turn", "Event loop iteration time.", &total.turn);
+}
+
+/// Appends a metric's `HELP` and `TYPE` lines, and returns its full name.
+fn declare(text: &mut String, name: &str, kind: &str, help: &str) -> String {
+    let name = format!("loadgen_{name}");
+    _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    name
 }
 
 /// Appends a histogram. Values are bucketed at their recorded precision of three digits.
@@ -244,7 +134,9 @@ fn push_histogram(text: &mut String, name: &str, labels: &str, histogram: &Histo
             sum_ns += units::float(step.count_at_value()) * units::float(middle);
         }
     };
-    for bound in BUCKETS_NS {
+    // A 1-2-5 series from 10 µs to 10 s.
+    let bounds = (4..10).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_u64.pow(power)));
+    for bound in bounds.chain([10_000_000_000]) {
         take_up_to(bound, &mut below);
         let le = units::float(bound) / 1e9;
         let _ = writeln!(text, "{name}_bucket{{{labels}{comma}le=\"{le}\"}} {below}");
@@ -258,41 +150,6 @@ fn push_histogram(text: &mut String, name: &str, labels: &str, histogram: &Histo
     };
     let _ = writeln!(text, "{name}_sum{braces} {}", sum_ns / 1e9);
     let _ = writeln!(text, "{name}_count{braces} {below}");
-}
-
-fn push_resources(text: &mut String, live: &Live<'_>) {
-    let mut push = |name: &str, kind: &str, help: &str, value: f64| {
-        head(text, name, kind, help);
-        let _ = writeln!(text, "{name} {value}");
-    };
-    let name = "loadgen_generator_cpu_seconds_total";
-    push(
-        name,
-        "counter",
-        "CPU time of the generator.",
-        live.generator_cpu_s,
-    );
-    if let Some(cpu_s) = live.broker_cpu_s {
-        push(
-            "loadgen_broker_cpu_seconds_total",
-            "counter",
-            "CPU time of the broker.",
-            cpu_s,
-        );
-    }
-    if let Some(bytes) = live.broker_resident_bytes {
-        let name = "loadgen_broker_resident_memory_bytes";
-        push(
-            name,
-            "gauge",
-            "Resident memory of the broker.",
-            units::float(bytes),
-        );
-    }
-}
-
-fn head(text: &mut String, name: &str, kind: &str, help: &str) {
-    let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
 }
 
 fn escape(value: &str) -> String {

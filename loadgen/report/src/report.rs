@@ -145,6 +145,44 @@ impl Report {
     pub fn measured(&self) -> impl Iterator<Item = &Stage> {
         self.stages.iter().filter(|stage| stage.measured)
     }
+
+    /// The measured stages, or all stages if none is measured.
+    pub(crate) fn result_stages(&self) -> Vec<&Stage> {
+        let all = self.measured().next().is_none();
+        self.stages.iter().filter(|it| all || it.measured).collect()
+    }
+}
+
+impl Checks {
+    /// The number of leading [`Self::violation_counts`] that tables show even if they are zero.
+    pub(crate) const COMMON_VIOLATIONS: usize = 5;
+
+    /// The label and count of each kind of violation.
+    #[must_use]
+    pub fn violation_counts(&self) -> [(&'static str, u64); 10] {
+        [
+            ("lost", self.lost),
+            ("duplicates", self.duplicates),
+            ("reordered", self.reordered),
+            ("corrupt", self.corrupt),
+            ("stray", self.stray),
+            ("wrong QoS", self.downgraded),
+            ("connections lost", self.disconnected),
+            ("refused", self.refused),
+            ("never ready", self.unready),
+            ("wills lost", self.wills_lost),
+        ]
+    }
+}
+
+impl Verdict {
+    pub(crate) fn meaning(self) -> &'static str {
+        match self {
+            Self::Ok => "all checks passed, and the generator kept up",
+            Self::Spoiled => "the measurements may be unreliable",
+            Self::Violated => "the broker violated a guarantee",
+        }
+    }
 }
 
 impl fmt::Display for Verdict {

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::units::{bytes, count, utc};
+
 /// What was run, and where.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Run {
@@ -21,7 +23,7 @@ pub struct Run {
     pub seed: u64,
     /// Worker threads of each process.
     pub threads: u32,
-    /// Processes that made the load.
+    /// Number of generator processes.
     pub processes: u32,
     /// Description of the transport, including insecure settings; empty for plain TCP.
     #[serde(default)]
@@ -41,10 +43,10 @@ pub struct Group {
     pub name: String,
     /// Clients in it.
     pub clients: u32,
-    /// What they publish, in words with QoS, size and rate; empty if nothing.
+    /// Description of the topic, QoS, size and rate; empty if the group does not publish.
     #[serde(default)]
     pub publishes: String,
-    /// What they subscribe to, in words; empty if nothing.
+    /// Description of the subscriptions; empty if there are none.
     #[serde(default)]
     pub subscribes: String,
 }
@@ -64,4 +66,55 @@ pub struct Machine {
     /// Release of the kernel.
     #[serde(default)]
     pub kernel: String,
+}
+
+impl Run {
+    /// The command line as it can be pasted into a shell.
+    pub(crate) fn shell_command(&self) -> String {
+        let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
+        let quoted = |word: &String| {
+            if !word.is_empty() && word.chars().all(plain) {
+                word.clone()
+            } else {
+                format!("'{}'", word.replace('\'', "'\\''"))
+            }
+        };
+        self.command
+            .iter()
+            .map(quoted)
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
+    /// When, how and where the run took place.
+    pub(crate) fn details(&self) -> [String; 3] {
+        let (started, machine) = (utc(self.started_unix_ms), &self.machine);
+        let (threads, memory) = (self.threads, bytes(machine.memory_bytes));
+        [
+            format!("{}, run {}, started {started}", self.scenario, self.id),
+            format!(
+                "loadgen {}, seed {}, {} process(es) with {threads} thread(s)",
+                self.version, self.seed, self.processes
+            ),
+            format!(
+                "{}, {} cores, {memory}, Linux {}",
+                machine.processor, machine.cores, machine.kernel
+            ),
+        ]
+    }
+}
+
+impl Group {
+    /// The group's name, size and activity in one line.
+    pub(crate) fn describe(&self) -> String {
+        let mut activities = Vec::new();
+        if !self.publishes.is_empty() {
+            activities.push(format!("publish {}", self.publishes));
+        }
+        if !self.subscribes.is_empty() {
+            activities.push(format!("subscribe to {}", self.subscribes));
+        }
+        let clients = count(self.clients.into());
+        format!("{} {clients} {}", self.name, activities.join(", "))
+    }
 }

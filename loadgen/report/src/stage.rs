@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::interval::Interval;
 use crate::latency::Latency;
+use crate::units::{Unit, float, rate};
 
 /// The results of one stage.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -47,10 +48,10 @@ pub struct Connections {
     pub lost: u64,
     /// Connections that the client ended.
     pub closed: u64,
-    /// TLS handshakes that began a new session.
+    /// Full TLS handshakes.
     #[serde(default)]
     pub tls_full: u64,
-    /// TLS handshakes that resumed a former session.
+    /// Resumed TLS handshakes.
     #[serde(default)]
     pub tls_resumed: u64,
     /// Time from the start of a connect to CONNACK.
@@ -74,7 +75,7 @@ pub struct Messages {
     pub sent: u64,
     /// Messages of QoS 1 and 2 whose exchange the broker completed.
     pub acknowledged: u64,
-    /// Messages that arrived at subscribers, each copy.
+    /// Deliveries to subscribers.
     pub delivered: u64,
     /// Bytes of the packets sent.
     pub sent_bytes: u64,
@@ -127,7 +128,7 @@ pub struct Generator {
 /// The broker's resource usage in a stage, from `/proc`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Broker {
-    /// The processes watched.
+    /// IDs of the monitored processes.
     pub pids: Vec<u32>,
     /// CPU seconds, all threads.
     pub cpu_s: f64,
@@ -151,21 +152,56 @@ impl Stage {
     /// The headline latency: the first available of intended-to-delivery, send-to-delivery and
     /// connect latency.
     #[must_use]
-    pub fn felt(&self) -> Option<&Latency> {
+    pub fn primary_latency(&self) -> Option<&Latency> {
         let latency = self.latency.intended.as_ref();
         latency
             .or(self.latency.sent.as_ref())
             .or(self.connections.latency.as_ref())
     }
 
-    /// CPU microseconds that the generator took per message sent or delivered; `None` without any.
-    #[must_use]
-    #[expect(
-        clippy::cast_precision_loss,
-        reason = "counts of messages are far below 2^52"
-    )]
-    pub fn generator_cpu_us_per_message(&self) -> Option<f64> {
+    /// The generator's CPU microseconds per send or delivery; `None` without messages.
+    pub(crate) fn generator_cpu_us_per_message(&self) -> Option<f64> {
         let messages = self.messages.sent + self.messages.delivered;
-        (messages > 0).then(|| self.generator.cpu_s * 1e6 / messages as f64)
+        (messages > 0).then(|| self.generator.cpu_s * 1e6 / float(messages))
+    }
+
+    /// The broker's CPU usage as a fraction of one core.
+    pub(crate) fn broker_utilization(&self) -> Option<f64> {
+        Some(self.broker.as_ref()?.cpu_s / self.seconds)
+    }
+
+    pub(crate) fn format_rate(&self, total: u64) -> String {
+        Unit::PerSecond.format(rate(total, self.seconds))
+    }
+
+    /// The recorded latencies with their labels.
+    pub(crate) fn latencies(&self) -> impl Iterator<Item = (&'static str, &Latency)> {
+        [
+            ("from intended", &self.latency.intended),
+            ("from sent", &self.latency.sent),
+            ("to acknowledged", &self.latency.acknowledged),
+            ("to CONNACK", &self.connections.latency),
+            ("handshake", &self.connections.handshake),
+            ("after rebinding", &self.connections.recovery),
+            ("generator lag", &self.generator.lag),
+            ("generator loop", &self.generator.turn),
+        ]
+        .into_iter()
+        .filter_map(|(name, latency)| Some((name, latency.as_ref()?)))
+    }
+}
+
+impl Messages {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.scheduled + self.sent + self.delivered == 0
+    }
+}
+
+impl Broker {
+    /// Derives [`Self::cpu_us_per_message`] from the `messages` of the same period.
+    pub fn set_cpu_per_message(&mut self, messages: &Messages) {
+        let mut counts = [messages.delivered, messages.sent].into_iter();
+        let count = counts.find(|count| *count > 0);
+        self.cpu_us_per_message = count.map(|count| self.cpu_s * 1e6 / float(count));
     }
 }

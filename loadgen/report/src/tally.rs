@@ -90,7 +90,7 @@ impl Tally {
     /// The headline latency: the first available of intended-to-delivery, send-to-delivery and
     /// connect latency.
     #[must_use]
-    pub fn felt(&self) -> &Histogram {
+    pub fn primary_latency(&self) -> &Histogram {
         let order = [&self.intended, &self.sent, &self.connect];
         let any = order.into_iter().find(|histogram| !histogram.is_empty());
         any.unwrap_or(&self.intended)
@@ -100,10 +100,10 @@ impl Tally {
     /// `connected` clients. The caller fills in the broker's usage.
     #[must_use]
     pub fn to_interval(&self, at_s: f64, seconds: f64, connected: u64) -> Interval {
-        let of = |histogram: &Histogram, quantile: f64| {
+        let quantile_of = |histogram: &Histogram, quantile: f64| {
             (!histogram.is_empty()).then(|| histogram.value_at_quantile(quantile))
         };
-        let felt = self.felt();
+        let latency = self.primary_latency();
         Interval {
             at_s,
             seconds,
@@ -113,11 +113,11 @@ impl Tally {
             sent: self.messages.sent,
             acknowledged: self.messages.acknowledged,
             delivered: self.messages.delivered,
-            p50_ns: of(felt, 0.5),
-            p99_ns: of(felt, 0.99),
-            p999_ns: of(felt, 0.999),
-            max_ns: (!felt.is_empty()).then(|| felt.max()),
-            lag_p99_ns: of(&self.lag, 0.99),
+            p50_ns: quantile_of(latency, 0.5),
+            p99_ns: quantile_of(latency, 0.99),
+            p999_ns: quantile_of(latency, 0.999),
+            max_ns: (!latency.is_empty()).then(|| latency.max()),
+            lag_p99_ns: quantile_of(&self.lag, 0.99),
             broker_cpu_s: None,
             broker_resident_bytes: None,
         }
@@ -160,11 +160,11 @@ mod tests {
             (sum.intended.len(), sum.lag.len(), sum.sent.len()),
             (2, 2, 0)
         );
-        assert_eq!(sum.histograms().map(|(_, of)| of.len()).sum::<u64>(), 4);
+        assert_eq!(sum.histograms().map(|(_, it)| it.len()).sum::<u64>(), 4);
     }
 
     #[test]
-    fn an_interval_shows_what_is_felt() {
+    fn an_interval_has_the_primary_latency() {
         let mut tally = tally(5, 3_000);
         let interval = tally.to_interval(2.0, 1.0, 9);
         assert_eq!(
@@ -188,13 +188,13 @@ mod tests {
         let mut stage = Stage::default();
         tally(5, 3_000).fill(&mut stage);
         assert_eq!((stage.messages.sent, stage.connections.connected), (5, 1));
-        assert_eq!(stage.latency.intended.map(|of| of.count), Some(1));
-        assert_eq!(stage.generator.lag.map(|of| of.max_ns), Some(10));
+        assert_eq!(stage.latency.intended.map(|it| it.count), Some(1));
+        assert_eq!(stage.generator.lag.map(|it| it.max_ns), Some(10));
         assert!(stage.latency.sent.is_none() && stage.generator.turn.is_none());
     }
 
     #[test]
-    fn a_tally_travels_as_json() {
+    fn a_tally_round_trips_through_json() {
         let text = serde_json::to_string(&tally(5, 3_000)).unwrap();
         let read = serde_json::from_str::<Tally>(&text).unwrap();
         assert_eq!((read.messages.sent, read.intended.len()), (5, 1));

@@ -15,7 +15,7 @@ const BYTES: [(f64, &str); 5] = [
 pub enum Unit {
     /// Bytes: `1.50 MiB`.
     Bytes,
-    /// Bytes in a second: `1.50 MiB/s`.
+    /// Bytes per second: `1.50 MiB/s`.
     BytesPerSecond,
     /// A count: `12,345`.
     Count,
@@ -54,47 +54,27 @@ impl Unit {
         }
     }
 
-    /// Formats a tick label: like [`Self::format`], without trailing zeros.
+    /// Formats a value, or a dash if it is missing.
     #[must_use]
-    pub fn mark(self, value: f64) -> String {
-        let thousands = match value.abs() {
-            size if size >= 1e6 => Some((1e6, "M")),
-            size if size >= 1e4 => Some((1e3, "k")),
-            _ => None,
-        };
-        let text = match (self, thousands) {
-            (Self::Count, Some((size, letter))) => format!("{} {letter}", digits(value / size)),
-            (Self::PerSecond, Some((size, letter))) => {
-                format!("{} {letter}/s", digits(value / size))
-            }
-            (
-                Self::Bytes
-                | Self::BytesPerSecond
-                | Self::Count
-                | Self::Microseconds
-                | Self::Nanoseconds
-                | Self::PerSecond
-                | Self::Ratio
-                | Self::Seconds
-                | Self::Share,
-                _,
-            ) => self.format(value),
-        };
-        trim_zeros(&text)
+    pub fn format_option(self, value: Option<f64>) -> String {
+        self.format(value.unwrap_or(f64::NAN))
     }
 
-    /// The factor between steps of the unit's names: 1024 for bytes, 10 for all others.
+    /// Formats an axis label: large counts are abbreviated, and trailing zeros dropped.
+    pub(crate) fn tick(self, value: f64) -> String {
+        let suffix = if self == Self::PerSecond { "/s" } else { "" };
+        let is_count = matches!(self, Self::Count | Self::PerSecond);
+        trim_zeros(&match value.abs() {
+            1e6.. if is_count => format!("{} M{suffix}", digits(value / 1e6)),
+            1e4.. if is_count => format!("{} k{suffix}", digits(value / 1e3)),
+            _ => self.format(value),
+        })
+    }
+
+    /// The base of round values: 1,024 for bytes, otherwise 10.
     pub(crate) fn base(self) -> f64 {
-        match self {
-            Self::Bytes | Self::BytesPerSecond => 1024.0,
-            Self::Count
-            | Self::Microseconds
-            | Self::Nanoseconds
-            | Self::PerSecond
-            | Self::Ratio
-            | Self::Seconds
-            | Self::Share => 10.0,
-        }
+        let is_binary = matches!(self, Self::Bytes | Self::BytesPerSecond);
+        if is_binary { 1024.0 } else { 10.0 }
     }
 }
 
@@ -145,10 +125,7 @@ pub fn rate(total: u64, seconds: f64) -> f64 {
 
 /// `value` for arithmetic and charts, where its last digits do not matter.
 #[must_use]
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "figures for people, below 2^52 anyway"
-)]
+#[expect(clippy::cast_precision_loss, reason = "values are below 2^52")]
 pub fn float(value: u64) -> f64 {
     value as f64
 }
@@ -173,7 +150,7 @@ fn digits(value: f64) -> String {
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "rounded, not negative here, and figures for people are below 2^53"
+    reason = "rounded, not negative, and below 2^53"
 )]
 fn large(value: f64) -> String {
     let size = value.abs();
@@ -230,13 +207,13 @@ mod tests {
         ];
         assert_eq!(texts, expected);
         assert_eq!(
-            [0.0, 0.5, 90.0].map(|value| Unit::Seconds.mark(value)),
+            [0.0, 0.5, 90.0].map(|value| Unit::Seconds.tick(value)),
             ["0 s", "500 ms", "90 s"]
         );
     }
 
     #[test]
-    fn counts_have_their_thousands_apart() {
+    fn counts_have_thousands_separators() {
         assert_eq!(
             [0, 999, 1_000, 1_234_567].map(count),
             ["0", "999", "1,000", "1,234,567"]
@@ -254,17 +231,17 @@ mod tests {
     }
 
     #[test]
-    fn marks_of_axes_carry_no_idle_zeros() {
-        assert_eq!(Unit::Nanoseconds.mark(1e6), "1 ms");
-        assert_eq!(Unit::Nanoseconds.mark(2.5e5), "250 µs");
-        assert_eq!(Unit::PerSecond.mark(12_500.0), "12.5 k/s");
-        assert_eq!(Unit::Count.mark(2_000_000.0), "2 M");
-        assert_eq!(Unit::Share.mark(1.0), "100 %");
-        assert_eq!(Unit::Bytes.mark(1_048_576.0), "1 MiB");
+    fn tick_labels_have_no_trailing_zeros() {
+        assert_eq!(Unit::Nanoseconds.tick(1e6), "1 ms");
+        assert_eq!(Unit::Nanoseconds.tick(2.5e5), "250 µs");
+        assert_eq!(Unit::PerSecond.tick(12_500.0), "12.5 k/s");
+        assert_eq!(Unit::Count.tick(2_000_000.0), "2 M");
+        assert_eq!(Unit::Share.tick(1.0), "100 %");
+        assert_eq!(Unit::Bytes.tick(1_048_576.0), "1 MiB");
     }
 
     #[test]
-    fn dates_keep_to_the_calendar() {
+    fn dates_handle_leap_years() {
         assert_eq!(utc(0), "1970-01-01 00:00:00 UTC");
         assert_eq!(utc(951_827_696_789), "2000-02-29 12:34:56 UTC");
         assert_eq!(utc(1_709_211_909_000), "2024-02-29 13:05:09 UTC");
@@ -273,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_a_dash() {
+    fn nan_is_formatted_as_a_dash() {
         assert_eq!(Unit::Ratio.format(f64::NAN), "-");
         assert_eq!(Unit::Ratio.format(1.0), "1.00x");
         assert!(rate(5, 0.0).abs() < f64::EPSILON);

@@ -46,7 +46,7 @@ pub(super) fn measure(
     let drain_s = started.elapsed().as_secs_f64();
     let p99 = |stage: &Stage| {
         stage
-            .felt()
+            .primary_latency()
             .map(|it| float(it.p99_ns))
             .context("nothing was delivered")
     };

@@ -5,7 +5,7 @@ use crate::units::Unit;
 
 /// The mapping from values to positions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Scale {
+pub(crate) enum Scale {
     /// A linear scale.
     Linear,
     /// A logarithmic scale; values that are not positive are drawn at the low end.
@@ -15,13 +15,10 @@ pub enum Scale {
 }
 
 /// The label, unit and scale of an axis.
-#[derive(Clone, Debug)]
-pub struct Axis {
-    /// The axis label.
-    pub label: String,
-    /// The unit of the values.
+#[derive(Debug)]
+pub(crate) struct Axis {
+    pub label: &'static str,
     pub unit: Unit,
-    /// The mapping from values to positions.
     pub scale: Scale,
 }
 
@@ -43,37 +40,33 @@ pub(crate) struct Tick {
     pub text: Option<String>,
 }
 
-/// The nines that the percentile scale reaches.
+/// The percentile scale ends at five nines.
 const NINES: f64 = 5.0;
 
 impl Axis {
-    /// A linear axis.
-    #[must_use]
-    pub fn linear(label: &str, unit: Unit) -> Self {
-        let label = label.to_owned();
-        Self {
-            label,
-            unit,
-            scale: Scale::Linear,
-        }
+    pub(crate) fn linear(label: &'static str, unit: Unit) -> Self {
+        let scale = Scale::Linear;
+        Self { label, unit, scale }
     }
 
-    /// A logarithmic axis.
-    #[must_use]
-    pub fn logarithmic(label: &str, unit: Unit) -> Self {
-        let label = label.to_owned();
-        Self {
-            label,
-            unit,
-            scale: Scale::Logarithmic,
+    /// An axis that is logarithmic if the positive `values` differ by more than a factor of 20.
+    pub(crate) fn fitting(
+        label: &'static str,
+        unit: Unit,
+        values: impl Iterator<Item = f64>,
+    ) -> Self {
+        let (low, high) = extent(values.filter(|value| *value > 0.0));
+        let mut axis = Self::linear(label, unit);
+        if low * 20.0 < high {
+            axis.scale = Scale::Logarithmic;
         }
+        axis
     }
 
     /// The axis of a latency by percentile.
-    #[must_use]
-    pub fn percentile() -> Self {
+    pub(crate) fn percentile() -> Self {
         Self {
-            label: "percentile".to_owned(),
+            label: "percentile",
             unit: Unit::Share,
             scale: Scale::Percentile,
         }
@@ -83,14 +76,7 @@ impl Axis {
     /// otherwise it includes zero and ends at round numbers.
     pub(crate) fn layout(&self, values: impl Iterator<Item = f64>, tight: bool) -> Layout {
         let logarithmic = self.scale == Scale::Logarithmic;
-        let counts = |value: &f64| value.is_finite() && (!logarithmic || *value > 0.0);
-        let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
-        for value in values.filter(counts) {
-            (low, high) = (low.min(value), high.max(value));
-        }
-        if low > high {
-            (low, high) = (1.0, 10.0);
-        }
+        let (mut low, mut high) = extent(values.filter(|value| !logarithmic || *value > 0.0));
         match self.scale {
             Scale::Percentile => (low, high) = (0.0, NINES),
             Scale::Logarithmic => {
@@ -107,7 +93,7 @@ impl Axis {
             Scale::Linear => {
                 low = low.min(0.0);
                 high = if high > low { high } else { low + 1.0 };
-                let step = self.step(high - low);
+                let step = step(high - low, self.unit);
                 high = (high / step - 1e-9).ceil() * step;
                 low = (low / step + 1e-9).floor() * step;
             }
@@ -118,10 +104,6 @@ impl Axis {
             low,
             high,
         }
-    }
-
-    fn step(&self, range: f64) -> f64 {
-        step(range, self.unit)
     }
 }
 
@@ -159,7 +141,7 @@ impl Layout {
             };
             ticks.push(Tick {
                 position: self.position(exact),
-                text: Some(self.unit.mark(exact)),
+                text: Some(self.unit.tick(exact)),
             });
             value += step;
         }
@@ -176,13 +158,9 @@ impl Layout {
                 if value < self.low * 0.999_999 || value > self.high * 1.000_001 {
                     continue;
                 }
-                let named = match digit {
-                    1 => true,
-                    2 | 5 => decades <= 2.1,
-                    3 | 4 | 6..=9 | 0 | 10.. => false,
-                };
+                let named = digit == 1 || (matches!(digit, 2 | 5) && decades <= 2.1);
                 let drawn = named || decades <= 5.1;
-                let text = named.then(|| self.unit.mark(value));
+                let text = named.then(|| self.unit.tick(value));
                 if drawn {
                     ticks.push(Tick {
                         position: self.position(value),
@@ -205,12 +183,19 @@ impl Layout {
             (0.9999, "99.99"),
             (0.99999, "99.999 %"),
         ];
-        let mark = |(quantile, text): (f64, &str)| Tick {
+        let tick = |(quantile, text): (f64, &str)| Tick {
             position: self.position(quantile),
             text: Some(text.to_owned()),
         };
-        ticks.into_iter().map(mark).collect()
+        ticks.into_iter().map(tick).collect()
     }
+}
+
+/// The minimum and maximum of the finite values; 1 and 10 if there are none.
+fn extent(values: impl Iterator<Item = f64>) -> (f64, f64) {
+    let ranges = values.filter(|it| it.is_finite()).map(|it| (it, it));
+    let extent = ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+    extent.unwrap_or((1.0, 10.0))
 }
 
 /// The largest of 1, 2 and 5 times a power of ten that is at most `value`.
@@ -250,12 +235,12 @@ mod tests {
         layout
             .ticks()
             .into_iter()
-            .filter_map(|mark| mark.text)
+            .filter_map(|tick| tick.text)
             .collect()
     }
 
     #[test]
-    fn a_linear_axis_starts_at_zero_and_has_round_marks() {
+    fn a_linear_axis_starts_at_zero_and_has_round_ticks() {
         let layout = Axis::linear("rate", Unit::PerSecond).layout([9_876.0].into_iter(), false);
         assert_eq!(
             texts(&layout),
@@ -265,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_has_marks_in_powers_of_1024() {
+    fn memory_has_ticks_in_powers_of_1024() {
         let layout =
             Axis::linear("memory", Unit::Bytes).layout([9.5 * 1_048_576.0].into_iter(), false);
         assert_eq!(
@@ -276,7 +261,7 @@ mod tests {
 
     #[test]
     fn a_logarithmic_axis_spans_the_values_between_round_numbers() {
-        let axis = Axis::logarithmic("latency", Unit::Nanoseconds);
+        let axis = Axis::fitting("latency", Unit::Nanoseconds, [1.0, 21.0].into_iter());
         let layout = axis.layout([43_000.0, 1.1e9, f64::NAN, 0.0].into_iter(), false);
         assert_eq!(texts(&layout), ["100 µs", "1 ms", "10 ms", "100 ms", "1 s"]);
         assert!((layout.low - 20_000.0).abs() < 1e-6 && (layout.high - 2e9).abs() < 1.0);
@@ -303,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn one_value_none_and_extreme_ones_make_an_axis_as_well() {
+    fn degenerate_ranges_have_valid_ticks() {
         for scale in [Scale::Linear, Scale::Logarithmic] {
             for values in [
                 &[][..],
@@ -315,7 +300,7 @@ mod tests {
             ] {
                 for tight in [false, true] {
                     let axis = Axis {
-                        label: String::new(),
+                        label: "",
                         unit: Unit::Count,
                         scale,
                     };
@@ -328,7 +313,7 @@ mod tests {
                     assert!(
                         ticks
                             .iter()
-                            .all(|mark| (0.0..=1.0).contains(&mark.position))
+                            .all(|tick| (0.0..=1.0).contains(&tick.position))
                     );
                 }
             }

@@ -7,7 +7,7 @@ pub(super) fn downsample(points: &[(f64, f64)], points_max: usize) -> Vec<(f64, 
         return points.to_vec();
     }
     let bucket = points.len().div_ceil((points_max / 2).max(1));
-    let mut kept = Vec::with_capacity(points_max + 2);
+    let mut samples = Vec::with_capacity(points_max + 2);
     for points in points.chunks(bucket) {
         let gap = points.iter().find(|point| point.1.is_nan());
         let real = || points.iter().filter(|point| !point.1.is_nan());
@@ -20,9 +20,9 @@ pub(super) fn downsample(points: &[(f64, f64)], points_max: usize) -> Vec<(f64, 
             .collect::<Vec<_>>();
         chosen.sort_by(|a, b| a.0.total_cmp(&b.0));
         chosen.dedup_by(|a, b| a.0.total_cmp(&b.0).is_eq() && a.1.total_cmp(&b.1).is_eq());
-        kept.extend(chosen);
+        samples.extend(chosen);
     }
-    kept
+    samples
 }
 
 #[cfg(test)]
@@ -41,10 +41,10 @@ mod tests {
             .map(|x| (f64::from(x), 5.0))
             .collect::<Vec<_>>();
         (points[4_321].1, points[7_777].1) = (900.0, 0.0);
-        let kept = downsample(&points, 200);
-        assert!(kept.len() <= 202, "{}", kept.len());
-        assert!(kept.contains(&(4_321.0, 900.0)) && kept.contains(&(7_777.0, 0.0)));
-        assert!(kept.is_sorted_by(|a, b| a.0 < b.0));
+        let samples = downsample(&points, 200);
+        assert!(samples.len() <= 202, "{}", samples.len());
+        assert!(samples.contains(&(4_321.0, 900.0)) && samples.contains(&(7_777.0, 0.0)));
+        assert!(samples.is_sorted_by(|a, b| a.0 < b.0));
     }
 
     #[test]

@@ -1,160 +1,83 @@
-//! The figures that runs are compared by.
+//! The figures by which runs are compared.
 
+use crate::document::{Cell, Style, Table};
 use crate::latency::Latency;
 use crate::stage::Stage;
-use crate::units::{self, Unit};
+use crate::units::{Unit, float, rate};
 
-/// A figure of several runs.
-#[derive(Debug)]
-pub(super) struct Figure {
-    pub name: &'static str,
-    pub unit: Unit,
-    /// Its value in each run, `None` where the run does not have it.
-    pub values: Vec<Option<f64>>,
-    /// Whether more is better; `None` if neither is.
-    pub more: Option<bool>,
+/// A row for each figure that some run has, with its ratios to the first run.
+pub(super) fn table(title: &str, names: &[String], stages: &[Option<&Stage>]) -> Table {
+    let mut table = Table::default().columns([title]);
+    for (run, name) in names.iter().enumerate() {
+        table = table.columns([name]).columns((run > 0).then_some("ratio"));
+    }
+    let runs: Vec<_> = stages.iter().map(|stage| stage.map(figures)).collect();
+    for (index, (label, unit, _)) in figures(&Stage::default()).into_iter().enumerate() {
+        let values: Vec<_> = runs.iter().map(|run| run.as_ref()?[index].2).collect();
+        let Some(largest) = values.iter().flatten().copied().reduce(f64::max) else {
+            continue;
+        };
+        let mut cells = Vec::new();
+        for (run, &value) in values.iter().enumerate() {
+            let length = value.map(|it| it / largest).filter(|it| it.is_finite());
+            let bar = Style::Bar(run, length.unwrap_or(0.0));
+            cells.push(Cell::new(unit.format_option(value), bar));
+            if run > 0 {
+                let ratio = value.zip(values[0]).map(|(value, base)| value / base);
+                cells.push(Unit::Ratio.format_option(ratio).into());
+            }
+        }
+        table.row(label, cells);
+    }
+    table
 }
 
-impl Figure {
-    /// The ratio of run `index` to the baseline.
-    pub(super) fn ratio(&self, index: usize) -> Option<f64> {
-        let first = self.values.first().copied().flatten()?;
-        let value = self.values.get(index).copied().flatten()?;
-        (first.abs() > 0.0).then(|| value / first)
+/// Label, unit and value of every figure, in the same order for every stage.
+fn figures(stage: &Stage) -> Vec<(String, Unit, Option<f64>)> {
+    let mut figures = Vec::new();
+    let mut push = |label: &str, unit, value| figures.push((label.to_owned(), unit, value));
+    let (connections, messages) = (&stage.connections, &stage.messages);
+    let accepted = (connections.attempted > 0).then(|| rate(connections.connected, stage.seconds));
+    push("connections accepted", Unit::PerSecond, accepted);
+    let per_second = |total| (!messages.is_empty()).then(|| rate(total, stage.seconds));
+    push("scheduled", Unit::PerSecond, per_second(messages.scheduled));
+    push("sent", Unit::PerSecond, per_second(messages.sent));
+    push("delivered", Unit::PerSecond, per_second(messages.delivered));
+    for (label, selection) in [
+        ("to CONNACK", "p50 p99"),
+        ("handshake", "p50 p99"),
+        ("from intended", "p50 p90 p99 p99.9 p99.99 max"),
+        ("from sent", "p50 p99 p99.9"),
+        ("to acknowledged", "p50 p99"),
+        ("generator lag", "p50 p99"),
+    ] {
+        let latency = stage.latencies().find(|it| it.0 == label);
+        for name in selection.split(' ') {
+            let value = latency.map(|(_, latency)| float(percentile(latency, name)));
+            push(&format!("{label} {name}"), Unit::Nanoseconds, value);
+        }
     }
-
-    /// The formatted value of run `index`.
-    pub(super) fn text(&self, index: usize) -> String {
-        let value = self.values.get(index).copied().flatten();
-        value.map_or("-".to_owned(), |value| self.unit.format(value))
-    }
-}
-
-/// A metric definition: name, unit, whether higher is better, and accessor.
-type Row = (&'static str, Unit, Option<bool>, fn(&Stage) -> Option<f64>);
-
-const ROWS: [Row; 26] = [
-    ("connections accepted", Unit::PerSecond, Some(true), |of| {
-        (of.connections.attempted > 0).then(|| units::rate(of.connections.connected, of.seconds))
-    }),
-    ("to CONNACK p50", Unit::Nanoseconds, Some(false), |of| {
-        at(of.connections.latency.as_ref(), |of| of.p50_ns)
-    }),
-    ("to CONNACK p99", Unit::Nanoseconds, Some(false), |of| {
-        at(of.connections.latency.as_ref(), |of| of.p99_ns)
-    }),
-    ("handshake p50", Unit::Nanoseconds, Some(false), |of| {
-        at(of.connections.handshake.as_ref(), |of| of.p50_ns)
-    }),
-    ("handshake p99", Unit::Nanoseconds, Some(false), |of| {
-        at(of.connections.handshake.as_ref(), |of| of.p99_ns)
-    }),
-    ("scheduled", Unit::PerSecond, None, |of| {
-        messages(of, of.messages.scheduled)
-    }),
-    ("sent", Unit::PerSecond, Some(true), |of| {
-        messages(of, of.messages.sent)
-    }),
-    ("delivered", Unit::PerSecond, Some(true), |of| {
-        messages(of, of.messages.delivered)
-    }),
-    ("from intended p50", Unit::Nanoseconds, Some(false), |of| {
-        at(of.latency.intended.as_ref(), |of| of.p50_ns)
-    }),
-    ("from intended p90", Unit::Nanoseconds, Some(false), |of| {
-        at(of.latency.intended.as_ref(), |of| of.p90_ns)
-    }),
-    ("from intended p99", Unit::Nanoseconds, Some(false), |of| {
-        at(of.latency.intended.as_ref(), |of| of.p99_ns)
-    }),
-    (
-        "from intended p99.9",
-        Unit::Nanoseconds,
-        Some(false),
-        |of| at(of.latency.intended.as_ref(), |of| of.p999_ns),
-    ),
-    (
-        "from intended p99.99",
-        Unit::Nanoseconds,
-        Some(false),
-        |of| at(of.latency.intended.as_ref(), |of| of.p9999_ns),
-    ),
-    ("from intended max", Unit::Nanoseconds, Some(false), |of| {
-        at(of.latency.intended.as_ref(), |of| of.max_ns)
-    }),
-    ("from sent p50", Unit::Nanoseconds, Some(false), |of| {
-        at(of.latency.sent.as_ref(), |of| of.p50_ns)
-    }),
-    ("from sent p99", Unit::Nanoseconds, Some(false), |of| {
-        at(of.latency.sent.as_ref(), |of| of.p99_ns)
-    }),
-    ("from sent p99.9", Unit::Nanoseconds, Some(false), |of| {
-        at(of.latency.sent.as_ref(), |of| of.p999_ns)
-    }),
-    (
-        "to acknowledged p50",
-        Unit::Nanoseconds,
-        Some(false),
-        |of| at(of.latency.acknowledged.as_ref(), |of| of.p50_ns),
-    ),
-    (
-        "to acknowledged p99",
-        Unit::Nanoseconds,
-        Some(false),
-        |of| at(of.latency.acknowledged.as_ref(), |of| of.p99_ns),
-    ),
-    (
-        "broker CPU a message",
-        Unit::Microseconds,
-        Some(false),
-        |of| of.broker.as_ref()?.cpu_us_per_message,
-    ),
-    ("broker CPU of a core", Unit::Share, Some(false), |of| {
-        Some(of.broker.as_ref()?.cpu_s / of.seconds)
-    }),
-    ("broker switches", Unit::PerSecond, Some(false), |of| {
-        let broker = of.broker.as_ref()?;
-        Some(units::rate(
-            broker.voluntary_switches + broker.involuntary_switches,
-            of.seconds,
-        ))
-    }),
-    ("broker memory, max", Unit::Bytes, Some(false), |of| {
-        Some(units::float(of.broker.as_ref()?.resident_bytes_max))
-    }),
-    (
-        "generator CPU a message",
-        Unit::Microseconds,
-        None,
-        Stage::generator_cpu_us_per_message,
-    ),
-    ("generator's lag p50", Unit::Nanoseconds, None, |of| {
-        at(of.generator.lag.as_ref(), |of| of.p50_ns)
-    }),
-    ("generator's lag p99", Unit::Nanoseconds, None, |of| {
-        at(of.generator.lag.as_ref(), |of| of.p99_ns)
-    }),
-];
-
-/// The figures that at least one of `stages` has.
-pub(super) fn figures(stages: &[Option<&Stage>]) -> Vec<Figure> {
-    let figure = |(name, unit, more, value): &Row| Figure {
-        name,
-        unit: *unit,
-        values: stages.iter().map(|stage| value((*stage)?)).collect(),
-        more: *more,
-    };
-    let mut figures = ROWS.iter().map(figure).collect::<Vec<_>>();
-    figures.retain(|figure| figure.values.iter().any(Option::is_some));
+    let broker = stage.broker.as_ref();
+    let cost = broker.and_then(|it| it.cpu_us_per_message);
+    push("broker CPU per message", Unit::Microseconds, cost);
+    push("broker CPU usage", Unit::Share, stage.broker_utilization());
+    let switches = broker.map(|it| it.voluntary_switches + it.involuntary_switches);
+    let switches = switches.map(|total| rate(total, stage.seconds));
+    push("broker context switches", Unit::PerSecond, switches);
+    let memory = broker.map(|it| float(it.resident_bytes_max));
+    push("broker peak memory", Unit::Bytes, memory);
+    let cost = stage.generator_cpu_us_per_message();
+    push("generator CPU per message", Unit::Microseconds, cost);
     figures
 }
 
-fn at(latency: Option<&Latency>, value: fn(&Latency) -> u64) -> Option<f64> {
-    latency.map(|latency| units::float(value(latency)))
-}
-
-/// A rate of messages, `None` for stages without any.
-fn messages(of: &Stage, count: u64) -> Option<f64> {
-    let any = of.messages.scheduled + of.messages.sent + of.messages.delivered > 0;
-    any.then(|| units::rate(count, of.seconds))
+fn percentile(latency: &Latency, name: &str) -> u64 {
+    match name {
+        "p50" => latency.p50_ns,
+        "p90" => latency.p90_ns,
+        "p99" => latency.p99_ns,
+        "p99.9" => latency.p999_ns,
+        "p99.99" => latency.p9999_ns,
+        _ => latency.max_ns,
+    }
 }

@@ -1,9 +1,9 @@
-//! What a comparison says of runs that differ.
+//! Tests of stage matching, ratios and caveats.
 
 use super::*;
 use crate::histogram;
 use crate::latency::Latency;
-use crate::report::Verdict;
+
 use crate::run::Group;
 
 fn report(name: &str, delivered: u64, latency_ns: u64) -> Report {
@@ -34,13 +34,13 @@ fn report(name: &str, delivered: u64, latency_ns: u64) -> Report {
 }
 
 #[test]
-fn figures_stand_side_by_side_with_their_ratios() {
+fn figures_are_shown_with_their_ratios() {
     let reports = [
         report("old", 100_000, 1_000_000),
         report("new", 150_000, 500_000),
     ];
     let comparison = Comparison::of(&reports);
-    assert!(comparison.notes().is_empty());
+    assert!(comparison.caveats().is_empty());
     let text = comparison.text();
     let words = |start: &str| {
         let line = text
@@ -58,21 +58,23 @@ fn figures_stand_side_by_side_with_their_ratios() {
         "from intended p99 1.00 ms 500 µs 0.50x"
     );
     assert_eq!(words("lost"), "lost 0 0");
-    assert!(!text.contains("broker"), "no run watched one");
+    assert!(!text.contains("broker"), "no broker was monitored");
     let html = comparison.html();
-    assert!(html.contains("<td>15,000/s</td><td>1.50x</td>"));
+    assert!(
+        html.contains("15,000/s<i class=\"bar c1\" style=\"width:100px\"></i></td><td>1.50x</td>")
+    );
     assert!(html.contains("Latency from intended") && !html.contains("Latency from sent"));
 }
 
 #[test]
-fn runs_of_the_same_name_are_told_apart() {
+fn duplicate_run_names_get_a_suffix() {
     let reports = ["a", "b", "a"].map(|name| report(name, 1, 1));
     assert_eq!(Comparison::of(&reports).names, ["a A", "b", "a C"]);
     assert_eq!((letter(25), letter(26)), ("Z".to_owned(), "27".to_owned()));
 }
 
 #[test]
-fn what_else_differs_is_said() {
+fn different_conditions_are_reported() {
     let mut reports = [report("a", 1, 1), report("b", 1, 1)];
     let run = &mut reports[1].run;
     run.scenario = "fan-out".to_owned();
@@ -80,12 +82,12 @@ fn what_else_differs_is_said() {
     run.machine.cores = 8;
     reports[1].verdict = Verdict::Spoiled;
     let expected = [
-        "b: another scenario, fan-out instead of p2p",
-        "b: another load, published: \"QoS 0\" instead of \"QoS 1\"",
-        "b: another machine,  with 8 cores instead of  with 0 cores",
+        "b: scenario is \"fan-out\" instead of \"p2p\"",
+        "b: core count is \"8\" instead of \"0\"",
+        "b: load is \" 50 publish QoS 0\" instead of \" 50 publish QoS 1\"",
         "b: the run is spoiled",
     ];
-    assert_eq!(Comparison::of(&reports).notes(), expected);
+    assert_eq!(Comparison::of(&reports).caveats(), expected);
 }
 
 #[test]
@@ -93,8 +95,8 @@ fn stages_pair_by_name_and_single_ones_whatever_their_names() {
     let mut reports = [report("a", 10, 1), report("b", 20, 1)];
     reports[1].stages[0].name = "other".to_owned();
     assert!(
-        Comparison::of(&reports).stages[0]
-            .stages
+        Comparison::of(&reports).matched_stages()[0]
+            .1
             .iter()
             .all(Option::is_some)
     );
@@ -102,9 +104,9 @@ fn stages_pair_by_name_and_single_ones_whatever_their_names() {
     second.name = "measure".to_owned();
     second.messages.delivered = 30;
     reports[1].stages.push(second);
-    let comparison = Comparison::of(&reports);
-    let delivered = comparison.stages[0]
-        .stages
+    let matched = Comparison::of(&reports).matched_stages();
+    let delivered = matched[0]
+        .1
         .iter()
         .map(|stage| stage.unwrap().messages.delivered);
     assert_eq!(delivered.collect::<Vec<_>>(), [10, 30]);

@@ -1,4 +1,4 @@
-//! What a scrape shows, and that it keeps to the text format.
+//! Tests of metric values and of the text format.
 
 use std::collections::BTreeSet;
 

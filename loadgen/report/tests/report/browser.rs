@@ -1,15 +1,14 @@
-//! The pages in a real browser: drawn, quiet, and as wide as the screen.
+//! Browser tests: pages render without console output or horizontal overflow.
 
 use std::fs;
 use std::path::PathBuf;
 
 use loadgen_report::{Comparison, html};
 
-use crate::chromium::{Shown, folder};
+use crate::chromium::{Viewport, folder};
 use crate::simulated;
 
-/// Put at the end of a page, this leaves in its title what is too wide. It runs because the page's
-/// own policy is taken out first, as that forbids all scripts but one.
+/// Writes overflowing elements to the title. The Content Security Policy must be removed first.
 const MEASURE: &str = "<script>
 const wide = [];
 for (const element of document.querySelectorAll('h1, h2, p, li, .tile, .tile b, td, th, summary, .scroll:not(details *)')) {
@@ -35,8 +34,8 @@ fn write(name: &str, html: &str) -> PathBuf {
     path
 }
 
-fn laptop(page: &PathBuf) -> Shown<'_> {
-    Shown {
+fn laptop(page: &PathBuf) -> Viewport<'_> {
+    Viewport {
         page,
         width: 1366,
         height: 768,
@@ -52,7 +51,7 @@ fn measure(name: &str, html: &str, width: u32) -> (u32, u32, u32, String) {
     let end = policy + html[policy..].find('>').expect("an element ends");
     let html = format!("{}{}{MEASURE}", &html[..policy], &html[end + 1..]);
     let page = write(name, &html);
-    let document = Shown {
+    let document = Viewport {
         width,
         ..laptop(&page)
     }
@@ -95,18 +94,18 @@ fn comparison() -> String {
 #[test]
 fn the_first_screen_of_a_report_is_drawn_in_light_and_in_dark() {
     let page = write("report.html", &html(&simulated::report()));
-    let light = laptop(&page).picture("report-light.png");
+    let light = laptop(&page).screenshot("report-light.png");
     assert_eq!((light.width, light.height), (1366, 768));
     assert!(light.background() < 0.97, "{}", light.background());
     // The curves of the two latencies, and the text.
     assert!(light.count([0x00, 0x72, 0xb2]) > 500);
     assert!(light.count([0xd5, 0x5e, 0x00]) > 100);
     assert!(light.count([0x1a, 0x1d, 0x21]) > 500);
-    let dark = Shown {
+    let dark = Viewport {
         dark: true,
         ..laptop(&page)
     }
-    .picture("report-dark.png");
+    .screenshot("report-dark.png");
     assert!(
         dark.count([0x14, 0x17, 0x1a]) > 100_000,
         "the background is dark"
@@ -119,17 +118,17 @@ fn a_whole_report_is_drawn_to_its_end_and_as_wide_as_the_screen() {
     let html = html(&simulated::report());
     let height = assert_fits("report.html", &html);
     let page = write("report-whole.html", &html);
-    let picture = Shown {
+    let screenshot = Viewport {
         height,
         ..laptop(&page)
     }
-    .picture("report-whole.png");
-    assert_eq!(picture.height, height);
-    assert!(height > 1500 && picture.background() < 0.97);
+    .screenshot("report-whole.png");
+    assert_eq!(screenshot.height, height);
+    assert!(height > 1500 && screenshot.background() < 0.97);
 }
 
 #[test]
-fn a_report_runs_its_script_without_a_word_on_the_console() {
+fn the_script_runs_without_console_output() {
     let page = write("report-script.html", &html(&simulated::report()));
     let outcome = laptop(&page).document();
     assert_eq!(outcome.console, Vec::<String>::new());
@@ -145,7 +144,7 @@ fn a_report_runs_its_script_without_a_word_on_the_console() {
 }
 
 #[test]
-fn a_script_that_somebody_smuggled_in_is_not_run() {
+fn an_injected_script_is_blocked() {
     let html = html(&simulated::report());
     let html = html.replacen(
         "<header>",
@@ -177,19 +176,19 @@ fn a_comparison_is_drawn_and_as_wide_as_the_screen() {
     let html = comparison();
     let height = assert_fits("comparison.html", &html);
     let page = write("comparison-whole.html", &html);
-    let picture = Shown {
+    let screenshot = Viewport {
         height,
         ..laptop(&page)
     }
-    .picture("comparison-whole.png");
-    assert!(picture.background() < 0.97);
+    .screenshot("comparison-whole.png");
+    assert!(screenshot.background() < 0.97);
     for colour in [[0x00, 0x72, 0xb2], [0xd5, 0x5e, 0x00], [0x00, 0x87, 0x5f]] {
-        assert!(picture.count(colour) > 500, "{colour:?}");
+        assert!(screenshot.count(colour) > 500, "{colour:?}");
     }
 }
 
 #[test]
-fn what_is_too_wide_is_found() {
+fn horizontal_overflow_is_detected() {
     let html = html(&simulated::report());
     let html = html.replacen(
         "<header>",

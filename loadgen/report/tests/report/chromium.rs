@@ -4,43 +4,43 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What the browser is called by those who package it.
+/// Executable names in common distributions.
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
 /// Seconds after which a browser that hangs is ended.
 const SECONDS: &str = "60";
 
-/// How a page is shown.
+/// A page, a window size and a colour scheme.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shown<'a> {
+pub(crate) struct Viewport<'a> {
     pub page: &'a Path,
     pub width: u32,
     pub height: u32,
     pub dark: bool,
 }
 
-/// What became of showing a page.
+/// The browser's output.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// What was asked for on the standard output.
+    /// Standard output.
     pub output: String,
     /// What the page wrote on its console, errors included.
     pub console: Vec<String>,
 }
 
-impl Shown<'_> {
+impl Viewport<'_> {
     /// The page as the browser's document after its scripts ran.
     pub(crate) fn document(&self) -> Outcome {
         self.run(&["--dump-dom".to_owned()])
     }
 
-    /// Writes a picture of the page and returns its pixels.
-    pub(crate) fn picture(&self, name: &str) -> Picture {
+    /// Writes a screenshot of the page and returns its pixels.
+    pub(crate) fn screenshot(&self, name: &str) -> Screenshot {
         let path = folder().join(name);
         let _ = fs::remove_file(&path);
         let outcome = self.run(&[format!("--screenshot={}", path.display())]);
         assert_eq!(outcome.console, Vec::<String>::new());
-        Picture::read(&path)
+        Screenshot::read(&path)
     }
 
     fn run(&self, arguments: &[String]) -> Outcome {
@@ -86,26 +86,26 @@ impl Shown<'_> {
     }
 }
 
-/// The pixels of a picture, three or four bytes each.
+/// The pixels of a screenshot, three or four bytes each.
 #[derive(Debug)]
-pub(crate) struct Picture {
+pub(crate) struct Screenshot {
     pub width: u32,
     pub height: u32,
     pixels: Vec<[u8; 3]>,
 }
 
-impl Picture {
+impl Screenshot {
     fn read(path: &Path) -> Self {
-        let file = fs::File::open(path).expect("the browser wrote a picture");
+        let file = fs::File::open(path).expect("the browser wrote a screenshot");
         let decoder = png::Decoder::new(std::io::BufReader::new(file));
-        let mut reader = decoder.read_info().expect("the picture is a PNG");
+        let mut reader = decoder.read_info().expect("the screenshot is a PNG");
         let size = reader
             .output_buffer_size()
-            .expect("the picture fits the memory");
+            .expect("the screenshot fits the memory");
         let mut bytes = vec![0; size];
         let info = reader
             .next_frame(&mut bytes)
-            .expect("the picture has pixels");
+            .expect("the screenshot has pixels");
         let step = info.color_type.samples();
         let pixels = bytes
             .chunks_exact(step)
@@ -130,12 +130,12 @@ impl Picture {
     }
 }
 
-/// Where pages and pictures are left for people to look at. Cargo has such a folder for integration tests only.
+/// The directory in which pages and screenshots remain for inspection.
 pub(crate) fn folder() -> &'static Path {
-    Path::new(option_env!("CARGO_TARGET_TMPDIR").unwrap_or("/tmp"))
+    Path::new(env!("CARGO_TARGET_TMPDIR"))
 }
 
-/// The browser, or why there is none.
+/// The path of the browser.
 fn program() -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut places =

@@ -1,6 +1,6 @@
-//! The forms for the terminal and the JSON, compared with kept ones.
+//! Compares the text and JSON output with golden files.
 //!
-//! What differs is left in the folder for temporary files, to be looked at and copied.
+//! Differing output is written to Cargo's `tmp` directory; copy it to accept the change.
 
 use std::fs;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::simulated;
 
 #[track_caller]
 fn assert_golden(name: &str, text: &str) {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR"))
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/report/golden")
         .join(name);
-    let expected = fs::read_to_string(&kept).unwrap_or_default();
+    let expected = fs::read_to_string(&golden).unwrap_or_default();
     if expected != text {
         let found = folder().join(name);
         fs::write(&found, text).expect("the folder for temporary files is there");
@@ -24,20 +24,20 @@ fn assert_golden(name: &str, text: &str) {
     assert!(
         expected == text,
         "{} differs, see {}",
-        kept.display(),
+        golden.display(),
         folder().join(name).display()
     );
 }
 
 #[test]
-fn the_summary_is_as_kept_and_short() {
+fn the_summary_is_short_and_matches_the_golden_file() {
     let text = summary(&simulated::report());
     assert_golden("summary.txt", &text);
     assert!(text.lines().count() <= 40);
 }
 
 #[test]
-fn the_summary_of_a_run_with_every_problem_is_as_kept_and_short() {
+fn the_summary_of_a_run_with_every_problem_is_short_and_matches_the_golden_file() {
     let text = summary(&simulated::hostile());
     assert_golden("summary-violated.txt", &text);
     assert!(text.lines().count() <= 40);
@@ -57,18 +57,18 @@ fn the_summary_of_many_stages_has_a_line_for_each() {
 }
 
 #[test]
-fn the_summary_of_a_storm_is_as_kept() {
+fn the_summary_of_a_storm_matches_the_golden_file() {
     assert_golden("summary-storm.txt", &summary(&simulated::storm()));
 }
 
 #[test]
-fn the_comparison_is_as_kept() {
+fn the_comparison_matches_the_golden_file() {
     let runs = [simulated::report(), simulated::report_of("p2p", 1.7)];
     assert_golden("comparison.txt", &Comparison::of(&runs).text());
 }
 
 #[test]
-fn the_json_is_as_kept() {
+fn the_json_matches_the_golden_file() {
     let report = simulated::report();
     let mut value = serde_json::to_value(&report).unwrap();
     let stages = value["stages"].as_array_mut().unwrap();

@@ -18,18 +18,18 @@ fn logs() -> HdrLogs {
 }
 
 #[test]
-fn the_kept_log_is_as_written_today() {
+fn the_log_matches_the_golden_file() {
     let pieces = logs().take();
     let LogChunk { name, text, .. } = pieces.first().expect("there is one log");
     assert_eq!(name, "measure.intended.hlog");
-    let kept = include_str!("golden/measure.intended.hlog");
-    assert_eq!(kept.lines().count(), text.lines().count());
-    for (kept, written) in kept.lines().zip(text.lines()) {
+    let golden = include_str!("golden/measure.intended.hlog");
+    assert_eq!(golden.lines().count(), text.lines().count());
+    for (golden, written) in golden.lines().zip(text.lines()) {
         let halves = |line: &str| {
             let (head, histogram) = line.rsplit_once(',').unwrap_or((line, ""));
             (head.to_owned(), histogram::decode(histogram).ok())
         };
-        // The bytes are the compressor's business, what they hold is ours.
-        assert_eq!(halves(kept), halves(written));
+        // Compare decoded histograms, because compressed bytes may differ.
+        assert_eq!(halves(golden), halves(written));
     }
 }

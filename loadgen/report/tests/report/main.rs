@@ -1,4 +1,4 @@
-//! What people and tools get to see of a run, tried on one whose broker paused for a second.
+//! Tests of all output formats, on a simulated run whose broker pauses for a second.
 #![allow(
     clippy::disallowed_methods,
     reason = "compares with files and starts a browser"

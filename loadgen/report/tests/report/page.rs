@@ -28,7 +28,7 @@ fn every_chart_is_there() {
     }
     assert!(
         !html.contains("id=\"connects\""),
-        "nobody connected in the measured stage"
+        "no client connected in the measured stage"
     );
 }
 
@@ -44,7 +44,7 @@ fn charts_without_values_are_left_out() {
     }
     let html = html(&report);
     assert!(html.contains("id=\"latency\"") && !html.contains("id=\"cpu\""));
-    assert!(!html.contains("id=\"memory\"") && !html.contains("<caption>Broker"));
+    assert!(!html.contains("id=\"memory\"") && !html.contains(">broker</th>"));
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn the_numbers_are_those_of_the_report() {
         units::count(stage.messages.delivered)
     )));
     assert!(html.contains(&format!(
-        "<td>{}</td>",
+        "({} involuntary)",
         units::count(broker.involuntary_switches)
     )));
     assert!(html.contains(&format!(
@@ -131,17 +131,17 @@ fn nothing_is_fetched() {
 }
 
 #[test]
-fn verdict_violations_and_warnings_stand_on_top() {
+fn verdict_violations_and_warnings_precede_the_charts() {
     let html = html(&simulated::hostile());
     let at = |text: &str| html.find(text).unwrap_or_else(|| unreachable!("no {text}"));
-    assert!(at(">VIOLATED<") < at("What the broker did wrong"));
-    assert!(at("What the broker did wrong") < at("What makes the figures doubtful"));
-    assert!(at("What makes the figures doubtful") < at("<svg"));
-    assert!(html.contains("<th scope=\"row\">lost</th><td class=\"bad\">1,234</td>"));
+    assert!(at(">VIOLATED<") < at("<b>Violations"));
+    assert!(at("<b>Violations") < at("<b>Warnings"));
+    assert!(at("<b>Warnings") < at("<svg"));
+    assert!(html.contains("<td>120,000</td><td class=\"bad\">1,234</td>"));
 }
 
 #[test]
-fn a_report_of_nothing_is_a_page_as_well() {
+fn an_empty_report_renders() {
     let html = html(&Report::new(loadgen_report::Run::default()));
     assert!(html.contains("<h1>") && !html.contains("<svg") && !html.contains("NaN"));
 }

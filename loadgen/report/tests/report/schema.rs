@@ -1,4 +1,4 @@
-//! Reports keep to the schema beside the sources.
+//! Validates reports against `schema.json`.
 //!
 //! The validator here knows the keywords that the schema uses and fails on any other.
 
@@ -123,7 +123,7 @@ fn described(rule: &Value, found: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn a_full_report_and_an_empty_one_keep_to_the_schema() {
+fn full_and_empty_reports_conform_to_the_schema() {
     let mut empty = Report::new(Run::default());
     empty.stages.push(Stage {
         broker: Some(Broker::default()),
@@ -149,7 +149,7 @@ fn the_schema_describes_exactly_what_is_written() {
 }
 
 #[test]
-fn what_breaks_the_schema_is_found() {
+fn schema_violations_are_detected() {
     let good = serde_json::to_value(simulated::report()).unwrap();
     let broken = |pointer: &str, value: Value| {
         let mut report = good.clone();
@@ -164,7 +164,7 @@ fn what_breaks_the_schema_is_found() {
 }
 
 #[test]
-fn a_report_reads_back_as_it_was_with_new_fields_passed_over() {
+fn a_report_round_trips_and_unknown_fields_are_ignored() {
     let report = simulated::report();
     let text = report.to_json();
     assert!(Report::from_json(&text).unwrap() == report);

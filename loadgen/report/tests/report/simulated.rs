@@ -249,7 +249,7 @@ fn stage(name: &str, measured: bool, tallies: &[Tally], seconds: Range<u64>, spe
         resident_bytes_max: resident(8),
         ..Broker::default()
     };
-    broker.share(&stage.messages);
+    broker.set_cpu_per_message(&stage.messages);
     stage.broker = Some(broker);
     stage
 }

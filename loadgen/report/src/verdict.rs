@@ -25,10 +25,10 @@ impl Report {
         for stage in &self.stages {
             found.extend(connections(stage));
             if stage.measured {
-                let own = [unsent(stage), lag(stage), busy(stage)];
-                let own = own.into_iter().flatten().collect::<Vec<_>>();
-                self.generator_limited |= !own.is_empty();
-                found.extend(own);
+                let limits = [unsent(stage), lag(stage), busy(stage)];
+                let limits = limits.into_iter().flatten().collect::<Vec<_>>();
+                self.generator_limited |= !limits.is_empty();
+                found.extend(limits);
                 found.extend(held(stage));
             }
         }
@@ -49,15 +49,15 @@ impl Report {
 }
 
 fn connections(stage: &Stage) -> Option<String> {
-    let of = &stage.connections;
-    (of.refused + of.failed > 0).then(|| {
+    let counts = &stage.connections;
+    (counts.refused + counts.failed > 0).then(|| {
         format!(
             "{}: {} of {} connections were accepted, {} refused, {} failed",
             stage.name,
-            units::count(of.connected),
-            units::count(of.attempted),
-            units::count(of.refused),
-            units::count(of.failed),
+            units::count(counts.connected),
+            units::count(counts.attempted),
+            units::count(counts.refused),
+            units::count(counts.failed),
         )
     })
 }
@@ -67,9 +67,9 @@ fn connections(stage: &Stage) -> Option<String> {
 fn unanswered(stages: &[Stage]) -> Option<String> {
     let mut waiting = 0_u64;
     for Stage { connections, .. } in stages {
-        let of = connections;
-        waiting += of.attempted;
-        waiting = waiting.saturating_sub(of.connected + of.refused + of.failed);
+        let counts = connections;
+        waiting += counts.attempted;
+        waiting = waiting.saturating_sub(counts.connected + counts.refused + counts.failed);
     }
     (waiting > 0).then(|| {
         let waiting = units::count(waiting);
@@ -79,54 +79,54 @@ fn unanswered(stages: &[Stage]) -> Option<String> {
 
 /// Warns if the generator itself fell behind the schedule.
 fn unsent(stage: &Stage) -> Option<String> {
-    let of = &stage.messages;
-    let why = "the sender did not keep the schedule";
-    is_behind(of, of.sent + of.held).then(|| few_sent(stage, why))
+    let counts = &stage.messages;
+    let cause = "the generator fell behind";
+    is_behind(counts, counts.sent + counts.held).then(|| shortfall(stage, cause))
 }
 
 /// Warns if backpressure from the broker prevented sending.
 fn held(stage: &Stage) -> Option<String> {
-    let of = &stage.messages;
-    let is_own = is_behind(of, of.sent + of.held);
-    let why = "the broker did not take more";
-    (!is_own && is_behind(of, of.sent)).then(|| few_sent(stage, why))
+    let counts = &stage.messages;
+    let is_generator_behind = is_behind(counts, counts.sent + counts.held);
+    let cause = "the broker applied backpressure";
+    (!is_generator_behind && is_behind(counts, counts.sent)).then(|| shortfall(stage, cause))
 }
 
-fn is_behind(of: &Messages, done: u64) -> bool {
-    units::float(done) < SENT_SHARE_MIN * units::float(of.scheduled)
+fn is_behind(counts: &Messages, done: u64) -> bool {
+    units::float(done) < SENT_SHARE_MIN * units::float(counts.scheduled)
 }
 
-fn few_sent(stage: &Stage, why: &str) -> String {
-    let of = &stage.messages;
+fn shortfall(stage: &Stage, cause: &str) -> String {
+    let counts = &stage.messages;
     format!(
-        "{}: {} of {} scheduled messages were sent ({}): {why}",
+        "{}: {} of {} scheduled messages were sent ({}): {cause}",
         stage.name,
-        units::count(of.sent),
-        units::count(of.scheduled),
-        Unit::Share.format(units::float(of.sent) / units::float(of.scheduled)),
+        units::count(counts.sent),
+        units::count(counts.scheduled),
+        Unit::Share.format(units::float(counts.sent) / units::float(counts.scheduled)),
     )
 }
 
 fn lag(stage: &Stage) -> Option<String> {
     let lag = stage.generator.lag.as_ref()?;
-    let felt = stage.latency.intended.as_ref();
-    let is_large = |lag: u64, felt: u64| units::float(lag) > LAG_SHARE * units::float(felt);
-    let text = |lag: u64, percent: &str, felt: Option<u64>| {
-        let beside = felt.map_or(String::new(), |felt| {
-            format!(" of the latency's {}", units::nanoseconds(felt))
+    let total = stage.latency.intended.as_ref();
+    let is_large = |lag: u64, total: u64| units::float(lag) > LAG_SHARE * units::float(total);
+    let text = |lag: u64, percent: &str, total: Option<u64>| {
+        let context = total.map_or(String::new(), |total| {
+            format!(" of the latency's {}", units::nanoseconds(total))
         });
         let lag = units::nanoseconds(lag);
         format!(
-            "{}: the generator itself sent late: {lag}{beside} at {percent} %",
+            "{}: the generator itself sent late: {lag}{context} at {percent} %",
             stage.name
         )
     };
-    match felt {
-        Some(felt) if is_large(lag.p50_ns, felt.p50_ns) => {
-            Some(text(lag.p50_ns, "50", Some(felt.p50_ns)))
+    match total {
+        Some(total) if is_large(lag.p50_ns, total.p50_ns) => {
+            Some(text(lag.p50_ns, "50", Some(total.p50_ns)))
         }
-        Some(felt) if lag.p99_ns > LAG_NS || is_large(lag.p99_ns, felt.p99_ns) => {
-            Some(text(lag.p99_ns, "99", Some(felt.p99_ns)))
+        Some(total) if lag.p99_ns > LAG_NS || is_large(lag.p99_ns, total.p99_ns) => {
+            Some(text(lag.p99_ns, "99", Some(total.p99_ns)))
         }
         None if lag.p99_ns > LAG_NS => Some(text(lag.p99_ns, "99", None)),
         Some(_) | None => None,
@@ -134,16 +134,16 @@ fn lag(stage: &Stage) -> Option<String> {
 }
 
 fn busy(stage: &Stage) -> Option<String> {
-    let of = &stage.generator;
+    let counts = &stage.generator;
     let share = |time| Unit::Share.format(time / stage.seconds);
-    let is_busy = of.busiest_cpu_s + of.busiest_waited_s > BUSY_SHARE * stage.seconds;
+    let is_busy = counts.busiest_cpu_s + counts.busiest_waited_s > BUSY_SHARE * stage.seconds;
     (stage.seconds > 0.0 && is_busy).then(|| {
         format!(
-            "{}: a thread of the generator was at its limit: it ran for {} of the time and waited for a \
+            "{}: a generator thread was saturated: it ran for {} of the time and waited for a \
              processor for {}",
             stage.name,
-            share(of.busiest_cpu_s),
-            share(of.busiest_waited_s),
+            share(counts.busiest_cpu_s),
+            share(counts.busiest_waited_s),
         )
     })
 }
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn a_sender_behind_its_schedule_spoils_the_run() {
         let warning = "measure: 989 of 1,000 scheduled messages were sent (98.9 %): \
-                       the sender did not keep the schedule";
+                       the generator fell behind";
         let behind = report(|stage| stage.messages.sent = 989);
         assert_spoiled(&behind, warning);
         assert!(behind.generator_limited);
@@ -206,9 +206,9 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_takes_no_more_is_named_and_not_the_generator() {
+    fn backpressure_is_attributed_to_the_broker() {
         let warning = "measure: 700 of 1,000 scheduled messages were sent (70.0 %): \
-                       the broker did not take more";
+                       the broker applied backpressure";
         let held = report(|stage| (stage.messages.sent, stage.messages.held) = (700, 290));
         assert_spoiled(&held, warning);
         assert!(!held.generator_limited);
@@ -232,21 +232,21 @@ mod tests {
         assert_spoiled(&report(lag(1_000, 501_000)), warning);
         assert_eq!(report(lag(250_000, 500_000)).verdict, Verdict::Ok);
         let slow = |stage: &mut Stage| {
-            let felt = stage.latency.intended.as_mut().unwrap();
-            (felt.p50_ns, felt.p99_ns) = (1_000_000_000, 2_000_000_000);
+            let total = stage.latency.intended.as_mut().unwrap();
+            (total.p50_ns, total.p99_ns) = (1_000_000_000, 2_000_000_000);
             lag(1_000, 1_100_000)(stage);
         };
         assert_eq!(report(slow).verdict, Verdict::Spoiled);
-        let unheard = |stage: &mut Stage| {
+        let undelivered = |stage: &mut Stage| {
             stage.latency.intended = None;
             lag(1_000, 1_100_000)(stage);
         };
         let warning = "measure: the generator itself sent late: 1.10 ms at 99 %";
-        assert_spoiled(&report(unheard), warning);
+        assert_spoiled(&report(undelivered), warning);
     }
 
     #[test]
-    fn a_connection_may_be_accepted_in_the_next_stage_but_not_never() {
+    fn only_connects_pending_after_the_last_stage_spoil_the_run() {
         let stages = |accepted_later| {
             let mut report = report(|stage| stage.connections.attempted = 7);
             let mut next = report.stages[0].clone();
@@ -266,10 +266,10 @@ mod tests {
     fn a_busy_generator_spoils_the_run() {
         // Three others had little to do.
         let busy = |stage: &mut Stage| {
-            let of = &mut stage.generator;
-            (of.cpu_s, of.busiest_cpu_s, of.busiest_waited_s) = (9.0, 8.7, 0.5);
+            let counts = &mut stage.generator;
+            (counts.cpu_s, counts.busiest_cpu_s, counts.busiest_waited_s) = (9.0, 8.7, 0.5);
         };
-        let warning = "measure: a thread of the generator was at its limit: it ran for 87.0 % of the time \
+        let warning = "measure: a generator thread was saturated: it ran for 87.0 % of the time \
                        and waited for a processor for 5.00 %";
         let busy = report(busy);
         assert_spoiled(&busy, warning);
@@ -281,8 +281,13 @@ mod tests {
         let warning = "measure: 8 of 10 connections were accepted, 1 refused, 1 failed";
         let missing = |stage: &mut Stage| {
             stage.measured = false;
-            let of = &mut stage.connections;
-            (of.attempted, of.connected, of.refused, of.failed) = (10, 8, 1, 1);
+            let counts = &mut stage.connections;
+            (
+                counts.attempted,
+                counts.connected,
+                counts.refused,
+                counts.failed,
+            ) = (10, 8, 1, 1);
         };
         assert_spoiled(&report(missing), warning);
     }

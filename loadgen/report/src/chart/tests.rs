@@ -1,15 +1,16 @@
-//! What a chart of lines draws.
+//! Tests of the SVG output.
 
+use super::svg::{BOTTOM, LEFT, LEGEND, RIGHT};
 use super::*;
 use crate::units::Unit;
 
-/// Where a chart with one row of names and no bands begins.
+/// Upper edge of the plot area with one legend row and no bands.
 const TOP: f64 = LEGEND + 10.0;
 
-fn chart(points: &[(f64, f64)]) -> LineChart {
-    LineChart {
+fn chart(points: &[(f64, f64)]) -> Chart {
+    Chart {
         title: "Rate <b>".to_owned(),
-        note: String::new(),
+        id: "a".to_owned(),
         x: Axis::linear("time", Unit::Seconds),
         y: Axis::linear("rate", Unit::PerSecond),
         lines: vec![Line {
@@ -24,8 +25,8 @@ fn chart(points: &[(f64, f64)]) -> LineChart {
 }
 
 #[test]
-fn points_stand_where_the_axes_say() {
-    let figure = chart(&[(0.0, 0.0), (5.0, 500.0), (10.0, 1000.0)]).figure("a");
+fn points_are_scaled_to_the_axes() {
+    let figure = chart(&[(0.0, 0.0), (5.0, 500.0), (10.0, 1000.0)]).html();
     let path = format!(
         " d=\"M{LEFT:.1} {BOTTOM:.1}L{:.1} {:.1}L{RIGHT:.1} {TOP:.1}\"",
         f64::midpoint(LEFT, RIGHT),
@@ -37,7 +38,7 @@ fn points_stand_where_the_axes_say() {
 
 #[test]
 fn a_gap_interrupts_the_line_and_a_lone_point_is_a_dot() {
-    let figure = chart(&[(0.0, 1.0), (1.0, f64::NAN), (2.0, 1.0), (3.0, f64::NAN)]).figure("a");
+    let figure = chart(&[(0.0, 1.0), (1.0, f64::NAN), (2.0, 1.0), (3.0, f64::NAN)]).html();
     let path = figure
         .split(" d=\"")
         .nth(1)
@@ -54,7 +55,7 @@ fn a_gap_interrupts_the_line_and_a_lone_point_is_a_dot() {
 
 #[test]
 fn text_is_escaped_and_the_chart_has_title_and_description() {
-    let figure = chart(&[(0.0, 1.0)]).figure("a");
+    let figure = chart(&[(0.0, 1.0)]).html();
     assert!(figure.contains("<title id=\"a-t\">Rate &lt;b&gt;</title>"));
     assert!(figure.contains("lines: sent &amp; &quot;more&quot;."));
     assert!(!figure.contains("<b>"));
@@ -65,17 +66,17 @@ fn an_hour_of_points_keeps_the_chart_small() {
     let points = (0..36_000_u32)
         .map(|x| (f64::from(x), f64::from(x % 97)))
         .collect::<Vec<_>>();
-    assert!(chart(&points).figure("a").len() < 60_000);
+    assert!(chart(&points).html().len() < 60_000);
 }
 
 #[test]
 fn a_chart_without_points_is_drawn_empty() {
-    let figure = chart(&[]).figure("a");
+    let figure = chart(&[]).html();
     assert!(figure.contains("class=\"axis\"") && !figure.contains("<path"));
 }
 
 #[test]
-fn a_column_says_the_value_of_the_step_below_it() {
+fn a_tooltip_shows_the_value_of_its_step() {
     let mut chart = chart(&[
         (0.0, 5.0),
         (1.0, 5.0),
@@ -84,7 +85,7 @@ fn a_column_says_the_value_of_the_step_below_it() {
         (2.0, f64::NAN),
     ]);
     chart.columns = vec![(0.0, 1.0), (1.0, 2.0), (2.0, 3.0)];
-    let figure = chart.figure("a");
+    let figure = chart.html();
     let tips = figure.split("class=\"hit\"").skip(1);
     let tips = tips
         .map(|tip| tip.split(['>', '<']).nth(3).unwrap())
@@ -110,7 +111,7 @@ fn wide_lines_lie_below_and_dashed_ones_above() {
         line(Stroke::Solid),
         line(Stroke::Wide),
     ];
-    let figure = chart.figure("a");
+    let figure = chart.html();
     let order = figure
         .split("<path class=\"")
         .skip(1)

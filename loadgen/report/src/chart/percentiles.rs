@@ -1,24 +1,44 @@
-//! A latency by percentile, as the points of a curve.
+//! Charts of latency by percentile.
 
-use crate::chart::{Axis, Line, LineChart};
+use super::{Axis, Chart, Line, Stroke, points};
 use crate::histogram::Histogram;
+use crate::latency::Latency;
 use crate::units::{self, Unit};
 
-/// Points of the curve for each nine.
 const STEPS_PER_NINE: i32 = 40;
-
-/// The nines that the curve reaches, as the axis of a chart does.
 const NINES: i32 = 5;
 
-/// Ratio of the largest value to the smallest from which an axis is logarithmic.
-const WIDE: f64 = 20.0;
+/// A chart of curves from [`line()`]; `None` if there are none.
+pub(crate) fn chart(id: String, title: &str, lines: Vec<Line>) -> Option<Chart> {
+    (!lines.is_empty()).then(|| {
+        let y = Axis::fitting("latency", Unit::Nanoseconds, points(&lines).map(|it| it.1));
+        Chart {
+            id,
+            title: title.to_owned(),
+            x: Axis::percentile(),
+            y,
+            lines,
+            columns: Vec::new(),
+            bands: Vec::new(),
+        }
+    })
+}
+
+/// The curve of a latency; `None` if its histogram is invalid.
+pub(crate) fn line(name: &str, colour: usize, stroke: Stroke, latency: &Latency) -> Option<Line> {
+    Some(Line {
+        name: name.to_owned(),
+        colour,
+        stroke,
+        points: percentile_curve(&latency.to_histogram().ok()?),
+    })
+}
 
 /// Samples `histogram` at 40 quantiles per nine, up to 0.99999.
 ///
 /// With too few values to resolve the highest quantiles, the curve ends early at the maximum. An
 /// empty histogram gives an empty curve.
-#[must_use]
-pub fn percentile_curve(histogram: &Histogram) -> Vec<(f64, f64)> {
+fn percentile_curve(histogram: &Histogram) -> Vec<(f64, f64)> {
     let mut points = Vec::new();
     if histogram.is_empty() {
         return points;
@@ -38,45 +58,10 @@ pub fn percentile_curve(histogram: &Histogram) -> Vec<(f64, f64)> {
     points
 }
 
-/// The chart of latencies by percentile; its lines come from [`percentile_curve`].
-#[must_use]
-pub fn percentile_chart(title: &str, note: &str, lines: Vec<Line>) -> LineChart {
-    LineChart {
-        title: title.to_owned(),
-        note: note.to_owned(),
-        x: Axis::percentile(),
-        y: value_axis("latency", Unit::Nanoseconds, &lines),
-        lines,
-        columns: Vec::new(),
-        bands: Vec::new(),
-    }
-}
-
-/// An axis that is logarithmic if the values of `lines` lie far apart.
-pub(crate) fn value_axis(label: &str, unit: Unit, lines: &[Line]) -> Axis {
-    let values = || {
-        lines
-            .iter()
-            .flat_map(|line| &line.points)
-            .map(|point| point.1)
-    };
-    let low = values()
-        .filter(|value| *value > 0.0)
-        .fold(f64::INFINITY, f64::min);
-    let high = values()
-        .filter(|value| value.is_finite())
-        .fold(0.0, f64::max);
-    if low * WIDE < high {
-        Axis::logarithmic(label, unit)
-    } else {
-        Axis::linear(label, unit)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chart::{Scale, Stroke};
+    use crate::chart::Scale;
     use crate::histogram;
 
     #[test]
@@ -116,11 +101,11 @@ mod tests {
             }]
         };
         assert_eq!(
-            percentile_chart("", "", lines(150.0)).y.scale,
+            chart(String::new(), "", lines(150.0)).unwrap().y.scale,
             Scale::Linear
         );
         assert_eq!(
-            percentile_chart("", "", lines(250.0)).y.scale,
+            chart(String::new(), "", lines(250.0)).unwrap().y.scale,
             Scale::Logarithmic
         );
     }
