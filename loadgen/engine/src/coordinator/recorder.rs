@@ -136,7 +136,7 @@ impl StageRecorder {
         found.generator.busiest_waited_s = seconds(waited_ns);
         found.broker = self.broker.map(|monitored| {
             let mut broker = monitored.report(pids);
-            broker.share(&found.messages);
+            broker.set_cpu_per_message(&found.messages);
             broker
         });
         (found, self.stalls)
