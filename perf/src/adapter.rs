@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 pub(crate) use feature::{Feature, Unsupported};
 pub(crate) use find::{Found, find};
-pub(crate) use folder::{Folder, brokers_cache, release_folder, toml_files};
+pub(crate) use folder::{brokers_cache, load, names, toml_files};
 pub(crate) use placeholders::Values;
 pub(crate) use transport::Transport;
 
@@ -72,13 +72,13 @@ pub(crate) struct VersionSettings {
     pub(crate) pattern: String,
 }
 
-/// How it is started and stopped.
+/// How to start and stop the broker.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StartSettings {
     /// The command, which must stay in the foreground.
     pub(crate) command: Vec<String>,
-    /// Variables besides those of `perf` itself.
+    /// Additional environment variables.
     #[serde(default)]
     pub(crate) environment: BTreeMap<String, String>,
     /// Where MQTT 5.0 is served, if not at `{port}`: `{port2}` to `{port4}`.
@@ -86,10 +86,10 @@ pub(crate) struct StartSettings {
     /// The ports of the `quic`, `ssl`, `ws` and `wss` listeners, if any: `{port2}` to `{port5}`.
     #[serde(default)]
     pub(crate) transports: BTreeMap<Transport, String>,
-    /// The signal that ends it.
+    /// The signal for a graceful shutdown.
     #[serde(default)]
     pub(crate) stop: StopSignal,
-    /// Seconds from the start to the first CONNACK.
+    /// Startup timeout in seconds, until the first CONNACK.
     #[serde(default = "ready_default_s")]
     pub(crate) ready_s: u64,
     /// The broker's maximum connect rate, which caps scenarios that hold idle connections.
@@ -110,10 +110,27 @@ fn ready_default_s() -> u64 {
 }
 
 impl Adapter {
+    /// Adds or replaces a file in the data directory.
+    pub(crate) fn set_file(&mut self, name: &str, contents: impl Into<String>) {
+        self.files.insert(name.to_owned(), contents.into());
+    }
+
+    /// Sets an environment variable of the broker.
+    pub(crate) fn set_variable(&mut self, name: &str, value: impl Into<String>) {
+        self.start.environment.insert(name.to_owned(), value.into());
+    }
+
+    /// Makes Skein's allocator release freed pages at once, so that they neither count as resident
+    /// nor hide new allocations.
+    pub(crate) fn purging_memory(mut self) -> Self {
+        self.set_variable("MIMALLOC_PURGE_DELAY", "0");
+        self
+    }
+
     /// The reason why this version lacks one of `needs`, if it does.
-    pub(crate) fn refusal(&self, version: &str, needs: &[Feature]) -> Option<&str> {
+    pub(crate) fn unsupported_reason(&self, version: &str, needs: &[Feature]) -> Option<&str> {
         let lacks = |unsupported: &&Unsupported| {
-            needs.contains(&unsupported.feature) && unsupported.holds_for(version)
+            needs.contains(&unsupported.feature) && unsupported.applies_to(version)
         };
         let unsupported = self.unsupported.iter().find(lacks)?;
         Some(&unsupported.reason)

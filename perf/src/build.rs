@@ -14,40 +14,29 @@ use crate::interrupt::Interrupt;
 /// A program of this workspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Program {
-    pub(crate) package: &'static str,
-    pub(crate) target: Target,
+    package: &'static str,
+    /// Cargo's option for its target type, such as `--bin`.
+    kind: &'static str,
+    name: &'static str,
 }
 
-/// Which of the package's programs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Target {
-    Bench(&'static str),
-    Bin(&'static str),
-    Example(&'static str),
-}
+pub(crate) const BROKER: Program = Program::new("broker-server", "--bin", "skein");
+pub(crate) const GENERATOR: Program = Program::new("loadgen-cli", "--bin", "loadgen");
+/// The engine without sockets.
+pub(crate) const ENGINE: Program = Program::new("shard-engine", "--example", "engine_cost");
 
-impl Target {
-    /// The option that selects it on cargo's command line, and its name.
-    const fn selection(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Bench(name) => ("--bench", name),
-            Self::Bin(name) => ("--bin", name),
-            Self::Example(name) => ("--example", name),
+/// The environment variable that names a directory of prebuilt programs.
+const PREBUILT: &str = "SKEIN_PERF_PROGRAMS";
+
+impl Program {
+    pub(crate) const fn new(package: &'static str, kind: &'static str, name: &'static str) -> Self {
+        Self {
+            package,
+            kind,
+            name,
         }
     }
 }
-
-/// The broker executable.
-pub(crate) const BROKER: Program = Program {
-    package: "broker-server",
-    target: Target::Bin("skein"),
-};
-
-/// The load generator executable.
-pub(crate) const GENERATOR: Program = Program {
-    package: "loadgen-cli",
-    target: Target::Bin("loadgen"),
-};
 
 /// A Cargo profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,33 +89,36 @@ struct LineTarget {
 }
 
 impl Programs {
-    /// Builds programs with [`Profile::for_timings`], unless `SKEIN_PERF_PROGRAMS` names a folder that has them.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::add`].
-    pub(crate) fn of(
-        programs: impl IntoIterator<Item = Program>,
-        interrupt: &Interrupt,
-    ) -> Result<Self> {
-        if let Some(folder) = env::var_os("SKEIN_PERF_PROGRAMS") {
-            let folder = std::path::absolute(folder).context("SKEIN_PERF_PROGRAMS")?;
-            let locate = |program: Program| (program, folder.join(program.target.selection().1));
-            return Ok(Self(programs.into_iter().map(locate).collect()));
+    /// Builds programs with [`Profile::for_timings`], unless they are prebuilt.
+    pub(crate) fn of(programs: &[Program], interrupt: &Interrupt) -> Result<Self> {
+        if env::var_os(PREBUILT).is_some() {
+            return Self::in_folder(programs, &release_folder()?);
         }
         let mut built = Self::default();
-        built.add(programs, Profile::for_timings(), interrupt)?;
+        built.add(programs.iter().copied(), Profile::for_timings(), interrupt)?;
         Ok(built)
+    }
+
+    /// Locates prebuilt programs.
+    pub(crate) fn in_folder(programs: &[Program], folder: &Path) -> Result<Self> {
+        let mut located = Self::default();
+        for program in programs {
+            let path = std::path::absolute(folder.join(program.name))?;
+            ensure!(path.is_file(), "{} is missing", path.display());
+            located.insert(*program, path);
+        }
+        Ok(located)
+    }
+
+    /// Sets the path of a prebuilt program.
+    pub(crate) fn insert(&mut self, program: Program, path: PathBuf) {
+        self.0.insert(program, path);
     }
 
     /// Builds further programs.
     ///
     /// Results must not depend on which programs are selected, so all use the workspace's features
     /// and share build artifacts with `scripts/test`.
-    ///
-    /// # Errors
-    ///
-    /// If the build fails or is interrupted.
     pub(crate) fn add(
         &mut self,
         programs: impl IntoIterator<Item = Program>,
@@ -141,7 +133,7 @@ impl Programs {
         command.args(["build", "--workspace", "--locked", "--quiet"]);
         command.args(["--profile", profile.name()]);
         for program in &programs {
-            let (kind, name) = program.target.selection();
+            let Program { kind, name, .. } = *program;
             eprintln!("perf: building {name} of {}", program.package);
             command.args([kind, name]);
         }
@@ -158,21 +150,17 @@ impl Programs {
             .context("run cargo")?;
         interrupt.check()?;
         ensure!(output.status.success(), "the build failed, see above");
-        let printed = String::from_utf8_lossy(&output.stdout);
+        let stdout = String::from_utf8_lossy(&output.stdout);
         for program in programs {
-            let (package, (_, name)) = (program.package, program.target.selection());
-            let path = executable(&printed, package, name)
-                .with_context(|| format!("cargo does not say where {name} of {package} is"))?;
+            let Program { package, name, .. } = program;
+            let path = executable(&stdout, package, name)
+                .with_context(|| format!("cargo reported no path for {name} of {package}"))?;
             self.0.insert(program, path);
         }
         Ok(())
     }
 
-    /// Where a program is.
-    ///
-    /// # Errors
-    ///
-    /// If it was not built.
+    /// The path of a program.
     pub(crate) fn path(&self, program: Program) -> Result<&Path> {
         let path = self.0.get(&program).map(PathBuf::as_path);
         path.with_context(|| format!("{program:?} was not built"))
@@ -180,17 +168,13 @@ impl Programs {
 }
 
 /// The compiler's version, `rustc 1.95.0 (59807616e 2026-04-14)`.
-///
-/// # Errors
-///
-/// If there is none.
 pub(crate) fn compiler() -> Result<String> {
     let output = Command::new(tool("RUSTC", "rustc"))
         .arg("--version")
         .current_dir(root())
         .output()
         .context("run rustc")?;
-    ensure!(output.status.success(), "rustc does not tell its version");
+    ensure!(output.status.success(), "rustc --version failed");
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
@@ -211,11 +195,25 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
+/// The directory of optimised programs: the prebuilt ones, or those in the target directory.
+pub(crate) fn release_folder() -> Result<PathBuf> {
+    Ok(match env::var_os(PREBUILT) {
+        Some(folder) => std::path::absolute(folder).context(PREBUILT)?,
+        None => target_folder()?.join(Profile::for_timings().name()),
+    })
+}
+
+/// The Cargo target directory that contains this program.
+pub(crate) fn target_folder() -> Result<PathBuf> {
+    let own = env::current_exe().context("find this program")?;
+    Ok(own.ancestors().nth(2).unwrap_or(&own).to_owned())
+}
+
 /// Finds a package's executable in cargo's output.
-fn executable(printed: &str, package: &str, name: &str) -> Option<PathBuf> {
+fn executable(stdout: &str, package: &str, name: &str) -> Option<PathBuf> {
     // A package's name is its path.
     let manifest = format!("-{package}-Cargo.toml");
-    let lines = printed
+    let lines = stdout
         .lines()
         .filter_map(|line| serde_json::from_str(line).ok());
     let mut built = lines.filter(|line: &Line| {
@@ -235,19 +233,19 @@ mod tests {
 
     #[test]
     fn the_program_is_found_among_libraries_and_others() {
-        let printed = r#"{"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":null}
+        let stdout = r#"{"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":null}
 {"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"other"},"executable":"/a/other-1"}
 {"reason":"compiler-artifact","manifest_path":"/a/c/Cargo.toml","target":{"name":"cost"},"executable":"/a/cost-2"}
 {"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":"/a/cost-1"}
 {"reason":"build-script-executed","package_id":"x"}
 {"reason":"build-finished","success":true}
 "#;
-        assert_eq!(executable(printed, "a-b", "cost"), Some("/a/cost-1".into()));
-        assert_eq!(executable(printed, "a-b", "none"), None);
+        assert_eq!(executable(stdout, "a-b", "cost"), Some("/a/cost-1".into()));
+        assert_eq!(executable(stdout, "a-b", "none"), None);
     }
 
     #[test]
-    fn the_compiler_tells_its_version() {
+    fn the_compiler_version_is_detected() {
         assert!(compiler().unwrap().starts_with("rustc "));
     }
 }

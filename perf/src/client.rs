@@ -5,56 +5,51 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use wire_message::Qos;
+use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, PacketId, Subscribe, SubscribeProperties,
-    Version,
+    Connect, FilterRequest, FilterRequests, Packet, PacketId, Publish, Subscribe,
+    SubscribeProperties, Version,
 };
 
 /// Read timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-const DISCONNECT: [u8; 2] = [0xe0, 0];
+/// The acknowledgement of a QoS 1 [`publish`].
+pub(crate) const PUBACK: [u8; 4] = [0x40, 2, 0, 1];
+pub(crate) const DISCONNECT: [u8; 2] = [0xe0, 0];
 
 /// A connected MQTT 3.1.1 client.
 #[derive(Debug)]
 pub(crate) struct Client(TcpStream);
 
 impl Client {
-    /// Creates a persistent session subscribed to `filter`, and disconnects.
-    ///
-    /// # Errors
-    ///
-    /// If the broker refuses, or does not answer in time.
+    /// Creates a persistent session subscribed to `filter` at QoS 1, and disconnects.
     pub(crate) fn create_offline_session(
         address: SocketAddr,
         name: &str,
         filter: &str,
-        qos: Qos,
     ) -> Result<()> {
         let mut client = Self::resume(address, name)?;
-        client.subscribe(filter, qos)?;
+        client.subscribe(filter, Qos::AtLeastOnce)?;
         client.send(&DISCONNECT)?;
         // End of stream confirms that the broker has processed the DISCONNECT.
-        let left = client.0.read(&mut [0]).context("leave")?;
-        ensure!(left == 0, "something comes after DISCONNECT");
+        ensure!(client.0.read(&mut [0])? == 0, "data after DISCONNECT");
         Ok(())
     }
 
+    /// Creates an offline session for each of `count` [`crate::load::publishers`].
+    pub(crate) fn create_offline_subscribers(address: SocketAddr, count: u32) -> Result<()> {
+        (0..count).try_for_each(|n| {
+            Self::create_offline_session(address, &format!("away-{n}"), &format!("out/{n}"))
+        })
+    }
+
     /// Connects, with a session that ends with the connection.
-    ///
-    /// # Errors
-    ///
-    /// If the broker refuses, or does not answer in time.
     pub(crate) fn connect(address: SocketAddr, name: &str) -> Result<Self> {
         Self::handshake(address, &Connect::new(Version::V311, name))
     }
 
     /// Connects, with a persistent session that may exist already.
-    ///
-    /// # Errors
-    ///
-    /// If the broker refuses, or does not answer in time.
     pub(crate) fn resume(address: SocketAddr, name: &str) -> Result<Self> {
         let mut connect = Connect::new(Version::V311, name);
         (connect.clean_start, connect.keep_alive_s) = (false, 3600);
@@ -72,91 +67,72 @@ impl Client {
         let connack = client.receive(4).context("connect")?;
         ensure!(
             matches!(connack[..], [0x20, 2, _, 0]),
-            "a refusal: {connack:02x?}"
+            "refused: {connack:02x?}"
         );
         Ok(client)
     }
 
     /// Subscribes to one filter.
-    ///
-    /// # Errors
-    ///
-    /// If the broker grants something else, or does not answer in time.
     pub(crate) fn subscribe(&mut self, filter: &str, qos: Qos) -> Result<()> {
         let suback = [0x90, 3, 0, 1, qos.bits()];
-        self.ask(&subscribe(1, filter, qos)?, &suback)
+        self.request(&subscribe(1, &[filter], qos)?, &suback)
             .context("subscribe")
     }
 
-    /// Subscribes to one filter with QoS 0, and does not wait for the answer.
-    ///
-    /// # Errors
-    ///
-    /// If the connection is gone, or the id is 0.
-    pub(crate) fn send_subscribe(&mut self, id: u16, filter: &str) -> Result<()> {
-        self.send(&subscribe(id, filter, Qos::AtMostOnce)?)
-    }
-
     /// Clones the socket, so that separate threads can send and receive.
-    ///
-    /// # Errors
-    ///
-    /// If this process has too many open files.
-    pub(crate) fn share(&self) -> Result<Self> {
+    pub(crate) fn try_clone(&self) -> Result<Self> {
         self.0.try_clone().map(Self).context("share a connection")
     }
 
     /// Sends these bytes.
-    ///
-    /// # Errors
-    ///
-    /// If the connection is gone.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<()> {
         self.0.write_all(bytes).context("send")
     }
 
     /// The next `count` bytes from the broker.
-    ///
-    /// # Errors
-    ///
-    /// If they do not come in time.
     pub(crate) fn receive(&mut self, count: usize) -> Result<Vec<u8>> {
         let mut read = vec![0; count];
-        self.0.read_exact(&mut read).context("wait for an answer")?;
+        self.0.read_exact(&mut read).context("receive")?;
         Ok(read)
     }
 
-    /// Sends these bytes, and waits for exactly that answer.
-    ///
-    /// # Errors
-    ///
-    /// If another one comes, or none in time.
-    pub(crate) fn ask(&mut self, question: &[u8], answer: &[u8]) -> Result<()> {
-        self.send(question)?;
-        let read = self.receive(answer.len())?;
-        ensure!(
-            read == answer,
-            "an answer of {read:02x?}, not {answer:02x?}"
-        );
+    /// Sends `request`, and expects exactly `response`.
+    pub(crate) fn request(&mut self, request: &[u8], response: &[u8]) -> Result<()> {
+        self.send(request)?;
+        self.receive_exactly(response)
+    }
+
+    /// Fails unless the next bytes from the broker are `expected`.
+    pub(crate) fn receive_exactly(&mut self, expected: &[u8]) -> Result<()> {
+        let received = self.receive(expected.len())?;
+        let start = &received[..received.len().min(32)];
+        ensure!(received == expected, "unexpected packet: {start:02x?}");
         Ok(())
     }
 }
 
-/// A SUBSCRIBE to one filter.
-fn subscribe(id: u16, filter: &str, qos: Qos) -> Result<Vec<u8>> {
-    let requests = [FilterRequest::new(filter, qos)];
+/// An encoded SUBSCRIBE.
+pub(crate) fn subscribe(id: u16, filters: &[impl AsRef<str>], qos: Qos) -> Result<Vec<u8>> {
+    let requests = filters
+        .iter()
+        .map(|it| FilterRequest::new(it.as_ref(), qos));
+    let requests: Vec<_> = requests.collect();
     encoded(&Packet::Subscribe(Subscribe {
-        packet_id: PacketId::new(id).context("packet ids start at 1")?,
+        packet_id: PacketId::new(id).context("packet IDs start at 1")?,
         properties: SubscribeProperties::default(),
         requests: FilterRequests::new(&requests),
     }))
 }
 
+/// An encoded PUBLISH, with packet ID 1 if its QoS needs one.
+pub(crate) fn publish(topic: &str, payload: &[u8], qos: Qos) -> Result<Vec<u8>> {
+    let mut publish = Publish::new(TopicRef::new(topic)?, payload);
+    publish.qos = qos;
+    publish.packet_id = PacketId::new(1).filter(|_| qos != Qos::AtMostOnce);
+    encoded(&Packet::Publish(publish))
+}
+
 /// The packet's bytes in MQTT 3.1.1.
-///
-/// # Errors
-///
-/// If MQTT 3.1.1 cannot encode it.
 pub(crate) fn encoded(packet: &Packet<'_>) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     packet.encode(Version::V311, &mut bytes)?;

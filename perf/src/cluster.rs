@@ -1,126 +1,106 @@
 //! `perf cluster`: the overhead of spreading clients over several nodes.
 //!
-//! All nodes run locally with one shard each, so counts and CPU time are realistic but there is no
-//! physical network. Compared values come from the same round.
+//! All nodes run locally with one shard each, so CPU time is realistic, but there is no physical network.
 
-mod forwarding;
-mod joining;
-mod nodes;
-mod table;
-mod visibility;
+pub(crate) mod forwarding;
+pub(crate) mod nodes;
+mod propagation;
 
-use std::process::ExitCode;
-
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
-use shard_uring::raise_open_files;
-use tempfile::TempDir;
+use loadgen_report::document::Table;
+use loadgen_report::units::Unit;
 
-use crate::build::{BROKER, GENERATOR, Programs};
-use crate::generator::Generator;
-use crate::interrupt::Interrupt;
+use crate::bench::{Bench, print_table};
+use crate::build::{BROKER, GENERATOR};
+use crate::statistics::median_of;
+use forwarding::{Forwarding, Traffic, UNBATCHED};
+use nodes::LinkOptions;
 
-pub(crate) use forwarding::{Bench, Cost, Forwarding, Load, loopback_bytes};
-pub(crate) use nodes::{Kind, Nodes};
-
-use joining::Joining;
-use visibility::Visibility;
-
-/// Measures what it costs that clients are on several nodes
+/// Measures the cost of forwarding messages and subscriptions between nodes
 ///
-/// Builds what it measures. Messages whose publishers and subscribers are on the same node are compared
-/// with messages that go from node to node. Then it measures when subscriptions are known to the other
-/// node, and how long a node that joins takes to know them all.
+/// Compares local with remote delivery on two nodes. Then measures subscription propagation
+/// latency, and the time that a joining node needs to learn all filters.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ClusterOptions {
-    /// How often everything is measured
+    /// Number of rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Seconds of each measurement
+    /// Seconds per measurement
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: u32,
-    /// Subscriptions that a node has when another one joins
+    /// Number of filters that a joining node must learn
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     routes: u32,
-    /// Have nodes speak TLS with each other, to be compared with a measurement without
+    /// Use TLS between nodes
     #[arg(long)]
     tls: bool,
-    /// Have nodes compress what they send each other, to be compared in the same way
+    /// Compress traffic between nodes
     #[arg(long)]
     compress: bool,
 }
 
-/// A low rate per client, so that messages are not batched.
-pub(crate) const SPARSE: Load = Load {
-    name: "that comes alone, QoS 1",
-    pairs: 2_000,
-    arguments: &["-q", "1", "--rate", "8000", "-s", "256"],
-};
-
-/// The batched loads saturate the processors and send packets by the hundred.
-const LOADS: [Load; 4] = [
-    Load {
-        name: "that comes alone, QoS 0",
-        arguments: &["-q", "0", "--rate", "8000", "-s", "256"],
-        ..SPARSE
-    },
-    SPARSE,
-    Load {
-        name: "among many, QoS 0",
-        pairs: 50,
-        arguments: &["-q", "0", "-w", "100"],
-    },
-    Load {
-        name: "among many, QoS 1",
-        pairs: 50,
-        arguments: &["-q", "1", "-w", "100"],
-    },
+/// The batched loads saturate the CPUs.
+const LOADS: [(&str, Traffic); 4] = [
+    ("Single, QoS 0", (2_000, "-q 0 --rate 8000")),
+    ("Single, QoS 1", UNBATCHED),
+    ("Batched, QoS 0", (50, "-q 0 -w 100")),
+    ("Batched, QoS 1", (50, "-q 1 -w 100")),
 ];
 
-/// The results of one round.
-#[derive(Clone, Copy, Debug)]
-struct Round {
-    forwarding: [Forwarding; LOADS.len()],
-    visibility: Visibility,
-    joining: Joining,
+pub(crate) fn run(options: &ClusterOptions) -> Result<()> {
+    let bench = Bench::new(&[BROKER, GENERATOR])?;
+    let links = LinkOptions {
+        tls: options.tls,
+        compress: options.compress,
+    };
+    let samples = bench.interleave(options.rounds, &LOADS, |(_, traffic)| {
+        Forwarding::measure(&bench, links, *traffic, options.seconds)
+    })?;
+    print_table(&table(&samples));
+
+    let (mut rounds, filters) = (Vec::new(), options.routes);
+    for _ in 0..options.rounds {
+        let [p50, p99] = propagation::latency(&bench, links, options.seconds)?;
+        rounds.push([p50, p99, propagation::join_time(&bench, links, filters)?]);
+    }
+    let [p50, p99, join] =
+        [0, 1, 2].map(|at| Unit::Seconds.format(median_of(&rounds, |it| it[at])));
+    println!("\nA subscription reaches the other node in {p50} (p99 {p99}).");
+    println!("A joining node learns {filters} filters in {join}.");
+    Ok(())
 }
 
-/// Measures, and prints a table.
-///
-/// # Errors
-///
-/// If something cannot be built or measured.
-pub(crate) fn run(options: &ClusterOptions) -> Result<ExitCode> {
-    raise_open_files().context("raise the limit of open files")?;
-    let interrupt = Interrupt::watch()?;
-    let programs = Programs::of([BROKER, GENERATOR], &interrupt)?;
-    let kind = Kind {
-        program: programs.path(BROKER)?,
-        has_tls: options.tls,
-        compresses: options.compress,
-    };
-    let raw = TempDir::with_prefix("skein-perf-").context("make a folder")?;
-    let generator = Generator::at(programs.path(GENERATOR)?.to_owned())?;
-    let bench = Bench {
-        kind,
-        generator: &generator,
-        seconds: options.seconds,
-        raw: raw.path(),
-        interrupt: &interrupt,
-    };
-    let mut rounds = Vec::new();
-    for number in 1..=options.rounds {
-        eprintln!("round {number} of {}", options.rounds);
-        let mut forwarding = [Forwarding::default(); LOADS.len()];
-        for (found, load) in forwarding.iter_mut().zip(LOADS) {
-            *found = bench.forward(load)?;
-        }
-        rounds.push(Round {
-            forwarding,
-            visibility: visibility::measure(kind, options.seconds, &interrupt)?,
-            joining: joining::measure(kind, options.routes, &interrupt)?,
-        });
+fn table(samples: &[Vec<Forwarding>]) -> Table {
+    let mut table = Table::new("CPU per message|Same node|Other node|Ratio|Bytes between nodes");
+    for ((title, _), rounds) in LOADS.iter().zip(samples) {
+        let cells = [
+            Unit::Microseconds.format(median_of(rounds, |it| it.local.cpu_us)),
+            Unit::Microseconds.format(median_of(rounds, |it| it.remote.cpu_us)),
+            Unit::Ratio.format(median_of(rounds, |it| it.remote.cpu_us / it.local.cpu_us)),
+            Unit::Bytes.format(median_of(rounds, Forwarding::link_bytes)),
+        ];
+        table.row(*title, cells);
     }
-    print!("{}", table::render(&rounds));
-    Ok(ExitCode::SUCCESS)
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::forwarding::Cost;
+    use super::*;
+
+    #[test]
+    fn a_row_has_medians_and_the_bytes_that_forwarding_adds() {
+        let cost = |cpu_us, network_bytes| Cost {
+            cpu_us,
+            network_bytes,
+        };
+        let round = |cpu_us| Forwarding {
+            local: cost(1.0, 400.0),
+            remote: cost(cpu_us, 690.0),
+        };
+        let text = table(&[[1.5, 9.0, 1.6].map(round).to_vec()]).markdown();
+        assert!(text.contains("| 1.60 µs | 1.60x | 290 B |"), "{text}");
+    }
 }

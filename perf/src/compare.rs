@@ -1,19 +1,11 @@
-//! `perf compare`: brokers and the bare relay under the same loads, in turns.
+//! `perf compare`: brokers and the bare relay under the same loads, in interleaved rounds.
 
-mod alone;
-#[cfg(test)]
-mod browser;
 mod cells;
-#[cfg(test)]
-#[path = "../../loadgen/report/tests/report/chromium.rs"]
-mod chromium;
 mod comparison;
 mod figure;
 mod goal;
-mod html;
-mod markdown;
 mod measure;
-mod notes;
+mod report;
 mod rounds;
 #[cfg(test)]
 mod samples;
@@ -24,51 +16,49 @@ mod verdicts;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use shard_uring::raise_open_files;
 
-use crate::adapter::{Folder, find, release_folder};
-use crate::generator::Generator;
-use crate::interrupt::{INTERRUPTED, Interrupt};
+use crate::adapter::{self, find};
+use crate::bench::Bench;
+use crate::build::{GENERATOR, release_folder, target_folder};
+use crate::interrupt::INTERRUPTED;
 use crate::machine::Machine;
 
-pub(crate) use alone::measure_alone;
-pub(crate) use figure::Figure;
-
 use comparison::{Comparison, SCHEMA};
+pub(crate) use figure::Figure;
+pub(crate) use measure::measure_once;
 use rounds::Rounds;
 use target::Target;
 
-/// Measures brokers next to each other and next to a bare relay
+/// Compares brokers with each other and with a bare relay
 ///
-/// Each measurement starts a fresh broker and runs the load generator once. Rounds are interleaved:
-/// every broker once with every load, then all again, so that a machine whose speed drifts is as
-/// unfair to all. What was seen goes to `report.md`, `report.json` and `report.html`, the load
-/// generator's own reports beside them.
+/// Each measurement starts a fresh broker and runs the load generator once. Rounds are interleaved,
+/// so that drift in machine speed affects all brokers alike. Writes a summary to `report.md`, and
+/// all results to `report.html` and `report.json`.
 ///
-/// Exit code 0: all was measured; 1: something failed; 2: the command line is wrong; 130: somebody
-/// interrupted, and the reports hold what was measured until then.
+/// Exit codes: 0 success, 1 a measurement failed, 2 usage error, 130 interrupted; the reports
+/// then contain the completed measurements.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CompareOptions {
     /// Names of brokers, see `perf brokers`
     #[arg(long, value_delimiter = ',', required = true)]
     brokers: Vec<String>,
-    /// smoke, standard, shards, full, or names of scenarios
+    /// A suite (smoke, standard, shards, sweep, fixed, full), or comma-separated scenario names
     #[arg(long, default_value = "standard")]
     scenarios: String,
-    /// How often everything is measured [default: 1 for smoke, 3 for standard and shards, 5 for full]
+    /// Number of rounds [default: 1 for smoke, 5 for full, otherwise 3]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: Option<u32>,
-    /// Seconds of each measurement [default: 2 for smoke, 3 for standard and shards, 10 for full]
+    /// Seconds per measurement [default: 2 for smoke, 10 for full, otherwise 3]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: Option<u32>,
-    /// Folder for reports, made if need be [default: perf beside the release build]
+    /// Output directory, created if missing [default: target/perf]
     #[arg(long)]
     out: Option<PathBuf>,
-    /// The broker that others are also compared with [default: mosquitto if it is measured]
+    /// The broker to which ratios refer [default: mosquitto if it is measured]
     #[arg(long)]
     baseline: Option<String>,
     /// The load generator [default: the one of the release build]
@@ -77,36 +67,29 @@ pub(crate) struct CompareOptions {
     /// Measure without the relay
     #[arg(long)]
     no_relay: bool,
-    /// Measure though this is a debug build, whose relay is slow
+    /// Run the relay even in a debug build
     #[arg(long, hide = true)]
     unoptimised: bool,
 }
 
-/// Measures, and writes the reports.
-///
-/// # Errors
-///
-/// If nothing can be measured. A measurement that fails is a result, but makes the exit code 1.
 pub(crate) fn run(options: &CompareOptions) -> Result<ExitCode> {
-    if cfg!(debug_assertions) && !options.unoptimised {
-        bail!(
-            "this is a debug build, whose relay is slow; use: cargo run --release -p perf -- ..."
-        );
+    if cfg!(debug_assertions) && !options.unoptimised && !options.no_relay {
+        bail!("this is a debug build, whose relay is slow; use a release build or --no-relay");
     }
-    raise_open_files().context("raise the limit of open files")?;
-    let targets = targets(options)?;
-    let baseline = baseline(options, &targets)?;
-    let out = match &options.out {
-        Some(out) => out.clone(),
-        None => release_folder()?.with_file_name("perf"),
-    };
-    let rounds = rounds(options, &out)?;
-    let comparison = compare(&rounds, &targets, baseline);
+    let out = options.out.clone().unwrap_or(target_folder()?.join("perf"));
+    let comparison = compare(options, &out.join("raw"))?;
     if comparison.interrupted && !comparison.has_results() {
         bail!("interrupted before anything was measured");
     }
-    write(&comparison, &out)?;
-    println!("{}", markdown::tables(&comparison));
+    for (name, text) in [
+        ("json", serde_json::to_string_pretty(&comparison)? + "\n"),
+        ("md", report::short(&comparison).markdown()),
+        ("html", report::full(&comparison).html()),
+    ] {
+        let path = out.join("report").with_extension(name);
+        fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
+    }
+    println!("{}", report::terminal(&comparison).markdown());
     println!("reports: {}", out.join("report.{md,json,html}").display());
     Ok(if comparison.interrupted {
         ExitCode::from(INTERRUPTED)
@@ -117,54 +100,42 @@ pub(crate) fn run(options: &CompareOptions) -> Result<ExitCode> {
     })
 }
 
-/// Builds the plan and starts watching signals.
-fn rounds(options: &CompareOptions, out: &Path) -> Result<Rounds> {
-    let generator = match &options.loadgen {
-        Some(path) => path.clone(),
-        None => release_folder()?.join("loadgen"),
-    };
-    let generator = Generator::at(generator)?;
-    let raw = out.join("raw");
-    fs::create_dir_all(&raw).with_context(|| format!("make {}", raw.display()))?;
+/// Runs all measurements, keeping the load generator's reports in `raw`.
+fn compare(options: &CompareOptions, raw: &Path) -> Result<Comparison> {
+    let targets = targets(options)?;
+    let baseline = baseline(options, &targets)?;
     let (scenarios, suite) = scenario::choose(&options.scenarios)?;
-    let (times, seconds) = suite.effort();
-    Ok(Rounds {
-        generator,
-        scenarios,
-        times: options.rounds.unwrap_or(times),
-        seconds: options.seconds.unwrap_or(seconds),
+    let (mut bench, default) = (Bench::new(&[])?, release_folder()?.join("loadgen"));
+    let generator = options.loadgen.clone().unwrap_or(default);
+    bench.programs.insert(GENERATOR, generator);
+    let version = bench.output(GENERATOR, &["--version"], Duration::from_secs(30))?;
+    fs::create_dir_all(raw).with_context(|| format!("create {}", raw.display()))?;
+    let (count, seconds) = suite.default_rounds_and_seconds();
+    let seconds = options.seconds.unwrap_or(seconds);
+    let rounds = Rounds {
+        bench: &bench,
+        count: options.rounds.unwrap_or(count),
+        seconds,
         raw,
-        interrupt: Interrupt::watch()?,
-    })
-}
-
-/// Runs the plan and assembles the report.
-fn compare(rounds: &Rounds, targets: &[Target], baseline: Option<String>) -> Comparison {
-    let machine = Machine::describe();
-    let started = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    let found = rounds.run(targets);
-    Comparison {
+    };
+    let (machine, started) = (Machine::describe(), SystemTime::now());
+    let (results, interrupted) = rounds.run(&scenarios, &targets);
+    Ok(Comparison {
         schema: SCHEMA.to_owned(),
-        started_unix_s: started.as_secs(),
-        took_s: found.took.as_secs(),
+        started_unix_s: started.duration_since(UNIX_EPOCH)?.as_secs(),
+        took_s: started.elapsed().unwrap_or_default().as_secs(),
         command: command(),
         revision: revision(),
         machine,
-        rounds: rounds.times,
-        seconds: rounds.seconds,
-        interrupted: found.interrupted,
-        generator_version: rounds.generator.version.clone(),
+        rounds: rounds.count,
+        seconds,
+        interrupted,
+        generator_version: version.trim().to_owned(),
         baseline,
         targets: targets.iter().map(Target::describe).collect(),
-        scenarios: rounds
-            .scenarios
-            .iter()
-            .map(|scenario| rounds.describe(scenario))
-            .collect(),
-        results: found.results,
-    }
+        scenarios: scenarios.iter().map(|it| it.describe(seconds)).collect(),
+        results,
+    })
 }
 
 /// The command line, without the machine-specific directory of the program.
@@ -177,7 +148,6 @@ fn command() -> Vec<String> {
 
 /// The relay and the requested brokers, installed or not.
 fn targets(options: &CompareOptions) -> Result<Vec<Target>> {
-    let folder = Folder::default();
     let mut targets = Vec::new();
     if !options.no_relay {
         targets.push(Target::Relay);
@@ -186,7 +156,7 @@ fn targets(options: &CompareOptions) -> Result<Vec<Target>> {
         if options.brokers[..place].contains(name) {
             bail!("{name} is named twice");
         }
-        let adapter = folder.load(name)?;
+        let adapter = adapter::load(name)?;
         let found = find(&adapter)?;
         targets.push(Target::Broker(Box::new(adapter), found));
     }
@@ -211,31 +181,9 @@ fn baseline(options: &CompareOptions, targets: &[Target]) -> Result<Option<Strin
 
 /// The checkout's git revision. The programs may have been built from another.
 fn revision() -> Option<String> {
-    let mut command = Command::new("git");
-    command.args([
-        "-C",
-        env!("CARGO_MANIFEST_DIR"),
-        "describe",
-        "--always",
-        "--dirty",
-        "--abbrev=12",
-    ]);
-    let output = command
-        .output()
-        .ok()
-        .filter(|output| output.status.success())?;
+    let mut git = Command::new("git");
+    git.args(["-C", env!("CARGO_MANIFEST_DIR")]);
+    git.args(["describe", "--always", "--dirty", "--abbrev=12"]);
+    let output = git.output().ok().filter(|it| it.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
-fn write(comparison: &Comparison, out: &Path) -> Result<()> {
-    let json = serde_json::to_string_pretty(comparison).context("write report.json")? + "\n";
-    let files = [
-        ("report.json", json),
-        ("report.md", markdown::page(comparison)),
-        ("report.html", html::page(comparison)),
-    ];
-    for (name, text) in files {
-        fs::write(out.join(name), text).with_context(|| format!("write {name}"))?;
-    }
-    Ok(())
 }

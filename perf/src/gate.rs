@@ -8,9 +8,8 @@ mod allocated;
 mod baseline;
 mod callgrind;
 mod catalogue;
-mod crowd;
-mod date;
 mod figure;
+mod idle_clients;
 mod judge;
 mod memory;
 mod pairs;
@@ -20,7 +19,6 @@ mod stored;
 mod system_calls;
 mod table;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -29,17 +27,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use regex::Regex;
 use serde::Serialize;
 
+use crate::bench::Bench;
 use crate::build::{self, Profile, Program, Programs};
 use crate::interrupt::Interrupt;
 
 pub(crate) use callgrind::{COUNTED, Operations, measure as count_instructions};
-pub(crate) use catalogue::ENGINE;
-pub(crate) use crowd::IdleClients;
+pub(crate) use idle_clients::IdleClients;
 pub(crate) use memory::{Connection, connection};
 
 use baseline::Baseline;
@@ -53,24 +51,22 @@ const WORSE: u8 = 3;
 /// How often a figure of a running broker is measured before it fails.
 const ATTEMPTS: usize = 3;
 
-/// Measures figures that noise cannot blur and compares them with the baseline
+/// Compares instruction, allocation, system call and memory counts with the baseline
 ///
-/// Builds what it measures: programs that do one thing as often as they are told, counted under
-/// valgrind, and the broker of the tests. Exit code 0: all figures are within what the baseline allows;
-/// 1: something could not be measured; 2: the command line is wrong; 3: a figure is worse than the
-/// baseline allows, over its limit, or new.
+/// Builds the benchmarks and the broker. Exit codes: 0 passed, 1 a measurement failed, 2 usage
+/// error, 3 a figure regressed, exceeds its limit or has no baseline.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct GateOptions {
-    /// Only figures whose name this regular expression matches; may be given again
+    /// Measure only figures that match this regular expression; repeatable
     #[arg(long, value_name = "PATTERN")]
     only: Vec<Regex>,
-    /// Make what was measured the baseline
+    /// Write the measured values to the baseline
     #[arg(long, requires = "reason")]
     update: bool,
     /// Why the baseline changes, for its history
     #[arg(long, requires = "update", value_name = "TEXT")]
     reason: Option<String>,
-    /// Write what was measured to this file, too
+    /// Also write the results to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
     /// The baseline, if not perf/baseline.toml
@@ -82,7 +78,7 @@ pub(crate) struct GateOptions {
     /// Only build the counted programs
     #[arg(long, conflicts_with = "update")]
     build: bool,
-    /// Have counted programs do more than they should, to see the gate fail
+    /// Inject a regression, to test the gate
     #[arg(long, hide = true, conflicts_with = "update")]
     plant: Option<InjectedCost>,
 }
@@ -114,7 +110,7 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if options.build {
-        build_counted(sources.iter().map(Source::program), &Interrupt::watch()?)?;
+        build_counted(sources.iter().map(|it| it.program), &Interrupt::watch()?)?;
         return Ok(ExitCode::SUCCESS);
     }
     let reason = options.reason.as_deref().unwrap_or_default().trim();
@@ -131,7 +127,7 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
     let stale = baseline.stale(&all);
     if !options.update && !stale.is_empty() {
         bail!(
-            "{} has figures that do not exist: {}; perf gate --update takes them out",
+            "{} has figures that do not exist: {}; perf gate --update removes them",
             path.display(),
             stale.join(", ")
         );
@@ -169,7 +165,7 @@ fn rows(
     let judge = |(figure, value)| judge::judge(figure, value, baseline);
     let measured = measure(sources, chosen, plant)?;
     let mut rows: Vec<Row> = measured.into_iter().map(judge).collect();
-    let of_broker = sources.iter().filter(|it| it.program() == build::BROKER);
+    let of_broker = sources.iter().filter(|it| it.program == build::BROKER);
     let noisy: Vec<_> = of_broker.flat_map(Source::figures).collect();
     for _ in 1..ATTEMPTS {
         let has_failed = |name: &str| {
@@ -194,41 +190,29 @@ fn measure(
     chosen: &dyn Fn(&str) -> bool,
     plant: Option<InjectedCost>,
 ) -> Result<Vec<(Figure, Result<f64>)>> {
-    let interrupt = Interrupt::watch()?;
+    let mut bench = Bench::new(&[])?;
     let needed = |source: &&Source| source.figures().iter().any(|figure| chosen(&figure.name));
     let sources: Vec<&Source> = sources.iter().filter(needed).collect();
-    let wanted = || sources.iter().map(|source| source.program());
-    let mut programs = build_counted(wanted(), &interrupt)?;
+    let wanted = || sources.iter().map(|source| source.program);
+    bench.programs = build_counted(wanted(), &bench.interrupt)?;
     // Its memory and system calls do not depend on optimisation.
     let broker = wanted().filter(|program| *program == build::BROKER);
-    programs.add(broker, Profile::Dev, &interrupt)?;
+    bench.programs.add(broker, Profile::Dev, &bench.interrupt)?;
     let started = Instant::now();
     let results = measure_sources(&sources, |source| {
-        interrupt.check()?;
+        bench.interrupt.check()?;
         eprintln!("perf: measuring {}", source.name);
-        source.measure(&programs, plant, &interrupt)
+        source.measure(&bench, plant)
     });
-    interrupt.check()?;
+    bench.interrupt.check()?;
     let mut measured = Vec::new();
-    for (source, values) in sources.iter().zip(results) {
-        let values: BTreeMap<String, f64> = match values {
-            Ok(values) => values,
-            Err(error) => {
-                let message = format!("{error:#}");
-                let failed = source.figures().into_iter();
-                let failed = failed.map(|figure| (figure, Err(anyhow::anyhow!("{message}"))));
-                measured.extend(failed.filter(|(figure, _)| chosen(&figure.name)));
-                continue;
-            }
-        };
-        for figure in source.figures() {
-            let value = values.get(&figure.name).copied();
-            let value = value.context("its source does not measure it");
-            if chosen(&figure.name) {
-                measured.push((figure, value));
-            }
+    for (source, result) in sources.iter().zip(results) {
+        for (index, figure) in source.figures().into_iter().enumerate() {
+            let value = result.as_ref().map(|values| values[index]);
+            measured.push((figure, value.map_err(|error| anyhow!("{error:#}"))));
         }
     }
+    measured.retain(|(figure, _)| chosen(&figure.name));
     eprintln!("perf: measured in {} s", started.elapsed().as_secs());
     Ok(measured)
 }
@@ -255,7 +239,7 @@ fn measure_sources<T: Send + Sync>(
     let count = || {
         let indices = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         for index in indices.take_while(|index| *index < sources.len()) {
-            if sources[index].program() != build::BROKER {
+            if sources[index].program != build::BROKER {
                 results[index].get_or_init(|| measure(sources[index]));
             }
         }

@@ -4,20 +4,14 @@ use std::fs;
 use std::process::Command;
 use std::thread;
 
+use loadgen_report::units::bytes;
 use nix::sys::resource::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
-use shard_uring::available_cores;
+
+use crate::metrics::Metrics;
 
 /// The placeholder for an unavailable value.
-const NOT_HERE: &str = "not here";
-
-/// The first of the processors that this process may use; none if it has only one.
-pub(crate) fn first_processor() -> Option<usize> {
-    match available_cores()[..] {
-        [first, _, ..] => Some(first),
-        _ => None,
-    }
-}
+const UNAVAILABLE: &str = "unavailable";
 
 /// A description for readers; nothing is computed from it.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -32,10 +26,10 @@ pub(crate) struct Machine {
     pub(crate) clock_source: String,
     pub(crate) governor: String,
     pub(crate) transparent_huge_pages: String,
-    /// Most files that one process may open.
+    /// The hard limit on open files.
     pub(crate) open_files_max: u64,
     pub(crate) accept_backlog_max: String,
-    /// Packets that may wait on one processor before the kernel drops them, on loopback too.
+    /// `net.core.netdev_max_backlog`, which also applies to loopback.
     #[serde(default)]
     pub(crate) device_backlog_max: String,
     pub(crate) port_range: String,
@@ -60,9 +54,7 @@ impl Machine {
                     .to_owned(),
             )
         };
-        let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let kib =
-            field(&memory, "MemTotal", ':').and_then(|text| text.split(' ').next()?.parse().ok());
+        let memory = Metrics::read("/proc/meminfo").and_then(|it| it.bytes("MemTotal:"));
         let load = read("/proc/loadavg")
             .split(' ')
             .next()
@@ -70,12 +62,12 @@ impl Machine {
         Self {
             processor: processor(),
             cores: thread::available_parallelism().map_or(1, usize::from),
-            memory_bytes: kib.unwrap_or(0_u64) * 1024,
+            memory_bytes: memory.unwrap_or(0),
             kernel: read("/proc/sys/kernel/osrelease"),
             system: fs::read_to_string("/etc/os-release")
                 .ok()
                 .and_then(system)
-                .unwrap_or_else(|| NOT_HERE.to_owned()),
+                .unwrap_or_else(|| UNAVAILABLE.to_owned()),
             virtualization: virtualization(),
             clock_source: read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
             governor: read("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
@@ -88,22 +80,21 @@ impl Machine {
         }
     }
 
-    /// The footer of a result table.
-    pub(crate) fn footer() -> String {
-        let Self {
-            cores, load_before, ..
-        } = Self::describe();
-        format!("{cores} cores, load average {load_before} in the end\n")
+    /// The main properties in one sentence.
+    pub(crate) fn summary(&self) -> String {
+        let (memory, load) = (bytes(self.memory_bytes), self.load_before);
+        format!(
+            "Measured on {}, {} cores, {memory}, Linux {}; load average {load:.2}.",
+            self.processor, self.cores, self.kernel
+        )
     }
 
     /// Names and values in display order.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
-        #[expect(clippy::cast_precision_loss, reason = "for people")]
-        let memory = self.memory_bytes as f64 / f64::from(1 << 30);
         vec![
             ("processor", self.processor.clone()),
             ("cores", self.cores.to_string()),
-            ("memory", format!("{memory:.1} GiB")),
+            ("memory", bytes(self.memory_bytes)),
             ("kernel", self.kernel.clone()),
             ("system", self.system.clone()),
             ("virtualization", self.virtualization.clone()),
@@ -113,11 +104,11 @@ impl Machine {
                 "transparent huge pages",
                 self.transparent_huge_pages.clone(),
             ),
-            ("open files at most", self.open_files_max.to_string()),
-            ("accept backlog at most", self.accept_backlog_max.clone()),
-            ("packets that may wait", self.device_backlog_max.clone()),
-            ("ports for clients", self.port_range.clone()),
-            ("load before", format!("{:.2}", self.load_before)),
+            ("open file limit", self.open_files_max.to_string()),
+            ("accept backlog", self.accept_backlog_max.clone()),
+            ("device backlog", self.device_backlog_max.clone()),
+            ("ephemeral ports", self.port_range.clone()),
+            ("load average", format!("{:.2}", self.load_before)),
         ]
     }
 }
@@ -125,7 +116,7 @@ impl Machine {
 /// A file's trimmed contents.
 fn read(path: &str) -> String {
     let text = fs::read_to_string(path).map(|text| text.trim().to_owned());
-    text.unwrap_or_else(|_| NOT_HERE.to_owned())
+    text.unwrap_or_else(|_| UNAVAILABLE.to_owned())
 }
 
 fn processor() -> String {
@@ -148,7 +139,7 @@ fn virtualization() -> String {
     if is_virtual {
         "a virtual machine"
     } else {
-        NOT_HERE
+        UNAVAILABLE
     }
     .to_owned()
 }

@@ -16,43 +16,42 @@
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "a program that speaks to people"
+    reason = "a command line program"
 )]
 
 mod adapter;
+mod bench;
 mod beside;
 mod bridge;
+mod brokers;
 mod build;
 mod client;
 mod cluster;
+mod command;
 mod compare;
 mod disk;
 mod gate;
 mod gateways;
-mod generator;
 mod handshakes;
 mod interrupt;
-mod list;
+mod load;
 mod machine;
+mod memory;
 mod metrics;
 mod process;
 mod relay;
 mod replication;
-mod rest;
 mod rules;
 mod scale;
 mod shards;
-mod start;
 mod statistics;
-mod watched;
-mod written;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-/// Compares MQTT brokers, and guards the figures that noise cannot blur.
+/// Benchmarks MQTT brokers, and checks Skein for performance regressions.
 #[derive(Debug, Parser)]
 #[command(name = "perf", version)]
 struct Arguments {
@@ -80,7 +79,7 @@ enum Command {
     Scale(scale::ScaleOptions),
     /// Counts instructions, ring entries and wakes per message with 1 to 64 shards
     Shards,
-    Start(start::StartOptions),
+    Start(brokers::StartOptions),
 }
 
 fn main() -> ExitCode {
@@ -96,24 +95,22 @@ fn main() -> ExitCode {
 
 fn run(command: &Command) -> Result<ExitCode> {
     match command {
-        Command::Beside(options) => beside::run(options),
-        Command::Bridge(options) => bridge::run(options),
-        Command::Brokers => list::run(),
-        Command::Cluster(options) => cluster::run(options),
-        Command::Compare(options) => compare::run(options),
-        Command::Disk(options) => disk::run(options),
-        Command::Gate(options) => gate::run(options),
-        Command::Gateways(options) => gateways::run(options),
-        Command::Handshakes(options) => handshakes::run(options),
-        Command::Machine => {
-            machine::print();
-            Ok(ExitCode::SUCCESS)
-        }
-        Command::Relay(options) => relay::run(options),
-        Command::Replication(options) => replication::run(options),
-        Command::Rules(options) => rules::run(options),
-        Command::Scale(options) => scale::run(options),
-        Command::Shards => shards::run(),
-        Command::Start(options) => start::run(options),
+        Command::Compare(options) => return compare::run(options),
+        Command::Gate(options) => return gate::run(options),
+        Command::Beside(options) => beside::run(options)?,
+        Command::Bridge(options) => bridge::run(options)?,
+        Command::Cluster(options) => cluster::run(options)?,
+        Command::Disk(options) => disk::run(options)?,
+        Command::Gateways(options) => gateways::run(options)?,
+        Command::Handshakes(options) => handshakes::run(options)?,
+        Command::Relay(options) => relay::run(options)?,
+        Command::Replication(options) => replication::run(options)?,
+        Command::Rules(options) => rules::run(options)?,
+        Command::Scale(options) => scale::run(options)?,
+        Command::Shards => shards::run()?,
+        Command::Brokers => brokers::list()?,
+        Command::Start(options) => brokers::start(options)?,
+        Command::Machine => machine::print(),
     }
+    Ok(ExitCode::SUCCESS)
 }

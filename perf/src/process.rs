@@ -1,14 +1,13 @@
 //! The lifecycle of a measured broker or relay process.
 
 pub(crate) mod certificate;
-mod family;
 mod group;
-mod ports;
 mod ready;
+mod tree;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -19,38 +18,37 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
+use wire_mqtt::Version;
 
-use crate::adapter::{Adapter, Found, StopSignal, Transport, Values, brokers_cache};
-use crate::interrupt::Interrupt;
+use crate::adapter::{Adapter, StopSignal, Transport, Values, brokers_cache};
+use crate::bench::temp_dir;
+use crate::interrupt::{Interrupt, POLL_INTERVAL};
+use crate::metrics::Metrics;
 
 pub(crate) use group::Group;
+use tree::{kill_survivors, process_tree};
 
-use family::{Member, family, kill_survivors};
-
-/// Time allowed for the relay to print its address.
+/// Time allowed for the relay to listen.
 const RELAY_TIME: Duration = Duration::from_secs(10);
 
-/// How long a process may take to end when asked, before it is killed.
+/// Time allowed for a graceful shutdown, before the process is killed.
 const STOP_TIME: Duration = Duration::from_secs(10);
 
-/// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Lines of its output that are shown when something goes wrong.
+/// Lines of output that an error message includes.
 const LOG_LINES_SHOWN: usize = 20;
 
 /// A child process and its descendants, stopped on drop.
 pub(crate) struct Running {
     child: Child,
-    /// Where clients connect, those of MQTT 5.0 at `mqtt5`.
+    /// The TCP listener. MQTT 5.0 clients use `mqtt5`.
     pub(crate) address: SocketAddr,
     pub(crate) mqtt5: SocketAddr,
     /// The addresses of `{port2}` to `{port5}`. Skein serves metrics on the first.
     pub(crate) others: [SocketAddr; 4],
     /// Listener addresses of the other transports.
     pub(crate) transports: BTreeMap<Transport, SocketAddr>,
-    /// The command, as a shell would take it.
-    pub(crate) command: Vec<String>,
+    /// The command line, for display.
+    pub(crate) command: String,
     stop: Signal,
     folder: TempDir,
     /// Cancels every wait.
@@ -58,234 +56,208 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Starts the broker in a fresh folder on free ports and waits until it accepts clients.
-    ///
-    /// # Errors
-    ///
-    /// If it fails to start, exits or is not ready in time, with the tail of its output; or if
-    /// interrupted. No process is left behind.
-    pub(crate) fn broker(adapter: &Adapter, found: &Found, interrupt: &Interrupt) -> Result<Self> {
-        let folder = TempDir::with_prefix("skein-perf-").context("make a folder for the broker")?;
+    /// Starts a broker in a fresh directory on free ports, and waits until it accepts clients.
+    pub(crate) fn broker(adapter: &Adapter, program: &Path, interrupt: &Interrupt) -> Result<Self> {
+        let (folder, settings) = (temp_dir()?, &adapter.start);
         let data = folder.path().join("data");
-        fs::create_dir(&data).context("make a folder for the broker")?;
-        let [port, port2, port3, port4, port5] = ports::free()?;
-        let values = Values::default()
-            .with("brokers", brokers_cache()?.display().to_string())
-            .with("data", data.display().to_string())
-            .with("port", port.to_string())
-            .with("port2", port2.to_string())
-            .with("port3", port3.to_string())
-            .with("port4", port4.to_string())
-            .with("port5", port5.to_string())
-            .with("program", found.program.display().to_string());
-        let transports = &adapter.start.transports;
-        if transports
-            .keys()
-            .any(|transport| *transport != Transport::Ws)
-        {
+        fs::create_dir(&data).context("create the data directory")?;
+        let addresses: [SocketAddr; 5] = free_addresses()?;
+        let mut values = Values::default()
+            .with("brokers", brokers_cache()?.display())
+            .with("data", data.display())
+            .with("program", program.display());
+        let ports = ["port", "port2", "port3", "port4", "port5"];
+        for (name, address) in ports.into_iter().zip(addresses) {
+            values = values.with(name, address.port());
+        }
+        if settings.transports.keys().any(|it| *it != Transport::Ws) {
             certificate::write(&data)?;
         }
         for (name, text) in &adapter.files {
             fs::write(data.join(name), values.fill(text))
                 .with_context(|| format!("write {name}"))?;
         }
-        let command = adapter.start.command.iter().map(|text| values.fill(text));
-        let command = command.collect::<Vec<_>>();
-        let mut start = prepare(&command, &folder, &data)?;
-        for (name, text) in &adapter.start.environment {
-            start.env(name, values.fill(text));
+        let mut command = values.command(&settings.command)?;
+        for (name, text) in &settings.environment {
+            command.env(name, values.fill(text));
         }
-        let child = start
-            .spawn()
-            .with_context(|| format!("run {}", command.join(" ")))?;
-        let mqtt5_port = adapter
-            .start
-            .mqtt5_port
-            .as_deref()
-            .map(|text| values.fill(text));
-        let mqtt5_port = mqtt5_port.map_or(Ok(port), |text| text.parse())?;
-        let transports = transports.iter().map(|(transport, text)| {
-            let port = values.fill(text).parse::<u16>()?;
-            Ok((*transport, ([127, 0, 0, 1], port).into()))
-        });
-        let mut running = Self {
-            child,
-            address: ([127, 0, 0, 1], port).into(),
-            mqtt5: ([127, 0, 0, 1], mqtt5_port).into(),
-            others: [port2, port3, port4, port5].map(|port| ([127, 0, 0, 1], port).into()),
-            transports: transports.collect::<Result<_>>()?,
-            command,
-            stop: match adapter.start.stop {
-                StopSignal::Int => Signal::SIGINT,
-                StopSignal::Term => Signal::SIGTERM,
-            },
-            folder,
-            interrupt: interrupt.clone(),
-        };
-        running.wait_until_ready(Duration::from_secs(adapter.start.ready_s))?;
+        let mut running = Self::spawn(command.current_dir(data), addresses, folder, interrupt)?;
+        if settings.stop == StopSignal::Int {
+            running.stop = Signal::SIGINT;
+        }
+        let resolve = |port: &str| format!("127.0.0.1:{}", values.fill(port)).parse::<SocketAddr>();
+        running.mqtt5 = resolve(settings.mqtt5_port.as_deref().unwrap_or("{port}"))?;
+        for (transport, port) in &settings.transports {
+            running.transports.insert(*transport, resolve(port)?);
+        }
+        let (address, mqtt5) = (running.address, running.mqtt5);
+        running.await_ready(Duration::from_secs(settings.ready_s), |attempt| {
+            if mqtt5 != address {
+                ready::handshake(mqtt5, Version::V5, attempt)?;
+            }
+            ready::handshake(address, Version::V311, attempt)
+        })?;
         Ok(running)
     }
 
-    /// Starts this program as a relay.
-    ///
-    /// # Errors
-    ///
-    /// If it prints no address in time, or if interrupted. No process is left behind.
+    /// Starts this program as a relay, and waits until it listens.
     pub(crate) fn relay(interrupt: &Interrupt) -> Result<Self> {
-        let folder = TempDir::with_prefix("skein-perf-").context("make a folder for the relay")?;
-        let own = std::env::current_exe().context("find this program")?;
-        let command = vec![own.display().to_string(), "relay".to_owned()];
-        let child = prepare(&command, &folder, folder.path())?
-            .spawn()
-            .context("run the relay")?;
-        let mut running = Self {
-            child,
-            address: ([127, 0, 0, 1], 0).into(),
-            mqtt5: ([127, 0, 0, 1], 0).into(),
-            others: [([127, 0, 0, 1], 0).into(); 4],
+        let addresses: [SocketAddr; 5] = free_addresses()?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["relay", "--address", &addresses[0].to_string()]);
+        let mut running = Self::spawn(&mut command, addresses, temp_dir()?, interrupt)?;
+        let connect = |_| Ok(TcpStream::connect(addresses[0]).map(drop)?);
+        running.await_ready(RELAY_TIME, connect)?;
+        Ok(running)
+    }
+
+    /// Starts `command` in its own process group, so that Ctrl-C reaches only this program.
+    fn spawn(
+        command: &mut Command,
+        [address, others @ ..]: [SocketAddr; 5],
+        folder: TempDir,
+        interrupt: &Interrupt,
+    ) -> Result<Self> {
+        let log = File::create(folder.path().join("output.log")).context("create a log")?;
+        command.stdout(log.try_clone()?).stderr(log);
+        let child = command.stdin(Stdio::null()).process_group(0).spawn();
+        Ok(Self {
+            child: child.with_context(|| format!("run {command:?}"))?,
+            address,
+            mqtt5: address,
+            others,
             transports: BTreeMap::new(),
-            command,
+            command: format!("{command:?}"),
             stop: Signal::SIGTERM,
             folder,
             interrupt: interrupt.clone(),
-        };
-        let log = running.log_path();
-        let address = running.wait_for(RELAY_TIME, |_| {
-            let printed = fs::read_to_string(&log).context("read what it says")?;
-            let (line, _) = printed.split_once('\n').context("no address")?;
-            line.parse::<SocketAddr>().context("no address")
-        })?;
-        (running.address, running.mqtt5) = (address, address);
-        Ok(running)
-    }
-
-    fn wait_until_ready(&mut self, time: Duration) -> Result<()> {
-        let mut ports = vec![(self.address, ready::Version::Mqtt3)];
-        if self.mqtt5 != self.address {
-            ports.push((self.mqtt5, ready::Version::Mqtt5));
-        }
-        self.wait_for(time, |attempt| {
-            let mut ports = ports.iter();
-            ports.try_for_each(|(address, version)| ready::handshake(*address, *version, attempt))
         })
     }
 
-    /// Retries `attempt`, passing the attempt number, until it succeeds or `time` passes.
-    fn wait_for<T>(&mut self, time: Duration, attempt: impl Fn(u32) -> Result<T>) -> Result<T> {
-        let deadline = Instant::now() + time;
-        let mut number = 0;
-        loop {
-            let problem = match attempt(number) {
-                Ok(found) => return Ok(found),
-                Err(problem) => problem,
-            };
-            number += 1;
+    /// Retries `probe`, passing the attempt number, until it succeeds.
+    fn await_ready(&mut self, timeout: Duration, probe: impl Fn(u32) -> Result<()>) -> Result<()> {
+        let (started, mut attempt) = (Instant::now(), 0);
+        while let Err(error) = probe(attempt) {
+            attempt += 1;
             self.interrupt.check()?;
-            if let Some(end) = self.ended() {
-                bail!("it {end} before it was ready:\n{}", self.log_tail());
-            }
-            if Instant::now() > deadline {
-                let seconds = time.as_secs();
-                let log = self.log_tail();
-                bail!("it is not ready after {seconds} s ({problem:#}):\n{log}");
+            self.ensure_alive()?;
+            if started.elapsed() > timeout {
+                let (seconds, log) = (timeout.as_secs(), self.log_tail());
+                bail!("not ready after {seconds} s ({error:#}):\n{log}");
             }
             thread::sleep(POLL_INTERVAL);
         }
+        Ok(())
     }
 
-    /// How it ended, if it did: `ended with exit status: 1`.
-    pub(crate) fn ended(&mut self) -> Option<String> {
-        let status = self.child.try_wait().ok().flatten()?;
-        Some(format!("ended with {status}"))
+    /// Waits until the broker has written nothing for `quiet`. Skein preallocates its write-ahead
+    /// log after startup, which would otherwise count towards a measurement.
+    pub(crate) fn await_quiet(&self, quiet: Duration, timeout: Duration) -> Result<()> {
+        let path = format!("/proc/{}/io", self.pid()?);
+        let (mut last, mut since) = (0.0, Instant::now());
+        self.interrupt.wait_for("startup work", timeout, || {
+            let written = Metrics::read(&path)?.value("wchar:")?;
+            if written > last {
+                (last, since) = (written, Instant::now());
+            }
+            Ok((since.elapsed() >= quiet).then_some(()))
+        })
     }
 
-    /// The pids of its process tree, leader first.
+    /// Gives startup work up to a second to finish. Some brokers never stop writing.
+    pub(crate) fn settle(&self) {
+        _ = self.await_quiet(Duration::from_millis(50), Duration::from_secs(1));
+    }
+
+    /// Fails with the tail of the log if the process has exited.
+    pub(crate) fn ensure_alive(&mut self) -> Result<()> {
+        if let Ok(Some(status)) = self.child.try_wait() {
+            bail!("the process ended with {status}:\n{}", self.log_tail());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_exited(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(Some(_)))
+    }
+
+    /// The process IDs of its process tree, leader first.
     pub(crate) fn pids(&self) -> Vec<u32> {
-        family(self.child.id())
-            .into_iter()
-            .map(|member| member.pid)
-            .collect()
+        let members = process_tree(self.child.id());
+        members.iter().map(|member| member.pid).collect()
     }
 
-    /// Where its output goes.
+    /// The ID of the broker itself, rather than of a wrapper such as strace.
+    pub(crate) fn pid(&self) -> Result<u32> {
+        let log = || format!("the broker has exited:\n{}", self.log_tail());
+        self.pids().pop().with_context(log)
+    }
+
+    /// The listener for a transport, where `None` is plain TCP.
+    pub(crate) fn listener(&self, transport: Option<Transport>) -> Result<SocketAddr> {
+        let address = transport.map_or(Some(&self.address), |it| self.transports.get(&it));
+        address.copied().context("no listener for the transport")
+    }
+
+    /// Scrapes one of Skein's metrics.
+    pub(crate) fn metric(&self, name: &str) -> Result<f64> {
+        Metrics::scrape(self.others[0])?.value(name)
+    }
+
+    /// The file that receives its standard output and error.
     pub(crate) fn log_path(&self) -> PathBuf {
         self.folder.path().join("output.log")
     }
 
     /// The last lines of its output, each indented.
     pub(crate) fn log_tail(&self) -> String {
-        let text = fs::read(self.log_path()).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text).into_owned();
-        let lines = text.lines().collect::<Vec<_>>();
-        let shown = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-        let shown = shown.iter().map(|line| format!("    {line}"));
-        let shown = shown.collect::<Vec<_>>().join("\n");
-        if shown.is_empty() {
-            "    (it has said nothing)".to_owned()
-        } else {
-            shown
-        }
+        let bytes = fs::read(self.log_path()).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let lines: Vec<_> = text.lines().collect();
+        let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
+        format!("    {}", tail.join("\n    "))
     }
 
     /// Kills its process tree, deletes its data, and returns the time of the kill.
-    pub(crate) fn crash(mut self) -> Instant {
+    pub(crate) fn kill(mut self) -> Instant {
         self.stop = Signal::SIGKILL;
-        kill_survivors(&family(self.child.id()));
+        kill_survivors(&process_tree(self.child.id()));
         Instant::now()
-    }
-
-    /// Stops it gracefully, then kills whatever remains of its process tree.
-    fn end(&mut self) {
-        let members = family(self.child.id());
-        if self.ended().is_none() {
-            signal(self.child.id(), self.stop);
-            let deadline = Instant::now() + STOP_TIME;
-            while self.ended().is_none()
-                && Instant::now() < deadline
-                && !self.interrupt.is_repeated()
-            {
-                thread::sleep(POLL_INTERVAL);
-            }
-        }
-        if self.ended().is_none() {
-            _ = self.child.kill();
-            _ = self.child.wait();
-        }
-        kill_survivors(&members);
     }
 }
 
 impl Drop for Running {
+    /// Stops the process gracefully, then kills whatever remains of its process tree.
     fn drop(&mut self) {
-        self.end();
+        let (members, deadline) = (process_tree(self.child.id()), Instant::now() + STOP_TIME);
+        if !self.has_exited() {
+            _ = signal(self.child.id(), self.stop);
+        }
+        while !self.has_exited() && Instant::now() < deadline && !self.interrupt.is_repeated() {
+            thread::sleep(POLL_INTERVAL);
+        }
+        _ = self.child.kill();
+        _ = self.child.wait();
+        kill_survivors(&members);
     }
 }
 
-/// The command in a process group of its own, so that Ctrl-C reaches this program only.
-fn prepare(command: &[String], folder: &TempDir, inside: &Path) -> Result<Command> {
-    let (program, arguments) = command.split_first().context("a command names a program")?;
-    let log = File::create(folder.path().join("output.log")).context("make a log")?;
-    let mut start = Command::new(program);
-    start
-        .args(arguments)
-        .current_dir(inside)
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().context("make a log")?)
-        .stderr(log)
-        .process_group(0);
-    Ok(start)
-}
-
-/// Signals a process of ours.
-fn signal(pid: u32, signal: Signal) {
-    if let Ok(pid) = i32::try_from(pid) {
-        _ = kill(Pid::from_raw(pid), signal);
+/// Distinct loopback addresses whose ports were free a moment ago.
+pub(crate) fn free_addresses<const N: usize>() -> Result<[SocketAddr; N]> {
+    let mut addresses = [SocketAddr::from(([127, 0, 0, 1], 0)); N];
+    for (listener, address) in addresses
+        .map(TcpListener::bind)
+        .into_iter()
+        .zip(&mut addresses)
+    {
+        *address = listener.context("find a free port")?.local_addr()?;
     }
+    Ok(addresses)
 }
 
-/// Whether the pid still belongs to the same process.
-fn is_same(member: &Member) -> bool {
-    family::started(member.pid) == Some(member.started)
+/// Signals a process that this program started.
+pub(crate) fn signal(pid: u32, signal: Signal) -> Result<()> {
+    kill(Pid::from_raw(pid.try_into()?), signal).with_context(|| format!("send {signal}"))
 }
 
 #[cfg(test)]

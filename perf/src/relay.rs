@@ -1,23 +1,22 @@
 //! A lower bound on a broker's cost: the same bytes between the same sockets, without MQTT.
 
 mod channels;
+mod event_loop;
 mod forward;
 mod frames;
 mod header;
 mod limits;
 mod peers;
-mod switch;
 
 use std::net::SocketAddr;
-use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Args;
 use shard_uring::{probe, raise_open_files};
 
-use switch::Switch;
+use event_loop::EventLoop;
 
-/// Relays bytes from sources to sinks on an `io_uring`, as the measure of what MQTT adds.
+/// Forwards bytes between sockets without MQTT, as a lower bound on a broker's cost
 ///
 /// Prints its address and serves until it is killed. One thread: its figures are CPU time per message,
 /// which more threads would only make worse.
@@ -28,17 +27,13 @@ pub(crate) struct RelayOptions {
     address: SocketAddr,
 }
 
-/// Serves for ever.
-///
-/// # Errors
-///
-/// If there is no `io_uring` here, the address is taken, or the ring breaks.
-pub(crate) fn run(options: &RelayOptions) -> Result<ExitCode> {
+/// Serves until the process is killed.
+pub(crate) fn run(options: &RelayOptions) -> Result<()> {
     probe().context("look for io_uring")?;
     raise_open_files().context("raise the limit of open files")?;
-    let (mut switch, address) = Switch::listen(options.address)?;
+    let (mut event_loop, address) = EventLoop::listen(options.address)?;
     println!("{address}");
     loop {
-        switch.turn()?;
+        event_loop.poll()?;
     }
 }

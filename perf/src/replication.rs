@@ -1,46 +1,46 @@
-//! `perf replication`: persistent sessions on three nodes, beside one node and three of `RabbitMQ`.
+//! `perf replication`: persistent sessions on three nodes, compared with one node and with `RabbitMQ`.
 
 mod rabbitmq;
 pub(crate) mod sessions;
-pub(crate) mod traffic;
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use loadgen_report::units::Unit;
-use shard_uring::raise_open_files;
-use tempfile::TempDir;
+use loadgen_report::document::Table;
+use loadgen_report::units::{Unit, float};
 
-use self::rabbitmq::RabbitMq;
-use crate::adapter::{Folder, Found};
-use crate::build::{BROKER, GENERATOR, Programs};
-use crate::cluster::{Bench, Kind, Nodes};
-use crate::generator::Generator;
-use crate::interrupt::Interrupt;
-use crate::machine::Machine;
+use crate::bench::{Bench, print_table, skein};
+use crate::build::{BROKER, GENERATOR};
+use crate::cluster::forwarding::Cost;
+use crate::cluster::nodes::{LinkOptions, Nodes};
+use crate::load::{Load, publishers, warm_up};
 use crate::process::Running;
 use crate::statistics::{median, median_of};
+use rabbitmq::RabbitMq;
 
-/// The size of the measured clusters.
-pub(crate) const NODES: usize = 3;
-
-/// Publishers, each with one subscriber.
+const NODES: usize = 3;
 const PAIRS: u32 = 50;
+
+/// Labels and units of the figures of offline sessions.
+const SESSION_FIGURES: [(&str, Unit); 3] = [
+    ("Memory of all nodes", Unit::Bytes),
+    ("Memory added", Unit::Bytes),
+    ("Failover", Unit::Seconds),
+];
 
 /// Measures replicated sessions on three nodes: CPU time, latency, memory and failover
 ///
-/// Builds what it measures. Data goes below TMPDIR, which should be on a disk.
+/// Data is stored in TMPDIR, which should be on a disk.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ReplicationOptions {
     /// Installation to compare with: a folder with bin/rabbitmq-server (version 4) and bin/epmd
     #[arg(long)]
     rabbitmq: Option<PathBuf>,
-    /// How often CPU time and latency are measured
+    /// Number of CPU time and latency rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(0..=100))]
     rounds: u32,
-    /// Seconds of each of those measurements
+    /// Seconds per measurement in those rounds
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: u32,
     /// Offline sessions for comparing memory and failover; 0 skips that
@@ -51,155 +51,94 @@ pub(crate) struct ReplicationOptions {
     many_sessions: u32,
 }
 
-/// Measures, and prints a table row by row.
-///
-/// # Errors
-///
-/// If something cannot be built or measured.
-pub(crate) fn run(options: &ReplicationOptions) -> Result<ExitCode> {
-    raise_open_files().context("raise the limit of open files")?;
-    let interrupt = Interrupt::watch()?;
-    let programs = Programs::of([BROKER, GENERATOR], &interrupt)?;
-    let raw = TempDir::with_prefix("skein-perf-").context("make a folder")?;
-    let bench = Bench {
-        kind: Kind {
-            program: programs.path(BROKER)?,
-            has_tls: false,
-            compresses: false,
-        },
-        generator: &Generator::at(programs.path(GENERATOR)?.to_owned())?,
-        seconds: options.seconds,
-        raw: raw.path(),
-        interrupt: &interrupt,
-    };
-    println!("| Figure | Skein | Baseline | Ratio | Goal |\n| --- | ---: | ---: | ---: | --- |");
-    if options.rounds > 0 {
-        compare_traffic(options, &bench)?;
-    }
-    if options.sessions > 0 {
-        compare_sessions(options, &bench)?;
-    }
-    if options.many_sessions > 0 {
-        let [_, _, seconds] = offline_in_skein(options.many_sessions, &bench)?;
-        let name = format!(
-            "Kill to resumed session, {} sessions",
-            options.many_sessions
-        );
-        row(&name, Unit::Seconds, seconds, None, "at most 10 s");
-    }
-    print!("\n{}", Machine::footer());
-    Ok(ExitCode::SUCCESS)
+pub(crate) fn run(options: &ReplicationOptions) -> Result<()> {
+    let bench = Bench::new(&[BROKER, GENERATOR])?;
+    let mut table = Table::new("Figure|Skein|RabbitMQ|Ratio");
+    // The measurements are slow, so keep the completed rows if one fails.
+    let result = compare_traffic(&bench, options, &mut table)
+        .and_then(|()| compare_sessions(&bench, options, &mut table));
+    print_table(&table);
+    result
 }
 
-fn compare_traffic(options: &ReplicationOptions, bench: &Bench<'_>) -> Result<()> {
-    let throughput = |nodes: &mut [Running]| {
-        traffic::measure(bench, nodes, PAIRS, "window = 32").map(|it| 1e6 / it.cost.cpu_us)
-    };
-    let latency = |nodes: &mut [Running]| {
-        traffic::measure(bench, nodes, PAIRS, "rate = 200").map(|it| it.puback_p99_ns)
-    };
-    let cluster = || Nodes::form(bench.kind, NODES, bench.interrupt);
-    let (adapter, found) = (
-        Folder::default().load("skein-one-shard")?,
-        Found::at(bench.kind.program),
+/// Starts a cluster in which every node has a replica of every session.
+pub(crate) fn cluster(bench: &Bench) -> Result<Nodes<'_>> {
+    Nodes::form(bench, LinkOptions::default(), NODES)
+}
+
+/// QoS 1 messages of 256 bytes between pairs of persistent clients. `pace` is a TOML key and value.
+pub(crate) fn traffic(pairs: u32, pace: &str, seconds: u32) -> Load {
+    let (publishers, warm_up) = (publishers(pairs, 256, pace), warm_up(seconds));
+    let scenario = format!(
+        "version = 4\nwarm_up = \"{warm_up}\"\ndrain = \"30s\"\n\
+         [[group]]\nname = \"subscribers\"\nclients = {pairs}\nclean_start = false\n\
+         subscribe = [{{ filter = \"out/${{i}}\", qos = 1 }}]\n{publishers}clean_start = false\n"
     );
+    Load::scenario(&scenario, seconds)
+}
+
+fn compare_traffic(bench: &Bench, options: &ReplicationOptions, table: &mut Table) -> Result<()> {
+    let throughput = |nodes: &mut [Running]| {
+        let load = traffic(PAIRS, "window = 32", options.seconds);
+        Cost::measure(bench, &load, nodes).map(|cost| 1e6 / cost.cpu_us)
+    };
+    let puback_p99 = |nodes: &mut [Running]| {
+        let stage = traffic(PAIRS, "rate = 200", options.seconds).measure(bench, nodes)?;
+        let latency = stage.latency.acknowledged.context("no PUBACK");
+        latency.map(|it| float(it.p99_ns))
+    };
     let (mut own, mut theirs) = (Vec::new(), Vec::new());
-    for number in 1..=options.rounds {
-        eprintln!("round {number} of {}", options.rounds);
-        let single = latency(&mut [Running::broker(&adapter, &found, bench.interrupt)?])?;
-        let replicated = latency(&mut cluster()?.running)?;
-        own.push([throughput(&mut cluster()?.running)?, replicated, single]);
+    for round in 1..=options.rounds {
+        eprintln!("round {round}/{}", options.rounds);
+        let single = puback_p99(&mut [bench.start(&skein("node.shards = 1\n")?)?])?;
+        let replicated = puback_p99(&mut cluster(bench)?.running)?;
+        let rate = throughput(&mut cluster(bench)?.running)?;
+        own.push([rate, replicated, single]);
         if let Some(prefix) = &options.rabbitmq {
-            theirs.push(throughput(
-                &mut RabbitMq::form(prefix, bench.interrupt)?.running,
-            )?);
+            let mut nodes = RabbitMq::form(prefix, &bench.interrupt)?;
+            theirs.push(throughput(&mut nodes.running)?);
         }
     }
-    let [rate, replicated, single] = [0, 1, 2].map(|at| median_of(&own, |round| round[at]));
-    let (name, theirs) = ("QoS 1 messages per CPU-second", median(&theirs));
-    row(
-        name,
-        Unit::Count,
-        rate,
-        theirs,
-        "at least 10 times RabbitMQ",
-    );
-    let name = "PUBACK p99 at 200 messages per second";
-    row(
-        name,
-        Unit::Nanoseconds,
-        replicated,
-        Some(single),
-        "at most 3 times one node",
-    );
-    Ok(())
-}
-
-fn compare_sessions(options: &ReplicationOptions, bench: &Bench<'_>) -> Result<()> {
-    let count = options.sessions;
-    let own = offline_in_skein(count, bench)?;
-    let theirs = options.rabbitmq.as_ref().map(|prefix| {
-        let mut nodes = RabbitMq::form(prefix, bench.interrupt)?;
-        let (all, added) = sessions::store(
-            &nodes.running,
-            count,
-            rabbitmq::CONCURRENCY,
-            bench.interrupt,
-        )?;
-        anyhow::Ok([
-            all,
-            added,
-            sessions::fail_over(&mut nodes.running, count, bench.interrupt)?,
-        ])
-    });
-    let theirs = theirs.transpose().context("measure RabbitMQ")?;
-    let rows = [
-        (
-            "Memory of all nodes",
-            Unit::Bytes,
-            "at most 0.1 times RabbitMQ",
-        ),
-        ("Memory added", Unit::Bytes, "at most 0.1 times RabbitMQ"),
-        (
-            "Kill to resumed session",
-            Unit::Seconds,
-            "at most RabbitMQ's",
-        ),
-    ];
-    for (at, (name, unit, goal)) in rows.into_iter().enumerate() {
-        row(
-            &format!("{name}, {count} sessions"),
-            unit,
-            own[at],
-            theirs.map(|it| it[at]),
-            goal,
-        );
+    if !own.is_empty() {
+        let [rate, replicated, single] = [0, 1, 2].map(|at| median_of(&own, |round| round[at]));
+        let rates = cells(Unit::Count, rate, median(&theirs));
+        table.row("QoS 1 messages per CPU-second", rates);
+        for (nodes, p99) in [("three nodes", replicated), ("one node", single)] {
+            let label = format!("PUBACK p99 at 200 messages per second, {nodes}");
+            table.row(label, cells(Unit::Nanoseconds, p99, None));
+        }
     }
     Ok(())
 }
 
-/// The memory of all nodes, the part of it that `count` sessions added, and the seconds of a failover.
-fn offline_in_skein(count: u32, bench: &Bench<'_>) -> Result<[f64; 3]> {
-    let mut nodes = Nodes::form(bench.kind, NODES, bench.interrupt)?;
-    let (all, added) = sessions::store(
-        &nodes.running,
-        count,
-        sessions::CONCURRENCY,
-        bench.interrupt,
-    )?;
-    nodes.await_balance()?;
-    Ok([
-        all,
-        added,
-        sessions::fail_over(&mut nodes.running, count, bench.interrupt)?,
-    ])
+fn compare_sessions(bench: &Bench, options: &ReplicationOptions, table: &mut Table) -> Result<()> {
+    let (interrupt, installation) = (&bench.interrupt, options.rabbitmq.as_ref());
+    let cases = [
+        (options.sessions, installation),
+        (options.many_sessions, None),
+    ];
+    for (count, prefix) in cases.into_iter().filter(|case| case.0 > 0) {
+        let mut nodes = cluster(bench)?;
+        let memory = sessions::store(&nodes.running, count, sessions::CONCURRENCY, interrupt)?;
+        nodes.await_balance()?;
+        let failover = sessions::fail_over(&mut nodes.running, count, interrupt)?;
+        drop(nodes);
+        let (own, mut theirs) = ([memory.0, memory.1, failover], [None; 3]);
+        if let Some(prefix) = prefix {
+            let mut nodes = RabbitMq::form(prefix, interrupt)?;
+            let memory = sessions::store(&nodes.running, count, rabbitmq::CONCURRENCY, interrupt)?;
+            let failover = sessions::fail_over(&mut nodes.running, count, interrupt)?;
+            theirs = [memory.0, memory.1, failover].map(Some);
+        }
+        for (at, (name, unit)) in SESSION_FIGURES.into_iter().enumerate() {
+            let label = format!("{name}, {count} sessions");
+            table.row(label, cells(unit, own[at], theirs[at]));
+        }
+    }
+    Ok(())
 }
 
-fn row(name: &str, unit: Unit, own: f64, baseline: Option<f64>, goal: &str) {
-    let compared = baseline.map(|it| format!("{} | {:.2}", unit.format(it), own / it));
-    println!(
-        "| {name} | {} | {} | {goal} |",
-        unit.format(own),
-        compared.as_deref().unwrap_or("|")
-    );
+fn cells(unit: Unit, own: f64, theirs: Option<f64>) -> [String; 3] {
+    let ratio = Unit::Ratio.format_option(theirs.map(|it| own / it));
+    [unit.format(own), unit.format_option(theirs), ratio]
 }

@@ -1,7 +1,4 @@
-//! `perf scale`: how many machines a very large fleet needs, from what was measured on this one.
-//!
-//! What one machine can show is run for real: connections, messages between nodes, the filters of a hundred
-//! million devices, the gossip of a hundred nodes. `model.rs` puts the figures together.
+//! `perf scale`: projects the resources of a large fleet from unit costs measured on this machine.
 
 mod measured;
 mod model;
@@ -9,28 +6,25 @@ mod page;
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use shard_uring::raise_open_files;
 
-use crate::interrupt::Interrupt;
 use crate::machine::Machine;
 
 use measured::Measured;
 use model::Fleet;
 
-/// Says how many machines a very large fleet needs
+/// Projects the machines that a large fleet needs
 ///
-/// Builds what it measures, and measures what a connection, a message and a filter take, with clean and with replicated sessions. From that it projects
-/// nodes, memory, processors and bandwidth. The page says of each figure whether it was measured or projected.
+/// Measures the cost of a connection, a message and a filter, with clean and replicated sessions.
+/// From those it projects nodes, memory, CPU usage and bandwidth.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScaleOptions {
     /// Devices, each with a connection and a subscription
     #[arg(long, default_value_t = 100_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
     devices: u32,
-    /// Messages in a second, each for another device, which may be on any node
+    /// Messages per second, each for another device, which may be on any node
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     messages: u32,
     /// Cores of a machine
@@ -39,18 +33,13 @@ pub(crate) struct ScaleOptions {
     /// Memory of a machine in GiB
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     memory: u32,
-    /// Where the page goes [default: standard output]
+    /// Output file [default: standard output]
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
 /// Measures, and writes the page.
-///
-/// # Errors
-///
-/// If something cannot be built or measured.
-pub(crate) fn run(options: &ScaleOptions) -> Result<ExitCode> {
-    raise_open_files().context("raise the limit of open files")?;
+pub(crate) fn run(options: &ScaleOptions) -> Result<()> {
     let fleet = Fleet {
         devices: options.devices.into(),
         messages_per_s: options.messages.into(),
@@ -59,7 +48,7 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<ExitCode> {
         memory_bytes: f64::from(options.memory) * f64::from(1 << 30),
     };
     let machine = Machine::describe();
-    let measured = Measured::take(options.devices, options.cores, &Interrupt::watch()?)?;
+    let measured = Measured::take(options.devices, options.cores)?;
     let page = page::write(fleet, &measured, &machine);
     match &options.out {
         Some(path) => {
@@ -67,5 +56,5 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<ExitCode> {
         }
         None => print!("{page}"),
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

@@ -1,21 +1,18 @@
-//! `perf shards`: what a message costs with more shards than this machine has cores.
+//! `perf shards`: the cost per message with more shards than this machine has cores.
 //!
-//! Engines are driven in one thread and counted, not timed. So the figures leave out system calls and cache misses, and count the
-//! wakes of the worst case: every shard that is sent something sleeps.
+//! The engines run in one thread and are counted, not timed, which excludes system calls and cache
+//! misses. Wakes are the worst case, in which every receiving shard was asleep.
 
-use std::fmt::Write as _;
-use std::path::Path;
-use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+use loadgen_report::document::Table;
 
-use crate::build::Programs;
-use crate::gate::{COUNTED, ENGINE, Operations, count_instructions};
-use crate::interrupt::Interrupt;
-use crate::watched;
+use crate::bench::Bench;
+use crate::build::ENGINE;
+use crate::gate::{COUNTED, Operations, count_instructions};
+use crate::metrics::Metrics;
 
-/// The numbers of shards in the table; the ratio is that of the last to the second.
 const SHARDS: [u32; 5] = [1, 2, 8, 32, 64];
 
 /// Each is a whole number of rounds of all publishers.
@@ -25,18 +22,15 @@ const MESSAGES: Operations = Operations {
     outcomes: 1,
 };
 
-/// How long a run without valgrind may take.
-const TIME_MAX: Duration = Duration::from_mins(1);
-
-/// Titles and arguments. All loads have 256 publishers, whose packets come 20 at a time.
-const LOADS: [(&str, &[&str]); 5] = [
-    ("pairs", &["--topics", "pairs"]),
-    ("fan-in", &[]),
-    ("new topics", &["--topics", "new"]),
-    ("new topics, QoS 1", &["--topics", "new", "--qos", "1"]),
+/// Titles and arguments. All loads have 256 publishers, whose packets arrive in batches of 20.
+const LOADS: [(&str, &str); 5] = [
+    ("pairs", "--topics pairs"),
+    ("fan-in", ""),
+    ("new topics", "--topics new"),
+    ("new topics, QoS 1", "--topics new --qos 1"),
     (
         "new topics, QoS 1, each for another subscriber",
-        &["--topics", "scattered", "--qos", "1"],
+        "--topics scattered --qos 1",
     ),
 ];
 
@@ -48,97 +42,49 @@ struct Cost {
     wakes: f64,
 }
 
-/// Measures, and prints the table.
-///
-/// # Errors
-///
-/// If something cannot be built or measured.
-pub(crate) fn run() -> Result<ExitCode> {
-    let interrupt = Interrupt::watch()?;
-    let programs = Programs::of([ENGINE], &interrupt)?;
-    let mut rows = Vec::new();
+pub(crate) fn run() -> Result<()> {
+    let (bench, mut rows) = (Bench::new(&[ENGINE])?, Vec::new());
     for (title, load) in LOADS {
         eprintln!("{title}");
-        let load = [load, &["--batch", "20"]].concat();
-        let cost = |shards| measure(programs.path(ENGINE)?, &load, shards, &interrupt);
+        let cost = |shards| measure(&bench, &format!("{load} --batch 20"), shards);
         rows.push((title, SHARDS.into_iter().map(cost).collect::<Result<_>>()?));
     }
     print!("{}", table(&rows));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Instructions per unbatched QoS 1 message with `shards` shards, relative to two.
-///
-/// # Errors
-///
-/// If it cannot be measured.
-pub(crate) fn growth(engine: &Path, shards: u32, interrupt: &Interrupt) -> Result<f64> {
-    let cost = |shards| {
-        measure(
-            engine,
-            &["--topics", "pairs", "--qos", "1"],
-            shards,
-            interrupt,
-        )
-    };
+pub(crate) fn growth(bench: &Bench, shards: u32) -> Result<f64> {
+    let cost = |shards| measure(bench, "--topics pairs --qos 1", shards);
     Ok(cost(shards)?.instructions / cost(2)?.instructions)
 }
 
-fn measure(engine: &Path, load: &[&str], shards: u32, interrupt: &Interrupt) -> Result<Cost> {
-    let shards = shards.to_string();
-    let arguments = [
-        load,
-        &["--publishers", "256", "--spread", &shards, "--messages"],
-    ]
-    .concat();
-    let counted = count_instructions(engine, &arguments, MESSAGES, Some(COUNTED), interrupt)?;
-    let mut command = Command::new(engine);
-    command.args(&arguments).arg(MESSAGES.many.to_string());
-    let printed = watched::run(&mut command, TIME_MAX, interrupt)?;
-    let delivered = value(&printed, "delivered")?;
+fn measure(bench: &Bench, load: &str, shards: u32) -> Result<Cost> {
+    let (engine, messages) = (bench.programs.path(ENGINE)?, MESSAGES.many.to_string());
+    let line = format!("{load} --publishers 256 --spread {shards} --messages");
+    let mut words: Vec<_> = line.split_whitespace().collect();
+    let counted = count_instructions(engine, &words, MESSAGES, Some(COUNTED), &bench.interrupt)?;
+    words.push(&messages);
+    let output = Metrics(bench.output(ENGINE, &words, Duration::from_mins(1))?);
+    let delivered = output.value("delivered")?;
     Ok(Cost {
         instructions: counted.instructions,
-        entries: value(&printed, "entries")? / delivered,
-        wakes: value(&printed, "wakes")? / delivered,
+        entries: output.value("entries")? / delivered,
+        wakes: output.value("wakes")? / delivered,
     })
 }
 
-/// The number in the line of a benchmark's output that begins with `name`.
-///
-/// # Errors
-///
-/// If there is none.
-pub(crate) fn value(printed: &str, name: &str) -> Result<f64> {
-    let mut lines = printed.lines().filter_map(|line| line.split_once(' '));
-    let found = lines.find_map(|(word, value)| value.parse().ok().filter(|_| word == name));
-    found.with_context(|| format!("the benchmark does not say {name}"))
-}
-
 fn table(rows: &[(&str, Vec<Cost>)]) -> String {
-    let mut text = "| Instructions; ring entries; wakes |".to_owned();
-    // Writing to a String cannot fail.
-    for shards in SHARDS {
-        _ = write!(text, " {shards} |");
-    }
-    _ = writeln!(
-        text,
-        " 64 to 2 |\n| --- |{}",
-        " ---: |".repeat(SHARDS.len() + 1)
-    );
+    let mut table = Table::new("Instructions; ring entries; wakes")
+        .columns(SHARDS.map(|shards| shards.to_string()))
+        .columns(["64 to 2"]);
+    let cell = |it: &Cost| format!("{:.0}; {:.2}; {:.2}", it.instructions, it.entries, it.wakes);
     for (title, costs) in rows {
-        _ = write!(text, "| {title} |");
-        for it in costs {
-            _ = write!(
-                text,
-                " {:.0}; {:.2}; {:.2} |",
-                it.instructions, it.entries, it.wakes
-            );
-        }
-        if let [_, two, .., last] = costs.as_slice() {
-            _ = writeln!(text, " {:.2} |", last.instructions / two.instructions);
-        }
+        let ratio = costs[SHARDS.len() - 1].instructions / costs[1].instructions;
+        let cells = costs.iter().map(cell).chain([format!("{ratio:.2}")]);
+        table.row(*title, cells);
     }
-    text
+    table.markdown()
 }
 
 #[cfg(test)]

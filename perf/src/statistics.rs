@@ -40,6 +40,18 @@ pub(crate) fn ratio(values: &[Option<f64>], others: &[Option<f64>]) -> Option<f6
     median(&ratios.collect::<Vec<_>>())
 }
 
+/// Like [`ratio`] for a figure that every round has; NaN if there are no rounds.
+pub(crate) fn ratio_of<T>(rounds: &[T], baseline: &[T], figure: impl Fn(&T) -> f64) -> f64 {
+    let pairs: Vec<_> = rounds.iter().zip(baseline).collect();
+    median_of(&pairs, |pair| figure(pair.0) / figure(pair.1))
+}
+
+/// The geometric mean, or `None` if `values` is empty.
+pub(crate) fn geometric_mean(values: &[f64]) -> Option<f64> {
+    let count = u32::try_from(values.len()).ok().filter(|it| *it > 0)?;
+    Some((values.iter().copied().map(f64::ln).sum::<f64>() / f64::from(count)).exp())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -52,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentile_is_a_value_that_was_there() {
+    fn a_percentile_is_the_nearest_rank() {
         let sorted = (1..=200).map(f64::from).collect::<Vec<_>>();
         assert_eq!(percentile(&sorted, 0.99), Some(198.0));
         assert_eq!(percentile(&sorted, 1.0), Some(200.0));

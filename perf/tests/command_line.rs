@@ -32,10 +32,10 @@ fn every_broker_is_listed_with_its_version_or_a_way_to_get_it() {
 }
 
 #[test]
-fn an_unknown_broker_is_answered_with_those_there_are() {
+fn an_unknown_broker_lists_the_known_ones() {
     let printed = error_output(&["start", "nonsense"]);
     assert!(
-        printed.contains("there is no broker nonsense here, only: aedes, emqx"),
+        printed.contains("unknown broker nonsense; choose from aedes, emqx"),
         "{printed}"
     );
 }
@@ -48,7 +48,7 @@ fn a_debug_build_does_not_compare() {
 }
 
 #[test]
-fn mistakes_are_told_before_anything_is_measured() {
+fn usage_errors_precede_measurements() {
     let printed = error_output(&["compare", "--unoptimised", "--brokers", "emqx,emqx"]);
     assert!(printed.contains("emqx is named twice"), "{printed}");
     let output = Command::new(env!("CARGO_BIN_EXE_perf"))

@@ -48,7 +48,7 @@ fn folder() -> (TempDir, PathBuf) {
 }
 
 #[test]
-fn planted_waste_closes_the_gate_and_nothing_else_does() {
+fn only_injected_regressions_fail_the_gate() {
     let (_folder, baseline) = folder();
     let only = ["--only", FIGURES];
     let update = gate(
@@ -61,7 +61,7 @@ fn planted_waste_closes_the_gate_and_nothing_else_does() {
 
     let same = gate(&baseline, &only);
     assert_eq!(same.status.code(), Some(0), "{}", printed(&same));
-    assert!(printed(&same).contains("the gate is open: 2 figures"));
+    assert!(printed(&same).contains("the gate passed: 2 figures"));
 
     let plant = |what| gate(&baseline, &[&only[..], &["--plant", what]].concat());
     let allocation = plant("allocation");
@@ -76,7 +76,7 @@ fn planted_waste_closes_the_gate_and_nothing_else_does() {
     let [now, before] = [&words[2], &words[3]].map(|word| word.parse::<f64>().expect("a number"));
     assert!((now - before - 1.0).abs() < 0.01, "{words:?}");
     assert!(printed(&allocation).contains("cost more than allowed: publish-qos0-"));
-    assert!(printed(&allocation).contains("the gate is closed"));
+    assert!(printed(&allocation).contains("the gate failed"));
 
     let work = plant("work");
     assert_eq!(work.status.code(), Some(3), "{}", printed(&work));

@@ -109,7 +109,7 @@ fn await_stub(listener: &TcpListener, expected: [u8; 8]) -> TcpStream {
         if let Ok((stream, _)) = listener.accept() {
             break stream;
         }
-        assert!(Instant::now() < deadline, "nobody comes");
+        assert!(Instant::now() < deadline, "no stub connected");
         std::thread::yield_now();
     };
     stream
@@ -193,7 +193,7 @@ fn an_interruption_before_the_first_figure_leaves_older_reports_alone() {
 }
 
 #[test]
-fn a_broker_ends_with_its_program_even_if_nobody_reads_what_that_says() {
+fn a_closed_stdout_leaves_no_broker_running() {
     let (_folder, stub, listener) = stage();
     let mut perf = Command::new(env!("CARGO_BIN_EXE_perf"))
         .args(["start", "mosquitto"])

@@ -88,7 +88,7 @@ fn frame(byte: u8, payload: usize) -> Vec<u8> {
 }
 
 #[test]
-fn pairs_are_apart_and_acknowledged_after_each_message() {
+fn channels_are_isolated_and_messages_are_acknowledged() {
     let relay = Relay::start();
     let mut sinks = [relay.sink(0), relay.sink(1)];
     let mut sources = [relay.source(0, 0), relay.source(1, 10)];
@@ -179,7 +179,7 @@ fn a_sink_that_does_not_read_stops_its_source_and_no_other() {
 }
 
 #[test]
-fn connections_that_are_none_of_ours_are_closed() {
+fn an_invalid_header_closes_the_connection() {
     let relay = Relay::start();
     for header in [*b"GET / HTTP/1.1\r\n", *b"RLY1\x02\0\0\0\0\0\0\0\0\0\0\0"] {
         let mut stream = TcpStream::connect(&relay.address).expect("the relay listens");
@@ -193,7 +193,7 @@ fn connections_that_are_none_of_ours_are_closed() {
 }
 
 #[test]
-fn places_of_closed_connections_are_used_again() {
+fn slots_of_closed_connections_are_reused() {
     let relay = Relay::start();
     for round in 0..50_u8 {
         let mut sink = relay.sink(3);

@@ -76,7 +76,7 @@ fn row<'a>(printed: &'a str, setting: &str) -> &'a str {
 }
 
 #[test]
-fn a_host_is_only_looked_at_unless_more_is_asked_for() {
+fn the_default_is_a_dry_run() {
     let machine = machine();
     let before = values(machine.path());
     let printed = tune(machine.path(), "");
@@ -84,12 +84,12 @@ fn a_host_is_only_looked_at_unless_more_is_asked_for() {
     assert!(row(&printed, "accept backlog").contains("would be set"));
     assert!(row(&printed, "governor of cpu1").contains("powersave"));
     assert!(row(&printed, "interrupts").contains("would be moved"));
-    assert!(row(&printed, "largest send buffer").contains("not here"));
+    assert!(row(&printed, "largest send buffer").contains("unavailable"));
     assert_eq!(values(machine.path()), before);
 }
 
 #[test]
-fn what_was_set_is_set_back_however_often_it_was_set() {
+fn revert_restores_the_values_before_the_first_apply() {
     let machine = machine();
     let printed = tune(machine.path(), "--apply");
     assert!(

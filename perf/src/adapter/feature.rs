@@ -1,7 +1,5 @@
 //! Optional broker features that scenarios require.
 
-use core::fmt;
-
 use serde::Deserialize;
 
 /// An optional feature.
@@ -22,19 +20,6 @@ pub(crate) enum Feature {
     Shared,
 }
 
-impl fmt::Display for Feature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Crowds => "thousands of clients at once",
-            Self::Mqtt5 => "MQTT 5.0",
-            Self::Qos2 => "QoS 2",
-            Self::Retained => "retained messages",
-            Self::Sessions => "sessions",
-            Self::Shared => "shared subscriptions",
-        })
-    }
-}
-
 /// A feature that a broker lacks.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,7 +33,7 @@ pub(crate) struct Unsupported {
 
 impl Unsupported {
     /// Whether this version lacks it. A version that is not known counts as old.
-    pub(crate) fn holds_for(&self, version: &str) -> bool {
+    pub(crate) fn applies_to(&self, version: &str) -> bool {
         match &self.before {
             None => true,
             Some(first) => numbers(version) < numbers(first),
@@ -67,16 +52,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_feature_is_lacking_up_to_the_version_that_brought_it() {
+    fn a_feature_is_unsupported_before_its_first_version() {
         let unsupported = |before: Option<&str>| Unsupported {
             feature: Feature::Qos2,
             before: before.map(str::to_owned),
             reason: String::new(),
         };
         let since = unsupported(Some("2.10.0"));
-        assert!(since.holds_for("2.9.10"));
-        assert!(!since.holds_for("2.10.0") && !since.holds_for("v2.11.1-rc"));
-        assert!(since.holds_for("unknown"));
-        assert!(unsupported(None).holds_for("99.0"));
+        assert!(since.applies_to("2.9.10"));
+        assert!(!since.applies_to("2.10.0") && !since.applies_to("v2.11.1-rc"));
+        assert!(since.applies_to("unknown"));
+        assert!(unsupported(None).applies_to("99.0"));
     }
 }

@@ -3,16 +3,15 @@
 use std::env;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use regex::Regex;
 
-use super::folder::release_folder;
 use super::{Adapter, Values, brokers_cache};
+use crate::build::release_folder;
+use crate::command;
 use crate::interrupt::Interrupt;
-use crate::watched::finish;
 
 /// Timeout of the version command. Brokers on a virtual machine need seconds.
 const VERSION_TIME: Duration = Duration::from_secs(30);
@@ -25,27 +24,13 @@ pub(crate) struct Found {
     pub(crate) version: String,
 }
 
-impl Found {
-    /// A program of this repository, with no version query.
-    pub(crate) fn at(program: &Path) -> Self {
-        Self {
-            program: program.to_owned(),
-            version: String::new(),
-        }
-    }
-}
-
 /// Locates the adapter's program; `None` if it is not installed.
 ///
 /// `SKEIN_PERF_<NAME>` overrides the path.
-///
-/// # Errors
-///
-/// If the version query fails, or the override does not exist.
 pub(crate) fn find(adapter: &Adapter) -> Result<Option<Found>> {
     let values = Values::default()
-        .with("brokers", brokers_cache()?.display().to_string())
-        .with("release", release_folder()?.display().to_string());
+        .with("brokers", brokers_cache()?.display())
+        .with("release", release_folder()?.display());
     let variable = format!(
         "SKEIN_PERF_{}",
         adapter.name.to_uppercase().replace('-', "_")
@@ -53,7 +38,7 @@ pub(crate) fn find(adapter: &Adapter) -> Result<Option<Found>> {
     let program = if let Some(path) = env::var_os(&variable) {
         let path = PathBuf::from(path);
         let path = path.canonicalize();
-        Some(path.with_context(|| format!("look for what {variable} names"))?)
+        Some(path.with_context(|| format!("resolve {variable}"))?)
     } else {
         let candidates = adapter.find.programs.iter().map(|text| values.fill(text));
         candidates.into_iter().find_map(|text| locate(&text))
@@ -62,9 +47,13 @@ pub(crate) fn find(adapter: &Adapter) -> Result<Option<Found>> {
     let Some(program) = program.filter(|_| files.all(|file| Path::new(&file).exists())) else {
         return Ok(None);
     };
-    let values = values.with("program", program.display().to_string());
-    let command = adapter.version.command.iter().map(|text| values.fill(text));
-    let version = ask(&command.collect::<Vec<_>>(), &adapter.version.pattern)?;
+    let values = values.with("program", program.display());
+    let mut query = values.command(&adapter.version.command)?;
+    // Some brokers print the version to standard error, or exit with a failure status.
+    let output = command::output(&mut query, VERSION_TIME, &Interrupt::default())?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let captures = Regex::new(&adapter.version.pattern)?.captures(&text);
+    let version = captures.map_or("unknown".to_owned(), |it| it[1].to_owned());
     Ok(Some(Found { program, version }))
 }
 
@@ -85,16 +74,4 @@ fn locate(text: &str) -> Option<PathBuf> {
 fn is_program(path: &Path) -> bool {
     let metadata = path.metadata();
     metadata.is_ok_and(|data| data.is_file() && data.permissions().mode() & 0o111 != 0)
-}
-
-fn ask(command: &[String], pattern: &str) -> Result<String> {
-    let (program, arguments) = command.split_first().context("a command names a program")?;
-    let mut command = Command::new(program);
-    // Some brokers print the version to standard error, or exit with a failure status.
-    let ended = finish(command.args(arguments), VERSION_TIME, &Interrupt::default())?;
-    let text = ended.output + &ended.errors;
-    let captures = Regex::new(pattern)?
-        .captures(&text)
-        .map(|found| found[1].to_owned());
-    Ok(captures.unwrap_or_else(|| "unknown".to_owned()))
 }

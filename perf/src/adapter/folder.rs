@@ -9,55 +9,25 @@ use anyhow::{Context, Result, bail};
 use regex::Regex;
 
 use super::{Adapter, placeholders};
-use crate::build::Profile;
 
-/// Where adapters are.
-#[derive(Clone, Debug)]
-pub(crate) struct Folder(PathBuf);
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/brokers");
 
-impl Default for Folder {
-    fn default() -> Self {
-        Self(Path::new(env!("CARGO_MANIFEST_DIR")).join("brokers"))
-    }
+/// The names of all brokers, in alphabetical order.
+pub(crate) fn names() -> Result<Vec<String>> {
+    Ok(toml_files(Path::new(FOLDER))?.into_keys().collect())
 }
 
-impl From<PathBuf> for Folder {
-    fn from(path: PathBuf) -> Self {
-        Self(path)
+/// Loads and validates an adapter.
+pub(crate) fn load(name: &str) -> Result<Adapter> {
+    let path = format!("{FOLDER}/{name}.toml");
+    if !Path::new(&path).is_file() {
+        bail!("unknown broker {name}; choose from {}", names()?.join(", "));
     }
-}
-
-impl Folder {
-    /// Names of all brokers, in alphabetical order.
-    ///
-    /// # Errors
-    ///
-    /// If the folder cannot be read.
-    pub(crate) fn names(&self) -> Result<Vec<String>> {
-        Ok(toml_files(&self.0)?.into_keys().collect())
-    }
-
-    /// Loads and validates an adapter.
-    ///
-    /// # Errors
-    ///
-    /// If it is missing or invalid.
-    pub(crate) fn load(&self, name: &str) -> Result<Adapter> {
-        let path = self.0.join(format!("{name}.toml"));
-        if !path.is_file() {
-            let names = self.names()?.join(", ");
-            bail!("there is no broker {name} here, only: {names}");
-        }
-        let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
-        parse(name, &text).with_context(|| format!("read {}", path.display()))
-    }
+    let text = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+    parse(name, &text).with_context(|| format!("read {path}"))
 }
 
 /// The `.toml` files of a folder, by file stem.
-///
-/// # Errors
-///
-/// If the folder cannot be read.
 pub(crate) fn toml_files(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
     let mut files = BTreeMap::new();
     let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
@@ -80,16 +50,16 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Adapter> {
         placeholders::check(text).context(place)?;
     }
     if adapter.start.command.is_empty() || adapter.version.command.is_empty() {
-        bail!("start.command and version.command name a program at least");
+        bail!("start.command and version.command must not be empty");
     }
     for file in adapter.files.keys() {
         if file.contains('/') || file.starts_with('.') {
-            bail!("files.{file}: a plain name is needed, it stands in {{data}}");
+            bail!("files.{file}: expected a plain name, without a directory");
         }
     }
     let pattern = Regex::new(&adapter.version.pattern).context("version.pattern")?;
     if pattern.captures_len() != 2 {
-        bail!("version.pattern: one group is needed, the version");
+        bail!("version.pattern: expected one group, which captures the version");
     }
     let mqtt5 = adapter.start.mqtt5_port.iter();
     let mqtt5 = mqtt5.map(|port| ("mqtt5_port", port));
@@ -104,10 +74,6 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Adapter> {
 }
 
 /// Where `perf/brokers/install` puts what it installs.
-///
-/// # Errors
-///
-/// If this user has no home.
 pub(crate) fn brokers_cache() -> Result<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
@@ -115,15 +81,4 @@ pub(crate) fn brokers_cache() -> Result<PathBuf> {
         .or_else(home)
         .context("neither HOME nor XDG_CACHE_HOME is set")?;
     Ok(cache.join("skein/brokers"))
-}
-
-/// The directory of optimised builds in this program's target directory.
-///
-/// # Errors
-///
-/// If the path of this executable is unknown.
-pub(crate) fn release_folder() -> Result<PathBuf> {
-    let own = env::current_exe().context("find this program")?;
-    let target = own.ancestors().nth(2).unwrap_or(&own);
-    Ok(target.join(Profile::for_timings().name()))
 }

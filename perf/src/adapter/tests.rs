@@ -21,11 +21,10 @@ fn error(text: &str) -> String {
 }
 
 #[test]
-fn every_adapter_of_the_repository_is_right() {
-    let folder = Folder::default();
-    let names = folder.names().expect("the folder is there");
+fn all_bundled_adapters_are_valid() {
+    let names = names().expect("the folder is there");
     for name in &names {
-        let adapter = folder.load(name).expect("adapters are right");
+        let adapter = load(name).expect("adapters are right");
         assert_eq!(adapter.name, *name);
         let home = adapter.home.as_deref();
         assert!(
@@ -59,34 +58,42 @@ fn every_adapter_of_the_repository_is_right() {
 }
 
 #[test]
-fn the_example_of_the_documentation_is_right() {
+fn the_readme_example_is_valid() {
     let readme = include_str!("../../README.md");
     let examples = readme.split("```toml").skip(1);
     let mut examples = examples.filter_map(|text| text.split("```").next());
     let example = examples.find(|text| text.contains("[find]"));
     let adapter = parse("quickmq", example.expect("there is one")).expect("it is valid");
-    assert!(adapter.refusal("2.9", &[Feature::Qos2]).is_some());
-    assert!(adapter.refusal("3.0", &[Feature::Qos2]).is_none());
+    assert!(
+        adapter
+            .unsupported_reason("2.9", &[Feature::Qos2])
+            .is_some()
+    );
+    assert!(
+        adapter
+            .unsupported_reason("3.0", &[Feature::Qos2])
+            .is_none()
+    );
 }
 
 #[test]
-fn an_adapter_needs_little_and_says_what_is_left_out() {
+fn optional_keys_have_defaults_and_missing_keys_are_named() {
     let adapter = parse("a", MINIMAL).expect("it is valid");
     assert_eq!(adapter.start.stop, StopSignal::Term);
     assert!(
         adapter
-            .refusal("1.0", &[Feature::Qos2, Feature::Mqtt5])
+            .unsupported_reason("1.0", &[Feature::Qos2, Feature::Mqtt5])
             .is_none()
     );
     assert!(error(&MINIMAL.replace("title = \"A\"", "")).contains("title"));
 }
 
 #[test]
-fn mistakes_are_named_with_their_place() {
+fn errors_name_the_invalid_key() {
     assert!(error(&MINIMAL.replace("install", "instal")).contains("instal"));
     let misspelt = error(&MINIMAL.replace("{port}", "{prot}"));
     assert!(
-        misspelt.starts_with("start.command: {prot} is no placeholder"),
+        misspelt.starts_with("start.command: {prot} is not a placeholder"),
         "{misspelt}"
     );
     let pattern = error(&MINIMAL.replace("([0-9.]+)", "[0-9"));
@@ -105,8 +112,8 @@ fn an_unsupported_feature_reports_its_reason() {
     let text = format!("{MINIMAL}[[unsupported]]\nfeature = \"qos2\"\nreason = \"closes\"\n");
     let adapter = parse("a", &text).expect("it is valid");
     assert_eq!(
-        adapter.refusal("1.0", &[Feature::Mqtt5, Feature::Qos2]),
+        adapter.unsupported_reason("1.0", &[Feature::Mqtt5, Feature::Qos2]),
         Some("closes")
     );
-    assert_eq!(adapter.refusal("1.0", &[Feature::Mqtt5]), None);
+    assert_eq!(adapter.unsupported_reason("1.0", &[Feature::Mqtt5]), None);
 }

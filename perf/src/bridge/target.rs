@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{env, thread};
 
 use anyhow::{Context, Result, ensure};
@@ -10,7 +10,6 @@ use loadgen_report::units::float;
 use serde_json::json;
 
 use crate::interrupt::Interrupt;
-use crate::metrics::Metrics;
 use crate::process::Running;
 
 /// How long a connection or a backlog may take.
@@ -111,22 +110,12 @@ impl Target {
 }
 
 fn await_value(broker: &Running, metric: &str, least: f64, interrupt: &Interrupt) -> Result<()> {
-    let started = Instant::now();
-    loop {
+    let result = interrupt.wait_for(&format!("{metric} to reach {least}"), WAIT_MAX, || {
+        thread::sleep(Duration::from_millis(40));
         // The API opens after the MQTT listeners, and a bridge's metrics appear later still.
-        let value = Metrics::ask(broker.others[0]).and_then(|metrics| metrics.value(metric));
-        let value = value.unwrap_or(0.0);
-        if value >= least {
-            return Ok(());
-        }
-        interrupt.check()?;
-        ensure!(
-            started.elapsed() < WAIT_MAX,
-            "{metric} stays at {value}, below {least}:\n{}",
-            broker.log_tail()
-        );
-        thread::sleep(Duration::from_millis(50));
-    }
+        Ok((broker.metric(metric).unwrap_or(0.0) >= least).then_some(()))
+    });
+    result.with_context(|| broker.log_tail())
 }
 
 fn psql(server: SocketAddr, statement: &str) -> Result<String> {

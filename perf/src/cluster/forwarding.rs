@@ -1,122 +1,71 @@
 //! The cost of forwarded messages compared with local ones.
 
 use std::fs;
-use std::path::Path;
 
-use anyhow::{Context, Result, bail};
-use loadgen_report::Verdict;
+use anyhow::{Context, Result, ensure};
 use loadgen_report::units::float;
 
-use super::nodes::{Kind, Nodes};
+use super::nodes::{LinkOptions, Nodes};
+use crate::bench::Bench;
 use crate::compare::Figure;
-use crate::generator::{Generator, RunTarget};
-use crate::interrupt::Interrupt;
-use crate::metrics::Metrics;
+use crate::load::Load;
+use crate::process::Running;
 
-/// Counts messages that came from another node.
-const FORWARDED: &str = "mqtt_messages_nodes_received_total";
+/// An even number of publisher and subscriber pairs, and further load generator arguments.
+pub(crate) type Traffic = (u32, &'static str);
 
-/// The context shared by measurements.
-pub(crate) struct Bench<'a> {
-    pub(crate) kind: Kind<'a>,
-    pub(crate) generator: &'a Generator,
-    pub(crate) seconds: u32,
-    /// The load generator's reports go here.
-    pub(crate) raw: &'a Path,
-    pub(crate) interrupt: &'a Interrupt,
-}
+/// A rate per client that is too low for batching.
+pub(crate) const UNBATCHED: Traffic = (2_000, "-q 1 --rate 8000");
 
-/// Publisher and subscriber pairs, with additional load generator arguments.
+/// The cost per delivery.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Load {
-    /// The label in reports.
-    pub(crate) name: &'static str,
-    /// An even number.
-    pub(crate) pairs: u32,
-    pub(crate) arguments: &'static [&'static str],
-}
-
-/// The cost per message.
-#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cost {
-    /// Processor time of both nodes, in microseconds.
+    /// CPU time of all nodes.
     pub(crate) cpu_us: f64,
-    /// Bytes on the network with all headers, between clients and nodes and between nodes.
+    /// Client and inter-node traffic, including all headers.
     pub(crate) network_bytes: f64,
 }
 
 /// The costs of local and remote delivery.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Forwarding {
     pub(crate) local: Cost,
     pub(crate) remote: Cost,
 }
 
-impl Bench<'_> {
-    /// Measures two nodes with pairs of clients on the same one, and two with pairs across.
-    ///
-    /// # Errors
-    ///
-    /// If something fails, or messages did not go where they should.
-    pub(crate) fn forward(&self, load: Load) -> Result<Forwarding> {
-        // Clients are assigned round robin, subscribers first. An even pair count puts both ends on
-        // one node, an odd count on different nodes.
-        let (local, stayed) = self.run(load.pairs, load)?;
-        let (remote, went) = self.run(load.pairs + 1, load)?;
-        if stayed > 0.0 || went == 0.0 {
-            bail!("{stayed} messages left their node, and {went} did");
-        }
-        let forwarding = Forwarding { local, remote };
-        eprintln!(
-            "a message {}: {:.2} us near, {:.2} us far, {:.2} times",
-            load.name,
-            local.cpu_us,
-            remote.cpu_us,
-            forwarding.ratio()
-        );
-        Ok(forwarding)
-    }
-
-    /// Returns the cost per message and the number of forwarded messages.
-    fn run(&self, pairs: u32, load: Load) -> Result<(Cost, f64)> {
-        let mut nodes = Nodes::form(self.kind, 2, self.interrupt)?;
-        let mut arguments = vec!["p2p".to_owned(), "-V".to_owned(), "4".to_owned()];
-        arguments.extend(["--pairs".to_owned(), pairs.to_string()]);
-        arguments.extend(["-d".to_owned(), format!("{}s", self.seconds)]);
-        arguments.extend(load.arguments.iter().map(|word| (*word).to_owned()));
-        let addresses = nodes.addresses();
-        let mut run_target = RunTarget {
-            brokers: &mut nodes.running,
-            addresses: &addresses,
-            seconds: self.seconds,
-            json: &self.raw.join("report.json"),
-        };
+impl Cost {
+    pub(crate) fn measure(bench: &Bench, load: &Load, nodes: &mut [Running]) -> Result<Self> {
         let before = loopback_bytes()?;
-        let report = self
-            .generator
-            .run(&arguments, &mut run_target, self.interrupt)?;
-        let bytes = loopback_bytes()? - before;
-        if report.verdict == Verdict::Violated {
-            bail!("promises were broken: {:?}", report.checks.violations);
-        }
-        let delivered = float(report.checks.delivered);
-        let cpu = Figure::CpuPerDelivery.read(&report);
-        let mut forwarded = 0.0;
-        for node in &nodes.running {
-            forwarded += Metrics::ask(node.others[0])?.value(FORWARDED)?;
-        }
-        let cost = Cost {
-            cpu_us: cpu.context("nothing was delivered")?,
-            network_bytes: bytes / delivered,
-        };
-        Ok((cost, forwarded))
+        let report = load.run(bench, nodes)?;
+        let cpu_us = Figure::CpuPerDelivery.read(&report);
+        Ok(Self {
+            cpu_us: cpu_us.context("nothing was delivered")?,
+            network_bytes: (loopback_bytes()? - before) / float(report.checks.delivered),
+        })
     }
 }
 
 impl Forwarding {
-    /// The ratio of remote to local CPU time.
-    pub(crate) fn ratio(&self) -> f64 {
-        self.remote.cpu_us / self.local.cpu_us
+    /// Measures local and then remote delivery on two fresh nodes.
+    pub(crate) fn measure(
+        bench: &Bench,
+        links: LinkOptions,
+        (pairs, options): Traffic,
+        seconds: u32,
+    ) -> Result<Self> {
+        let mut nodes = Nodes::form(bench, links, 2)?;
+        let mut measure = |is_remote: bool| -> Result<Cost> {
+            // Clients are assigned round robin, subscribers first, so an odd count splits each pair.
+            let pairs = pairs + u32::from(is_remote);
+            let load = Load::timed(&format!("p2p -V 4 --pairs {pairs} {options}"), seconds);
+            let cost = Cost::measure(bench, &load, &mut nodes.running)?;
+            let received = |node: &Running| node.metric("mqtt_messages_nodes_received_total");
+            let count: f64 = nodes.running.iter().map(received).sum::<Result<_>>()?;
+            ensure!((count > 0.0) == is_remote, "{count} messages crossed nodes");
+            Ok(cost)
+        };
+        let (local, remote) = (measure(false)?, measure(true)?);
+        Ok(Self { local, remote })
     }
 
     /// Inter-node bytes per message.
@@ -126,7 +75,7 @@ impl Forwarding {
 }
 
 /// Bytes sent on the loopback interface.
-pub(crate) fn loopback_bytes() -> Result<f64> {
+fn loopback_bytes() -> Result<f64> {
     let path = "/sys/class/net/lo/statistics/tx_bytes";
     let text = fs::read_to_string(path).with_context(|| format!("read {path}"))?;
     text.trim().parse().with_context(|| format!("read {path}"))

@@ -10,7 +10,7 @@ use crate::statistics::{median, ratio};
 pub(crate) enum Cell {
     /// It was measured.
     Number(Number),
-    /// It was not, and this is why: `not supported: ...`, `not measured: ...`, `failed: ...`,
+    /// The reason why there is no value: `not supported: ...`, `not measured: ...`, `failed: ...`,
     /// `not installed; ...`.
     Reason(String),
 }
@@ -26,7 +26,7 @@ pub(crate) struct Number {
     /// The same to the baseline.
     pub(crate) to_baseline: Option<f64>,
     /// Whether a run produced warnings.
-    pub(crate) is_doubtful: bool,
+    pub(crate) is_spoiled: bool,
 }
 
 /// The cell of this figure.
@@ -64,8 +64,17 @@ pub(crate) fn cell(
         max: values.iter().copied().fold(f64::NEG_INFINITY, f64::max),
         to_relay: if has_relay { to(RELAY) } else { None },
         to_baseline: comparison.baseline.as_deref().and_then(to),
-        is_doubtful: !warnings.is_empty(),
+        is_spoiled: !warnings.is_empty(),
     })
+}
+
+impl Cell {
+    pub(crate) fn number(self) -> Option<Number> {
+        match self {
+            Self::Number(number) => Some(number),
+            Self::Reason(_) => None,
+        }
+    }
 }
 
 impl Number {
@@ -130,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_measured_says_why() {
+    fn a_missing_figure_has_a_reason() {
         let comparison = comparison();
         let text = |scenario: usize, target: &str| {
             let scenario = &comparison.scenarios[scenario];

@@ -23,7 +23,7 @@ pub(crate) struct Comparison {
     pub(crate) revision: Option<String>,
     pub(crate) machine: Machine,
     pub(crate) rounds: u32,
-    /// Seconds of each measurement.
+    /// Seconds per measurement.
     pub(crate) seconds: u32,
     /// Whether the comparison was interrupted.
     #[serde(default)]
@@ -137,17 +137,6 @@ impl Outcome {
             | Self::Failed { .. }
             | Self::Unmeasured { .. }
             | Self::Unsupported { .. } => &[],
-        }
-    }
-
-    /// Number of rounds that were measured.
-    pub(crate) fn rounds(&self) -> usize {
-        match self {
-            Self::Measured { values, .. } => values.values().map(Vec::len).max().unwrap_or(0),
-            Self::Absent { .. }
-            | Self::Failed { .. }
-            | Self::Unmeasured { .. }
-            | Self::Unsupported { .. } => 0,
         }
     }
 }

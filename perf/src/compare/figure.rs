@@ -15,15 +15,15 @@ pub(crate) enum Figure {
     AcknowledgedP99,
     /// Resident memory that one more connection takes; the slope between two counts.
     BytesPerConnection,
-    /// Connections made in a second of the broker's CPU time.
+    /// Connects per broker CPU-second.
     ConnectsPerCpuSecond,
-    /// Connections made in a second.
+    /// Connects per second.
     ConnectsPerSecond,
     /// The broker's CPU time per message delivered.
     CpuPerDelivery,
-    /// Messages delivered in a second of the broker's CPU time.
+    /// Deliveries per broker CPU-second.
     DeliveriesPerCpuSecond,
-    /// Messages delivered in a second.
+    /// Deliveries per second.
     DeliveriesPerSecond,
     /// The generator's CPU time per message delivered.
     GeneratorCpuPerDelivery,
@@ -41,8 +41,8 @@ impl Figure {
     /// The label in reports.
     pub(crate) fn title(self) -> &'static str {
         match self {
-            Self::AcknowledgedP50 => "acknowledged after, p50",
-            Self::AcknowledgedP99 => "acknowledged after, p99",
+            Self::AcknowledgedP50 => "acknowledgement latency p50",
+            Self::AcknowledgedP99 => "acknowledgement latency p99",
             Self::BytesPerConnection => "resident bytes per connection",
             Self::ConnectsPerCpuSecond => "connects per broker CPU-second",
             Self::ConnectsPerSecond => "connects per second",
@@ -53,7 +53,7 @@ impl Figure {
             Self::LatencyP50 => "latency p50",
             Self::LatencyP99 => "latency p99",
             Self::LatencyP999 => "latency p99.9",
-            Self::ResidentMax => "resident memory at most",
+            Self::ResidentMax => "peak resident memory",
         }
     }
 
@@ -71,23 +71,9 @@ impl Figure {
         }
     }
 
-    /// Whether more of it is better.
+    /// Whether it is a rate, rather than a cost or a latency.
     pub(crate) fn more_is_better(self) -> bool {
-        match self {
-            Self::ConnectsPerCpuSecond
-            | Self::ConnectsPerSecond
-            | Self::DeliveriesPerCpuSecond
-            | Self::DeliveriesPerSecond => true,
-            Self::AcknowledgedP50
-            | Self::AcknowledgedP99
-            | Self::BytesPerConnection
-            | Self::CpuPerDelivery
-            | Self::GeneratorCpuPerDelivery
-            | Self::LatencyP50
-            | Self::LatencyP99
-            | Self::LatencyP999
-            | Self::ResidentMax => false,
-        }
+        matches!(self.unit(), Unit::Count | Unit::PerSecond)
     }
 
     /// Whether it takes two runs.
@@ -137,7 +123,7 @@ impl Figure {
 ///
 /// # Errors
 ///
-/// If one was not watched, not all of its connections were held, or more of them took no more memory.
+/// If one was not monitored, not all of its connections were held, or more of them took no more memory.
 pub(crate) fn bytes_per_connection(few: (u32, &Report), many: (u32, &Report)) -> Result<f64> {
     let difference = resident(many)? - resident(few)?;
     ensure!(
@@ -164,7 +150,7 @@ fn resident((count, report): (u32, &Report)) -> Result<f64> {
         .measured()
         .last()
         .and_then(|stage| stage.broker.as_ref());
-    let broker = broker.context("the broker was not watched while connections were held")?;
+    let broker = broker.context("the broker was not monitored while connections were held")?;
     Ok(float(broker.resident_bytes_end))
 }
 
@@ -176,7 +162,7 @@ fn seconds<'a>(stages: impl Iterator<Item = &'a Stage>) -> f64 {
     stages.map(|stage| stage.seconds).sum()
 }
 
-/// CPU time of the broker in these stages; `None` if it was not watched in one.
+/// CPU time of the broker in these stages; `None` if it was not monitored in one.
 fn broker_cpu_s<'a>(stages: impl Iterator<Item = &'a Stage>) -> Option<f64> {
     let each = stages.map(|stage| Some(stage.broker.as_ref()?.cpu_s));
     each.sum::<Option<f64>>()
@@ -288,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_per_connection_are_what_more_connections_take() {
+    fn bytes_per_connection_are_the_slope_between_two_runs() {
         let few = holding(1000, 5_000_000);
         let many = holding(11_000, 9_000_000);
         let slope = bytes_per_connection((1000, &few), (11_000, &many));

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_hold_on_their_edge_and_say_what_they_are() {
+    fn bounds_are_inclusive_and_described() {
         let goal = Goal {
             figure: Figure::CpuPerDelivery,
             of: None,

@@ -1,18 +1,16 @@
-//! One measurement: a fresh target, one load, the figures.
+//! One measurement: a fresh target, one load, and the resulting figures.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use loadgen_report::{Report, Verdict};
 
 use super::figure::{Figure, bytes_per_connection};
-use super::scenario::{Scenario, load_arguments};
+use super::scenario::{self, Scenario};
 use super::target::Target;
-use crate::adapter::{Feature, Transport};
-use crate::generator::{Generator, RunTarget};
-use crate::interrupt::Interrupt;
-use crate::process::Running;
+use crate::adapter::{self, Feature, Found, Transport};
+use crate::bench::Bench;
+use crate::build::BROKER;
 
 /// The result of one measurement.
 #[derive(Clone, Debug, Default)]
@@ -22,97 +20,68 @@ pub(crate) struct Measured {
     pub(crate) warnings: Vec<String>,
 }
 
-/// The context shared by measurements.
-pub(crate) struct Bench<'a> {
-    pub(crate) generator: &'a Generator,
-    pub(crate) interrupt: &'a Interrupt,
-    pub(crate) seconds: u32,
-    /// The load generator's reports go here.
-    pub(crate) raw: &'a Path,
+/// Measures a scenario. The load generator's reports are kept under the path `prefix`, if given.
+pub(super) fn measure(
+    bench: &Bench,
+    target: &Target,
+    scenario: &Scenario,
+    seconds: u32,
+    prefix: Option<&Path>,
+) -> Result<Measured> {
+    let mut running = target.start(&bench.interrupt)?;
+    running.settle();
+    let address = match scenario.transport {
+        None if scenario.needs.contains(&Feature::Mqtt5) => running.mqtt5,
+        transport => running.listener(transport)?,
+    };
+    let mut run = |count: Option<u32>| {
+        let mut load = scenario.load(target.is_raw(), seconds, count).at(address);
+        if let Some(rate) = target.connects_per_s().filter(|_| count.is_some()) {
+            limit_connect_rate(&mut load.arguments, rate);
+        }
+        let suffix = count.map_or_else(String::new, |count| format!("-{count}"));
+        load.report_path = prefix.map(|it| format!("{}{suffix}.json", it.display()).into());
+        // An interrupted generator sends no close, and for QUIC the kernel sends none either.
+        load.until_stable = count.is_some() && scenario.transport != Some(Transport::Quic);
+        let report = load.run(bench, core::slice::from_mut(&mut running));
+        report.with_context(|| format!("loadgen {}", load.arguments.join(" ")))
+    };
+    let mut measured = Measured::default();
+    if let Some([few, many]) = scenario.counts {
+        // Warm up: a broker may release its startup memory only once it is active again.
+        run(Some(few.div_ceil(10)))?;
+        // Use one process, because base memory varies too much between processes.
+        let (low, high) = (run(Some(few))?, run(Some(many))?);
+        let slope = bytes_per_connection((few, &low), (many, &high))?;
+        measured.figures.insert(Figure::BytesPerConnection, slope);
+        measured.warnings = [low.warnings, high.warnings].concat();
+    } else {
+        let report = run(None)?;
+        let read = |figure: &Figure| Some((*figure, figure.read(&report)?));
+        measured.figures = scenario.figures.iter().filter_map(read).collect();
+        measured.warnings = report.warnings;
+    }
+    // Its data is discarded, so a graceful shutdown would only take time.
+    running.kill();
+    Ok(measured)
 }
 
-impl Bench<'_> {
-    /// Measures one scenario; `label` names its output files.
-    ///
-    /// # Errors
-    ///
-    /// If the target or the generator fails, or the target violates a delivery guarantee.
-    pub(crate) fn measure(
-        &self,
-        target: &Target,
-        scenario: &Scenario,
-        arguments: &[String],
-        label: &str,
-    ) -> Result<Measured> {
-        let mut measured = Measured::default();
-        let mut running = target.start(self.interrupt)?;
-        let mut run = |count| self.run(target, &mut running, scenario, arguments, count, label);
-        if let Some([few, many]) = scenario.counts {
-            // Warm up: a broker may release its startup memory only once it is active again.
-            run(Some(few.div_ceil(10)))?;
-            // Use one process, because base memory varies too much between processes.
-            let (few_report, many_report) = (run(Some(few))?, run(Some(many))?);
-            let slope = bytes_per_connection((few, &few_report), (many, &many_report))?;
-            measured.figures.insert(Figure::BytesPerConnection, slope);
-            measured
-                .warnings
-                .extend(few_report.warnings.into_iter().chain(many_report.warnings));
-        } else {
-            let report = run(None)?;
-            for figure in &scenario.figures {
-                measured
-                    .figures
-                    .extend(figure.read(&report).map(|value| (*figure, value)));
-            }
-            measured.warnings.extend(report.warnings);
-        }
-        Ok(measured)
+/// The primary figure of the scenario `name`, measured once on Skein with the adapter `broker`.
+pub(crate) fn measure_once(bench: &Bench, broker: &str, name: &str, seconds: u32) -> Result<f64> {
+    eprintln!("{name}, {broker}");
+    let scenario = scenario::choose(name)?.0.pop().context("no scenario")?;
+    let mut adapter = adapter::load(broker)?;
+    if scenario.counts.is_some() {
+        adapter = adapter.purging_memory();
     }
-
-    /// Runs one load. With `count`, holds that many connections until memory is stable.
-    fn run(
-        &self,
-        target: &Target,
-        running: &mut Running,
-        scenario: &Scenario,
-        arguments: &[String],
-        count: Option<u32>,
-        label: &str,
-    ) -> Result<Report> {
-        let through = scenario.transport.map(|transport| {
-            let address = running.transports.get(&transport).copied();
-            address.with_context(|| format!("{} has no {transport:?} listener", target.name()))
-        });
-        let address = match through {
-            Some(address) => address?,
-            None if scenario.needs.contains(&Feature::Mqtt5) => running.mqtt5,
-            None => running.address,
-        };
-        let suffix = count.map_or_else(String::new, |count| format!("-{count}"));
-        let json = self.raw.join(format!("{label}{suffix}.json"));
-        let mut load = load_arguments(arguments, self.seconds, count);
-        if let Some(pace) = target.connects_per_s().filter(|_| count.is_some()) {
-            limit_connect_rate(&mut load, pace);
-        }
-        let mut run_target = RunTarget {
-            brokers: core::slice::from_mut(running),
-            addresses: &[address],
-            seconds: self.seconds,
-            json: &json,
-        };
-        // An interrupted generator sends no close, and for QUIC the kernel sends none either.
-        let is_held = count.is_some() && scenario.transport != Some(Transport::Quic);
-        let report = if is_held {
-            self.generator.hold(&load, &mut run_target, self.interrupt)
-        } else {
-            self.generator.run(&load, &mut run_target, self.interrupt)
-        };
-        let report = report.with_context(|| format!("loadgen {}", load.join(" ")))?;
-        match report.verdict {
-            Verdict::Ok | Verdict::Spoiled => Ok(report),
-            Verdict::Violated => anyhow::bail!(violation(&report)),
-        }
-    }
+    let found = Found {
+        program: bench.programs.path(BROKER)?.to_owned(),
+        version: String::new(),
+    };
+    let target = Target::Broker(Box::new(adapter), Some(found));
+    let measured = measure(bench, &target, &scenario, seconds, None)?;
+    let value = measured.figures.get(&scenario.figures[0]).copied();
+    value.with_context(|| format!("{name} has no result"))
 }
 
 /// Caps the connect rate at `pace` per second.
@@ -126,30 +95,9 @@ fn limit_connect_rate(load: &mut Vec<String>, pace: u32) {
     }
 }
 
-/// A one-line summary of the violations.
-fn violation(report: &Report) -> String {
-    let checks = &report.checks;
-    let counts = [
-        (checks.lost, "lost"),
-        (checks.duplicates, "duplicated"),
-        (checks.reordered, "reordered"),
-        (checks.corrupt, "corrupt"),
-        (checks.stray, "stray"),
-    ];
-    let counted = counts.iter().filter(|(count, _)| *count > 0);
-    let counted = counted.map(|(count, what)| format!("{count} {what}"));
-    let counted = counted.collect::<Vec<_>>().join(", ");
-    if counted.is_empty() {
-        let first = report.checks.violations.first();
-        return first.map_or_else(|| "a promise was broken".to_owned(), Clone::clone);
-    }
-    format!("of {} messages, {counted}", checks.expected)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use loadgen_report::Run;
 
     #[test]
     fn the_connect_rate_is_capped() {
@@ -161,14 +109,5 @@ mod tests {
         assert_eq!(slowed("idle -c 5"), "idle -c 5 -R 800");
         assert_eq!(slowed("idle -R 500 -c 5"), "idle -R 500 -c 5");
         assert_eq!(slowed("idle -R 5000 -c 5"), "idle -R 800 -c 5");
-    }
-
-    #[test]
-    fn violations_are_counted_in_one_line() {
-        let mut report = Report::new(Run::default());
-        report.checks.expected = 100;
-        report.checks.lost = 3;
-        report.checks.reordered = 1;
-        assert_eq!(violation(&report), "of 100 messages, 3 lost, 1 reordered");
     }
 }

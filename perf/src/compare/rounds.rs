@@ -1,173 +1,100 @@
-//! The order of measurements: every target once with every load, then all again.
+//! The order of measurements: every target with every scenario, once per round.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::path::Path;
 
 use anyhow::Result;
 
-use super::comparison::{Outcome, ScenarioDescription, TargetResult};
-use super::measure::{Bench, Measured};
-use super::scenario::{Scenario, load_arguments};
+use super::comparison::{Outcome, TargetResult};
+use super::measure::{Measured, measure};
+use super::scenario::Scenario;
 use super::target::Target;
-use crate::generator::Generator;
-use crate::interrupt::Interrupt;
+use crate::bench::Bench;
 
 /// The measurement plan.
-pub(crate) struct Rounds {
-    pub(crate) generator: Generator,
-    pub(crate) scenarios: Vec<Scenario>,
-    /// Number of rounds.
-    pub(crate) times: u32,
+pub(crate) struct Rounds<'a> {
+    pub(crate) bench: &'a Bench,
+    pub(crate) count: u32,
     pub(crate) seconds: u32,
-    pub(crate) raw: PathBuf,
-    pub(crate) interrupt: Interrupt,
+    /// The directory for the load generator's reports.
+    pub(crate) raw: &'a Path,
 }
 
-/// A scenario for a target, with what its rounds have found so far.
-struct Pair<'a> {
+/// A scenario and a target, with their results so far.
+struct Case<'a> {
     scenario: &'a Scenario,
     target: &'a Target,
-    /// The load generator's arguments, or the reason for skipping.
-    arguments: Result<Vec<String>, Outcome>,
-    measured: Vec<Measured>,
-    failed: Option<String>,
+    rounds: Vec<Measured>,
+    /// The reason to skip further rounds.
+    skipped: Option<Outcome>,
 }
 
-/// The results of all rounds.
-pub(crate) struct Found {
-    pub(crate) results: Vec<TargetResult>,
-    pub(crate) took: Duration,
-    /// Whether the comparison was interrupted.
-    pub(crate) interrupted: bool,
-}
-
-impl Rounds {
-    /// Runs all measurements, or until interrupted.
-    pub(crate) fn run(&self, targets: &[Target]) -> Found {
-        let started = Instant::now();
-        let mut pairs = Vec::new();
-        for scenario in &self.scenarios {
-            pairs.extend(targets.iter().map(|target| Pair::new(scenario, target)));
+impl Rounds<'_> {
+    /// Returns a result for every scenario and target, and whether the run was interrupted.
+    pub(crate) fn run(
+        &self,
+        scenarios: &[Scenario],
+        targets: &[Target],
+    ) -> (Vec<TargetResult>, bool) {
+        let mut cases = Vec::new();
+        for scenario in scenarios {
+            cases.extend(targets.iter().map(|target| Case::new(scenario, target)));
         }
-        let interrupted = self.interleave(&mut pairs).is_err();
-        Found {
-            results: pairs.into_iter().map(Pair::result).collect(),
-            took: started.elapsed(),
-            interrupted,
-        }
+        let result = (1..=self.count)
+            .try_for_each(|round| cases.iter_mut().try_for_each(|it| self.measure(it, round)));
+        let results = cases.into_iter().map(Case::result).collect();
+        (results, result.is_err())
     }
 
-    /// Measures every pair once per round.
-    ///
-    /// # Errors
-    ///
-    /// If interrupted; completed results are kept.
-    fn interleave(&self, pairs: &mut [Pair<'_>]) -> Result<()> {
-        let bench = Bench {
-            generator: &self.generator,
-            interrupt: &self.interrupt,
-            seconds: self.seconds,
-            raw: &self.raw,
-        };
-        let to_run = pairs.iter().filter(|pair| pair.arguments.is_ok());
-        let all = to_run
-            .map(|pair| pair.scenario.rounds(self.times))
-            .sum::<u32>();
-        let mut number = 0;
-        for round in 1..=self.times {
-            for pair in &mut *pairs {
-                if pair.arguments.is_err() || round > pair.scenario.rounds(self.times) {
-                    continue;
-                }
-                self.interrupt.check()?;
-                number += 1;
-                let (scenario, target) = (&pair.scenario.name, pair.target.name());
-                eprint!("[{number}/{all}] round {round}, {scenario}, {target}: ");
-                let printed = pair.measure(&bench, round);
-                eprintln!("{}", printed.as_deref().unwrap_or("interrupted"));
-                printed?;
+    /// Records one measurement or its failure. Only an interrupt is an error.
+    fn measure(&self, case: &mut Case<'_>, round: u32) -> Result<()> {
+        let (bench, scenario, target) = (self.bench, case.scenario, case.target.name());
+        if case.skipped.is_some() || scenario.rounds_max.is_some_and(|max| round > max) {
+            return Ok(());
+        }
+        bench.interrupt.check()?;
+        let (name, figure) = (&scenario.name, scenario.figures[0]);
+        eprint!("round {round}/{}, {name}, {target}: ", self.count);
+        let prefix = self.raw.join(format!("{name}-{target}-{round}"));
+        match measure(bench, case.target, scenario, self.seconds, Some(&prefix)) {
+            Ok(measured) => {
+                let value = measured.figures.get(&figure).copied();
+                eprintln!("{} {}", figure.unit().format_option(value), figure.title());
+                case.rounds.push(measured);
+            }
+            Err(error) => {
+                let reason = format!("{error:#}");
+                eprintln!("failed: {reason}");
+                // An interrupt may have caused the failure.
+                bench.interrupt.check()?;
+                case.skipped = Some(Outcome::Failed { reason });
             }
         }
         Ok(())
     }
-
-    /// Describes a scenario for the report.
-    pub(crate) fn describe(&self, scenario: &Scenario) -> ScenarioDescription {
-        let mut command = vec!["loadgen".to_owned()];
-        let many = scenario.counts.map(|[_, many]| many);
-        command.extend(load_arguments(&scenario.arguments, self.seconds, many));
-        ScenarioDescription {
-            name: scenario.name.clone(),
-            title: scenario.title.clone(),
-            command,
-            figures: scenario.figures.clone(),
-            goals: scenario.goals.clone(),
-        }
-    }
 }
 
-impl<'a> Pair<'a> {
+impl<'a> Case<'a> {
     fn new(scenario: &'a Scenario, target: &'a Target) -> Self {
-        let arguments = if let Some(reason) = target.absence() {
-            Err(Outcome::Absent { reason })
-        } else if let Some(reason) = target.refusal(scenario) {
-            Err(Outcome::Unsupported { reason })
-        } else {
-            let arguments = scenario.arguments(target.is_raw());
-            arguments.map_err(|reason| Outcome::Unsupported { reason })
+        let skipped = match (target.absence(), target.unsupported_reason(scenario)) {
+            (Some(reason), _) => Some(Outcome::Absent { reason }),
+            (None, reason) => reason.map(|reason| Outcome::Unsupported { reason }),
         };
         Self {
             scenario,
             target,
-            arguments,
-            measured: Vec::new(),
-            failed: None,
-        }
-    }
-
-    /// Measures one round, unless an earlier one failed, and returns a progress message.
-    ///
-    /// # Errors
-    ///
-    /// If interrupted; the measurement is discarded.
-    fn measure(&mut self, bench: &Bench<'_>, round: u32) -> Result<String> {
-        let Ok(arguments) = &self.arguments else {
-            return Ok("not run".to_owned());
-        };
-        if self.failed.is_some() {
-            return Ok("failed before".to_owned());
-        }
-        let label = format!("{}-{}-{round}", self.scenario.name, self.target.name());
-        match bench.measure(self.target, self.scenario, arguments, &label) {
-            Ok(measured) => {
-                let first = self.scenario.figures[0];
-                let value = measured.figures.get(&first);
-                let printed = value.map_or("no figure".to_owned(), |value| {
-                    format!("{} {}", first.unit().format(*value), first.title())
-                });
-                self.measured.push(measured);
-                Ok(printed)
-            }
-            Err(error) => {
-                // The interrupt may have caused the failure.
-                bench.interrupt.check()?;
-                let reason = format!("{error:#}");
-                let printed = format!("failed: {reason}");
-                self.failed = Some(reason);
-                Ok(printed)
-            }
+            rounds: Vec::new(),
+            skipped,
         }
     }
 
     fn result(self) -> TargetResult {
-        let outcome = match (self.arguments, self.failed) {
-            (Err(outcome), _) => outcome,
-            (Ok(_), Some(reason)) => Outcome::Failed { reason },
-            (Ok(_), None) if self.measured.is_empty() => Outcome::Unmeasured {
+        let outcome = match self.skipped {
+            Some(outcome) => outcome,
+            None if self.rounds.is_empty() => Outcome::Unmeasured {
                 reason: "interrupted before its first round".to_owned(),
             },
-            (Ok(_), None) => measured(self.scenario, &self.measured),
+            None => measured(self.scenario, &self.rounds),
         };
         TargetResult {
             scenario: self.scenario.name.clone(),
@@ -177,7 +104,7 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// The rounds of one pair, put together.
+/// Combines the rounds of one case.
 fn measured(scenario: &Scenario, rounds: &[Measured]) -> Outcome {
     let mut values = BTreeMap::new();
     for figure in &scenario.figures {
@@ -229,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_that_differ_in_numbers_only_are_one() {
+    fn warnings_that_differ_only_in_numbers_are_merged() {
         let rounds = [
             vec!["late by 1.5 ms".to_owned(), "late by 2 ms".to_owned()],
             vec!["stood still 3 times".to_owned()],

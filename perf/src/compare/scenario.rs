@@ -1,21 +1,23 @@
-//! Scenarios, one per file in `perf/scenarios`.
+//! The scenario files in `perf/scenarios`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use serde::{Deserialize, Serialize};
+use clap::ValueEnum;
+use serde::Deserialize;
 
+use super::comparison::ScenarioDescription;
 use super::figure::Figure;
 use super::goal::Goal;
-use crate::adapter::{Feature, Transport, toml_files};
-use crate::machine::first_processor;
+use crate::adapter::{Feature, Transport, Values, toml_files};
+use crate::load::{Load, warm_up};
 
 /// A load and its figures, as defined in `perf/scenarios/NAME.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
-    /// The name of the file.
+    /// The file stem, followed by the variant's name if there is one.
     #[serde(skip)]
     pub(crate) name: String,
     /// The label in reports.
@@ -29,7 +31,7 @@ pub(crate) struct Scenario {
     pub(crate) needs: Vec<Feature>,
     /// The transport, if not plain TCP. Adds its load generator arguments.
     pub(crate) transport: Option<Transport>,
-    /// Load generator arguments; `{seconds}` is the duration and `{count}` one of `counts`.
+    /// Load generator arguments; `{seconds}`, `{warm_up}` and `{count}` are filled in.
     pub(crate) arguments: Vec<String>,
     /// A low and a high count, run against the same process. Figures are the slope between them.
     pub(crate) counts: Option<[u32; 2]>,
@@ -55,11 +57,21 @@ pub(crate) struct RelaySettings {
     pub(crate) unsupported: Option<String>,
 }
 
+/// A scenario that differs from the rest of its file in a few keys or options.
+#[derive(Deserialize)]
+struct Variant {
+    name: String,
+    #[serde(default)]
+    options: String,
+    #[serde(flatten)]
+    overrides: toml::Table,
+}
+
 /// A set of scenarios.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Suite {
-    /// All scenarios, with more rounds.
+    /// All scenarios except those of `sweep` and `fixed`, with more rounds.
     Full,
     /// Everyday traffic, to compare numbers of shards.
     Shards,
@@ -67,38 +79,27 @@ pub(crate) enum Suite {
     Smoke,
     /// The main scenarios, about 15 minutes.
     Standard,
+    /// Batched loads that each vary one parameter.
+    Sweep,
+    /// Batched loads at a fixed rate, which leave the generator idle time.
+    Fixed,
 }
 
 impl Suite {
-    /// The suite of this name, if it is one.
-    fn named(name: &str) -> Option<Self> {
-        match name {
-            "full" => Some(Self::Full),
-            "shards" => Some(Self::Shards),
-            "smoke" => Some(Self::Smoke),
-            "standard" => Some(Self::Standard),
-            _ => None,
-        }
-    }
-
     /// The default number of rounds and seconds per measurement.
-    pub(crate) fn effort(self) -> (u32, u32) {
+    pub(crate) fn default_rounds_and_seconds(self) -> (u32, u32) {
         match self {
             Self::Full => (5, 10),
             Self::Smoke => (1, 2),
-            Self::Shards | Self::Standard => (3, 3),
+            Self::Shards | Self::Standard | Self::Sweep | Self::Fixed => (3, 3),
         }
     }
 }
 
 /// The scenarios of a suite, or those named, and the suite that sets how long they take.
-///
-/// # Errors
-///
-/// If a name is unknown or a file is invalid.
 pub(crate) fn choose(wanted: &str) -> Result<(Vec<Scenario>, Suite)> {
     let mut all = load(&folder())?;
-    if let Some(suite) = Suite::named(wanted) {
+    if let Ok(suite) = Suite::from_str(wanted, false) {
         all.retain(|scenario| scenario.suites.contains(&suite));
         return Ok((all, suite));
     }
@@ -107,7 +108,7 @@ pub(crate) fn choose(wanted: &str) -> Result<(Vec<Scenario>, Suite)> {
         if !all.iter().any(|scenario| scenario.name == *name) {
             let known = all.iter().map(|scenario| scenario.name.as_str());
             let known = known.collect::<Vec<_>>().join(", ");
-            bail!("{name} is no scenario; there are smoke, standard, shards, full, {known}");
+            bail!("unknown scenario {name}; choose a suite, or from {known}");
         }
     }
     all.retain(|scenario| names.contains(&scenario.name.as_str()));
@@ -118,27 +119,58 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
 }
 
-/// All scenarios of a folder, in their order.
+/// All scenarios of a directory, by order, file name and position in the file.
 fn load(folder: &Path) -> Result<Vec<Scenario>> {
     let mut scenarios = Vec::new();
     for (name, path) in toml_files(folder)? {
-        let text = fs::read_to_string(&path);
-        let scenario = text
-            .map_err(Into::into)
-            .and_then(|text| parse(&name, &text));
-        scenarios.push(scenario.with_context(|| format!("read {}", path.display()))?);
+        let context = || format!("read {}", path.display());
+        let text = fs::read_to_string(&path).with_context(context)?;
+        scenarios.extend(parse(&name, &text).with_context(context)?);
     }
-    scenarios.sort_by(|one, other| (one.order, &one.name).cmp(&(other.order, &other.name)));
+    scenarios.sort_by_key(|scenario| scenario.order);
     Ok(scenarios)
 }
 
-/// A scenario from its text.
-fn parse(name: &str, text: &str) -> Result<Scenario> {
-    let mut scenario: Scenario = toml::from_str(text)?;
+/// The scenario of a file, or one for each of its variants.
+fn parse(name: &str, text: &str) -> Result<Vec<Scenario>> {
+    let mut base: toml::Table = toml::from_str(text)?;
+    let Some(variants) = base.remove("variants") else {
+        return Ok(vec![validate(name, base.try_into()?)?]);
+    };
+    let expand = |variant: Variant| {
+        let (name, mut table) = (format!("{name}-{}", variant.name), base.clone());
+        table.extend(variant.overrides);
+        let mut scenario: Scenario = table.try_into().context(name.clone())?;
+        apply_options(&mut scenario.arguments, &variant.options);
+        validate(&name, scenario).context(name)
+    };
+    let variants: Vec<Variant> = variants.try_into()?;
+    variants.into_iter().map(expand).collect()
+}
+
+/// Replaces the values of flags that `arguments` already has, and appends the other flags.
+/// A leading word without a dash replaces the subcommand.
+fn apply_options(arguments: &mut Vec<String>, options: &str) {
+    let mut position = 0;
+    for word in options.split_whitespace() {
+        if word.starts_with('-') {
+            let existing = arguments.iter().position(|it| it == word);
+            position = existing.unwrap_or(arguments.len());
+        }
+        match arguments.get_mut(position) {
+            Some(argument) => word.clone_into(argument),
+            None => arguments.push(word.to_owned()),
+        }
+        position += 1;
+    }
+}
+
+/// Names a scenario, adds the arguments of its transport, and checks it.
+fn validate(name: &str, mut scenario: Scenario) -> Result<Scenario> {
     name.clone_into(&mut scenario.name);
-    let through = scenario.transport.map_or(&[][..], Transport::arguments);
-    let through = through.iter().map(|word| (*word).to_owned());
-    scenario.arguments.extend(through);
+    let flags = scenario.transport.map_or(&[][..], Transport::arguments);
+    let flags = flags.iter().map(|word| (*word).to_owned());
+    scenario.arguments.extend(flags);
     let has_count = scenario
         .arguments
         .iter()
@@ -150,7 +182,7 @@ fn parse(name: &str, text: &str) -> Result<Scenario> {
         bail!("counts: the first must be smaller than the second");
     }
     if scenario.figures.is_empty() {
-        bail!("figures: one is needed at least");
+        bail!("figures must not be empty");
     }
     let has_counts = scenario.counts.is_some();
     if (scenario.figures.iter()).any(|figure| figure.is_slope() != has_counts) {
@@ -174,62 +206,37 @@ fn parse(name: &str, text: &str) -> Result<Scenario> {
 }
 
 impl Scenario {
-    /// How many of `all` rounds it takes part in.
-    pub(crate) fn rounds(&self, all: u32) -> u32 {
-        self.rounds_max.map_or(all, |most| most.min(all))
+    /// The load with all placeholders filled in, for the relay if `is_raw`.
+    pub(crate) fn load(&self, is_raw: bool, seconds: u32, count: Option<u32>) -> Load {
+        let values = Values::default()
+            .with("seconds", seconds)
+            .with("warm_up", warm_up(seconds))
+            .with("count", count.unwrap_or(0));
+        let arguments = self.relay.arguments.as_ref().filter(|_| is_raw);
+        let arguments = arguments.unwrap_or(&self.arguments).iter();
+        let mut load = Load::new("", seconds);
+        load.arguments.extend(arguments.map(|it| values.fill(it)));
+        load.arguments.extend(is_raw.then(|| "--raw".to_owned()));
+        load.pinned()
     }
 
-    /// The load generator's arguments, or the reason why the relay cannot run the scenario.
-    pub(crate) fn arguments(&self, raw: bool) -> Result<Vec<String>, String> {
-        if !raw {
-            return Ok(self.arguments.clone());
+    /// Describes the scenario for the report.
+    pub(crate) fn describe(&self, seconds: u32) -> ScenarioDescription {
+        let load = self.load(false, seconds, self.counts.map(|[_, many]| many));
+        ScenarioDescription {
+            name: self.name.clone(),
+            title: self.title.clone(),
+            command: [vec!["loadgen".to_owned()], load.arguments].concat(),
+            figures: self.figures.clone(),
+            goals: self.goals.clone(),
         }
-        if let Some(reason) = &self.relay.unsupported {
-            return Err(reason.clone());
-        }
-        let mut arguments = self
-            .relay
-            .arguments
-            .as_ref()
-            .unwrap_or(&self.arguments)
-            .clone();
-        arguments.push("--raw".to_owned());
-        Ok(arguments)
     }
-}
-
-/// Fills in the placeholders and pins the load generator to a processor.
-///
-/// Wake-up cost depends on thread placement, so the load always comes from the first processor, as
-/// network interrupts often do.
-pub(crate) fn load_arguments(
-    arguments: &[String],
-    seconds: u32,
-    count: Option<u32>,
-) -> Vec<String> {
-    let mut load = fill(arguments, seconds, count);
-    if let Some(processor) = first_processor() {
-        load.extend(["--cpus".to_owned(), processor.to_string()]);
-    }
-    load
-}
-
-/// Arguments with the placeholders replaced.
-fn fill(arguments: &[String], seconds: u32, count: Option<u32>) -> Vec<String> {
-    let filled = arguments.iter().map(|text| {
-        let text = text.replace("{seconds}", &seconds.to_string());
-        count.map_or_else(
-            || text.clone(),
-            |count| text.replace("{count}", &count.to_string()),
-        )
-    });
-    filled.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapter::Folder;
+    use crate::compare::target::Target;
 
     const MINIMAL: &str = "title = \"A\"\norder = 1\nsuites = [\"smoke\"]\n\
                          arguments = [\"p2p\", \"-d\", \"{seconds}s\"]\n\
@@ -240,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn every_scenario_of_the_repository_is_right_and_smoke_is_part_of_standard() {
+    fn all_bundled_scenarios_are_valid_and_suites_are_nested() {
         let all = load(&folder()).expect("they are right");
         let of = |suite| {
             all.iter()
@@ -250,7 +257,7 @@ mod tests {
         assert!(of(Suite::Smoke).all(|scenario| scenario.suites.contains(&Suite::Standard)));
         assert!(of(Suite::Standard).all(|scenario| scenario.suites.contains(&Suite::Full)));
         // A goal that refers to an unknown broker would never be checked.
-        let brokers = Folder::default().names().expect("there are adapters");
+        let brokers = crate::adapter::names().expect("there are adapters");
         let goals = all.iter().flat_map(|scenario| &scenario.goals);
         for broker in goals.flat_map(|goal| goal.to.iter().chain(&goal.of)) {
             assert!(brokers.contains(broker), "{broker}");
@@ -258,13 +265,13 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_documentation_is_right() {
+    fn the_readme_example_is_valid() {
         let readme = include_str!("../../README.md");
         let examples = readme.split("```toml").skip(1);
         let mut examples = examples.filter_map(|text| text.split("```").next());
         let example = examples.find(|text| text.contains("arguments = ["));
         let example = example.expect("there is one");
-        assert_eq!(parse("mine", example).expect("it is valid").order, 13);
+        assert_eq!(parse("mine", example).expect("it is valid")[0].order, 13);
     }
 
     #[test]
@@ -276,7 +283,7 @@ mod tests {
         let error = choose("p2p-qos0,nonsense")
             .expect_err("it is none")
             .to_string();
-        assert!(error.starts_with("nonsense is no scenario"), "{error}");
+        assert!(error.starts_with("unknown scenario nonsense"), "{error}");
     }
 
     #[test]
@@ -297,12 +304,30 @@ mod tests {
     }
 
     #[test]
-    fn the_relay_gets_the_same_bytes_unless_it_cannot() {
-        let mut scenario = parse("a", MINIMAL).expect("it is valid");
-        let raw = scenario.arguments(true).expect("nothing forbids it");
-        assert_eq!(fill(&raw, 3, None), ["p2p", "-d", "3s", "--raw"]);
+    fn the_relay_gets_the_same_load_unless_it_is_unsupported() {
+        let mut scenario = parse("a", MINIMAL).unwrap().remove(0);
+        assert_eq!(
+            scenario.load(true, 3, None).arguments[..4],
+            ["p2p", "-d", "3s", "--raw"]
+        );
+        assert_eq!(Target::Relay.unsupported_reason(&scenario), None);
         scenario.relay.unsupported = Some("no".to_owned());
-        assert_eq!(scenario.arguments(true), Err("no".to_owned()));
-        assert!(scenario.arguments(false).is_ok());
+        assert_eq!(
+            Target::Relay.unsupported_reason(&scenario).as_deref(),
+            Some("no")
+        );
+    }
+
+    #[test]
+    fn a_variant_overrides_keys_and_options() {
+        let variants = "[[variants]]\nname = 'b'\ntitle = 'B'\noptions = 'shared -q 1 -d 2s'\n";
+        let text = format!("{MINIMAL}{variants}[[variants]]\nname = 'c'\n");
+        let line = |it: &Scenario| format!("{} {} {}", it.name, it.title, it.arguments.join(" "));
+        let lines: Vec<_> = parse("a", &text).unwrap().iter().map(line).collect();
+        assert_eq!(
+            lines,
+            ["a-b B shared -d 2s -q 1", "a-c A p2p -d {seconds}s"]
+        );
+        assert!(error(&format!("{text}titel = 'C'\n")).contains("titel"));
     }
 }

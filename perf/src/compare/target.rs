@@ -11,11 +11,11 @@ use crate::process::Running;
 /// The name of the relay among the brokers.
 pub(crate) const RELAY: &str = "relay";
 
-/// Something that can be started and put under load.
+/// A system under test.
 pub(crate) enum Target {
-    /// This program's own relay of bytes.
+    /// The bare relay.
     Relay,
-    /// A broker, and where it is if it is installed.
+    /// A broker, and its installation if there is one.
     Broker(Box<Adapter>, Option<Found>),
 }
 
@@ -28,7 +28,7 @@ impl Target {
         }
     }
 
-    /// Whether it speaks no MQTT.
+    /// Whether clients skip the MQTT handshake.
     pub(crate) fn is_raw(&self) -> bool {
         matches!(self, Self::Relay)
     }
@@ -41,15 +41,14 @@ impl Target {
         }
     }
 
-    /// Why it cannot do what the scenario needs; `None` if it can.
-    pub(crate) fn refusal(&self, scenario: &Scenario) -> Option<String> {
-        match self {
-            Self::Broker(adapter, Some(found)) => {
-                let refusal = adapter.refusal(&found.version, &scenario.needs);
-                let refusal = refusal.map(str::to_owned);
-                refusal.or_else(|| adapter.missing_listener(scenario.transport))
-            }
-            Self::Relay | Self::Broker(..) => None,
+    /// Why the target cannot run the scenario, if it cannot.
+    pub(crate) fn unsupported_reason(&self, scenario: &Scenario) -> Option<String> {
+        let Self::Broker(adapter, found) = self else {
+            return scenario.relay.unsupported.clone();
+        };
+        match adapter.unsupported_reason(&found.as_ref()?.version, &scenario.needs) {
+            Some(reason) => Some(reason.to_owned()),
+            None => adapter.missing_listener(scenario.transport),
         }
     }
 
@@ -62,14 +61,12 @@ impl Target {
     }
 
     /// Starts it.
-    ///
-    /// # Errors
-    ///
-    /// If it is not installed, fails to start or is interrupted.
     pub(crate) fn start(&self, interrupt: &Interrupt) -> Result<Running> {
         match self {
             Self::Relay => Running::relay(interrupt),
-            Self::Broker(adapter, Some(found)) => Running::broker(adapter, found, interrupt),
+            Self::Broker(adapter, Some(found)) => {
+                Running::broker(adapter, &found.program, interrupt)
+            }
             Self::Broker(adapter, None) => anyhow::bail!("{} is not installed", adapter.title),
         }
     }
@@ -82,7 +79,7 @@ impl Target {
                 title: "bare relay".to_owned(),
                 version: Some(env!("CARGO_PKG_VERSION").to_owned()),
                 notes: vec![
-                    "moves the same bytes between the same sockets, without MQTT".to_owned(),
+                    "forwards the same bytes between the same sockets, without MQTT".to_owned(),
                 ],
                 command: vec!["perf".to_owned(), "relay".to_owned()],
                 ..TargetDescription::default()
@@ -108,6 +105,6 @@ impl Target {
 
 /// A warning if the adapter is untested.
 fn untried(adapter: &Adapter) -> Option<String> {
-    let sentence = "nobody has tried this adapter; check its configuration before you believe it";
+    let sentence = "this adapter is untested; verify its configuration";
     adapter.tried_with.is_none().then(|| sentence.to_owned())
 }

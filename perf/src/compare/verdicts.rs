@@ -1,4 +1,4 @@
-//! Which of Skein's goals are reached.
+//! Evaluates the goals of scenarios.
 
 use super::cells::{Cell, cell, times};
 use super::comparison::{Comparison, ScenarioDescription};

@@ -7,7 +7,6 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::date;
 use super::figure::Figure;
 use super::judge::{Judgement, Row};
 
@@ -15,10 +14,10 @@ use super::judge::{Judgement, Row};
 const SCHEMA: u32 = 1;
 
 /// Relative changes up to this are not recorded.
-const SAME: f64 = 0.001;
+const NEGLIGIBLE: f64 = 0.001;
 
 /// The file's header comment.
-const HEAD: &str = "\
+const HEADER: &str = "\
 # What `perf gate` compares with. Values and history are written by
 # `perf gate --update --reason \"...\"`; tolerances and limits are yours to change.
 #
@@ -82,22 +81,18 @@ impl Default for Baseline {
 
 impl Allowed {
     /// The highest passing value, ignoring the limit.
-    pub(crate) fn most(&self) -> f64 {
+    pub(crate) fn upper_bound(&self) -> f64 {
         self.value * (1.0 + self.tolerance) + self.slack
     }
 
     /// Below this, the baseline should be updated.
-    pub(crate) fn least(&self) -> f64 {
+    pub(crate) fn lower_bound(&self) -> f64 {
         self.value * (1.0 - self.tolerance) - self.slack
     }
 }
 
 impl Baseline {
     /// Reads the file; empty if there is none.
-    ///
-    /// # Errors
-    ///
-    /// If it is unreadable or invalid.
     pub(crate) fn load(path: &Path) -> Result<Self> {
         if !path.exists() {
             return Ok(Self::default());
@@ -111,10 +106,10 @@ impl Baseline {
         let schema = baseline.schema;
         ensure!(schema == SCHEMA, "schema {schema} is not known");
         for (name, allowed) in &baseline.figures {
-            let sound = |value: f64| value.is_finite() && value >= 0.0;
+            let is_valid = |value: f64| value.is_finite() && value >= 0.0;
             let numbers = [allowed.value, allowed.tolerance, allowed.slack];
-            let sound = numbers.into_iter().chain(allowed.limit).all(sound);
-            ensure!(sound, "{name} has a number that is negative or none");
+            let is_valid = numbers.into_iter().chain(allowed.limit).all(is_valid);
+            ensure!(is_valid, "{name} has a negative or non-finite number");
         }
         Ok(baseline)
     }
@@ -145,16 +140,16 @@ impl Baseline {
             let name = &row.name;
             match row.judgement {
                 Judgement::Failed => bail!("{name} could not be measured; nothing is updated"),
-                Judgement::OverLimit => bail!(
-                    "{name} is over its limit; mend it or change the limit by hand, nothing is updated"
-                ),
+                Judgement::OverLimit => {
+                    bail!("{name} is over its limit; fix it or edit the limit; nothing is updated")
+                }
                 Judgement::Better | Judgement::New | Judgement::Within | Judgement::Worse => {}
             }
         }
         let mut changes = Vec::new();
         for name in stale {
             self.figures.remove(name);
-            changes.push(format!("{name} is gone"));
+            changes.push(format!("{name} was removed"));
         }
         for row in rows {
             changes.extend(self.replace(row));
@@ -162,7 +157,7 @@ impl Baseline {
         let count = changes.len();
         if count > 0 {
             self.history.push(Change {
-                date: date::today(),
+                date: jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(),
                 reason: reason.trim().to_owned(),
                 compiler: compiler.to_owned(),
                 changes,
@@ -187,7 +182,7 @@ impl Baseline {
             return Some(format!("{}: {value} {unit}", row.name));
         };
         let old = allowed.value;
-        if (value - old).abs() <= old * SAME {
+        if (value - old).abs() <= old * NEGLIGIBLE {
             return None;
         }
         allowed.value = value;
@@ -202,17 +197,13 @@ impl Baseline {
     }
 
     /// Writes the file.
-    ///
-    /// # Errors
-    ///
-    /// If it cannot be written.
     pub(crate) fn save(&self, path: &Path) -> Result<()> {
         let text = self.text().context("write the baseline")?;
         fs::write(path, text).with_context(|| format!("write {}", path.display()))
     }
 
     fn text(&self) -> Result<String> {
-        Ok(format!("{HEAD}{}", toml::to_string_pretty(self)?))
+        Ok(format!("{HEADER}{}", toml::to_string_pretty(self)?))
     }
 }
 

@@ -9,10 +9,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tempfile::TempDir;
+use loadgen_report::units::float;
 
+use crate::bench::temp_dir;
+use crate::command;
 use crate::interrupt::Interrupt;
-use crate::watched;
 
 /// How long one run may take.
 const TIME_MAX: Duration = Duration::from_mins(1);
@@ -81,7 +82,7 @@ fn run(
     inside: Option<&str>,
     interrupt: &Interrupt,
 ) -> Result<Counts> {
-    let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
+    let folder = temp_dir()?;
     let path = folder.path().join("callgrind.out");
     let mut command = Command::new("valgrind");
     command
@@ -93,40 +94,36 @@ fn run(
         // The environment's size shifts the stack alignment, which changes the cost of copies.
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default());
-    let printed = watched::run(&mut command, TIME_MAX, interrupt)
+    let output = command::run(&mut command, TIME_MAX, interrupt)
         .context("count with valgrind (Debian package valgrind)")?;
-    let profile = fs::read_to_string(&path).context("read what callgrind counted")?;
-    let outcomes = printed.split_whitespace().next();
+    let profile = fs::read_to_string(&path).context("read the callgrind profile")?;
+    let outcomes = output.split_whitespace().next();
     Ok(Counts {
         instructions: instructions(&profile).context("callgrind has no total")?,
         allocations: allocations(&profile).context("callgrind has a call without a number")?,
         outcomes: outcomes
             .and_then(|word| word.parse().ok())
-            .with_context(|| format!("{} does not say what it did", program.display()))?,
+            .with_context(|| format!("{} printed no outcome count", program.display()))?,
     })
 }
 
 fn costs(few: Counts, many: Counts, operations: Operations) -> Result<Costs> {
-    let due = (operations.many - operations.few) * operations.outcomes;
+    let expected = (operations.many - operations.few) * operations.outcomes;
     let done = many.outcomes.saturating_sub(few.outcomes);
     // Pipelined operations may still be in flight at exit.
     ensure!(
-        done.abs_diff(due) <= due / 10,
-        "{done} operations came to their end, {due} should have"
+        done.abs_diff(expected) <= expected / 10,
+        "{done} operations completed, expected {expected}"
     );
-    let each = |few: u64, many: u64| {
-        #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-        let each = many.saturating_sub(few) as f64 / done as f64;
-        each
-    };
-    let instructions = each(few.instructions, many.instructions);
+    let per_item = |few: u64, many: u64| float(many.saturating_sub(few)) / float(done);
+    let instructions = per_item(few.instructions, many.instructions);
     ensure!(
         instructions > 0.0,
         "callgrind saw no difference between few and many operations"
     );
     Ok(Costs {
         instructions,
-        allocations: each(few.allocations, many.allocations),
+        allocations: per_item(few.allocations, many.allocations),
     })
 }
 
@@ -203,7 +200,7 @@ totals: 2338051
     };
 
     #[test]
-    fn a_profile_tells_its_total_and_its_allocations() {
+    fn totals_and_allocations_are_parsed() {
         assert_eq!(instructions(PROFILE), Some(2_338_051));
         assert_eq!(allocations(PROFILE), Some(6));
         let text = PROFILE.replace("calls=3", "calls=+3x");
@@ -212,7 +209,7 @@ totals: 2338051
     }
 
     #[test]
-    fn costs_are_those_of_the_operations_between() {
+    fn costs_are_the_difference_between_two_runs() {
         let costs = costs(
             counts(5_000, 70, 600),
             counts(105_000, 2_070, 1_600),
@@ -223,9 +220,9 @@ totals: 2338051
     }
 
     #[test]
-    fn work_that_was_not_done_is_no_saving() {
+    fn skipped_operations_are_an_error() {
         let error = costs(counts(5_000, 0, 600), counts(6_000, 0, 601), OPERATIONS);
         let text = error.unwrap_err().to_string();
-        assert_eq!(text, "1 operations came to their end, 1000 should have");
+        assert_eq!(text, "1 operations completed, expected 1000");
     }
 }

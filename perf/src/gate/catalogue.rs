@@ -1,6 +1,4 @@
-//! All that the gate measures.
-
-mod engine;
+//! Everything that the gate measures. An entry is a name, followed by the program's arguments.
 
 use wire_message::Qos;
 
@@ -8,269 +6,168 @@ use super::callgrind::{COUNTED, Operations};
 use super::memory::Held;
 use super::pairs::Traffic;
 use super::source::{Method, Source};
-use crate::build::{BROKER, Program, Target};
+use crate::build::{BROKER, ENGINE, Program};
 
-/// The engine without sockets; see the head of the file for what it can do.
-pub(crate) const ENGINE: Program = Program {
-    package: "shard-engine",
-    target: Target::Example("engine_cost"),
-};
+const DORMANT: Program = Program::new("shard-engine", "--example", "dormant_bytes");
+const CLUSTER: Program = Program::new("cluster-link", "--example", "held_bytes");
+const TOPICS: Program = Program::new("shard-topics", "--example", "lookup_cost");
+const CODEC: Program = Program::new("wire-mqtt", "--example", "publish_cost");
+const QUIC: Program = Program::new("shard-quic", "--example", "quic_cost");
+const ACL: Program = Program::new("broker-access", "--example", "decide_cost");
+const GENERATOR: Program = Program::new("loadgen-work", "--example", "generator_cost");
 
-/// The engine with many offline sessions.
-const DORMANT: Program = Program {
-    package: "shard-engine",
-    target: Target::Example("dormant_bytes"),
-};
+/// Decoding and encoding.
+const PACKETS: &[&str] = &[
+    "decode-publish-v4 decode",
+    "decode-publish-v5 decode5",
+    "decode-publish-v5-properties properties",
+    "encode-delivery-v4 encode",
+    "encode-delivery-v5 encode5",
+];
 
-/// The state that a node keeps about its peers.
-const CLUSTER: Program = Program {
-    package: "cluster-link",
-    target: Target::Example("held_bytes"),
-};
+/// Topic lookups. With 20 nodes, the limits are 1.5 times those without.
+const LOOKUPS: &[&str] = &[
+    "look-up-exact exact",
+    "look-up-wildcard wildcard",
+    "look-up-cached cached",
+    "route-known known",
+    "route-new new",
+    "route-known-among-20-nodes known-among-nodes",
+    "route-new-among-20-nodes new-among-nodes",
+];
 
-/// The table of topics.
-const TOPICS: Program = Program {
-    package: "shard-topics",
-    target: Target::Example("lookup_cost"),
-};
+/// Messages through the engine.
+const MESSAGES: &[&str] = &[
+    "publish-qos0-v4 --version 4",
+    "publish-qos0",
+    "publish-qos0-by-remembered-right --remembered 1",
+    "publish-qos1 --qos 1",
+    "publish-qos2 --qos 2",
+    "publish-qos0-v4-to-other-shard --version 4 --shards 2",
+    "publish-qos0-to-other-shard --shards 2",
+    "publish-qos1-to-other-shard --shards 2 --qos 1",
+    "publish-qos2-to-other-shard --shards 2 --qos 2",
+    "batch-of-20-qos0 --batch 20",
+    "batch-of-20-qos0-to-other-shard --batch 20 --shards 2",
+    "batch-of-20-qos1 --batch 20 --qos 1",
+    "batch-of-20-qos2 --batch 20 --qos 2",
+    "fan-in-qos0 --publishers 50",
+    "stored-qos1 --stored 1 --qos 1",
+    "stored-qos2 --stored 1 --qos 2",
+    "stored-qos1-to-other-shard --stored 1 --shards 2 --qos 1",
+    // Messages with more than a topic and a payload.
+    "general-qos0 --kind expiry",
+    "general-qos1 --kind expiry --qos 1",
+    "general-batch-of-20-to-other-shard --kind expiry --batch 20 --shards 2",
+    "shared-batch-of-20-qos1-to-other-shard --kind shared --qos 1 --batch 20 --shards 2",
+    "retained-batch-of-20 --kind retained --batch 20 --spread 2",
+    "property-qos0 --kind property",
+    "alias-qos0 --kind alias",
+    // Route cache misses.
+    "miss-qos0 --topics new",
+    "miss-qos0-two-shards --topics new --publishers 20 --spread 2",
+    "miss-qos1-two-shards --topics new --publishers 20 --spread 2 --qos 1",
+    "miss-batch-of-20-qos1-two-shards --topics new --publishers 20 --spread 2 --qos 1 --batch 20",
+    // Rules and plugins, for comparison with `publish-qos0`.
+    "publish-beside-10000-rules --other-rules 10000",
+    "publish-through-1-rule --rules 1",
+    "publish-through-10-rules --rules 10",
+    "publish-beside-plugin --plugin 2",
+    "publish-through-plugin --plugin 1",
+    // Forwarding: both nodes together, excluding link cryptography.
+    "publish-qos0-to-other-node --far 1",
+    "publish-qos1-to-other-node --far 1 --qos 1",
+    "batch-of-20-qos0-to-other-node --batch 20 --far 1",
+    "batch-of-20-qos0-to-other-node-compressed --batch 20 --compressed 1",
+];
 
-/// The codec.
-const CODEC: Program = Program {
-    package: "wire-mqtt",
-    target: Target::Example("publish_cost"),
-};
-
-/// QUIC without sockets, from one client to another.
-const QUIC: Program = Program {
-    package: "shard-quic",
-    target: Target::Example("quic_cost"),
-};
-
-/// The rules of access control.
-const RULES: Program = Program {
-    package: "broker-access",
-    target: Target::Example("decide_cost"),
-};
-
-/// The publish authorization check, which consults the cache before the rules. 145 instructions
-/// there take 16 ns.
-const REMEMBERED: &str = "*::may_publish*";
-
-/// The load generator without sockets.
-const GENERATOR: Program = Program {
-    package: "loadgen-work",
-    target: Target::Example("generator_cost"),
-};
-
-/// All sources in display order, cheapest to measure first.
+/// All sources in display order.
 pub(crate) fn sources() -> Vec<Source> {
-    let mut sources = codec();
-    sources.extend(topics());
-    sources.extend(cluster());
-    sources.extend(rules());
-    sources.extend(engine::sources());
-    sources.extend(quic());
-    sources.extend(dormant());
-    sources.extend(generator());
-    sources.extend(system_calls());
-    sources.extend(stored());
-    sources.extend(memory());
+    [counted(), allocated(), running_broker()].concat()
+}
+
+fn counted() -> Vec<Source> {
+    let mut sources = Vec::new();
+    let usual = Operations {
+        few: 1_000,
+        many: 11_000,
+        outcomes: 1,
+    };
+    // `option` introduces the operation count, which is the last argument.
+    let mut add = |program, item, method, option: &str, entries: &[&str]| {
+        let source = |entry| Source::new(&format!("{entry} {option}"), item, program, method);
+        sources.extend(entries.iter().map(source));
+    };
+    let whole = Method::Counted(usual, None);
+    let marked = Method::Counted(usual, Some(COUNTED));
+    add(CODEC, "packet", whole, "", PACKETS);
+    add(TOPICS, "look-up", whole, "", LOOKUPS);
+    let entries = [
+        "decide-by-10-rules --rules 10",
+        "decide-by-1000-rules --rules 1000",
+    ];
+    add(ACL, "decision", whole, "--decisions", &entries);
+    let cache_hit = Method::Counted(usual, Some("*::may_publish*"));
+    let entries = ["decide-by-memory --remembered 1"];
+    add(ENGINE, "decision", cache_hit, "--messages", &entries);
+    add(ENGINE, "message", marked, "--messages", MESSAGES);
+    let fan_out = Operations {
+        few: 100,
+        many: 1_100,
+        outcomes: 100,
+    };
+    let fan_out = Method::Counted(fan_out, Some(COUNTED));
+    let entries = ["fan-out-qos0 --subscribers 100"];
+    add(ENGINE, "delivery", fan_out, "--messages", &entries);
+    add(ENGINE, "connection", marked, "--connects", &["connect"]);
+    let entries = ["quic-qos0 --batch 1", "quic-batch-of-20-qos0"];
+    add(QUIC, "message", marked, "--messages", &entries);
+    let entries = ["generator-qos0", "generator-qos1 --qos 1"];
+    add(GENERATOR, "message", whole, "--messages", &entries);
     sources
 }
 
-fn codec() -> Vec<Source> {
-    let source = |name, arguments| counted(name, "packet", CODEC, arguments);
+fn allocated() -> Vec<Source> {
+    let remote = |entry, item, count| Source::new(entry, item, CLUSTER, Method::Allocated(count));
+    let session = |entry| Source::new(entry, "session", DORMANT, Method::Allocated(100_000));
     vec![
-        source("decode-publish-v4", &["decode"]),
-        source("decode-publish-v5", &["decode5"]),
-        source("decode-publish-v5-properties", &["properties"]),
-        source("encode-delivery-v4", &["encode"]),
-        source("encode-delivery-v5", &["encode5"]),
+        remote("far-filter exact", "filter", 1_000_000),
+        remote("far-filter-with-wildcard wildcard", "filter", 100_000),
+        remote("claim claim", "client", 100_000),
+        session("dormant-session --sessions"),
+        session("dormant-session-with-subscription --subscribed --sessions"),
     ]
 }
 
-fn topics() -> Vec<Source> {
-    let source = |name, arguments| counted(name, "look-up", TOPICS, arguments);
-    vec![
-        source("look-up-exact", &["exact"]),
-        source("look-up-wildcard", &["wildcard"]),
-        source("look-up-cached", &["cached"]),
-        source("route-known", &["known"]),
-        source("route-new", &["new"]),
-        // The limits of these are 1.5 times as much as without the nodes.
-        source("route-known-among-20-nodes", &["known-among-nodes"]),
-        source("route-new-among-20-nodes", &["new-among-nodes"]),
-    ]
-}
-
-/// The state that a node keeps about its peers.
-fn cluster() -> Vec<Source> {
-    let source = |name, thing, arguments, things| Source {
-        name,
-        thing,
-        method: Method::Allocated {
-            program: CLUSTER,
-            arguments,
-            things,
-        },
+fn running_broker() -> Vec<Source> {
+    let source = |name, item, method| Source::new(name, item, BROKER, method);
+    let calls = |name, pairs, burst, qos, rounds_many| {
+        let traffic = Traffic {
+            pairs,
+            burst,
+            qos,
+            rounds_few: 20,
+            rounds_many,
+        };
+        source(name, "message", Method::SystemCalls(traffic))
     };
+    let connection = |name, held| source(name, "connection", Method::Memory(held));
+    let subscription = |name, held| source(name, "subscription", Method::Memory(held));
     vec![
-        source("far-filter", "filter", &["exact"], 1_000_000),
-        source("far-filter-with-wildcard", "filter", &["wildcard"], 100_000),
-        source("claim", "client", &["claim"], 100_000),
-    ]
-}
-
-fn rules() -> Vec<Source> {
-    let source = |name, arguments| counted(name, "decision", RULES, arguments);
-    vec![
-        source("decide-by-10-rules", &["--rules", "10", "--decisions"]),
-        source("decide-by-1000-rules", &["--rules", "1000", "--decisions"]),
-        only(
-            REMEMBERED,
-            counted(
-                "decide-by-memory",
-                "decision",
-                ENGINE,
-                &["--remembered", "1", "--messages"],
-            ),
-        ),
-    ]
-}
-
-fn quic() -> Vec<Source> {
-    let source = |name, arguments| marked(counted(name, "message", QUIC, arguments));
-    vec![
-        source("quic-qos0", &["--batch", "1", "--messages"]),
-        source("quic-batch-of-20-qos0", &["--messages"]),
-    ]
-}
-
-fn dormant() -> Vec<Source> {
-    let source = |name, arguments| Source {
-        name,
-        thing: "session",
-        method: Method::Allocated {
-            program: DORMANT,
-            arguments,
-            things: 100_000,
-        },
-    };
-    vec![
-        source("dormant-session", &["--sessions"]),
-        source(
-            "dormant-session-with-subscription",
-            &["--subscribed", "--sessions"],
-        ),
-    ]
-}
-
-fn generator() -> Vec<Source> {
-    let source = |name, arguments| counted(name, "message", GENERATOR, arguments);
-    vec![
-        source("generator-qos0", &["--messages"]),
-        source("generator-qos1", &["--qos", "1", "--messages"]),
-    ]
-}
-
-fn stored() -> [Source; 2] {
-    let source = |name, thing, method| Source {
-        name,
-        thing,
-        method,
-    };
-    let (each, many) = (
-        Method::Stored { broker: BROKER },
-        Method::StoredForMany { broker: BROKER },
-    );
-    [
-        source("stored-for-absent", "message", each),
-        source("stored-for-many-absent", "session", many),
-    ]
-}
-
-fn system_calls() -> Vec<Source> {
-    let source = |name, pairs, burst, qos, rounds_many| Source {
-        name,
-        thing: "message",
-        method: Method::SystemCalls {
-            broker: BROKER,
-            traffic: Traffic {
-                pairs,
-                burst,
-                qos,
-                rounds_few: 20,
-                rounds_many,
-            },
-        },
-    };
-    vec![
-        source("one-at-a-time-qos0", 1, 1, Qos::AtMostOnce, 1_520),
-        source("one-at-a-time-qos1", 1, 1, Qos::AtLeastOnce, 820),
-        source("burst-of-20-qos0", 1, 20, Qos::AtMostOnce, 520),
-        source("fifty-pairs-qos0", 50, 1, Qos::AtMostOnce, 120),
-    ]
-}
-
-fn memory() -> Vec<Source> {
-    let source = |name, thing, held| Source {
-        name,
-        thing,
-        method: Method::Memory {
-            broker: BROKER,
-            held,
-        },
-    };
-    vec![
-        source("idle-connection", "connection", Held::Connection),
-        source(
+        calls("one-at-a-time-qos0", 1, 1, Qos::AtMostOnce, 1_520),
+        calls("one-at-a-time-qos1", 1, 1, Qos::AtLeastOnce, 820),
+        calls("burst-of-20-qos0", 1, 20, Qos::AtMostOnce, 520),
+        calls("fifty-pairs-qos0", 50, 1, Qos::AtMostOnce, 120),
+        source("stored-for-absent", "message", Method::Stored),
+        source("stored-for-many-absent", "session", Method::StoredForMany),
+        connection("idle-connection", Held::Connection),
+        connection(
             "idle-connection-with-subscription",
-            "connection",
             Held::ConnectionWithSubscription,
         ),
-        source("subscription", "subscription", Held::Subscription),
-        source(
-            "subscription-with-wildcard",
-            "subscription",
-            Held::SubscriptionWithWildcard,
-        ),
+        subscription("subscription", Held::Subscription),
+        subscription("subscription-with-wildcard", Held::SubscriptionWithWildcard),
     ]
-}
-
-/// A source that counts a whole program.
-fn counted(
-    name: &'static str,
-    thing: &'static str,
-    program: Program,
-    arguments: &'static [&'static str],
-) -> Source {
-    Source {
-        name,
-        thing,
-        method: Method::Counted {
-            program,
-            arguments,
-            operations: Operations {
-                few: 1_000,
-                many: 11_000,
-                outcomes: 1,
-            },
-            inside: None,
-        },
-    }
-}
-
-/// Restricts counting to the program's marked functions.
-fn marked(source: Source) -> Source {
-    only(COUNTED, source)
-}
-
-/// Restricts counting to `functions`.
-fn only(functions: &'static str, mut source: Source) -> Source {
-    if let Method::Counted { inside, .. } = &mut source.method {
-        *inside = Some(functions);
-    }
-    source
 }
 
 #[cfg(test)]
@@ -280,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_figure_has_a_name_of_its_own_that_is_a_key_of_toml() {
+    fn figure_names_are_unique_toml_keys() {
         let mut names = BTreeSet::new();
         for figure in sources().iter().flat_map(Source::figures) {
             let is_key = |character: char| character.is_ascii_alphanumeric() || character == '-';

@@ -26,12 +26,12 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
-    /// A figure of what `source` does, for each `thing`.
-    pub(crate) fn new(source: &str, kind: Kind, thing: &str) -> Self {
+    /// A figure of what `source` does, for each `item`.
+    pub(crate) fn new(source: &str, kind: Kind, item: &str) -> Self {
         let word = kind.word();
         Self {
             name: format!("{source}-{}", word.replace(' ', "-")),
-            unit: format!("{word} per {thing}"),
+            unit: format!("{word} per {item}"),
             kind,
         }
     }

@@ -16,7 +16,7 @@ pub(crate) enum Judgement {
     Failed,
     /// The baseline does not have it.
     New,
-    /// More than the design allows, whatever the baseline is.
+    /// Exceeds its fixed limit.
     OverLimit,
     /// Passes.
     Within,
@@ -41,7 +41,7 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Whether the gate may let this pass.
+    /// Whether the figure passes the gate.
     pub(crate) fn passes(&self) -> bool {
         matches!(self.judgement, Judgement::Better | Judgement::Within)
     }
@@ -59,7 +59,7 @@ pub(crate) fn judge(figure: Figure, value: Result<f64>, baseline: &Baseline) -> 
     let allowed = baseline.figures.get(&figure.name).cloned();
     let (value, problem) = match value {
         Ok(value) if value.is_finite() => (Some(value), None),
-        Ok(value) => (None, Some(format!("{value} is no number"))),
+        Ok(value) => (None, Some(format!("{value} is not finite"))),
         Err(error) => (None, Some(format!("{error:#}"))),
     };
     let judgement = match (value, &allowed) {
@@ -81,9 +81,9 @@ pub(crate) fn judge(figure: Figure, value: Result<f64>, baseline: &Baseline) -> 
 fn judgement(value: f64, allowed: &Allowed) -> Judgement {
     if allowed.limit.is_some_and(|limit| value > limit) {
         Judgement::OverLimit
-    } else if value > allowed.most() {
+    } else if value > allowed.upper_bound() {
         Judgement::Worse
-    } else if value < allowed.least() {
+    } else if value < allowed.lower_bound() {
         Judgement::Better
     } else {
         Judgement::Within
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_new_or_was_not_measured_does_not_pass() {
+    fn new_and_unmeasured_figures_fail() {
         let figure = || Figure::new("publish", Kind::Instructions, "message");
         let empty = Baseline::default();
         let row = judge(figure(), Ok(1.0), &empty);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_a_part_of_the_baseline() {
+    fn a_change_is_relative_to_the_baseline() {
         let mut baseline = Baseline::default();
         let name = "publish-instructions".to_owned();
         baseline

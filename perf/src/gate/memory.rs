@@ -3,17 +3,19 @@
 //! Each figure is the slope between a low and a high count, which excludes the broker's base
 //! memory.
 
-use std::fs;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, ensure};
+use loadgen_report::units::float;
 
-use super::crowd::IdleClients;
-use super::server::Server;
+use super::idle_clients::IdleClients;
+use super::server;
 use crate::interrupt::Interrupt;
-use crate::rest::{READ_EVERY, Readings};
+use crate::memory::{READ_EVERY, Readings, resident_bytes};
+use crate::metrics::Metrics;
+use crate::process::Running;
 
 /// Client counts of the two readings. Each client takes a file descriptor in both processes.
 const CLIENTS_FEW: usize = 2_000;
@@ -73,10 +75,6 @@ pub(crate) fn measure(program: &Path, held: Held, interrupt: &Interrupt) -> Resu
 }
 
 /// The memory of an idle connection with one subscription.
-///
-/// # Errors
-///
-/// Those of [`measure`].
 pub(crate) fn connection(program: &Path, interrupt: &Interrupt) -> Result<Connection> {
     let filter = |client| vec![format!("fleet/{client:06}/sensor/0000")];
     connections(program, filter, interrupt)
@@ -88,10 +86,10 @@ fn connections(
     filters: impl Fn(usize) -> Vec<String>,
     interrupt: &Interrupt,
 ) -> Result<Connection> {
-    let server = Server::start(program, interrupt)?;
-    let mut crowd = IdleClients::new(server.address(), CONNECTING_MAX)?;
+    let server = server::start(program, interrupt)?;
+    let mut clients = IdleClients::new(server.address, CONNECTING_MAX)?;
     let mut hold = |count| {
-        crowd.grow(count, &filters, interrupt)?;
+        clients.grow(count, &filters, interrupt)?;
         anyhow::Ok((settled(&server, interrupt)?, kernel_bytes()?))
     };
     let (few, many) = (hold(CLIENTS_FEW)?, hold(CLIENTS_MANY)?);
@@ -105,10 +103,7 @@ fn connections(
 
 /// Kernel slab bytes, which include sockets.
 fn kernel_bytes() -> Result<u64> {
-    let text = fs::read_to_string("/proc/meminfo").context("read /proc/meminfo")?;
-    let line = text.lines().find_map(|line| line.strip_prefix("Slab:"));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-    Ok(kib.context("/proc/meminfo has no Slab")? * 1024)
+    Metrics::read("/proc/meminfo")?.bytes("Slab:")
 }
 
 /// In two brokers: few and many subscriptions of each client.
@@ -121,49 +116,31 @@ fn subscriptions(
     interrupt: &Interrupt,
 ) -> Result<f64> {
     let with = |count: usize| -> Result<u64> {
-        let server = Server::start(program, interrupt)?;
-        let mut crowd = IdleClients::new(server.address(), 1)?;
+        let server = server::start(program, interrupt)?;
+        let mut clients = IdleClients::new(server.address, 1)?;
         let filters = |client| (0..count).map(|number| filter(client, number)).collect();
-        crowd.grow(SUBSCRIBERS, filters, interrupt)?;
+        clients.grow(SUBSCRIBERS, filters, interrupt)?;
         settled(&server, interrupt)
     };
     let (few, many) = (with(FILTERS_FEW)?, with(FILTERS_MANY)?);
     slope(few, many, SUBSCRIBERS * (FILTERS_MANY - FILTERS_FEW))
 }
 
-/// Bytes per additional item.
-///
-/// # Errors
-///
-/// If memory did not grow, which means that the items were not held.
+/// Bytes per additional item. Fails if memory did not grow.
 fn slope(few: u64, many: u64, count: usize) -> Result<f64> {
-    ensure!(
-        many > few,
-        "many take {many} bytes and few {few}: nothing is held"
-    );
-    #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-    let each = (many - few) as f64 / count as f64;
-    Ok(each)
+    ensure!(many > few, "memory did not grow: {few} to {many} bytes");
+    Ok(float(many - few) / float(count as u64))
 }
 
 /// Resident bytes once they are stable.
-fn settled(server: &Server, interrupt: &Interrupt) -> Result<u64> {
-    let deadline = Instant::now() + SETTLE_TIME;
+fn settled(server: &Running, interrupt: &Interrupt) -> Result<u64> {
     let mut readings = Readings::default();
-    loop {
-        interrupt.check()?;
-        if Instant::now() > deadline {
-            bail!(
-                "the broker's memory does not settle in {} s",
-                SETTLE_TIME.as_secs()
-            );
-        }
+    interrupt.wait_for("stable memory", SETTLE_TIME, || {
         thread::sleep(READ_EVERY);
-        let bytes = server.resident_bytes()?;
-        if readings.add(bytes) {
-            return Ok(bytes);
-        }
-    }
+        let bytes = resident_bytes([server]);
+        ensure!(bytes > 0, "the broker has exited:\n{}", server.log_tail());
+        Ok(readings.add(bytes).then_some(bytes))
+    })
 }
 
 #[cfg(test)]
@@ -171,9 +148,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slope_is_for_each_and_what_takes_nothing_has_none() {
+    fn a_slope_is_per_item_and_must_be_positive() {
         assert!((slope(1_000, 7_000, 10).unwrap() - 600.0).abs() < 1e-9);
         let text = slope(7_000, 7_000, 10).unwrap_err().to_string();
-        assert!(text.contains("nothing is held"), "{text}");
+        assert!(text.contains("did not grow"), "{text}");
     }
 }

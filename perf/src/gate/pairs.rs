@@ -1,13 +1,13 @@
-//! Publishers and subscribers that exchange messages in rounds, over sockets that block.
+//! Publishers and subscribers that exchange messages in lockstep over blocking sockets.
 
 use std::net::SocketAddr;
 
-use anyhow::{Context, Result, ensure};
-use wire_message::{Qos, TopicRef};
-use wire_mqtt::{Packet, PacketId, Publish};
+use anyhow::{Context, Result};
+use wire_message::Qos;
 
-use super::server::Server;
-use crate::client::{Client, encoded};
+use super::server::while_paused;
+use crate::client::{Client, PUBACK, publish};
+use crate::process::Running;
 
 const PAYLOAD: [u8; 256] = [b'x'; 256];
 
@@ -26,13 +26,6 @@ pub(crate) struct Traffic {
     pub(crate) rounds_many: usize,
 }
 
-impl Traffic {
-    /// Messages of all publishers.
-    pub(crate) const fn messages_per_round(&self) -> usize {
-        self.pairs * self.burst
-    }
-}
-
 /// All clients of one broker.
 pub(crate) struct Pairs {
     pairs: Vec<Pair>,
@@ -44,18 +37,12 @@ struct Pair {
     subscriber: Client,
     /// What the publisher writes.
     bytes: Vec<u8>,
-    /// The bytes that the subscriber expects.
-    delivered: Vec<u8>,
     /// The offset of the packet id.
     id_at: usize,
 }
 
 impl Pairs {
     /// Connects and subscribes.
-    ///
-    /// # Errors
-    ///
-    /// If the broker refuses.
     pub(crate) fn connect(address: SocketAddr, traffic: Traffic) -> Result<Self> {
         let pair = |number| Pair::connect(address, number, traffic);
         let pairs = (0..traffic.pairs).map(pair).collect::<Result<_>>()?;
@@ -63,32 +50,20 @@ impl Pairs {
     }
 
     /// Runs one round, leaving no message in flight.
-    ///
-    /// # Errors
-    ///
-    /// On an unexpected packet or a timeout.
-    pub(crate) fn exchange(&mut self, server: &Server) -> Result<()> {
-        // Pause the broker, so that it reads all pairs in one batch on any machine.
-        let pause = self.traffic.pairs > 1;
-        if pause {
-            server.pause()?;
+    pub(crate) fn exchange(&mut self, broker: &Running) -> Result<()> {
+        let send = |pair: &mut Pair| pair.publisher.send(&pair.bytes);
+        if self.traffic.pairs > 1 {
+            // The pause makes the broker read all pairs in one batch on any machine.
+            while_paused(broker, || self.pairs.iter_mut().try_for_each(send))?;
+        } else {
+            self.pairs.iter_mut().try_for_each(send)?;
         }
         for pair in &mut self.pairs {
-            pair.publisher.send(&pair.bytes).context("publish")?;
-        }
-        if pause {
-            server.resume()?;
-        }
-        for pair in &mut self.pairs {
-            let read = pair.subscriber.receive(pair.delivered.len());
-            let read = read.context("wait for a delivery")?;
             if self.traffic.qos == Qos::AtMostOnce {
-                ensure!(
-                    read == pair.delivered,
-                    "a delivery differs from its message"
-                );
+                pair.subscriber.receive_exactly(&pair.bytes)?;
             } else {
-                pair.acknowledge(&read)?;
+                let delivery = pair.subscriber.receive(pair.bytes.len())?;
+                pair.acknowledge(&delivery)?;
             }
         }
         Ok(())
@@ -100,16 +75,12 @@ impl Pair {
         let topic = format!("pair/{number:04}");
         let mut subscriber = Client::connect(address, &format!("subscriber-{number}"))?;
         subscriber.subscribe(&topic, traffic.qos)?;
-        let mut publish = Publish::new(TopicRef::new(&topic)?, &PAYLOAD);
-        publish.qos = traffic.qos;
-        publish.packet_id = PacketId::new(1).filter(|_| traffic.qos != Qos::AtMostOnce);
-        let bytes = encoded(&Packet::Publish(publish))?.repeat(traffic.burst);
+        let bytes = publish(&topic, &PAYLOAD, traffic.qos)?.repeat(traffic.burst);
         Ok(Self {
             publisher: Client::connect(address, &format!("publisher-{number}"))?,
             subscriber,
             // The length of a packet takes two bytes, that of the topic as well.
             id_at: 1 + 2 + 2 + topic.len(),
-            delivered: bytes.clone(),
             bytes,
         })
     }
@@ -119,10 +90,10 @@ impl Pair {
     fn acknowledge(&mut self, delivery: &[u8]) -> Result<()> {
         let id = &delivery[self.id_at..self.id_at + 2];
         let puback = [0x40, 2, id[0], id[1], PINGREQ[0], PINGREQ[1]];
-        let acknowledged = self.publisher.ask(&[], &[0x40, 2, 0, 1]);
+        let acknowledged = self.publisher.receive_exactly(&PUBACK);
         acknowledged.context("wait for a PUBACK")?;
         self.subscriber
-            .ask(&puback, &PINGRESP)
+            .request(&puback, &PINGRESP)
             .context("acknowledge")
     }
 }

@@ -1,36 +1,22 @@
 //! The broker under test: one shard, otherwise default settings.
 
 use std::fs;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, bail};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use tempfile::TempDir;
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::Signal;
 
-use crate::adapter::{Folder, Found};
-use crate::interrupt::Interrupt;
-use crate::process::Running;
-use crate::rest::resident_bytes;
+use crate::bench::skein;
+use crate::interrupt::{Interrupt, POLL_INTERVAL};
+use crate::process::{Running, signal};
 
-/// One shard, so that what a client costs does not depend on the number of cores here.
-const CONFIG: &str = "\
-node.data_dir = \"{data}\"
-node.shards = 1
-listeners.tcp.default.bind = \"127.0.0.1:{port}\"
-api.bind = \"127.0.0.1:{port2}\"
-api.metrics_without_key = \"127.0.0.1\"
-log.level = warning
-";
+/// One shard, so that figures do not depend on the number of cores.
+const CONFIG: &str = "node.shards = 1\n";
 
 /// Time allowed for all threads to stop.
 const PAUSE_TIME: Duration = Duration::from_secs(5);
-
-/// Polling interval.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Time without writes after which startup work counts as complete.
 const QUIET_TIME: Duration = Duration::from_millis(500);
@@ -45,170 +31,45 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 /// The usual upper bound on a traced run.
 const TRACED_TIME: Duration = Duration::from_secs(8);
 
-/// Sets how many milliseconds the allocator keeps freed pages. At zero, resident memory excludes
-/// old copies of grown tables, which an idle broker could keep indefinitely.
-const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
-
-/// The file of strace's summary.
-const TRACE: &str = "strace";
-
-/// A broker process, stopped on drop.
-pub(crate) struct Server {
-    running: Running,
-    /// Holds what strace counts.
-    folder: TempDir,
+/// Starts the broker for a memory measurement.
+pub(super) fn start(program: &Path, interrupt: &Interrupt) -> Result<Running> {
+    Running::broker(&skein(CONFIG)?.purging_memory(), program, interrupt)
 }
 
-impl Server {
-    /// Starts the broker for a memory measurement and waits until it accepts clients.
-    ///
-    /// # Errors
-    ///
-    /// If it does not start.
-    pub(crate) fn start(program: &Path, interrupt: &Interrupt) -> Result<Self> {
-        Self::start_with(&[], &[(PURGE_DELAY, "0")], program, interrupt)
+/// Starts the broker under strace, timed to avoid a metrics sample, and waits for its startup work.
+pub(super) fn start_traced(program: &Path, interrupt: &Interrupt) -> Result<Running> {
+    let left = until_sample(SystemTime::now());
+    if left < TRACED_TIME {
+        thread::sleep(left + POLL_INTERVAL);
+        interrupt.check()?;
     }
+    let mut adapter = skein(CONFIG)?;
+    let strace = ["strace", "-f", "-c", "-o", "{data}/../strace"].map(str::to_owned);
+    adapter.start.command.splice(0..0, strace);
+    let broker = Running::broker(&adapter, program, interrupt)
+        .context("count with strace (Debian package strace)")?;
+    broker.await_quiet(QUIET_TIME, READY_TIME)?;
+    Ok(broker)
+}
 
-    /// Starts the broker under strace, timed to avoid a metrics sample. Waits for startup work to
-    /// finish, since a longer run would otherwise count more of it.
-    ///
-    /// # Errors
-    ///
-    /// If it does not start, or goes on writing.
-    pub(crate) fn start_traced(program: &Path, interrupt: &Interrupt) -> Result<Self> {
-        let left = until_sample(SystemTime::now());
-        if left < TRACED_TIME {
-            thread::sleep(left + POLL_INTERVAL);
-            interrupt.check()?;
-        }
-        let strace = ["strace", "-f", "-c", "-o", "{trace}"];
-        let server = Self::start_with(&strace, &[], program, interrupt)
-            .context("count with strace (Debian package strace)")?;
-        server.wait_until_quiet(interrupt)?;
-        Ok(server)
-    }
+/// Stops a traced broker and returns strace's summary.
+pub(super) fn finish_trace(mut broker: Running, interrupt: &Interrupt) -> Result<String> {
+    signal(broker.pid()?, Signal::SIGTERM)?;
+    let exited = || Ok(broker.has_exited().then_some(()));
+    interrupt.wait_for("the broker to exit", Duration::from_secs(15), exited)?;
+    fs::read_to_string(broker.log_path().with_file_name("strace")).context("read strace's summary")
+}
 
-    fn start_with(
-        tool: &[&str],
-        environment: &[(&str, &str)],
-        program: &Path,
-        interrupt: &Interrupt,
-    ) -> Result<Self> {
-        let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
-        let mut adapter = Folder::default().load("skein")?;
-        adapter.files = [("skein.conf".to_owned(), CONFIG.to_owned())].into();
-        for (name, value) in environment {
-            let entry = ((*name).to_owned(), (*value).to_owned());
-            adapter.start.environment.extend([entry]);
-        }
-        let trace = folder.path().join(TRACE).display().to_string();
-        let tool = tool.iter().map(|word| word.replace("{trace}", &trace));
-        adapter.start.command.splice(0..0, tool);
-        let found = Found::at(program);
-        let running = Running::broker(&adapter, &found, interrupt).context("start the broker")?;
-        Ok(Self { running, folder })
+/// Runs `action` while all threads of the broker are stopped.
+pub(super) fn while_paused(broker: &Running, action: impl FnOnce() -> Result<()>) -> Result<()> {
+    let (pid, deadline) = (broker.pid()?, Instant::now() + PAUSE_TIME);
+    signal(pid, Signal::SIGSTOP)?;
+    while !all_stopped(Path::new(&format!("/proc/{pid}/task")))? {
+        ensure!(Instant::now() < deadline, "the broker did not stop");
+        thread::yield_now();
     }
-
-    /// Returns when it has written nothing for [`QUIET_TIME`].
-    fn wait_until_quiet(&self, interrupt: &Interrupt) -> Result<()> {
-        let path = format!("/proc/{}/io", self.pid()?);
-        let written = || {
-            let text = fs::read_to_string(&path).context("read what the broker wrote")?;
-            let line = text.lines().find_map(|line| line.strip_prefix("wchar: "));
-            anyhow::Ok(line.map(str::to_owned))
-        };
-        let started = Instant::now();
-        let (mut last, mut since) = (written()?, started);
-        while since.elapsed() < QUIET_TIME {
-            interrupt.check()?;
-            if started.elapsed() > READY_TIME {
-                bail!("the broker still writes after {} s", READY_TIME.as_secs());
-            }
-            thread::sleep(POLL_INTERVAL);
-            let now = written()?;
-            if now != last {
-                (last, since) = (now, Instant::now());
-            }
-        }
-        Ok(())
-    }
-
-    /// Where clients connect.
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.running.address
-    }
-
-    /// The metrics address.
-    pub(crate) fn metrics(&self) -> SocketAddr {
-        self.running.others[0]
-    }
-
-    /// The broker's process, not that of strace.
-    fn pid(&self) -> Result<u32> {
-        let pids = self.running.pids();
-        let log = || format!("the broker has ended:\n{}", self.running.log_tail());
-        pids.last().copied().with_context(log)
-    }
-
-    /// Sends SIGTERM.
-    ///
-    /// # Errors
-    ///
-    /// If it has ended by itself.
-    pub(crate) fn request_exit(&self) -> Result<()> {
-        self.signal(Signal::SIGTERM)
-    }
-
-    /// Sends SIGSTOP and waits until all threads have stopped.
-    ///
-    /// # Errors
-    ///
-    /// If it has exited or does not stop.
-    pub(crate) fn pause(&self) -> Result<()> {
-        self.signal(Signal::SIGSTOP)?;
-        let tasks = format!("/proc/{}/task", self.pid()?);
-        let deadline = Instant::now() + PAUSE_TIME;
-        while !all_stopped(Path::new(&tasks))? {
-            if Instant::now() > deadline {
-                bail!("the broker does not stand still");
-            }
-            thread::yield_now();
-        }
-        Ok(())
-    }
-
-    /// Sends SIGCONT.
-    ///
-    /// # Errors
-    ///
-    /// If it has ended.
-    pub(crate) fn resume(&self) -> Result<()> {
-        self.signal(Signal::SIGCONT)
-    }
-
-    fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.pid()?)?);
-        kill(pid, signal).with_context(|| format!("send {signal} to the broker"))
-    }
-
-    /// Whether the broker, and strace with it, has ended.
-    pub(crate) fn has_ended(&mut self) -> bool {
-        self.running.ended().is_some()
-    }
-
-    /// Where strace writes its summary when the broker has ended.
-    pub(crate) fn trace_path(&self) -> PathBuf {
-        self.folder.path().join(TRACE)
-    }
-
-    /// Resident memory, bytes.
-    ///
-    /// # Errors
-    ///
-    /// If it has ended.
-    pub(crate) fn resident_bytes(&self) -> Result<u64> {
-        resident_bytes(self.pid()?)
-    }
+    action()?;
+    signal(pid, Signal::SIGCONT)
 }
 
 /// Time until the broker's next metrics sample.

@@ -1,25 +1,22 @@
 //! Sources: measurements that each yield one or more figures.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use clap::ValueEnum;
 
-use super::allocated;
-use super::callgrind::{self, Operations};
+use super::callgrind::{self, COUNTED, Operations};
 use super::figure::{Figure, Kind};
 use super::memory::{self, Held};
 use super::pairs::Traffic;
-use super::{stored, system_calls};
-use crate::build::{Program, Programs};
-use crate::interrupt::Interrupt;
+use super::{allocated, stored, system_calls};
+use crate::bench::Bench;
+use crate::build::Program;
 
-/// What a counted program is told to do too much of, so that the gate can be seen to fail.
+/// A deliberate regression, to test that the gate fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum InjectedCost {
-    /// One more allocation for each operation
+    /// One more allocation per operation
     Allocation,
-    /// A hundred turns of a loop for each operation
+    /// A hundred loop iterations per operation
     Work,
 }
 
@@ -27,125 +24,80 @@ pub(crate) enum InjectedCost {
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     /// The prefix of its figures' names.
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
+    pub(crate) program: Program,
+    /// Separated by spaces. The item or operation count is appended.
+    arguments: String,
     /// The denominator of the unit, such as `message`.
-    pub(crate) thing: &'static str,
-    pub(crate) method: Method,
+    item: &'static str,
+    method: Method,
 }
 
-/// How it is measured.
-#[derive(Clone, Debug)]
+/// What is counted, and how.
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Method {
-    /// Allocated bytes, as counted by the program.
-    Allocated {
-        program: Program,
-        /// The item count is appended.
-        arguments: &'static [&'static str],
-        things: u32,
-    },
-    /// Instructions and allocations under callgrind.
-    Counted {
-        program: Program,
-        /// The operation count is appended.
-        arguments: &'static [&'static str],
-        operations: Operations,
-        /// Restricts counting to these functions and their callees. Programs that use
-        /// [`callgrind::COUNTED`] support `--plant`.
-        inside: Option<&'static str>,
-    },
+    /// Heap bytes with this many items, as counted by the program.
+    Allocated(u32),
+    /// Instructions and allocations under callgrind, optionally only within matching functions.
+    /// Programs that use [`COUNTED`] support `--plant`.
+    Counted(Operations, Option<&'static str>),
     /// Resident bytes of the broker.
-    Memory { broker: Program, held: Held },
+    Memory(Held),
     /// System calls and log bytes for messages to an offline session.
-    Stored { broker: Program },
+    Stored,
     /// Log bytes for one message to many offline sessions.
-    StoredForMany { broker: Program },
+    StoredForMany,
     /// System calls of the broker.
-    SystemCalls { broker: Program, traffic: Traffic },
+    SystemCalls(Traffic),
 }
 
 impl Source {
-    /// The figures that it yields.
-    pub(crate) fn figures(&self) -> Vec<Figure> {
-        let kinds: &[Kind] = match self.method {
-            Method::Counted { .. } => &[Kind::Instructions, Kind::Allocations],
-            Method::Allocated { .. } | Method::Memory { .. } => &[Kind::Bytes],
-            Method::Stored { .. } => &[Kind::SystemCalls, Kind::LogBytes],
-            Method::StoredForMany { .. } => &[Kind::LogBytes],
-            Method::SystemCalls { .. } => &[Kind::SystemCalls],
-        };
-        let figure = |kind: &Kind| Figure::new(self.name, *kind, self.thing);
-        kinds.iter().map(figure).collect()
-    }
-
-    /// What must be built for it.
-    pub(crate) const fn program(&self) -> Program {
-        match self.method {
-            Method::Allocated { program, .. } | Method::Counted { program, .. } => program,
-            Method::Memory { broker, .. }
-            | Method::Stored { broker }
-            | Method::StoredForMany { broker }
-            | Method::SystemCalls { broker, .. } => broker,
+    /// `entry` is the name, followed by the program's arguments.
+    pub(crate) fn new(entry: &str, item: &'static str, program: Program, method: Method) -> Self {
+        let (name, arguments) = entry.split_once(' ').unwrap_or((entry, ""));
+        Self {
+            name: name.to_owned(),
+            program,
+            arguments: arguments.to_owned(),
+            item,
+            method,
         }
     }
 
-    /// Values by the names of their figures.
-    ///
-    /// # Errors
-    ///
-    /// If something cannot be measured; says what.
-    pub(crate) fn measure(
-        &self,
-        programs: &Programs,
-        plant: Option<InjectedCost>,
-        interrupt: &Interrupt,
-    ) -> Result<BTreeMap<String, f64>> {
-        let path = programs.path(self.program())?;
-        let values = match &self.method {
-            Method::Allocated {
-                arguments, things, ..
-            } => {
-                let bytes = allocated::measure(path, arguments, *things, interrupt)?;
-                vec![(Kind::Bytes, bytes)]
-            }
-            Method::Counted {
-                arguments,
-                operations,
-                inside,
-                ..
-            } => {
-                let is_marked = *inside == Some(callgrind::COUNTED);
-                let planted = match plant.filter(|_| is_marked) {
-                    Some(InjectedCost::Allocation) => &["--plant", "1"][..],
-                    Some(InjectedCost::Work) => &["--plant", "2"],
-                    None => &[],
-                };
-                let arguments = [planted, arguments].concat();
-                let costs = callgrind::measure(path, &arguments, *operations, *inside, interrupt)?;
-                vec![
-                    (Kind::Instructions, costs.instructions),
-                    (Kind::Allocations, costs.allocations),
-                ]
-            }
-            Method::Memory { held, .. } => {
-                vec![(Kind::Bytes, memory::measure(path, *held, interrupt)?)]
-            }
-            Method::Stored { .. } => {
-                let costs = stored::measure(path, interrupt)?;
-                vec![
-                    (Kind::SystemCalls, costs.system_calls),
-                    (Kind::LogBytes, costs.log_bytes),
-                ]
-            }
-            Method::StoredForMany { .. } => {
-                let bytes = stored::measure_for_many(path, interrupt)?;
-                vec![(Kind::LogBytes, bytes)]
-            }
-            Method::SystemCalls { traffic, .. } => {
-                let calls = system_calls::measure(path, *traffic, interrupt)?;
-                vec![(Kind::SystemCalls, calls)]
-            }
+    pub(crate) fn figures(&self) -> Vec<Figure> {
+        let kinds: &[Kind] = match self.method {
+            Method::Counted(..) => &[Kind::Instructions, Kind::Allocations],
+            Method::Allocated(_) | Method::Memory(_) => &[Kind::Bytes],
+            Method::Stored => &[Kind::SystemCalls, Kind::LogBytes],
+            Method::StoredForMany => &[Kind::LogBytes],
+            Method::SystemCalls(_) => &[Kind::SystemCalls],
         };
-        let named = |(kind, value)| (Figure::new(self.name, kind, self.thing).name, value);
-        Ok(values.into_iter().map(named).collect())
+        let figure = |kind: &Kind| Figure::new(&self.name, *kind, self.item);
+        kinds.iter().map(figure).collect()
+    }
+
+    /// The values of [`Self::figures`], in the same order.
+    pub(crate) fn measure(&self, bench: &Bench, plant: Option<InjectedCost>) -> Result<Vec<f64>> {
+        let (path, interrupt) = (bench.programs.path(self.program)?, &bench.interrupt);
+        let arguments: Vec<_> = self.arguments.split_whitespace().collect();
+        Ok(match self.method {
+            Method::Allocated(items) => {
+                vec![allocated::measure(path, &arguments, items, interrupt)?]
+            }
+            Method::Counted(operations, inside) => {
+                let injected = match plant.filter(|_| inside == Some(COUNTED)) {
+                    Some(InjectedCost::Allocation) => vec!["--plant", "1"],
+                    Some(InjectedCost::Work) => vec!["--plant", "2"],
+                    None => Vec::new(),
+                };
+                let arguments = [injected, arguments].concat();
+                let costs = callgrind::measure(path, &arguments, operations, inside, interrupt)?;
+                vec![costs.instructions, costs.allocations]
+            }
+            Method::Memory(held) => vec![memory::measure(path, held, interrupt)?],
+            Method::Stored => stored::measure(path, interrupt)?.to_vec(),
+            Method::StoredForMany => vec![stored::measure_for_many(path, interrupt)?],
+            Method::SystemCalls(traffic) => vec![system_calls::measure(path, traffic, interrupt)?],
+        })
     }
 }

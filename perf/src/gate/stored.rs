@@ -5,16 +5,15 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
-use wire_message::{Qos, TopicRef};
-use wire_mqtt::{Packet, PacketId, Publish};
+use anyhow::{Result, ensure};
+use loadgen_report::units::float;
+use wire_message::Qos;
 
-use super::server::Server;
-use super::system_calls;
-use crate::client::{Client, encoded};
+use super::{server, system_calls};
+use crate::client::{Client, PUBACK, publish};
 use crate::interrupt::Interrupt;
-use crate::written::WriteStats;
 
+const LOG_BYTES: &str = "skein_store_group_bytes_total";
 const TOPIC: &str = "stored/0000";
 const PAYLOAD_BYTES: u16 = 256;
 const PAYLOAD: [u8; PAYLOAD_BYTES as usize] = [b'x'; PAYLOAD_BYTES as usize];
@@ -25,88 +24,41 @@ const ROUNDS_MANY: u32 = 520;
 const SESSIONS_FEW: u32 = 1_000;
 const SESSIONS_MANY: u32 = 10_000;
 
-/// The cost per message.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Costs {
-    pub(crate) system_calls: f64,
-    pub(crate) log_bytes: f64,
-}
-
-/// Measures both.
-///
-/// # Errors
-///
-/// If there is no strace, or the broker does not start or store.
-pub(crate) fn measure(program: &Path, interrupt: &Interrupt) -> Result<Costs> {
-    let (few, few_bytes) = run(program, ROUNDS_FEW, interrupt)?;
-    let (many, many_bytes) = run(program, ROUNDS_MANY, interrupt)?;
-    let messages = f64::from(ROUNDS_MANY - ROUNDS_FEW);
-    let costs = Costs {
-        system_calls: (many - few) / messages,
-        log_bytes: (many_bytes - few_bytes) / messages,
+/// System calls and log bytes per message.
+pub(crate) fn measure(program: &Path, interrupt: &Interrupt) -> Result<[f64; 2]> {
+    let packet = publish(TOPIC, &PAYLOAD, Qos::AtLeastOnce)?;
+    let totals = |messages: u32| -> Result<[f64; 2]> {
+        let broker = server::start_traced(program, interrupt)?;
+        Client::create_offline_session(broker.address, "away", TOPIC)?;
+        let mut publisher = Client::connect(broker.address, "publisher")?;
+        for _ in 0..messages {
+            interrupt.check()?;
+            publisher.request(&packet, &PUBACK)?;
+        }
+        let bytes = broker.metric(LOG_BYTES)?;
+        drop(publisher);
+        Ok([float(system_calls::total_of(broker, interrupt)?), bytes])
     };
-    let Costs { log_bytes, .. } = costs;
-    ensure!(
-        log_bytes > f64::from(PAYLOAD_BYTES),
-        "{log_bytes} bytes of log for each message: it is not stored"
-    );
-    Ok(costs)
+    let (few, many) = (totals(ROUNDS_FEW)?, totals(ROUNDS_MANY)?);
+    let [calls, bytes] =
+        [0, 1].map(|at| (many[at] - few[at]) / f64::from(ROUNDS_MANY - ROUNDS_FEW));
+    ensure!(bytes > f64::from(PAYLOAD_BYTES), "messages were not stored");
+    Ok([calls, bytes])
 }
 
 /// Log bytes per offline session when all receive the same message.
-///
-/// # Errors
-///
-/// If the broker does not start or store.
 pub(crate) fn measure_for_many(program: &Path, interrupt: &Interrupt) -> Result<f64> {
-    let server = Server::start(program, interrupt)?;
-    let address = server.address();
-    let mut publisher = Client::connect(address, "publisher")?;
-    let mut left = 0;
-    let mut bytes_with = |sessions: u32| {
-        for number in left..sessions {
+    let broker = server::start(program, interrupt)?;
+    let mut publisher = Client::connect(broker.address, "publisher")?;
+    let mut bytes = Vec::new();
+    for new_sessions in [0..SESSIONS_FEW, SESSIONS_FEW..SESSIONS_MANY] {
+        for number in new_sessions {
             interrupt.check()?;
-            Client::create_offline_session(
-                address,
-                &format!("away-{number}"),
-                TOPIC,
-                Qos::AtLeastOnce,
-            )?;
+            Client::create_offline_session(broker.address, &format!("away-{number}"), TOPIC)?;
         }
-        left = sessions;
-        let before = WriteStats::ask(server.metrics())?;
-        let puback = publisher.ask(&publish()?, &[0x40, 2, 0, 1]);
-        puback.context("wait for a PUBACK")?;
-        anyhow::Ok(WriteStats::ask(server.metrics())?.bytes - before.bytes)
-    };
-    let (few, many) = (bytes_with(SESSIONS_FEW)?, bytes_with(SESSIONS_MANY)?);
-    Ok((many - few) / f64::from(SESSIONS_MANY - SESSIONS_FEW))
-}
-
-/// An encoded QoS 1 PUBLISH for the offline sessions.
-fn publish() -> Result<Vec<u8>> {
-    let mut publish = Publish::new(TopicRef::new(TOPIC)?, &PAYLOAD);
-    publish.qos = Qos::AtLeastOnce;
-    publish.packet_id = PacketId::new(1);
-    encoded(&Packet::Publish(publish))
-}
-
-/// Total system calls and log bytes of a broker that receives `messages` messages.
-fn run(program: &Path, messages: u32, interrupt: &Interrupt) -> Result<(f64, f64)> {
-    let server = Server::start_traced(program, interrupt)?;
-    let address = server.address();
-    Client::create_offline_session(address, "away", TOPIC, Qos::AtLeastOnce)?;
-    let mut publisher = Client::connect(address, "publisher")?;
-    let publish = publish()?;
-    for _ in 0..messages {
-        interrupt.check()?;
-        let puback = publisher.ask(&publish, &[0x40, 2, 0, 1]);
-        puback.context("wait for a PUBACK")?;
+        let before = broker.metric(LOG_BYTES)?;
+        publisher.request(&publish(TOPIC, &PAYLOAD, Qos::AtLeastOnce)?, &PUBACK)?;
+        bytes.push(broker.metric(LOG_BYTES)? - before);
     }
-    let written = WriteStats::ask(server.metrics())?;
-    drop(publisher);
-    let calls = system_calls::total_of(server, interrupt)?;
-    #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-    let calls = calls as f64;
-    Ok((calls, written.bytes))
+    Ok((bytes[1] - bytes[0]) / f64::from(SESSIONS_MANY - SESSIONS_FEW))
 }

@@ -3,67 +3,37 @@
 //! The figure is the difference between two complete runs, with few and many rounds of the same
 //! traffic. Rounds run in lockstep, so batching is deterministic.
 
-use std::fs;
 use std::path::Path;
-use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use loadgen_report::units::float;
 
 use super::pairs::{Pairs, Traffic};
-use super::server::{POLL_INTERVAL, Server};
+use super::server;
 use crate::interrupt::Interrupt;
+use crate::process::Running;
 
-/// How long the broker may take to end once it was asked to.
-const END_TIME: Duration = Duration::from_secs(15);
-
-/// Calls for each message.
-///
-/// # Errors
-///
-/// If there is no strace, or the broker does not start or loses a message.
+/// System calls per message.
 pub(crate) fn measure(program: &Path, traffic: Traffic, interrupt: &Interrupt) -> Result<f64> {
-    let few = calls(program, traffic, traffic.rounds_few, interrupt)?;
-    let many = calls(program, traffic, traffic.rounds_many, interrupt)?;
-    ensure!(
-        many > few,
-        "strace saw no difference between few and many messages"
-    );
-    let messages = (traffic.rounds_many - traffic.rounds_few) * traffic.messages_per_round();
-    #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-    let each = (many - few) as f64 / messages as f64;
-    Ok(each)
-}
-
-/// Calls of one broker from start to end.
-fn calls(program: &Path, traffic: Traffic, rounds: usize, interrupt: &Interrupt) -> Result<u64> {
-    let server = Server::start_traced(program, interrupt)?;
-    let mut pairs = Pairs::connect(server.address(), traffic)?;
-    for _ in 0..rounds {
-        interrupt.check()?;
-        pairs.exchange(&server)?;
-    }
-    drop(pairs);
-    total_of(server, interrupt)
+    let calls = |rounds: usize| {
+        let broker = server::start_traced(program, interrupt)?;
+        let mut pairs = Pairs::connect(broker.address, traffic)?;
+        for _ in 0..rounds {
+            interrupt.check()?;
+            pairs.exchange(&broker)?;
+        }
+        drop(pairs);
+        total_of(broker, interrupt)
+    };
+    let (few, many) = (calls(traffic.rounds_few)?, calls(traffic.rounds_many)?);
+    ensure!(many > few, "more messages took no more system calls");
+    let messages = (traffic.rounds_many - traffic.rounds_few) * traffic.pairs * traffic.burst;
+    Ok(float(many - few) / float(messages as u64))
 }
 
 /// Stops a traced broker and returns its system call count.
-///
-/// # Errors
-///
-/// If it does not end.
-pub(super) fn total_of(mut server: Server, interrupt: &Interrupt) -> Result<u64> {
-    server.request_exit()?;
-    let deadline = Instant::now() + END_TIME;
-    while !server.has_ended() {
-        interrupt.check()?;
-        if Instant::now() > deadline {
-            bail!("the broker does not end in {} s", END_TIME.as_secs());
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
-    let path = server.trace_path();
-    let summary = fs::read_to_string(&path).context("read what strace counted")?;
+pub(super) fn total_of(broker: Running, interrupt: &Interrupt) -> Result<u64> {
+    let summary = server::finish_trace(broker, interrupt)?;
     total(&summary).with_context(|| format!("strace has no total in: {summary}"))
 }
 

@@ -2,40 +2,22 @@
 
 use std::fmt::Write as _;
 
+use loadgen_report::document::Table;
+
 use super::baseline::Baseline;
 use super::judge::{Judgement, Row};
 
-/// The table, one line for each row.
+/// The table, with one line per figure.
 pub(crate) fn render(rows: &[Row]) -> String {
-    let head = [
-        "", "figure", "now", "baseline", "change", "at most", "limit", "unit",
-    ];
-    let mut lines = vec![head.map(str::to_owned)];
-    lines.extend(rows.iter().map(cells));
-    let widths: Vec<usize> = (0..head.len())
-        .map(|column| {
-            let widths = lines.iter().map(|cells| cells[column].chars().count());
-            widths.max().unwrap_or(0)
-        })
-        .collect();
-    let mut text = String::new();
-    for cells in &lines {
-        let mut line = String::new();
-        for (column, (cell, &width)) in cells.iter().zip(&widths).enumerate() {
-            // Align numbers right and text left.
-            if (2..7).contains(&column) {
-                _ = write!(line, "{cell:>width$}  ");
-            } else {
-                _ = write!(line, "{cell:width$}  ");
-            }
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
+    let mut table =
+        Table::new("|figure|now|baseline|change|at most|limit|unit").text_columns(&[1, 7]);
+    for row in rows {
+        table.row(word(row.judgement), cells(row));
     }
-    text
+    table.text()
 }
 
-fn cells(row: &Row) -> [String; 8] {
+fn cells(row: &Row) -> [String; 7] {
     let allowed = row.baseline.as_ref();
     let change = row
         .change()
@@ -43,12 +25,11 @@ fn cells(row: &Row) -> [String; 8] {
     let limit = allowed.and_then(|allowed| allowed.limit);
     let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     [
-        word(row.judgement).to_owned(),
         row.name.clone(),
         or_none(row.value.map(number)),
         or_none(allowed.map(|allowed| number(allowed.value))),
         or_none(change),
-        or_none(allowed.map(|allowed| number(allowed.most()))),
+        or_none(allowed.map(|allowed| number(allowed.upper_bound()))),
         or_none(limit.map(number)),
         row.problem.clone().unwrap_or_else(|| row.unit.clone()),
     ]
@@ -62,19 +43,19 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
         rows.map(|row| row.name.as_str()).collect::<Vec<_>>()
     };
     let worse = names(&[Judgement::Worse, Judgement::OverLimit]);
-    for (names, printed) in [
+    for (names, message) in [
         (worse, "cost more than allowed"),
         (names(&[Judgement::New]), "have no baseline"),
         (names(&[Judgement::Failed]), "could not be measured"),
         (
             names(&[Judgement::Better]),
-            "are better than the baseline: update it, so that they stay so",
+            "are better than the baseline; update it to keep the gain",
         ),
     ] {
         if !names.is_empty() {
             _ = writeln!(
                 text,
-                "{} of {} {printed}: {}",
+                "{} of {} {message}: {}",
                 names.len(),
                 rows.len(),
                 names.join(", ")
@@ -91,10 +72,10 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
         );
     }
     if rows.iter().all(Row::passes) {
-        _ = writeln!(text, "the gate is open: {} figures", rows.len());
+        _ = writeln!(text, "the gate passed: {} figures", rows.len());
     } else {
         text.push_str(
-            "the gate is closed; if that is meant to be: perf gate --update --reason \"why\"\n",
+            "the gate failed; to accept the change: perf gate --update --reason \"why\"\n",
         );
     }
     text
@@ -153,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_say_all_that_they_were_judged_by() {
+    fn rows_show_value_baseline_and_bounds() {
         let text = render(&rows(&[1100.0, 2001.5]));
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
@@ -175,9 +156,9 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("better than the baseline"), "{text}");
-        assert!(text.contains("the gate is closed"), "{text}");
+        assert!(text.contains("the gate failed"), "{text}");
         let text = conclusion(&rows(&[1000.0, 900.0]), &baseline, "rustc 1");
-        assert!(text.ends_with("the gate is open: 2 figures\n"), "{text}");
+        assert!(text.ends_with("the gate passed: 2 figures\n"), "{text}");
     }
 
     #[test]
@@ -202,8 +183,8 @@ mod tests {
             compiler: "rustc 1".to_owned(),
             changes: Vec::new(),
         });
-        let printed = "the baseline was taken with rustc 1, this is rustc 2\n";
-        assert!(conclusion(&rows(&[1000.0]), &baseline, "rustc 2").contains(printed));
+        let message = "the baseline was taken with rustc 1, this is rustc 2\n";
+        assert!(conclusion(&rows(&[1000.0]), &baseline, "rustc 2").contains(message));
         assert!(!conclusion(&rows(&[1000.0]), &baseline, "rustc 1").contains("taken with"));
     }
 

@@ -5,10 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use wire_message::{Qos, TopicRef};
-use wire_mqtt::{Packet, Publish};
+use wire_message::Qos;
 
-use crate::client::{Client, encoded};
+use crate::client::{Client, publish};
 
 const PAYLOAD: &[u8] = &[b'x'; 200];
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(10));
@@ -75,7 +74,7 @@ impl Peer {
 
     pub(super) fn publish(&mut self, topic: &str) -> Result<()> {
         match self {
-            Self::Mqtt(client) => client.send(&mqtt_publish(topic)?)?,
+            Self::Mqtt(client) => client.send(&publish(topic, PAYLOAD, Qos::AtMostOnce)?)?,
             Self::Stomp(stream) => {
                 let frame = [
                     b"SEND\ndestination:",
@@ -91,26 +90,20 @@ impl Peer {
         Ok(())
     }
 
-    /// Waits for one message, and checks it.
+    /// Waits for one message, and verifies it.
     pub(super) fn receive(&mut self, topic: &str) -> Result<()> {
-        let is_right = match self {
+        match self {
             Self::Mqtt(client) => {
-                let expected = mqtt_publish(topic)?;
-                client.receive(expected.len())? == expected
+                client.receive_exactly(&publish(topic, PAYLOAD, Qos::AtMostOnce)?)
             }
-            Self::Stomp(stream) => stomp_frame(stream, "MESSAGE")?.ends_with(PAYLOAD),
-            Self::MqttSn(socket) => return expect_datagram(socket, &mqtt_sn_publish(topic)?),
-        };
-        ensure!(is_right, "a delivery is not as expected");
-        Ok(())
+            Self::Stomp(stream) => {
+                let frame = stomp_frame(stream, "MESSAGE")?;
+                ensure!(frame.ends_with(PAYLOAD), "unexpected payload");
+                Ok(())
+            }
+            Self::MqttSn(socket) => expect_datagram(socket, &mqtt_sn_publish(topic)?),
+        }
     }
-}
-
-fn mqtt_publish(topic: &str) -> Result<Vec<u8>> {
-    encoded(&Packet::Publish(Publish::new(
-        TopicRef::new(topic)?,
-        PAYLOAD,
-    )))
 }
 
 fn mqtt_sn_publish(topic: &str) -> Result<Vec<u8>> {

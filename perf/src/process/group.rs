@@ -4,36 +4,25 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus};
 
-use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-/// A program that runs to its end, in a process group of its own: Ctrl-C reaches this program only.
+/// A child in its own process group, so that Ctrl-C reaches only this program.
 /// Killed with that group when dropped.
 pub(crate) struct Group(Child);
 
 impl Group {
     /// Starts it.
-    ///
-    /// # Errors
-    ///
-    /// If there is no such program.
     pub(crate) fn start(command: &mut Command) -> io::Result<Self> {
         command.process_group(0).spawn().map(Self)
     }
 
     /// Sends SIGINT.
     pub(crate) fn request_exit(&self) {
-        if let Ok(pid) = i32::try_from(self.0.id()) {
-            // It may have ended by itself.
-            _ = kill(Pid::from_raw(pid), Signal::SIGINT);
-        }
+        _ = super::signal(self.0.id(), Signal::SIGINT);
     }
 
     /// The exit status, if it has exited.
-    ///
-    /// # Errors
-    ///
-    /// If the wait fails.
     pub(crate) fn status(&mut self) -> io::Result<Option<ExitStatus>> {
         self.0.try_wait()
     }
@@ -59,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_that_is_dropped_takes_its_children_with_it() {
+    fn dropping_a_group_kills_its_children() {
         let (mut reader, writer) = io::pipe().expect("there are pipes");
         let mut command = Command::new("sh");
         command.args(["-c", "sleep 60 & echo started; wait"]);

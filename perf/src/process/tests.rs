@@ -4,31 +4,22 @@ use std::io::Read;
 use std::os::unix::net::UnixStream;
 
 use super::*;
-use crate::adapter::Folder;
 
 /// An adapter whose broker is a line of shell.
 fn adapter(line: &str, ready_s: u64) -> Adapter {
-    let mut adapter = Folder::default().load("mosquitto").expect("it is there");
+    let mut adapter = crate::adapter::load("mosquitto").expect("it is there");
     adapter.start.command = ["sh", "-c", line].map(str::to_owned).to_vec();
     adapter.start.ready_s = ready_s;
     adapter
 }
 
-fn shell() -> Found {
-    Found {
-        program: "/bin/sh".into(),
-        version: "1".to_owned(),
-    }
-}
-
 fn refusal(adapter: &Adapter) -> String {
-    let found = shell();
-    let started = Running::broker(adapter, &found, &Interrupt::default());
+    let started = Running::broker(adapter, Path::new("/bin/sh"), &Interrupt::default());
     format!("{:#}", started.err().expect("it is no broker"))
 }
 
 #[test]
-fn a_broker_that_ends_is_reported_with_what_it_said() {
+fn an_early_exit_is_reported_with_the_log() {
     let printed = refusal(&adapter("echo the port {port} is haunted >&2; exit 3", 20));
     assert!(printed.contains("ended with exit status: 3"), "{printed}");
     assert!(
@@ -84,26 +75,28 @@ while True:
 '"#;
 
 #[test]
-fn a_broker_that_does_not_end_is_killed_when_its_user_insists() {
-    let found = shell();
+fn a_second_signal_kills_a_broker_that_ignores_sigterm() {
     let interrupt = Interrupt::default();
     let adapter = adapter(IGNORES_SIGTERM, 20);
-    let running = Running::broker(&adapter, &found, &interrupt).expect("it takes clients");
+    let running =
+        Running::broker(&adapter, Path::new("/bin/sh"), &interrupt).expect("it takes clients");
     let pid = running.pids()[0];
-    interrupt.note();
-    interrupt.note();
+    interrupt.record();
+    interrupt.record();
     let asked = Instant::now();
     drop(running);
-    assert!(asked.elapsed() < STOP_TIME, "nobody waits for it");
-    assert_eq!(family::started(pid), None);
+    assert!(
+        asked.elapsed() < STOP_TIME,
+        "the graceful shutdown is skipped"
+    );
+    assert_eq!(tree::started(pid), None);
 }
 
 #[test]
 fn an_interruption_ends_the_wait_for_a_broker_that_is_never_ready() {
     let interrupt = Interrupt::default();
-    interrupt.note();
-    let found = shell();
-    let started = Running::broker(&adapter("sleep 60", 60), &found, &interrupt);
+    interrupt.record();
+    let started = Running::broker(&adapter("sleep 60", 60), Path::new("/bin/sh"), &interrupt);
     let error = started.err().expect("it is no broker").to_string();
     assert_eq!(error, "interrupted");
 }

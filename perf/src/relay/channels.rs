@@ -30,7 +30,7 @@ pub(super) struct Sink {
 pub(super) struct Channels(Vec<Channel>);
 
 impl Channels {
-    /// The channel of this number, made if need be; `None` if the number is too high.
+    /// The channel with this number, created on demand; `None` if the number is too high.
     pub(super) fn channel(&mut self, number: u32) -> Option<&mut Channel> {
         if number >= CHANNELS_MAX {
             return None;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use shard_uring::{Driver, ReceiveError, SharedBytes, SocketKey};
 
 use super::channels::Channel;
-use super::frames::{InvalidFrame, whole};
-use super::limits::{ANSWER_BYTES_MAX, FRAME_BYTES_MAX};
+use super::frames::{InvalidFrame, complete_length};
+use super::limits::{ACK_BYTES_MAX, FRAME_BYTES_MAX};
 use super::peers::Source;
 
 /// The fixed acknowledgement for every message.
@@ -66,12 +66,12 @@ pub(super) fn push_framed(
     received: &[u8],
 ) -> Result<Vec<u8>, InvalidFrame> {
     if tail.is_empty() {
-        let end = whole(received)?;
+        let end = complete_length(received)?;
         push(driver, channel, &received[..end]);
         return Ok(received[end..].to_vec());
     }
     let mut bytes = [tail, received].concat();
-    let end = whole(&bytes)?;
+    let end = complete_length(&bytes)?;
     push(driver, channel, &bytes[..end]);
     bytes.drain(..end);
     if bytes.len() > FRAME_BYTES_MAX {
@@ -97,6 +97,6 @@ impl Source {
                 outbox.push(&ACKNOWLEDGEMENT);
             }
         }
-        self.full = driver.queued_bytes(socket) > ANSWER_BYTES_MAX;
+        self.full = driver.queued_bytes(socket) > ACK_BYTES_MAX;
     }
 }

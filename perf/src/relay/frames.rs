@@ -6,8 +6,8 @@ use super::limits::FRAME_BYTES_MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct InvalidFrame;
 
-/// Bytes of the whole frames at the start of `bytes`.
-pub(super) fn whole(bytes: &[u8]) -> Result<usize, InvalidFrame> {
+/// Bytes of the complete frames at the start of `bytes`.
+pub(super) fn complete_length(bytes: &[u8]) -> Result<usize, InvalidFrame> {
     let mut end = 0;
     while let Some(size) = size(&bytes[end..])? {
         if size > bytes.len() - end {
@@ -68,13 +68,22 @@ mod tests {
         let ends = ends.collect::<Vec<_>>();
         for length in 0..=stream.len() {
             let expected = ends.iter().copied().filter(|end| *end <= length).max();
-            assert_eq!(whole(&stream[..length]), Ok(expected.unwrap_or(0)));
+            assert_eq!(
+                complete_length(&stream[..length]),
+                Ok(expected.unwrap_or(0))
+            );
         }
     }
 
     #[test]
     fn lengths_that_never_end_or_are_too_large_are_refused() {
-        assert_eq!(whole(&[0x30, 0x80, 0x80, 0x80, 0x80, 1]), Err(InvalidFrame));
-        assert_eq!(whole(&[0x30, 0xff, 0xff, 0xff, 0x7f]), Err(InvalidFrame));
+        assert_eq!(
+            complete_length(&[0x30, 0x80, 0x80, 0x80, 0x80, 1]),
+            Err(InvalidFrame)
+        );
+        assert_eq!(
+            complete_length(&[0x30, 0xff, 0xff, 0xff, 0x7f]),
+            Err(InvalidFrame)
+        );
     }
 }

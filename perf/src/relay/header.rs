@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn other_magic_roles_and_fillings_are_refused() {
+    fn invalid_magic_roles_and_padding_are_rejected() {
         for place in [0, 3, 4, 5, 7] {
             let mut other = SOURCE;
             other[place] = 9;

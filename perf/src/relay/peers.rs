@@ -19,7 +19,7 @@ pub(super) enum PeerState {
     /// The header is incomplete.
     New {
         header: [u8; HEADER_BYTES],
-        got: usize,
+        received: usize,
     },
     Sink {
         channel: u32,
@@ -43,7 +43,7 @@ pub(super) struct Source {
     pub(super) full: bool,
 }
 
-/// All connections; numbers are used again once a connection is closed for good.
+/// All connections; numbers are reused after the socket is closed.
 #[derive(Default)]
 pub(super) struct Peers {
     slots: Vec<Option<Peer>>,
@@ -68,7 +68,7 @@ impl Peers {
             socket,
             state: PeerState::New {
                 header: [0; HEADER_BYTES],
-                got: 0,
+                received: 0,
             },
             queued: false,
             ended: false,
@@ -79,7 +79,7 @@ impl Peers {
         self.slots.get_mut(number)?.as_mut()
     }
 
-    /// Takes a connection out; its number stays taken until [`Self::release`].
+    /// Removes a connection; its number stays reserved until [`Self::release`].
     pub(super) fn remove(&mut self, number: usize) -> Option<Peer> {
         self.slots.get_mut(number)?.take()
     }

@@ -1,7 +1,6 @@
 //! A `RabbitMQ` cluster on loopback whose persistent MQTT sessions use quorum queues.
 
 use std::env;
-use std::net::TcpListener;
 use std::path::{Path, absolute};
 use std::process::Command;
 
@@ -9,9 +8,10 @@ use anyhow::{Context, Result};
 use tempfile::TempDir;
 
 use super::NODES;
-use crate::adapter::{Folder, Found};
+use crate::adapter;
+use crate::bench::temp_dir;
 use crate::interrupt::Interrupt;
-use crate::process::{Group, Running};
+use crate::process::{Group, Running, free_addresses};
 
 /// Clients that subscribe at the same time. Each creates a Raft group.
 pub(super) const CONCURRENCY: usize = 8;
@@ -33,18 +33,20 @@ impl RabbitMq {
     /// Starts the nodes from the installation at `prefix`.
     pub(super) fn form(prefix: &Path, interrupt: &Interrupt) -> Result<Self> {
         let programs = absolute(prefix)?.join("bin");
-        let port = TcpListener::bind("127.0.0.1:0")?
-            .local_addr()?
-            .port()
-            .to_string();
+        let port = free_addresses::<1>()?[0].port().to_string();
         let mut epmd = Command::new(programs.join("epmd"));
         epmd.args(["-address", "127.0.0.1", "-port", &port]);
         let mut cluster = Self {
             running: Vec::new(),
             _epmd: Group::start(&mut epmd).context("start epmd")?,
-            home: TempDir::with_prefix("skein-perf-").context("make a folder")?,
+            home: temp_dir()?,
         };
-        let mut adapter = Folder::default().load("rabbitmq")?;
+        let mut adapter = adapter::load("rabbitmq")?;
+        let path = format!("{}:{}", programs.display(), env::var("PATH")?);
+        adapter.set_variable("PATH", path);
+        adapter.set_variable("HOME", cluster.home.path().to_string_lossy());
+        adapter.set_variable("ERL_EPMD_PORT", port);
+        adapter.set_variable("ERL_AFLAGS", ERLANG_FLAGS);
         adapter.start.command = vec!["{program}".to_owned()];
         // Version 4 has no `mqtt.default_user`.
         let lines = adapter.files["rabbitmq.conf"]
@@ -57,27 +59,10 @@ impl RabbitMq {
             config.push(format!(
                 "cluster_formation.classic_config.nodes.{number} = {name}"
             ));
-            adapter
-                .files
-                .insert("rabbitmq.conf".to_owned(), config.join("\n") + "\n");
-            let variables = [
-                (
-                    "PATH",
-                    format!("{}:{}", programs.display(), env::var("PATH")?),
-                ),
-                ("HOME", cluster.home.path().display().to_string()),
-                ("ERL_EPMD_PORT", port.clone()),
-                ("ERL_AFLAGS", ERLANG_FLAGS.to_owned()),
-                ("RABBITMQ_NODENAME", name),
-            ];
-            adapter
-                .start
-                .environment
-                .extend(variables.map(|(key, value)| (key.to_owned(), value)));
-            let found = Found::at(&programs.join("rabbitmq-server"));
-            cluster
-                .running
-                .push(Running::broker(&adapter, &found, interrupt).context("start RabbitMQ")?);
+            adapter.set_file("rabbitmq.conf", config.join("\n") + "\n");
+            adapter.set_variable("RABBITMQ_NODENAME", name);
+            let node = Running::broker(&adapter, &programs.join("rabbitmq-server"), interrupt);
+            cluster.running.push(node.context("start RabbitMQ")?);
         }
         Ok(cluster)
     }
@@ -86,7 +71,7 @@ impl RabbitMq {
 impl Drop for RabbitMq {
     fn drop(&mut self) {
         for node in self.running.drain(..) {
-            node.crash();
+            node.kill();
         }
     }
 }

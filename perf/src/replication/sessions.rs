@@ -2,18 +2,17 @@
 
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use loadgen_report::units::{Unit, float};
-use wire_message::{Qos, TopicRef};
-use wire_mqtt::{Packet, PacketId, Publish};
+use wire_message::Qos;
 
-use crate::client::{Client, encoded};
+use crate::client::{self, Client, PUBACK};
 use crate::interrupt::Interrupt;
+use crate::memory::resident_bytes;
 use crate::process::Running;
-use crate::rest::resident_bytes;
 
 /// Clients that connect to Skein at the same time.
 pub(super) const CONCURRENCY: usize = 256;
@@ -22,7 +21,7 @@ pub(super) const CONCURRENCY: usize = 256;
 const SAMPLE: u32 = 64;
 
 /// The numbers of connected clients between which the slope is taken.
-const CONNECTED: Range<u32> = 2_000..18_000;
+pub(crate) const CONNECTED: Range<u32> = 2_000..18_000;
 
 /// Time for the nodes to return freed memory. That of a cluster never stops changing.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
@@ -42,10 +41,6 @@ pub(crate) struct DeviceCost {
 }
 
 /// Measures clients that `connect` creates.
-///
-/// # Errors
-///
-/// If a node fails or keeps refusing.
 pub(crate) fn connected(
     nodes: &[Running],
     connect: fn(SocketAddr, &str) -> Result<Client>,
@@ -78,7 +73,7 @@ pub(super) fn store(
 ) -> Result<(f64, f64)> {
     let (before, began) = (memory(nodes), Instant::now());
     for_each(nodes, 0..count, concurrency, interrupt, |address, name| {
-        Client::create_offline_session(address, name, &topic(name), Qos::AtLeastOnce)
+        Client::create_offline_session(address, name, &topic(name))
     })?;
     let (time, after) = (began.elapsed(), memory(nodes));
     let [from, to] = [before, after].map(|bytes| Unit::Bytes.format(bytes));
@@ -95,9 +90,9 @@ pub(super) fn fail_over(
 ) -> Result<f64> {
     let sample = 0..count.min(SAMPLE);
     for_each(nodes, sample.clone(), 1, interrupt, |address, name| {
-        Client::connect(address, &format!("to-{name}"))?.ask(&publish(name)?, &[0x40, 2, 0, 1])
+        Client::connect(address, &format!("to-{name}"))?.request(&publish(name)?, &PUBACK)
     })?;
-    let killed = nodes.remove(0).crash();
+    let killed = nodes.remove(0).kill();
     for_each(nodes, sample, CONCURRENCY, interrupt, |address, name| {
         let packet = Client::resume(address, name)?.receive(publish(name)?.len())?;
         ensure!(packet.ends_with(PAYLOAD), "{name} gets {packet:02x?}");
@@ -150,30 +145,15 @@ fn topic(name: &str) -> String {
 }
 
 fn publish(name: &str) -> Result<Vec<u8>> {
-    let topic = topic(name);
-    encoded(&Packet::Publish(Publish {
-        qos: Qos::AtLeastOnce,
-        packet_id: PacketId::new(1),
-        ..Publish::new(TopicRef::new(&topic)?, PAYLOAD)
-    }))
+    client::publish(&topic(name), PAYLOAD, Qos::AtLeastOnce)
 }
 
 fn memory(nodes: &[Running]) -> f64 {
     thread::sleep(SETTLE_TIME);
-    let pids = nodes.iter().flat_map(Running::pids);
-    // Short-lived child processes may have exited.
-    float(pids.filter_map(|pid| resident_bytes(pid).ok()).sum())
+    float(resident_bytes(nodes))
 }
 
 fn cpu_seconds(nodes: &[Running]) -> Result<f64> {
-    let mut ticks = 0.0;
-    for pid in nodes.iter().flat_map(Running::pids) {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let (_, fields) = stat.rsplit_once(')').context("read the CPU time")?;
-        // User and system time, in hundredths of a second.
-        for field in fields.split_whitespace().skip(11).take(2) {
-            ticks += field.parse::<f64>()?;
-        }
-    }
-    Ok(ticks / 100.0)
+    let read = |node: &Running| node.metric("process_cpu_seconds_total");
+    nodes.iter().map(read).sum()
 }

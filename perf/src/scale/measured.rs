@@ -1,34 +1,32 @@
 //! Unit costs measured on this machine.
 
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use tempfile::TempDir;
+use anyhow::Result;
 
-use crate::build::{BROKER, GENERATOR, Program, Programs, Target};
+use crate::adapter::Transport;
+use crate::bench::Bench;
+use crate::build::{BROKER, ENGINE, GENERATOR, Program};
 use crate::client::Client;
-use crate::cluster::{Bench, Cost, Forwarding, Kind, Nodes, SPARSE};
-use crate::compare::measure_alone;
-use crate::gate::{Connection, ENGINE, connection};
-use crate::generator::Generator;
-use crate::interrupt::Interrupt;
+use crate::cluster::forwarding::{Cost, Forwarding, UNBATCHED};
+use crate::cluster::nodes::LinkOptions;
+use crate::compare::measure_once;
+use crate::gate::{Connection, connection};
+use crate::load::Load;
+use crate::metrics::Metrics;
 use crate::replication::sessions::{self, DeviceCost};
-use crate::replication::{NODES, traffic};
-use crate::{shards, watched};
+use crate::replication::{cluster, traffic};
+use crate::statistics::ratio_of;
+use crate::{adapter, shards};
 
-/// The state that a node keeps about its peers.
-const CLUSTER: Program = Program {
-    package: "cluster-link",
-    target: Target::Bench("scale"),
-};
+/// The benchmark of the state that a node keeps about its peers.
+const CLUSTER: Program = Program::new("cluster-link", "--bench", "scale");
 
 /// Shards up to which instructions are counted: nearly every message crosses shards by then.
 const SHARDS_COUNTED_MAX: u32 = 64;
 
-/// Seconds of traffic.
-const SECONDS: u32 = 5;
+/// Duration of each traffic measurement.
+const SECONDS: u32 = 3;
 
 /// Timeout of the benchmark, sized for 100 million filters.
 const CLUSTER_TIME: Duration = Duration::from_mins(10);
@@ -45,6 +43,9 @@ pub(super) struct Measured {
     pub(super) connects_per_cpu_s: f64,
     pub(super) tls_connects_per_cpu_s: f64,
     pub(super) quic_connects_per_cpu_s: f64,
+    /// CPU time that TLS and QUIC add to an unbatched message.
+    pub(super) tls_message_us: f64,
+    pub(super) quic_message_us: f64,
     /// An unbatched message.
     pub(super) forwarding: Forwarding,
     /// A device on three nodes, with a clean and with a replicated session.
@@ -76,81 +77,65 @@ pub(super) struct Cluster {
 }
 
 impl Measured {
-    /// Builds and runs everything.
-    ///
-    /// # Errors
-    ///
-    /// If something cannot be built or measured.
-    pub(super) fn take(filters: u32, cores: u32, interrupt: &Interrupt) -> Result<Self> {
-        let programs = Programs::of([BROKER, GENERATOR, CLUSTER, ENGINE], interrupt)?;
-        let broker = programs.path(BROKER)?;
-        let generator = Generator::at(programs.path(GENERATOR)?.to_owned())?;
-        let with =
-            |adapter, name: &str| measure_alone((adapter, broker), &generator, name, interrupt);
-        let alone = |name: &str| with("skein", name);
-        let connection = connection(broker, interrupt)?;
-        let idle = alone("idle")?;
-        let raw = TempDir::with_prefix("skein-perf-").context("make a folder")?;
-        let bench = Bench {
-            kind: Kind {
-                program: broker,
-                has_tls: false,
-                compresses: false,
-            },
-            generator: &generator,
-            seconds: SECONDS,
-            raw: raw.path(),
-            interrupt,
-        };
-        let nodes = || Nodes::form(bench.kind, NODES, interrupt);
-        let clean = sessions::connected(&nodes()?.running, Client::connect, interrupt)?;
-        let replicated = sessions::connected(&nodes()?.running, Client::resume, interrupt)?;
-        let replicated_message =
-            traffic::measure(&bench, &mut nodes()?.running, SPARSE.pairs, "rate = 4000")?.cost;
+    /// Runs all measurements.
+    pub(super) fn take(filters: u32, cores: u32) -> Result<Self> {
+        let bench = &Bench::new(&[BROKER, GENERATOR, CLUSTER, ENGINE])?;
+        let (interrupt, filters) = (&bench.interrupt, filters.to_string());
+        let scenario = |name| measure_once(bench, "skein", name, SECONDS);
+        let connection = connection(bench.programs.path(BROKER)?, interrupt)?;
+        let (idle, tcp_message_us) = (scenario("idle")?, message_us(bench, None)?);
+        let clean = sessions::connected(&cluster(bench)?.running, Client::connect, interrupt)?;
+        let replicated = sessions::connected(&cluster(bench)?.running, Client::resume, interrupt)?;
+        let load = traffic(UNBATCHED.0, "rate = 4000", SECONDS);
+        let replicated_message = Cost::measure(bench, &load, &mut cluster(bench)?.running)?;
+        // The projection is sensitive to this ratio, so it is a median.
+        let by_shards =
+            bench.interleave(3, &["skein-one-shard", "skein-two-shards"], |broker| {
+                measure_once(bench, broker, "rate-10k", 1)
+            })?;
         Ok(Self {
             connection,
             clean,
             replicated,
             replicated_message,
-            tls_bytes: alone("idle-ssl")? - idle,
-            quic_bytes: alone("idle-quic")? - idle,
-            connects_per_cpu_s: alone("connect")?,
-            tls_connects_per_cpu_s: alone("connect-ssl")?,
-            quic_connects_per_cpu_s: alone("connect-quic")?,
-            forwarding: bench.forward(SPARSE)?,
-            two_shards: with("skein-two-shards", "rate-10k")?
-                / with("skein-one-shard", "rate-10k")?,
-            all_shards: shards::growth(
-                programs.path(ENGINE)?,
-                cores.min(SHARDS_COUNTED_MAX),
-                interrupt,
-            )?,
-            cluster: Cluster::take(programs.path(CLUSTER)?, filters, interrupt)?,
+            tls_bytes: scenario("idle-ssl")? - idle,
+            quic_bytes: scenario("idle-quic")? - idle,
+            connects_per_cpu_s: scenario("connect")?,
+            tls_connects_per_cpu_s: scenario("connect-ssl")?,
+            quic_connects_per_cpu_s: scenario("connect-quic")?,
+            tls_message_us: (message_us(bench, Some(Transport::Ssl))? - tcp_message_us).max(0.0),
+            quic_message_us: (message_us(bench, Some(Transport::Quic))? - tcp_message_us).max(0.0),
+            forwarding: Forwarding::measure(bench, LinkOptions::default(), UNBATCHED, SECONDS)?,
+            two_shards: ratio_of(&by_shards[1], &by_shards[0], |it| *it),
+            all_shards: shards::growth(bench, cores.min(SHARDS_COUNTED_MAX))?,
+            cluster: Cluster::read(&bench.output(CLUSTER, &[&filters], CLUSTER_TIME)?)?,
         })
     }
 }
 
-impl Cluster {
-    fn take(program: &Path, filters: u32, interrupt: &Interrupt) -> Result<Self> {
-        eprintln!("the filters of {filters} devices, the gossip of 100 nodes");
-        let mut command = Command::new(program);
-        let printed = watched::run(command.arg(filters.to_string()), CLUSTER_TIME, interrupt)?;
-        Self::read(&printed)
-    }
+/// The CPU time of an unbatched QoS 1 message over a transport.
+fn message_us(bench: &Bench, transport: Option<Transport>) -> Result<f64> {
+    let broker = bench.start(&adapter::load("skein")?)?;
+    let flags = transport.map_or(String::new(), |it| it.arguments().join(" "));
+    let load = Load::timed(&format!("p2p -V 4 -q 1 -r 3000 {flags}"), SECONDS);
+    let load = load.at(broker.listener(transport)?).pinned();
+    Ok(Cost::measure(bench, &load, &mut [broker])?.cpu_us)
+}
 
+impl Cluster {
     /// Reads lines of a name and a number.
-    fn read(printed: &str) -> Result<Self> {
-        let of = |name| shards::value(printed, name);
+    fn read(stdout: &str) -> Result<Self> {
+        let output = Metrics(stdout.to_owned());
         Ok(Self {
-            filters: of("filters")?,
-            filters_nodes: of("filters_nodes")?,
-            filter_bytes: of("filter_bytes")?,
-            look_up_ns: of("look_up_ns")?,
-            change_ns: of("change_ns")?,
-            gossip_nodes: of("gossip_nodes")?,
-            gossip_bytes_per_s: of("gossip_bytes_per_s")?,
-            gossip_death_s: of("gossip_death_s")?,
-            gossip_wrong_deaths: of("gossip_wrong_deaths")?,
+            filters: output.value("filters")?,
+            filters_nodes: output.value("filters_nodes")?,
+            filter_bytes: output.value("filter_bytes")?,
+            look_up_ns: output.value("look_up_ns")?,
+            change_ns: output.value("change_ns")?,
+            gossip_nodes: output.value("gossip_nodes")?,
+            gossip_bytes_per_s: output.value("gossip_bytes_per_s")?,
+            gossip_death_s: output.value("gossip_death_s")?,
+            gossip_wrong_deaths: output.value("gossip_wrong_deaths")?,
         })
     }
 }
@@ -162,9 +147,6 @@ mod tests {
     #[test]
     fn a_figure_that_is_missing_is_named() {
         let error = Cluster::read("filters 10\nfilters_nodes x\n").unwrap_err();
-        assert!(
-            error.to_string().contains("does not say filters_nodes"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("no filters_nodes"), "{error}");
     }
 }

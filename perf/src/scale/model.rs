@@ -79,11 +79,11 @@ impl Fleet {
         let remote = 1.0 - share;
         let (clients, messages) = (self.devices * share, self.messages_per_s * share);
         let sockets = measured.connection.kernel_bytes;
-        let (transport_bytes, kernel_bytes) = match transport {
-            Transport::Tcp => (0.0, sockets),
-            Transport::Tls => (measured.tls_bytes, sockets),
+        let (transport_bytes, kernel_bytes, transport_us) = match transport {
+            Transport::Tcp => (0.0, sockets, 0.0),
+            Transport::Tls => (measured.tls_bytes, sockets, measured.tls_message_us),
             // Connections share sockets, so they have no kernel state.
-            Transport::Quic => (measured.quic_bytes, 0.0),
+            Transport::Quic => (measured.quic_bytes, 0.0, measured.quic_message_us),
         };
         let message = measured.forwarding;
         let (device, message_us, link_bytes) = if self.is_replicated {
@@ -99,9 +99,9 @@ impl Fleet {
             let cpu_us = message.local.cpu_us * share + message.remote.cpu_us * remote;
             (measured.clean, cpu_us, message.link_bytes() * remote)
         };
-        let others = self.devices * remote * measured.cluster.filter_bytes;
-        let process_bytes = clients * (device.bytes + transport_bytes) + others;
-        let cores = messages * message_us * measured.shards_factor() / 1e6;
+        let remote_filter_bytes = self.devices * remote * measured.cluster.filter_bytes;
+        let process_bytes = clients * (device.bytes + transport_bytes) + remote_filter_bytes;
+        let cores = messages * (message_us * measured.shards_factor() + transport_us) / 1e6;
         let connects_per_cpu_s = match transport {
             Transport::Tcp => measured.connects_per_cpu_s,
             Transport::Tls => measured.tls_connects_per_cpu_s,
@@ -109,7 +109,7 @@ impl Fleet {
         };
         let handshake_s = 1.0 / connects_per_cpu_s - 1.0 / measured.connects_per_cpu_s;
         // Each filter is announced to every other node.
-        let news = self.devices * remote * measured.cluster.change_ns / 1e9;
+        let announce_s = self.devices * remote * measured.cluster.change_ns / 1e9;
         let free = (self.cores - cores).max(1.0);
         Plan {
             nodes,
@@ -117,7 +117,7 @@ impl Fleet {
             process_bytes,
             cores,
             link_bytes_per_s: messages * link_bytes,
-            reconnect_s: (clients * (device.connect_s + handshake_s) + news) / free,
+            reconnect_s: (clients * (device.connect_s + handshake_s) + announce_s) / free,
         }
     }
 }
@@ -125,7 +125,7 @@ impl Fleet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Cost, Forwarding};
+    use crate::cluster::forwarding::{Cost, Forwarding};
     use crate::gate::Connection;
     use crate::replication::sessions::DeviceCost;
     use crate::scale::measured::Cluster;
@@ -142,6 +142,8 @@ mod tests {
             },
             tls_bytes: 1_000.0,
             quic_bytes: 15_000.0,
+            tls_message_us: 6.0,
+            quic_message_us: 20.0,
             connects_per_cpu_s: 50_000.0,
             tls_connects_per_cpu_s: 2_000.0,
             quic_connects_per_cpu_s: 1_000.0,
@@ -217,6 +219,8 @@ mod tests {
     fn tls_and_quic_need_more_nodes() {
         let nodes = |transport| FLEET.plan(&measured(), transport).nodes;
         assert_eq!(nodes(Transport::Tls), 6);
+        let cores = |transport| FLEET.with_nodes(6, &measured(), transport).cores;
+        assert!((cores(Transport::Tls) - cores(Transport::Tcp) - 1.0).abs() < 1e-9);
         // 1,552 GB in the processes, within 76.8 GB each after the loss of one node.
         assert_eq!(nodes(Transport::Quic), 22);
     }

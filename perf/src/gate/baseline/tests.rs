@@ -32,7 +32,7 @@ fn updated(value: f64, reason: &str) -> Result<Baseline> {
 }
 
 #[test]
-fn what_is_written_is_read_again() {
+fn the_baseline_round_trips() {
     let baseline = updated(901.0, "why").unwrap();
     let text = baseline.text().unwrap();
     assert!(text.starts_with("# What `perf gate`"), "{text}");
@@ -42,7 +42,7 @@ fn what_is_written_is_read_again() {
 }
 
 #[test]
-fn an_update_keeps_tolerance_and_limit_and_tells_why() {
+fn an_update_keeps_tolerance_and_limit_and_records_the_reason() {
     let baseline = updated(901.23, " the header is read twice ").unwrap();
     let allowed = &baseline.figures["publish-instructions"];
     assert!((allowed.value - 901.23).abs() < 1e-9);
@@ -71,7 +71,7 @@ fn an_update_above_the_limit_or_without_a_value_is_refused() {
 }
 
 #[test]
-fn what_has_not_changed_leaves_no_trace() {
+fn a_negligible_change_is_not_recorded() {
     let baseline = updated(877.9, "why").unwrap();
     assert_eq!(baseline.history.len(), 1);
     assert!((baseline.figures["publish-instructions"].value - 877.5).abs() < 1e-9);
@@ -85,11 +85,11 @@ fn a_new_figure_gets_the_tolerance_of_its_kind() {
     assert_eq!(baseline.update(&[row], &[], "first", "rustc 1").unwrap(), 1);
     let allowed = &baseline.figures["publish-allocations"];
     assert_eq!((allowed.tolerance, allowed.slack), (0.0, 0.01));
-    assert!(allowed.most() < 1.0);
+    assert!(allowed.upper_bound() < 1.0);
 }
 
 #[test]
-fn a_figure_that_is_gone_is_stale_until_an_update_takes_it_out() {
+fn an_update_removes_stale_figures() {
     let mut baseline = Baseline::parse(TEXT).unwrap();
     let stale = baseline.stale(&[Figure::new("other", Kind::Bytes, "connection")]);
     assert_eq!(stale, ["publish-instructions"]);
@@ -97,11 +97,11 @@ fn a_figure_that_is_gone_is_stale_until_an_update_takes_it_out() {
     assert_eq!(baseline.update(&[], &stale, "gone", "rustc 2").unwrap(), 1);
     assert!(baseline.figures.is_empty());
     let change = baseline.history.last().unwrap();
-    assert_eq!(change.changes, ["publish-instructions is gone"]);
+    assert_eq!(change.changes, ["publish-instructions was removed"]);
 }
 
 #[test]
-fn a_file_with_what_it_should_not_hold_is_refused() {
+fn invalid_baselines_are_rejected() {
     for (from, to) in [
         ("schema = 1", "schema = 2"),
         ("value = 877.5", "value = -1.0"),

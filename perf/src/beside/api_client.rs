@@ -8,25 +8,25 @@ use anyhow::Result;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::company::Done;
-use crate::metrics::{Metrics, ask};
+use super::background::Throughput;
+use crate::metrics::{Metrics, http};
 
 /// Interval between requests.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// An API client. Metrics are served at the same address.
-pub(super) struct Operator {
+pub(super) struct ApiClient {
     api: SocketAddr,
 }
 
-impl Operator {
+impl ApiClient {
     /// The key: a name and its secret.
     pub(super) const KEY: &str = "perf:a-secret-of-this-run";
 
     /// Waits up to five seconds for the API, which opens after the MQTT listeners.
     pub(super) fn new(api: SocketAddr) -> Self {
         let start = Instant::now();
-        while Metrics::ask(api).is_err() && start.elapsed() < INTERVAL * 5 {
+        while Metrics::scrape(api).is_err() && start.elapsed() < INTERVAL * 5 {
             thread::sleep(INTERVAL / 50);
         }
         Self { api }
@@ -35,31 +35,35 @@ impl Operator {
     /// Traces the packets of one pair of clients.
     pub(super) fn start_trace(&self) -> Result<()> {
         let trace = r#"{"name": "one", "type": "topic", "topic": "p2p/+/0"}"#;
-        self.ask("POST", "/trace", trace).map(drop)
+        self.request("POST", "/trace", trace).map(drop)
     }
 
     /// Calls `step` once a second, with the number of that second.
-    pub(super) fn repeat(&self, seconds: u32, step: fn(&Self, u32) -> Result<()>) -> Result<Done> {
+    pub(super) fn repeat(
+        &self,
+        seconds: u32,
+        step: fn(&Self, u32) -> Result<()>,
+    ) -> Result<Throughput> {
         let start = Instant::now();
         for second in 0..seconds {
             step(self, second)?;
             thread::sleep((INTERVAL * (second + 1)).saturating_sub(start.elapsed()));
         }
-        Ok(Done {
+        Ok(Throughput {
             per_s: f64::from(seconds) / start.elapsed().as_secs_f64(),
             failed: 0,
         })
     }
 
-    pub(super) fn look(&self, _: u32) -> Result<()> {
-        Metrics::ask(self.api)?;
-        self.ask("GET", "/clients?limit=100", "").map(drop)
+    pub(super) fn monitor(&self, _: u32) -> Result<()> {
+        Metrics::scrape(self.api)?;
+        self.request("GET", "/clients?limit=100", "").map(drop)
     }
 
     /// Changes a setting that every shard must apply.
     pub(super) fn change(&self, second: u32) -> Result<()> {
         let change = format!(r#"{{"mqtt.max_topic_levels": {}}}"#, 100 + second % 2);
-        self.ask("PUT", "/configs", &change).map(drop)
+        self.request("PUT", "/configs", &change).map(drop)
     }
 
     /// What the overview page polls, each every two seconds; the page itself asks for some less often.
@@ -71,15 +75,15 @@ impl Operator {
         };
         paths
             .into_iter()
-            .try_for_each(|path| self.ask("GET", path, "").map(drop))
+            .try_for_each(|path| self.request("GET", path, "").map(drop))
     }
 
-    fn ask(&self, method: &str, path: &str, body: &str) -> Result<String> {
+    fn request(&self, method: &str, path: &str, body: &str) -> Result<String> {
         let (key, length) = (STANDARD.encode(Self::KEY), body.len());
         let request = format!(
             "{method} /api/v5{path} HTTP/1.0\r\nHost: localhost\r\nAuthorization: Basic {key}\r\n\
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
         );
-        ask(self.api, &request)
+        http(self.api, &request)
     }
 }

@@ -12,39 +12,42 @@ const ALLOW: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
 /// Accepts connections until dropped; open ones are still served afterwards.
 pub(super) struct AuthServer {
     pub(super) address: SocketAddr,
-    is_over: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
 }
 
 impl AuthServer {
     /// Listens on a free port of this machine.
     pub(super) fn start() -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let (address, is_over) = (listener.local_addr()?, Arc::<AtomicBool>::default());
-        let ends = Arc::clone(&is_over);
+        let (address, is_stopped) = (listener.local_addr()?, Arc::<AtomicBool>::default());
+        let stop = Arc::clone(&is_stopped);
         thread::spawn(move || {
             for stream in listener.incoming() {
-                if ends.load(Ordering::Relaxed) {
+                if stop.load(Ordering::Relaxed) {
                     return;
                 }
                 if let Ok(stream) = stream {
-                    // It ends when the broker closes the connection.
-                    thread::spawn(move || _ = answer(&stream));
+                    // It stop when the broker closes the connection.
+                    thread::spawn(move || _ = serve(&stream));
                 }
             }
         });
-        Ok(Self { address, is_over })
+        Ok(Self {
+            address,
+            is_stopped,
+        })
     }
 }
 
 impl Drop for AuthServer {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.is_stopped.store(true, Ordering::Relaxed);
         _ = TcpStream::connect(self.address);
     }
 }
 
 /// Allows every request on a connection.
-fn answer(stream: &TcpStream) -> io::Result<()> {
+fn serve(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut requests = BufReader::new(stream);
     let mut line = String::new();
@@ -82,8 +85,8 @@ mod tests {
         for _ in 0..2 {
             stream.write_all(request).unwrap();
         }
-        let mut printed = vec![0; 2 * ALLOW.len()];
-        stream.read_exact(&mut printed).unwrap();
-        assert_eq!(printed, ALLOW.repeat(2));
+        let mut responses = vec![0; 2 * ALLOW.len()];
+        stream.read_exact(&mut responses).unwrap();
+        assert_eq!(responses, ALLOW.repeat(2));
     }
 }

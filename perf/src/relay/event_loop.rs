@@ -10,11 +10,11 @@ use shard_uring::{Driver, DriverSettings, Event, ListenerSettings, SocketKey};
 use super::channels::{Channels, Sink};
 use super::forward::{Outcome, push, push_framed, receive};
 use super::header::{Header, REGISTERED, Role};
-use super::limits::{ANSWER_BYTES_MAX, QUEUED_BYTES_MAX, READ_BYTES};
+use super::limits::{ACK_BYTES_MAX, QUEUED_BYTES_MAX, READ_BYTES};
 use super::peers::{PeerState, Peers, Source};
 
 /// The sockets, peers and ready list.
-pub(super) struct Switch {
+pub(super) struct EventLoop {
     driver: Driver,
     peers: Peers,
     channels: Channels,
@@ -24,10 +24,10 @@ pub(super) struct Switch {
     buffer: Vec<u8>,
 }
 
-impl Switch {
+impl EventLoop {
     /// Listens; returns the address as well.
     pub(super) fn listen(address: SocketAddr) -> Result<(Self, SocketAddr)> {
-        let mut driver = Driver::new(DriverSettings::default()).context("make a ring")?;
+        let mut driver = Driver::new(DriverSettings::default()).context("create an io_uring")?;
         let settings = ListenerSettings {
             reuse_port: false,
             ..ListenerSettings::new(address)
@@ -35,7 +35,7 @@ impl Switch {
         let (_, address) = driver
             .listen(&settings)
             .with_context(|| format!("listen on {address}"))?;
-        let switch = Self {
+        let event_loop = Self {
             driver,
             peers: Peers::default(),
             channels: Channels::default(),
@@ -43,14 +43,14 @@ impl Switch {
             events: Vec::new(),
             buffer: vec![0; READ_BYTES],
         };
-        Ok((switch, address))
+        Ok((event_loop, address))
     }
 
     /// Waits for events and processes them.
-    pub(super) fn turn(&mut self) -> Result<()> {
-        let time_out = (!self.ready.is_empty()).then_some(Duration::ZERO);
+    pub(super) fn poll(&mut self) -> Result<()> {
+        let timeout = (!self.ready.is_empty()).then_some(Duration::ZERO);
         self.driver
-            .submit_and_wait(time_out)
+            .submit_and_wait(timeout)
             .context("enter the ring")?;
         let mut events = core::mem::take(&mut self.events);
         self.driver.reap(&mut events);
@@ -138,13 +138,13 @@ impl Switch {
 
     fn read_header(&mut self, number: usize, socket: SocketKey) -> Outcome {
         let peer = self.peers.peer(number).expect("it is being read");
-        let PeerState::New { header, got } = &mut peer.state else {
+        let PeerState::New { header, received } = &mut peer.state else {
             return Outcome::Idle;
         };
-        let rest = &mut header[*got..];
+        let rest = &mut header[*received..];
         let (bytes, outcome) = receive(&mut self.driver, socket, peer.ended, rest);
-        *got += bytes;
-        if *got < header.len() {
+        *received += bytes;
+        if *received < header.len() {
             return outcome;
         }
         let Some(Header { role, channel }) = Header::decode(header) else {
@@ -200,12 +200,12 @@ impl Switch {
             source.tail = tail;
         }
         source.acknowledge(&mut self.driver, socket, bytes);
-        self.note_full_sinks(number);
+        self.mark_full_sinks(number);
         None
     }
 
     /// Marks the full sinks in this source's channel.
-    fn note_full_sinks(&mut self, number: usize) {
+    fn mark_full_sinks(&mut self, number: usize) {
         let Some(PeerState::Source(source)) = self.peers.peer(number).map(|peer| &peer.state)
         else {
             return;
@@ -235,7 +235,7 @@ impl Switch {
                 let channel = *channel;
                 self.sink_has_room(channel);
             }
-            PeerState::Source(source) if source.full && left <= ANSWER_BYTES_MAX / 2 => {
+            PeerState::Source(source) if source.full && left <= ACK_BYTES_MAX / 2 => {
                 source.full = false;
                 self.queue(number);
             }

@@ -14,40 +14,27 @@ pub(super) struct Member {
     pub(super) started: u64,
 }
 
-/// The leader, its process group and all descendants: leader first, then by pid.
-pub(super) fn family(leader: u32) -> Vec<Member> {
-    let mut all = processes();
-    all.sort_by_key(|process| (process.pid != leader, process.pid));
-    let mut inside = vec![false; all.len()];
-    loop {
-        let mut grown = false;
-        for index in 0..all.len() {
-            let process = all[index];
-            let is_child = || {
-                let parent = all.iter().position(|other| other.pid == process.parent);
-                parent.is_some_and(|parent| inside[parent])
-            };
-            let belongs = process.pid == leader || process.group == leader || is_child();
-            if belongs && !inside[index] {
-                inside[index] = true;
-                grown = true;
-            }
-        }
-        if !grown {
-            break;
-        }
+/// The leader, its process group and all descendants: leader first, then by process ID.
+pub(super) fn process_tree(leader: u32) -> Vec<Member> {
+    let (mut others, mut members) = (processes(), Vec::<Member>::new());
+    while let Some(index) = others.iter().position(|it| {
+        it.pid == leader
+            || it.group == leader
+            || members.iter().any(|member| member.pid == it.parent)
+    }) {
+        members.push(others.swap_remove(index));
     }
-    let members = all.into_iter().zip(inside);
+    members.sort_by_key(|member| (member.pid != leader, member.pid));
     members
-        .filter(|(_, inside)| *inside)
-        .map(|(member, _)| member)
-        .collect()
 }
 
 /// Kills the members that are still running, skipping reused pids.
 pub(super) fn kill_survivors(members: &[Member]) {
-    for member in members.iter().filter(|member| super::is_same(member)) {
-        super::signal(member.pid, Signal::SIGKILL);
+    for member in members
+        .iter()
+        .filter(|it| started(it.pid) == Some(it.started))
+    {
+        _ = super::signal(member.pid, Signal::SIGKILL);
     }
 }
 
@@ -88,7 +75,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn children_belong_to_the_family_and_can_be_killed_after_their_parent() {
+    fn orphaned_descendants_are_killed() {
         // The shell starts a long-running child, prints its pid and waits.
         let mut shell = Command::new("sh")
             .args(["-c", "sleep 60 & echo $!; wait"])
@@ -102,7 +89,7 @@ mod tests {
             .read_line(&mut line)
             .expect("the shell prints a pid");
         let sleep = line.trim().parse::<u32>().expect("the shell prints a pid");
-        let members = family(shell.id());
+        let members = process_tree(shell.id());
         let pids = members.iter().map(|member| member.pid).collect::<Vec<_>>();
         assert_eq!(pids[0], shell.id());
         assert!(pids.contains(&sleep), "{pids:?} with {sleep}");

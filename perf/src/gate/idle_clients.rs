@@ -6,12 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use shard_uring::{Driver, DriverSettings, Event, ReceiveError, SocketKey};
 use wire_message::Qos;
-use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, PacketId, Subscribe, SubscribeProperties,
-    Version,
-};
+use wire_mqtt::{Connect, Packet, Version};
 
-use crate::client::encoded;
+use crate::client::{self, encoded};
 use crate::interrupt::Interrupt;
 
 /// Filters of one SUBSCRIBE. Full: there is another SUBSCRIBE.
@@ -44,18 +41,14 @@ struct Client {
     /// A stack of unsent packets with their expected responses.
     packets: Vec<(Vec<u8>, Vec<u8>)>,
     /// The remaining bytes of the expected response.
-    awaited: Vec<u8>,
+    expected: Vec<u8>,
 }
 
 impl IdleClients {
     /// Creates an empty set that connects at most `connecting_max` clients at a time.
-    ///
-    /// # Errors
-    ///
-    /// If this machine has no `io_uring`.
     pub(crate) fn new(address: SocketAddr, connecting_max: usize) -> Result<Self> {
         shard_uring::raise_open_files().context("raise the limit of open files")?;
-        let driver = Driver::new(DriverSettings::default()).context("make a ring")?;
+        let driver = Driver::new(DriverSettings::default()).context("create an io_uring")?;
         Ok(Self {
             driver,
             address,
@@ -67,10 +60,6 @@ impl IdleClients {
 
     /// Connects clients until there are `total`, each with the filters that `filters` gives for its
     /// number, and returns when the server has answered everything.
-    ///
-    /// # Errors
-    ///
-    /// If the server refuses or times out, or on an interrupt.
     pub(crate) fn grow(
         &mut self,
         total: usize,
@@ -82,7 +71,7 @@ impl IdleClients {
         while done < total {
             interrupt.check()?;
             while self.clients.len() < total && self.clients.len() - done < self.connecting_max {
-                self.begin(&filters)?;
+                self.connect_next(&filters)?;
             }
             self.driver.flush();
             self.driver
@@ -100,7 +89,7 @@ impl IdleClients {
         Ok(())
     }
 
-    fn begin(&mut self, filters: impl Fn(usize) -> Vec<String>) -> Result<()> {
+    fn connect_next(&mut self, filters: impl Fn(usize) -> Vec<String>) -> Result<()> {
         let number = self.clients.len();
         let last = u8::try_from(number / CLIENTS_PER_ADDRESS + 1)?;
         let local = SocketAddr::from((Ipv4Addr::new(127, 0, 1, last), 0));
@@ -114,7 +103,7 @@ impl IdleClients {
         self.clients.push(Client {
             socket,
             packets: packets.collect::<Result<_>>()?,
-            awaited: Vec::new(),
+            expected: Vec::new(),
         });
         Ok(())
     }
@@ -125,7 +114,7 @@ impl IdleClients {
             Event::Connected { tag, .. } | Event::Readable { tag, .. } => *tag,
             Event::ConnectFailed { error, .. } => bail!("connect: {error}"),
             Event::SendFailed { failure, .. } => bail!("send: {}", failure.error()),
-            Event::Closed { .. } => bail!("the server closes a connection"),
+            Event::Closed { .. } => bail!("the broker closed a connection"),
             Event::Accepted { .. }
             | Event::AcceptFailed { .. }
             | Event::Sent { .. }
@@ -135,61 +124,52 @@ impl IdleClients {
         if matches!(event, Event::Readable { .. }) {
             let mut buffer = [0; 1024];
             match self.driver.receive(client.socket, &mut buffer) {
-                Ok(bytes) => take(&mut client.awaited, &buffer[..bytes])?,
+                Ok(bytes) => consume(&mut client.expected, &buffer[..bytes])?,
                 Err(ReceiveError::Empty) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        if !client.awaited.is_empty() {
+        if !client.expected.is_empty() {
             return Ok(false);
         }
-        let Some((packet, answer)) = client.packets.pop() else {
+        let Some((packet, response)) = client.packets.pop() else {
             return Ok(true);
         };
-        client.awaited = answer;
+        client.expected = response;
         let outbox = self.driver.outbox(client.socket, packet.len());
         outbox.context("a client has an outbox")?.push(&packet);
         Ok(false)
     }
 }
 
-/// Checks `received` against the start of `awaited` and consumes it.
-fn take(awaited: &mut Vec<u8>, received: &[u8]) -> Result<()> {
+/// Checks `received` against the start of `expected` and consumes it.
+fn consume(expected: &mut Vec<u8>, received: &[u8]) -> Result<()> {
     ensure!(
-        awaited.starts_with(received),
-        "an answer of {received:02x?}, not {awaited:02x?}"
+        expected.starts_with(received),
+        "received {received:02x?}, not {expected:02x?}"
     );
-    awaited.drain(..received.len());
+    expected.drain(..received.len());
     Ok(())
 }
 
-/// A CONNECT and its answer.
+/// A CONNECT and its response.
 fn connect(name: &str) -> Result<(Vec<u8>, Vec<u8>)> {
     let mut connect = Connect::new(Version::V311, name);
     connect.keep_alive_s = KEEP_ALIVE_S;
     Ok((encoded(&Packet::Connect(connect))?, CONNACK.to_vec()))
 }
 
-/// A SUBSCRIBE to few filters and its answer, which grants QoS 0 for each.
+/// A SUBSCRIBE and its response, which grants QoS 0 for each.
 fn subscribe(id: u16, filters: &[String]) -> Result<(Vec<u8>, Vec<u8>)> {
     ensure!(
         filters.len() <= FILTERS_PER_PACKET,
-        "the answer's length takes one byte"
+        "the response's length takes one byte"
     );
-    let requests = filters
-        .iter()
-        .map(|filter| FilterRequest::new(filter, Qos::AtMostOnce));
-    let requests = requests.collect::<Vec<_>>();
-    let packet = Packet::Subscribe(Subscribe {
-        packet_id: PacketId::new(id).context("packet ids start at 1")?,
-        properties: SubscribeProperties::default(),
-        requests: FilterRequests::new(&requests),
-    });
     let length = u8::try_from(2 + filters.len())?;
-    let mut answer = vec![0x90, length];
-    answer.extend(id.to_be_bytes());
-    answer.resize(answer.len() + filters.len(), Qos::AtMostOnce.bits());
-    Ok((encoded(&packet)?, answer))
+    let mut response = vec![0x90, length];
+    response.extend(id.to_be_bytes());
+    response.resize(response.len() + filters.len(), Qos::AtMostOnce.bits());
+    Ok((client::subscribe(id, filters, Qos::AtMostOnce)?, response))
 }
 
 #[cfg(test)]
@@ -197,15 +177,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_may_come_in_pieces_but_no_others_may_come() {
+    fn responses_may_be_fragmented_but_must_match() {
         let filters = ["a", "b"].map(str::to_owned);
-        let (_, mut awaited) = subscribe(258, &filters).unwrap();
-        assert_eq!(awaited, [0x90, 4, 1, 2, 0, 0]);
-        take(&mut awaited, &[0x90, 4, 1]).unwrap();
-        let refused = take(&mut awaited.clone(), &[2, 0, 0x80]).unwrap_err();
+        let (_, mut expected) = subscribe(258, &filters).unwrap();
+        assert_eq!(expected, [0x90, 4, 1, 2, 0, 0]);
+        consume(&mut expected, &[0x90, 4, 1]).unwrap();
+        let refused = consume(&mut expected.clone(), &[2, 0, 0x80]).unwrap_err();
         let text = refused.to_string();
-        assert_eq!(text, "an answer of [02, 00, 80], not [02, 00, 00]");
-        take(&mut awaited, &[2, 0, 0]).unwrap();
-        assert!(take(&mut awaited, &[0]).is_err());
+        assert_eq!(text, "received [02, 00, 80], not [02, 00, 00]");
+        consume(&mut expected, &[2, 0, 0]).unwrap();
+        assert!(consume(&mut expected, &[0]).is_err());
     }
 }
