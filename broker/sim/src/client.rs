@@ -1,17 +1,17 @@
 //! A conforming MQTT client with random behaviour.
 //!
-//! `wire/client` implements the protocol. This module chooses actions and records the history.
+//! `transport/client` implements the protocol. This module chooses actions and records the history.
 
-mod absence;
 mod connect;
+mod connection;
 mod event;
-mod memory;
+mod offline;
 mod publish;
 mod receive;
 mod restart;
 mod script;
+mod session_state;
 mod subscribe;
-mod wire;
 
 use core::time::Duration;
 
@@ -19,12 +19,12 @@ use wire_client::{Acknowledge, Client as Protocol, Settings, State};
 use wire_message::{Instant, ShardId};
 use wire_mqtt::{ReasonCode, Version};
 
+use self::connection::{AbandonedConnection, Connection, flush};
 use self::event::OwnedEvent;
-use self::memory::Memory;
-use self::wire::{Ghost, Wire, flush};
+use self::session_state::SessionState;
+use crate::context::SimContext;
 use crate::history::{ClientNumber, Ending};
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 /// Maximum in-flight QoS 1 and 2 publishes, unless the broker's limit is lower.
@@ -33,11 +33,11 @@ const INFLIGHT_MAX: u16 = 20;
 /// The role of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Gets everything, always connected.
+    /// Subscribes to all topics and stays connected.
     Observer,
     /// Publishes and subscribes at random.
     Ordinary,
-    /// A member of a shared group, and of nothing else.
+    /// Has only a shared subscription.
     Member,
     /// Has no persistent session, and exchanges messages only with other transient clients.
     Transient,
@@ -49,12 +49,12 @@ pub(crate) enum Behavior {
     /// Acts at random.
     Random,
     /// Stays connected or resumes its session, reads and acknowledges.
-    Calm,
+    Quiescing,
     /// Ends its session and disconnects.
     Leaving,
 }
 
-/// A client: its session's memory, and its connection, if it has one.
+/// A client with its session state and its current connection.
 #[derive(Debug)]
 pub(crate) struct Client {
     number: ClientNumber,
@@ -62,16 +62,16 @@ pub(crate) struct Client {
     version: Version,
     kind: Kind,
     protocol: Protocol,
-    memory: Memory,
-    wire: Option<Wire>,
+    session_state: SessionState,
+    transport: Option<Connection>,
     /// Connections that were left open when a new one was made.
-    ghosts: Vec<Ghost>,
-    asleep_until: Instant,
+    abandoned: Vec<AbandonedConnection>,
+    stalled_until: Instant,
     has_left: bool,
     /// Whether an administrator has ever kicked the client.
     was_kicked: bool,
     /// Whether the client stays offline regardless of its behaviour.
-    is_away: bool,
+    stays_offline: bool,
 }
 
 impl Client {
@@ -100,13 +100,13 @@ impl Client {
             version,
             kind,
             protocol,
-            memory: Memory::default(),
-            wire: None,
-            ghosts: Vec::new(),
-            asleep_until: Instant::ZERO,
+            session_state: SessionState::default(),
+            transport: None,
+            abandoned: Vec::new(),
+            stalled_until: Instant::ZERO,
             has_left: false,
             was_kicked: false,
-            is_away: false,
+            stays_offline: false,
         }
     }
 
@@ -118,22 +118,22 @@ impl Client {
     ) -> Result<Option<(ShardId, LinkId)>, Violation> {
         self.poll_abandoned(context)?;
         if behavior != Behavior::Random {
-            self.asleep_until = self.asleep_until.min(context.now);
+            self.stalled_until = self.stalled_until.min(context.now);
         }
-        if self.wire.is_none() {
-            if self.is_away || context.is_stopping {
+        if self.transport.is_none() {
+            if self.stays_offline || context.is_stopping {
                 return Ok(None);
             }
             return self.maybe_connect(behavior, context);
         }
-        if self.asleep_until <= context.now {
+        if self.stalled_until <= context.now {
             self.read(context)?;
         }
         self.acknowledge(behavior, context)?;
         self.ping_if_due(context)?;
         let arrival = match behavior {
             Behavior::Random => self.follow_script(context)?,
-            Behavior::Calm => {
+            Behavior::Quiescing => {
                 if matches!(self.kind, Kind::Observer | Kind::Transient) {
                     self.subscribe_once(context)?;
                 }
@@ -144,8 +144,8 @@ impl Client {
                 None
             }
         };
-        if let Some(wire) = &mut self.wire {
-            flush(wire.link, &mut wire.unsent, context);
+        if let Some(transport) = &mut self.transport {
+            flush(transport.link, &mut transport.unsent, context);
         }
         Ok(arrival)
     }
@@ -160,28 +160,28 @@ impl Client {
     pub(crate) fn state(&self) -> String {
         let Self {
             id,
-            memory,
-            wire,
-            ghosts,
+            session_state,
+            transport,
+            abandoned,
             ..
         } = self;
         format!(
-            "{id} {:?} {memory:?} {wire:?} ghosts {ghosts:?}",
+            "{id} {:?} {session_state:?} {transport:?} abandoned {abandoned:?}",
             self.protocol.state()
         )
     }
 
     /// The transport in use.
     pub(crate) fn link(&self) -> Option<LinkId> {
-        self.wire.as_ref().map(|wire| wire.link)
+        self.transport.as_ref().map(|transport| transport.link)
     }
 
     /// Whether no work is pending.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.ghosts.is_empty()
-            && self.memory.outbound.is_empty()
-            && self.memory.unreleased.is_empty()
-            && self.wire.as_ref().is_none_or(Wire::is_quiet)
+    pub(crate) fn has_no_work(&self) -> bool {
+        self.abandoned.is_empty()
+            && self.session_state.outbound.is_empty()
+            && self.session_state.unreleased.is_empty()
+            && self.transport.as_ref().is_none_or(Connection::has_no_work)
     }
 
     /// Whether the client is connected.
@@ -191,17 +191,17 @@ impl Client {
 
     /// Whether the client is connected and has no pending request.
     pub(crate) fn is_served(&self) -> bool {
-        self.is_connected() && self.is_quiet()
+        self.is_connected() && self.has_no_work()
     }
 
     /// Whether the client is connected or deliberately offline.
     pub(crate) fn is_settled(&self) -> bool {
-        self.is_connected() || self.is_away
+        self.is_connected() || self.stays_offline
     }
 
     /// Whether the client has no connection.
     pub(crate) const fn is_gone(&self) -> bool {
-        self.wire.is_none()
+        self.transport.is_none()
     }
 
     /// Whether the client has ended its session and disconnected.
@@ -211,13 +211,13 @@ impl Client {
 
     /// Reads and handles incoming packets.
     fn read(&mut self, context: &mut SimContext) -> Checked {
-        let Some(wire) = &mut self.wire else {
+        let Some(transport) = &mut self.transport else {
             return Ok(());
         };
-        let (bytes, is_at_end) = wire.read(context);
+        let (bytes, is_at_end) = transport.read(context);
         let mut events = Vec::new();
         self.protocol
-            .handle_input(&bytes, context.now, &mut wire.unsent, |event| {
+            .handle_input(&bytes, context.now, &mut transport.unsent, |event| {
                 events.push(OwnedEvent::from(event));
             })
             .map_err(|error| Violation::new("well_formed", format!("{}: {error}", self.id)))?;
@@ -232,95 +232,105 @@ impl Client {
 
     /// Polls abandoned connections until the broker closes them.
     fn poll_abandoned(&mut self, context: &mut SimContext) -> Checked {
-        for ghost in &mut self.ghosts {
-            ghost.act(self.version, context)?;
+        for old in &mut self.abandoned {
+            old.act(self.version, context)?;
         }
-        for place in (0..self.ghosts.len()).rev() {
-            if !self.ghosts[place].is_over() {
+        for place in (0..self.abandoned.len()).rev() {
+            if !self.abandoned[place].is_over() {
                 continue;
             }
-            let ghost = self.ghosts.swap_remove(place);
-            let is_broken = context.links[ghost.link].is_broken;
-            let is_told = ghost.farewell == Some(ReasonCode::SessionTakenOver);
-            let is_silent = self.version != Version::V5 || is_broken || ghost.said_goodbye;
+            let old = self.abandoned.swap_remove(place);
+            let is_broken = context.links[old.link].is_broken;
+            let got_disconnect = old.disconnect_reason == Some(ReasonCode::SessionTakenOver);
+            let is_silent = self.version != Version::V5 || is_broken || old.sent_disconnect;
             // [v5 3.1.4-3]: a takeover sends DISCONNECT, unless one was already sent.
             ensure(
-                ghost.farewell.is_some() || is_silent || !ghost.is_up,
+                old.disconnect_reason.is_some() || is_silent || !old.is_accepted,
                 "takeover",
                 || {
                     format!(
-                        "{} was taken over on {:?} and not told",
-                        self.id, ghost.link
+                        "{} was taken over on {:?} without DISCONNECT",
+                        self.id, old.link
                     )
                 },
             )?;
-            context.stats.taken_over += u64::from(is_told);
+            context.stats.taken_over += u64::from(got_disconnect);
             let now = context.now;
             context
                 .links
-                .close_by_client(ghost.link, now, &mut context.rng);
-            context.moved += 1;
+                .close_by_client(old.link, now, &mut context.rng);
+            context.progress += 1;
         }
         Ok(())
     }
 
     /// The broker closed the connection, or it broke.
     fn closed_by_broker(&mut self, context: &mut SimContext) -> Checked {
-        let Some(wire) = self.wire.take() else {
+        let Some(transport) = self.transport.take() else {
             return Ok(());
         };
         self.protocol.connection_lost();
-        let is_broken = context.links[wire.link].is_broken;
+        let is_broken = context.links[transport.link].is_broken;
         let ending = if is_broken {
             Ending::Broken
         } else {
             Ending::ByBroker
         };
-        context.note(format_args!("{} lost {:?}: {ending:?}", self.id, wire.link));
+        context.log(format_args!(
+            "{} lost {:?}: {ending:?}",
+            self.id, transport.link
+        ));
         let now = context.now;
         context
             .links
-            .close_by_client(wire.link, now, &mut context.rng);
-        self.ended(&wire, ending, context);
+            .close_by_client(transport.link, now, &mut context.rng);
+        self.ended(&transport, ending, context);
         // [v5 4.13.2-1]
-        let is_told = wire.farewell == Some(ReasonCode::ServerShuttingDown)
-            || (wire.farewell == Some(ReasonCode::QuotaExceeded) && context.may_disk_fail())
-            || (wire.farewell == Some(ReasonCode::AdministrativeAction) && self.was_kicked);
+        let got_disconnect = transport.disconnect_reason == Some(ReasonCode::ServerShuttingDown)
+            || (transport.disconnect_reason == Some(ReasonCode::QuotaExceeded)
+                && context.may_disk_fail())
+            || (transport.disconnect_reason == Some(ReasonCode::AdministrativeAction)
+                && self.was_kicked);
         let is_silent = is_broken || self.version != Version::V5 || !context.is_stopping;
-        ensure(is_told || is_silent || !wire.is_up, "stop", || {
-            format!(
-                "{} was told {:?} when the broker stopped",
-                self.id, wire.farewell
-            )
-        })?;
+        ensure(
+            got_disconnect || is_silent || !transport.is_accepted,
+            "stop",
+            || {
+                format!(
+                    "{} got {:?} when the broker stopped",
+                    self.id, transport.disconnect_reason
+                )
+            },
+        )?;
         let may_refuse = context.plan.may_refuse()
             || self.was_kicked
             || context.is_stopping
             || context.may_disk_fail()
-            || (!wire.is_up && context.may_be_overloaded());
-        let slept = context.now.since(self.asleep_until) < Duration::from_mins(1)
-            && self.asleep_until != Instant::ZERO;
-        ensure(is_broken || slept || may_refuse, "neighbours", || {
+            || (!transport.is_accepted && context.may_be_overloaded());
+        let has_stalled = context.now.since(self.stalled_until) < Duration::from_mins(1)
+            && self.stalled_until != Instant::ZERO;
+        ensure(is_broken || has_stalled || may_refuse, "isolation", || {
             format!(
-                "{} did nothing wrong and was disconnected: {:?}",
-                self.id, wire.farewell
+                "{} was disconnected without cause: {:?}",
+                self.id, transport.disconnect_reason
             )
         })
     }
 
     /// Sends PINGREQ in time.
     fn ping_if_due(&mut self, context: &SimContext) -> Checked {
-        let Some(wire) = &mut self.wire else {
+        let Some(transport) = &mut self.transport else {
             return Ok(());
         };
-        let early = Duration::from_secs(u64::from(wire.wish.keep_alive_s)) / 2;
+        let early = Duration::from_secs(u64::from(transport.options.keep_alive_s)) / 2;
         let is_due = self
             .protocol
             .next_timeout()
             .is_some_and(|due| due <= context.now + early);
-        if is_due && self.asleep_until <= context.now && self.protocol.state() == State::Connected {
+        if is_due && self.stalled_until <= context.now && self.protocol.state() == State::Connected
+        {
             self.protocol
-                .ping(context.now, &mut wire.unsent)
+                .ping(context.now, &mut transport.unsent)
                 .map_err(|error| Violation::new("well_formed", error.to_string()))?;
         }
         Ok(())

@@ -4,39 +4,39 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
     /// A close that the engine ordered is not carried out.
-    CloseForgotten,
+    CloseSkipped,
     /// An entry with a message is lost between two shards.
     EntryDropped,
     /// An entry with a message arrives twice.
-    EntryDoubled,
+    EntryDuplicated,
     /// Two entries with messages are reordered.
     EntriesSwapped,
-    /// A shard is told that its filter is routed before it is: SUBACK goes out too early.
+    /// SUBACK is sent before the filter is routed.
     SubackEarly,
     /// Bytes to a client are lost.
     BytesLost,
     /// A paused connection is never resumed.
-    ResumeForgotten,
+    ResumeSkipped,
     /// Shards do not see that cached routes are out of date.
     RoutesStale,
     /// A retained message is acknowledged but not stored.
-    RetainedForgotten,
+    RetainedLost,
     /// A message is put into the ring once for every subscriber.
     EntryPerSubscriber,
     /// The store loses the operations of a batch.
     BatchLost,
-    /// A shard is told that its batch is durable before it is: acknowledgements go out too early.
+    /// A batch is reported as durable too early.
     DurableEarly,
     /// Recovery loses the in-flight records.
-    FlightsForgotten,
+    InflightLost,
     /// Recovery loses the QoS 2 deduplication records.
-    ReceiptsForgotten,
-    /// The store does not remove what is acknowledged.
+    DedupRecordsLost,
+    /// The store keeps acknowledged messages.
     RemovalLost,
     /// Recovery loses a session.
-    SessionForgotten,
+    SessionLost,
     /// A durability watermark is not sent to another shard.
-    WatermarkForgotten,
+    WatermarkLost,
 }
 
 impl Defect {
@@ -44,34 +44,34 @@ impl Defect {
     pub const ALL: [Self; 17] = [
         Self::BatchLost,
         Self::BytesLost,
-        Self::CloseForgotten,
+        Self::CloseSkipped,
         Self::DurableEarly,
         Self::EntriesSwapped,
-        Self::EntryDoubled,
+        Self::EntryDuplicated,
         Self::EntryDropped,
         Self::EntryPerSubscriber,
-        Self::FlightsForgotten,
-        Self::ReceiptsForgotten,
+        Self::InflightLost,
+        Self::DedupRecordsLost,
         Self::RemovalLost,
-        Self::ResumeForgotten,
-        Self::RetainedForgotten,
+        Self::ResumeSkipped,
+        Self::RetainedLost,
         Self::RoutesStale,
-        Self::SessionForgotten,
+        Self::SessionLost,
         Self::SubackEarly,
-        Self::WatermarkForgotten,
+        Self::WatermarkLost,
     ];
 
     /// Whether the defect needs a store to have an effect.
-    pub(crate) const fn is_of_store(self) -> bool {
+    pub(crate) const fn needs_store(self) -> bool {
         matches!(
             self,
             Self::BatchLost
                 | Self::DurableEarly
-                | Self::FlightsForgotten
-                | Self::ReceiptsForgotten
+                | Self::InflightLost
+                | Self::DedupRecordsLost
                 | Self::RemovalLost
-                | Self::SessionForgotten
-                | Self::WatermarkForgotten
+                | Self::SessionLost
+                | Self::WatermarkLost
         )
     }
 }

@@ -8,8 +8,8 @@ mod connection;
 mod control;
 mod drops;
 mod feed;
+mod inject;
 mod perform;
-mod spoil;
 mod store;
 
 use core::time::Duration;
@@ -26,9 +26,9 @@ use wire_message::{Instant, Seed, ShardId};
 
 use self::connection::{Closing, Connection, State};
 use self::control::Reply;
+use crate::context::SimContext;
 use crate::history::ClientNumber;
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::rings::{Feedback, Slot};
 use crate::violation::{Checked, ensure};
 
@@ -38,7 +38,7 @@ const ENTRIES_PER_TURN_MAX: usize = 16;
 /// Time a peer has to read the remaining bytes of a closing connection.
 const CLOSE_GRACE: Duration = Duration::from_secs(5);
 
-/// A shard: its engine, and what its driver holds.
+/// A shard's engine and driver state.
 #[derive(Debug)]
 pub(crate) struct Driver {
     shard: ShardId,
@@ -49,7 +49,7 @@ pub(crate) struct Driver {
     /// Transports that wait to be accepted.
     backlog: Vec<LinkId>,
     /// Free slots per ring, as the engine knows them.
-    rooms: Vec<usize>,
+    free_slots: Vec<usize>,
     /// Engine reports to the control plane.
     reports: Vec<ControlOutput>,
     /// Pending control plane replies.
@@ -57,11 +57,11 @@ pub(crate) struct Driver {
     /// Requests with a forged reply, whose real reply must be discarded.
     forged: Vec<(ShardId, RequestId)>,
     /// Forged answers that the engine gets next.
-    early: Vec<Input>,
+    forged_inputs: Vec<Input>,
     /// Whether the engine has reported that it stopped.
     has_stopped: bool,
     /// When the last turn was.
-    turned: Instant,
+    last_turn: Instant,
     /// Messages dropped at a queue limit.
     dropped: u64,
     /// Drops per client, as last reported by the engine.
@@ -96,13 +96,13 @@ impl Driver {
             connections: BTreeMap::new(),
             closing: Vec::new(),
             backlog: Vec::new(),
-            rooms: vec![0; shards],
+            free_slots: vec![0; shards],
             reports: Vec::new(),
             replies: Vec::new(),
             forged: Vec::new(),
-            early: Vec::new(),
+            forged_inputs: Vec::new(),
             has_stopped: false,
-            turned: context.now,
+            last_turn: context.now,
             dropped: 0,
             drops: BTreeMap::new(),
         }
@@ -123,8 +123,8 @@ impl Driver {
 
     /// Runs one turn in the runtime's stage order, randomly deferring stages.
     pub(crate) fn turn(&mut self, context: &mut SimContext) -> Checked {
-        let idle = context.now.since(self.turned);
-        self.turned = context.now;
+        let idle = context.now.since(self.last_turn);
+        self.last_turn = context.now;
         self.engine.record_turn(Duration::ZERO, idle);
         let stages: [fn(&mut Self, &mut SimContext) -> Checked; 9] = [
             Self::accept,
@@ -147,7 +147,7 @@ impl Driver {
         Ok(())
     }
 
-    /// The earliest time at which the engine wants to be called, by the process's clock.
+    /// The engine's next timeout, on the process's clock.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.engine.next_timeout()
     }
@@ -162,7 +162,7 @@ impl Driver {
         self.engine
             .handle_input(input, context.time(), &mut self.outputs);
         self.perform(context)?;
-        while let Some(forged) = self.early.pop() {
+        while let Some(forged) = self.forged_inputs.pop() {
             self.engine
                 .handle_input(forged, context.time(), &mut self.outputs);
             self.perform(context)?;
@@ -197,7 +197,7 @@ impl Driver {
         context: &mut SimContext,
     ) -> Checked {
         let (shard, link) = (self.shard, connection.link);
-        context.note(format_args!("shard {shard}: {link:?} is {key:?}"));
+        context.log(format_args!("shard {shard}: {link:?} is {key:?}"));
         let previous = self.connections.insert(key, connection);
         ensure(previous.is_none(), "contract", || {
             format!("key {key:?} was given out twice")
@@ -208,7 +208,7 @@ impl Driver {
         for index in 0..context.plan.shards {
             let from = ShardId(u8::try_from(index).expect("the shard count is small"));
             while let Some(feedback) = context.rings.next_answer(from, self.shard, context.now) {
-                context.moved += 1;
+                context.progress += 1;
                 match feedback {
                     Feedback::Answer(answer) if self.is_forged(from, &answer) => {}
                     Feedback::Answer(answer) => {
@@ -222,7 +222,7 @@ impl Driver {
             for _ in 0..=context.rng.below(ENTRIES_PER_TURN_MAX) {
                 let slot = context.rings.next_entry(from, self.shard, context.now);
                 let Some(slot) = slot else { break };
-                context.moved += 1;
+                context.progress += 1;
                 self.take_entry(from, slot, context)?;
             }
         }
@@ -232,14 +232,14 @@ impl Driver {
     fn take_entry(
         &mut self,
         from: ShardId,
-        (entry, cargo): Slot,
+        (entry, handover_state): Slot,
         context: &mut SimContext,
     ) -> Checked {
-        match (entry, cargo) {
-            (RingMessage::Handover(handover), Some(cargo)) => {
+        match (entry, handover_state) {
+            (RingMessage::Handover(handover), Some(handover_state)) => {
                 let key = self.engine.accept_handover(&handover, context.time());
-                let mut connection = Connection::new(cargo.link);
-                connection.rest = cargo.rest;
+                let mut connection = Connection::new(handover_state.link);
+                connection.rest = handover_state.rest;
                 connection.state = State::Again;
                 self.add(key, connection, context)?;
                 self.perform(context)
@@ -302,8 +302,8 @@ impl Driver {
         for index in 0..context.plan.shards {
             let to = ShardId(u8::try_from(index).expect("the shard count is small"));
             let slots = context.rings.room(self.shard, to);
-            if to != self.shard && slots > self.rooms[index] {
-                self.rooms[index] = slots;
+            if to != self.shard && slots > self.free_slots[index] {
+                self.free_slots[index] = slots;
                 self.input(Input::Room { to, slots }, context)?;
             }
         }
@@ -320,7 +320,7 @@ impl Driver {
         let waiting: Vec<&Connection> = self
             .connections
             .values()
-            .filter(|connection| !connection.is_quiet())
+            .filter(|connection| !connection.has_no_work())
             .collect();
         format!(
             "shard {}: {} closing, {waiting:?}",
@@ -330,10 +330,10 @@ impl Driver {
     }
 
     /// Whether no work is pending.
-    pub(crate) fn is_quiet(&self) -> bool {
+    pub(crate) fn has_no_work(&self) -> bool {
         self.replies.is_empty()
             && self.backlog.is_empty()
             && self.closing.is_empty()
-            && self.connections.values().all(Connection::is_quiet)
+            && self.connections.values().all(Connection::has_no_work)
     }
 }

@@ -43,7 +43,7 @@ pub(crate) struct Transmission {
 #[derive(Clone, Debug)]
 pub(crate) struct Published {
     pub(crate) publisher: ClientNumber,
-    /// In which session; `None`: a will.
+    /// The publisher's session; `None` for a will.
     pub(crate) session: Option<SessionId>,
     pub(crate) topic: String,
     pub(crate) qos: Qos,
@@ -105,18 +105,18 @@ impl Subscription {
         self.withdrawn.is_none() && self.replaced.is_none()
     }
 
-    /// Whether it may be in force for a message that was first sent at `sent`, or was a will.
+    /// Whether it may apply to a message first sent at `sent`, which is `None` for a will.
     pub(crate) fn may_apply(&self, sent: Option<Seq>, arrived: Seq) -> bool {
         let is_over = self.gone.zip(sent).is_some_and(|(gone, sent)| gone < sent);
         self.requested < arrived && !is_over
     }
 
-    /// Whether it is certainly in force from `sent` to the end, though with other options.
+    /// Whether it is certainly in force from `sent` on, possibly with other options.
     pub(crate) fn applies(&self, sent: Seq) -> bool {
         self.granted.is_some_and(|granted| granted < sent) && self.withdrawn.is_none()
     }
 
-    /// The filter as it stands in packets.
+    /// The filter with its `$share` prefix.
     pub(crate) fn text(&self) -> String {
         match &self.group {
             Some(group) => format!("$share/{group}/{}", self.filter),
@@ -125,11 +125,10 @@ impl Subscription {
     }
 }
 
-/// A PUBLISH that arrived at a client's application: QoS 2 duplicates are already taken out.
+/// A PUBLISH that a client received, after QoS 2 deduplication.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
     pub(crate) arrived: Seq,
-    /// Through which transport.
     pub(crate) link: LinkId,
     /// Which message, if it has a payload.
     pub(crate) message: Option<PublishId>,
@@ -153,7 +152,6 @@ pub(crate) struct Session {
     pub(crate) ended: Option<Seq>,
     /// All subscriptions, also past ones.
     pub(crate) subscriptions: Vec<Subscription>,
-    /// What arrived.
     pub(crate) deliveries: Vec<Delivery>,
 }
 
@@ -168,14 +166,14 @@ pub(crate) enum Ending {
     Cut,
     /// The transport broke.
     Broken,
-    /// The client connected anew and left it open.
+    /// The client left it open and reconnected.
     TakenOver,
 }
 
 /// A connection; its number is that of its transport.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    /// The number of the process that it goes to.
+    /// The broker process that serves it.
     pub(crate) process: u32,
     /// `None` for a faulty client.
     pub(crate) client: Option<ClientNumber>,
@@ -200,23 +198,21 @@ pub(crate) struct Connection {
 /// The end of a process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Restart {
-    /// When it ended.
     pub(crate) seq: Seq,
-    /// When it ended.
     pub(crate) ended: Instant,
 }
 
 /// All recorded events.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    facts: u64,
+    last_seq: u64,
     /// By [`PublishId`].
     pub(crate) published: Vec<Published>,
     /// By [`SessionId`].
     pub(crate) sessions: Vec<Session>,
     /// By [`LinkId`].
     pub(crate) connections: Vec<Connection>,
-    /// Ends of processes; by the number of the process.
+    /// Indexed by process number.
     pub(crate) restarts: Vec<Restart>,
     /// Drops at the per-client or global queue limit.
     pub(crate) drops: BTreeMap<ClientNumber, u64>,
@@ -281,8 +277,8 @@ pub(crate) fn number_in(payload: &[u8]) -> Option<PublishId> {
 impl History {
     /// Allocates the next sequence number.
     pub(crate) const fn next(&mut self) -> Seq {
-        self.facts += 1;
-        Seq(self.facts)
+        self.last_seq += 1;
+        Seq(self.last_seq)
     }
 
     /// Adds a message.
@@ -326,12 +322,12 @@ impl History {
     }
 
     /// The number of restarts after `since`.
-    pub(crate) fn starts_since(&self, since: Option<Seq>) -> usize {
+    pub(crate) fn restarts_since(&self, since: Option<Seq>) -> usize {
         let later = |restart: &&Restart| since.is_none_or(|since| restart.seq > since);
         self.restarts.iter().filter(later).count()
     }
 
-    /// The process ends.
+    /// Records the exit of the broker process.
     pub(crate) fn end_process(&mut self, now: Instant) {
         let seq = self.next();
         self.restarts.push(Restart { seq, ended: now });

@@ -12,11 +12,13 @@
 //! Sockets and threads are not covered. Start with [`run()`]; `world` has the phases of a run.
 
 mod client;
+mod context;
 mod defect;
 mod driver;
+mod faulty_client;
 mod history;
 mod links;
-mod outside;
+mod monitor;
 mod pipe;
 mod plan;
 mod process;
@@ -28,9 +30,7 @@ mod run;
 mod stats;
 mod storage;
 mod trace;
-mod vandal;
 mod violation;
-mod watch;
 mod world;
 
 pub use defect::Defect;

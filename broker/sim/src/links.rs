@@ -66,7 +66,7 @@ impl Links {
     pub(crate) fn close_by_client(&mut self, id: LinkId, now: Instant, rng: &mut Rng) {
         let link = &mut self[id];
         link.up.end(now, rng);
-        link.down.leave();
+        link.down.close_reader();
     }
 
     /// Closes all transports at process exit. Client bytes are lost; broker bytes may arrive.
@@ -92,7 +92,7 @@ impl Links {
         let link = &mut self[id];
         link.closed_by_broker.get_or_insert(now);
         link.down.end(now, rng);
-        link.up.leave();
+        link.up.close_reader();
     }
 }
 

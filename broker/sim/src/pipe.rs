@@ -10,7 +10,7 @@ use wire_message::Instant;
 #[derive(Debug)]
 pub(crate) struct Pipe {
     pieces: VecDeque<(Instant, Vec<u8>)>,
-    held: usize,
+    buffered: usize,
     capacity: usize,
     longest_delay: Duration,
     last_arrival: Instant,
@@ -24,7 +24,7 @@ impl Pipe {
     pub(crate) const fn new(capacity: usize, longest_delay: Duration) -> Self {
         Self {
             pieces: VecDeque::new(),
-            held: 0,
+            buffered: 0,
             capacity,
             longest_delay,
             last_arrival: Instant::ZERO,
@@ -41,7 +41,7 @@ impl Pipe {
         let room = if self.reader_gone {
             usize::MAX
         } else {
-            self.capacity - self.held
+            self.capacity - self.buffered
         };
         let mut size = bytes.len().min(room);
         if size > 1 && rng.chance(250) {
@@ -54,11 +54,11 @@ impl Pipe {
         self.last_arrival = self.last_arrival.max(now + rng.delay(self.longest_delay));
         self.pieces
             .push_back((self.last_arrival, bytes[..size].to_vec()));
-        self.held += size;
+        self.buffered += size;
         size
     }
 
-    /// Moves up to `limit` bytes that have arrived to the end of `target`; says how many.
+    /// Appends up to `limit` arrived bytes to `target`, and returns their number.
     pub(crate) fn read(&mut self, target: &mut Vec<u8>, limit: usize, now: Instant) -> usize {
         let mut moved = 0;
         while let Some((arrival, piece)) = self.pieces.front_mut() {
@@ -72,7 +72,7 @@ impl Pipe {
                 self.pieces.pop_front();
             }
         }
-        self.held -= moved;
+        self.buffered -= moved;
         moved
     }
 
@@ -84,14 +84,14 @@ impl Pipe {
 
     /// Discards the bytes in transit and signals end of stream.
     pub(crate) fn abort(&mut self, now: Instant) {
-        self.leave();
+        self.close_reader();
         self.ends_at = Some(now);
     }
 
     /// Closes the reading end; further bytes are discarded.
-    pub(crate) fn leave(&mut self) {
+    pub(crate) fn close_reader(&mut self) {
         self.pieces.clear();
-        self.held = 0;
+        self.buffered = 0;
         self.reader_gone = true;
     }
 
@@ -100,7 +100,7 @@ impl Pipe {
         self.pieces.is_empty() && self.ends_at.is_some_and(|end| end <= now)
     }
 
-    /// Bytes written since the start, also those that nobody reads.
+    /// The total bytes written, including discarded ones.
     pub(crate) const fn written(&self) -> u64 {
         self.written
     }
@@ -118,7 +118,7 @@ mod tests {
         let (mut position, mut got, mut now) = (0, Vec::new(), Instant::ZERO);
         while got.len() < sent.len() {
             position += pipe.write(&sent[position..], now, &mut rng);
-            assert!(pipe.held <= 7, "more than the capacity is held");
+            assert!(pipe.buffered <= 7, "more than the capacity is held");
             let limit = 1 + rng.below(5);
             pipe.read(&mut got, limit, now);
             now = now + Duration::from_micros(500);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_stream_loses_what_was_on_the_way() {
+    fn aborting_discards_the_bytes_in_transit() {
         let mut rng = Rng::new(1);
         let mut pipe = Pipe::new(100, Duration::from_millis(3));
         assert!(pipe.write(b"abc", Instant::ZERO, &mut rng) > 0);

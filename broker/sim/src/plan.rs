@@ -28,18 +28,17 @@ pub(crate) enum End {
 pub(crate) struct StorePlan {
     /// Whether acknowledgements wait for the disk.
     pub(crate) durability: Durability,
-    /// What goes wrong with the disk.
     pub(crate) faults: FaultPlan,
     /// Probability, per mille, that the store takes another step before yielding.
-    pub(crate) pace: u32,
+    pub(crate) step_probability: u32,
     /// Longest time from the store to a shard.
     pub(crate) event_delay: Duration,
     /// Steps of the run after which the process ends, ascending.
     pub(crate) ends: Vec<(usize, End)>,
     /// Whether the disk also fails after quiescence.
-    pub(crate) fails_calm: bool,
+    pub(crate) fails_after_quiescence: bool,
     /// An additional restart after quiescence.
-    pub(crate) ends_calm: Option<End>,
+    pub(crate) final_restart: Option<End>,
 }
 
 /// The parameters of a run.
@@ -66,17 +65,17 @@ pub(crate) struct Plan {
     pub(crate) pipe_delay: Duration,
     /// Probability, per mille, that a stage of a turn is deferred.
     pub(crate) stall: u32,
-    /// How often, in a thousand steps, a transport breaks.
+    /// Probability, per mille, that a step breaks a transport.
     pub(crate) breaks: u32,
-    /// How often, in a thousand steps of a client, it leaves or is taken over.
+    /// Probability, per mille, that a client's step is a disconnect or takeover.
     pub(crate) leaves: u32,
-    /// How often, in a thousand steps of a client, it stops reading for a while.
+    /// Probability, per mille, that a client stops reading for a while.
     pub(crate) sleeps: u32,
     /// Maximum delay of a control plane reply.
     pub(crate) control_delay: Duration,
-    /// How often, in a thousand steps, an administrator disconnects a client.
+    /// Probability, per mille, that a step kicks a client.
     pub(crate) kicks: u32,
-    /// How often, in a thousand steps, a shard can't keep up any more.
+    /// Probability, per mille, that a step overloads a shard.
     pub(crate) overloads: u32,
     /// Distinct topics.
     pub(crate) topics: usize,
@@ -91,7 +90,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The plan that `seed` stands for, with `shards` shards.
+    /// Derives a plan from `seed`.
     pub(crate) fn new(seed: u64, shards: usize, defect: Option<Defect>) -> Self {
         let mut rng = Rng::new(seed ^ ((shards as u64) << 56));
         let has_faults = rng.chance(850);
@@ -178,8 +177,8 @@ impl Plan {
     /// Whether packets may take longer than a short keep alive.
     pub(crate) fn is_slow(&self) -> bool {
         let listener = &self.settings.listeners[0];
-        let is_held = listener.messages_rate.is_some() || listener.subscribes_rate.is_some();
-        self.pipe_bytes < 1_000 || is_held || self.has_slow_consumers()
+        let is_throttled = listener.messages_rate.is_some() || listener.subscribes_rate.is_some();
+        self.pipe_bytes < 1_000 || is_throttled || self.has_slow_consumers()
     }
 
     /// Whether a session's client may be disconnected because its queue is full.
@@ -195,10 +194,10 @@ impl Plan {
 }
 
 impl StorePlan {
-    /// The plan that `seed` stands for; some runs have no store.
+    /// Derives a plan from `seed`; `None` for a run without a store.
     fn new(seed: u64, steps: usize, defect: Option<Defect>) -> Option<Self> {
         let mut rng = Rng::new(seed);
-        if defect.map_or_else(|| rng.chance(250), |defect| !defect.is_of_store()) {
+        if defect.map_or_else(|| rng.chance(250), |defect| !defect.needs_store()) {
             return None;
         }
         let durability = rng.pick(&[
@@ -208,27 +207,27 @@ impl StorePlan {
             Durability::Strict,
         ]);
         // Without strict durability, a crash may lose acknowledged data.
-        let ways = match durability {
+        let endings = match durability {
             Durability::Strict => &[End::Killed, End::PowerLost, End::PowerLost, End::Stopped][..],
             Durability::Memory | Durability::Relaxed => &[End::Stopped],
         };
         let count = if defect.is_some() { 4 } else { rng.below(5) };
         let mut ends: Vec<(usize, End)> = (0..count)
-            .map(|_| (rng.below(steps), rng.pick(ways)))
+            .map(|_| (rng.below(steps), rng.pick(endings)))
             .collect();
         ends.sort_by_key(|(step, _)| *step);
         Some(Self {
             durability,
             faults: faults(durability, &mut rng),
-            pace: rng.pick(&[300, 700, 950]),
+            step_probability: rng.pick(&[300, 700, 950]),
             event_delay: rng.pick(&[
                 Duration::ZERO,
                 Duration::from_micros(50),
                 Duration::from_millis(20),
             ]),
             ends,
-            fails_calm: durability == Durability::Strict && rng.chance(300),
-            ends_calm: rng.chance(500).then(|| rng.pick(ways)),
+            fails_after_quiescence: durability == Durability::Strict && rng.chance(300),
+            final_restart: rng.chance(500).then(|| rng.pick(endings)),
         })
     }
 

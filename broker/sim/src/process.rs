@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wall_time_goes_on_whatever_the_clock_of_the_process_does() {
+    fn wall_time_is_continuous_across_restarts() {
         let now = Instant::from_millis(5_000);
         let first = Process::first(Instant::ZERO);
         for is_clock_new in [false, true] {

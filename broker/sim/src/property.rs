@@ -1,27 +1,27 @@
 //! The properties of every run, one per file.
 //!
 //! These are checked inline instead: `bounds`, `contract`, `expired`, `leaks`, `liveness`,
-//! `neighbours`, `takeover` and `well_formed`.
+//! `isolation`, `takeover` and `well_formed`.
 
 mod acknowledged;
 mod delivered;
-mod doubled;
+mod duplicates;
+mod ended_sessions;
 mod entries;
 mod ordered;
 mod retained;
-mod returned;
+mod rule_outputs;
 mod shared;
-mod tapped;
-mod unasked;
+mod unsolicited;
 mod wills;
 
 use shard_engine::Counters;
 
 pub(crate) use self::entries::check as check_entries;
 pub(crate) use self::retained::check as check_retained;
-pub(crate) use self::tapped::check as check_tapped;
+pub(crate) use self::rule_outputs::check as check_tapped;
+use crate::context::SimContext;
 use crate::history::History;
-use crate::outside::SimContext;
 use crate::storage::Storage;
 use crate::violation::Violation;
 
@@ -40,17 +40,17 @@ pub(crate) fn check(
 ) -> Result<u64, Violation> {
     delivered::check(history, counters)?;
     let owed = acknowledged::check(history)?;
-    doubled::check(history)?;
+    duplicates::check(history)?;
     let full = context.storage.as_ref().map_or(0, Storage::full);
     ordered::check(
         history,
         context.stats.disk_full + full > 0,
         dropped_full(counters) > 0,
     )?;
-    unasked::check(history)?;
+    unsolicited::check(history)?;
     wills::check(history, context, counters)?;
     shared::check(history, counters, context.plan.has_failing_reads())?;
     entries::check(history, context)?;
-    returned::check(history)?;
+    ended_sessions::check(history)?;
     Ok(owed)
 }

@@ -157,7 +157,7 @@ impl Rings {
         true
     }
 
-    /// Whether nothing is on the way.
+    /// Whether nothing is in transit.
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.iter().all(VecDeque::is_empty)
             && self.answers.iter().all(VecDeque::is_empty)

@@ -1,12 +1,11 @@
 //! One run, from a seed to a verdict.
 
 use core::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::defect::Defect;
 use crate::plan::Plan;
 use crate::stats::Stats;
-use crate::violation::Violation;
+use crate::violation::{Violation, catch_panic};
 use crate::world::World;
 
 /// A run in which a property did not hold.
@@ -61,16 +60,6 @@ fn attempt(
     is_traced: bool,
 ) -> (Result<Stats, Violation>, String) {
     let mut world = World::new(Plan::new(seed, shards, defect), is_traced);
-    let outcome = catch_unwind(AssertUnwindSafe(|| world.run().map(|()| world.stats())));
-    let outcome = outcome.unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text
-            .or_else(|| panic.downcast_ref::<&str>().copied())
-            .unwrap_or("a panic");
-        Err(Violation {
-            property: "panics",
-            text: text.to_owned(),
-        })
-    });
+    let outcome = catch_panic(|| world.run().map(|()| world.stats()));
     (outcome, world.context.trace.text())
 }

@@ -70,9 +70,9 @@ stats! {
     wills,
     /// Retained messages that arrived at new subscriptions.
     retained,
-    /// Messages that should have been delivered, and that the properties looked for.
+    /// Required deliveries that the oracle checked.
     owed,
-    /// Messages that rules should have seen, and that the properties looked for.
+    /// Required rule outputs that the oracle checked.
     tapped,
     /// Processes that were killed.
     killed,
@@ -80,11 +80,11 @@ stats! {
     power_lost,
     /// Processes that were stopped and followed by another one.
     stopped,
-    /// Starts with another number of shards.
+    /// Restarts with a different shard count.
     shards_changed,
     /// Sessions recovered at startup.
     restored,
-    /// Sessions that were resumed in another process than the one that they began in.
+    /// Sessions resumed after a restart.
     resumed_after_start,
     /// Batches for the store.
     batches,
@@ -100,7 +100,7 @@ stats! {
     refused,
     /// Connections that were refused because of the disk.
     refused_connects,
-    /// Connections that were refused because a shard could not keep up.
+    /// Connections refused by overload protection.
     overloaded,
     /// Times that the injected defect took effect.
     harmed,

@@ -13,13 +13,13 @@ use crate::violation::{Checked, Violation, ensure};
 
 /// Pending batches per shard above which the store counts as lagging; far below the ring's
 /// capacity.
-const BEHIND: u64 = 32;
+const LAG_BATCHES_MAX: u64 = 32;
 
 /// The requests and events in transit for one shard.
 #[derive(Debug, Default)]
 struct ShardState {
     submitted: Sequence,
-    asked: usize,
+    pending_reads: usize,
     /// In order.
     events: VecDeque<(Instant, Event)>,
     /// In any order: several threads read.
@@ -81,15 +81,17 @@ impl Storage {
     /// Whether the store is unhealthy or lags behind a shard.
     pub(crate) fn is_behind(&self) -> bool {
         let shards = (0..).map(ShardId).zip(&self.shard_states);
-        let waits =
-            |(shard, side): (ShardId, &ShardState)| side.submitted.0 - self.store.written(shard).0;
-        self.state() != StoreState::Healthy || shards.map(waits).any(|waits| waits > BEHIND)
+        let waits = |(shard, queues): (ShardId, &ShardState)| {
+            queues.submitted.0 - self.store.written(shard).0
+        };
+        self.state() != StoreState::Healthy
+            || shards.map(waits).any(|waits| waits > LAG_BATCHES_MAX)
     }
 
     /// Runs a random number of steps. Returns whether any made progress.
     pub(crate) fn advance(&mut self, rng: &mut Rng) -> bool {
         let mut has_moved = false;
-        while rng.chance(self.plan.pace) {
+        while rng.chance(self.plan.step_probability) {
             has_moved |= self.step();
         }
         has_moved
@@ -130,15 +132,15 @@ impl Storage {
 
     /// Submits a batch from `shard`.
     pub(crate) fn submit(&mut self, shard: ShardId, batch: Batch) -> Checked {
-        let side = &mut self.shard_states[shard.index()];
-        let expected = Sequence(side.submitted.0 + 1);
+        let queues = &mut self.shard_states[shard.index()];
+        let expected = Sequence(queues.submitted.0 + 1);
         ensure(batch.sequence == expected, "contract", || {
             format!(
                 "shard {shard} submits {:?}, not {expected:?}",
                 batch.sequence
             )
         })?;
-        side.submitted = batch.sequence;
+        queues.submitted = batch.sequence;
         self.is_idle = false;
         let refused = self.store.submit(shard, batch).is_err();
         ensure(!refused, "bounds", || {
@@ -149,11 +151,11 @@ impl Storage {
 
     /// Submits a read from `shard`.
     pub(crate) fn ask(&mut self, shard: ShardId, request: RequestId, read: Read) -> Checked {
-        let side = &mut self.shard_states[shard.index()];
-        side.asked += 1;
+        let queues = &mut self.shard_states[shard.index()];
+        queues.pending_reads += 1;
         self.is_idle = false;
-        ensure(side.asked <= PENDING_READS_MAX, "bounds", || {
-            format!("shard {shard} asks {} questions at once", side.asked)
+        ensure(queues.pending_reads <= PENDING_READS_MAX, "bounds", || {
+            format!("shard {shard} has {} pending reads", queues.pending_reads)
         })?;
         self.store.ask(shard, request, read);
         self.check_ring(shard)
@@ -161,9 +163,9 @@ impl Storage {
 
     /// Checks that the pending requests fit in the ring to the store.
     fn check_ring(&self, shard: ShardId) -> Checked {
-        let side = &self.shard_states[shard.index()];
-        let batches = side.submitted.0 - self.store.written(shard).0;
-        let held = batches + side.asked as u64;
+        let queues = &self.shard_states[shard.index()];
+        let batches = queues.submitted.0 - self.store.written(shard).0;
+        let held = batches + queues.pending_reads as u64;
         ensure(held <= REQUESTS_MAX as u64, "bounds", || {
             format!("{held} requests of shard {shard} wait for the store")
         })
@@ -171,28 +173,30 @@ impl Storage {
 
     /// The next event that has come to `shard`.
     pub(crate) fn poll(&mut self, shard: ShardId, now: Instant, rng: &mut Rng) -> Option<Event> {
-        let side = &mut self.shard_states[shard.index()];
+        let queues = &mut self.shard_states[shard.index()];
         while let Some(event) = self.store.poll(shard) {
             let due = now + rng.delay(self.plan.event_delay);
             if let Event::Answer(..) = event {
-                side.asked -= 1;
-                side.answers.push((due, event));
+                queues.pending_reads -= 1;
+                queues.answers.push((due, event));
             } else {
-                let due = side.events.back().map_or(due, |(last, _)| due.max(*last));
-                side.events.push_back((due, event));
+                let due = queues.events.back().map_or(due, |(last, _)| due.max(*last));
+                queues.events.push_back((due, event));
             }
         }
-        if let Some(place) = side.answers.iter().position(|(due, _)| *due <= now) {
-            return Some(side.answers.swap_remove(place).1);
+        if let Some(place) = queues.answers.iter().position(|(due, _)| *due <= now) {
+            return Some(queues.answers.swap_remove(place).1);
         }
-        side.events
+        queues
+            .events
             .pop_front_if(|(due, _)| *due <= now)
             .map(|(_, event)| event)
     }
 
     /// Whether no work is pending.
-    pub(crate) fn is_quiet(&self) -> bool {
-        let is_told = |side: &ShardState| side.events.is_empty() && side.answers.is_empty();
-        self.is_idle && self.shard_states.iter().all(is_told)
+    pub(crate) fn has_no_work(&self) -> bool {
+        let is_drained =
+            |queues: &ShardState| queues.events.is_empty() && queues.answers.is_empty();
+        self.is_idle && self.shard_states.iter().all(is_drained)
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::{Arguments, Write as _};
 
 use wire_message::Instant;
 
-/// Lines kept. Full: the oldest is forgotten.
+/// The capacity in lines; beyond it the oldest is dropped.
 const LINES_MAX: usize = 100_000;
 
 /// An optional event log.

@@ -29,7 +29,7 @@ impl fmt::Display for Violation {
 pub(crate) type Checked = Result<(), Violation>;
 
 /// Reports a panic in `run` as a violation.
-pub(crate) fn catch_panic(run: impl FnOnce() -> Checked) -> Checked {
+pub(crate) fn catch_panic<T>(run: impl FnOnce() -> Result<T, Violation>) -> Result<T, Violation> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

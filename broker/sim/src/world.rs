@@ -1,7 +1,7 @@
 //! The simulated shards and clients, and their random scheduler.
 
-mod calm;
 mod failure;
+mod quiesce;
 mod restart;
 mod restore;
 
@@ -14,12 +14,12 @@ use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
 use crate::client::{Behavior, Client, Kind};
+use crate::context::SimContext;
 use crate::driver::Driver;
+use crate::faulty_client::FaultyClient;
 use crate::history::ClientNumber;
-use crate::outside::SimContext;
 use crate::plan::Plan;
 use crate::stats::Stats;
-use crate::vandal::FaultyClient;
 use crate::violation::{Checked, Violation, ensure};
 
 /// A run.
@@ -78,11 +78,11 @@ impl World {
         self.probe_offline_members()?;
         self.probe_retained()?;
         let store = self.context.plan.store.as_ref();
-        if store.is_some_and(|store| store.fails_calm) {
+        if store.is_some_and(|store| store.fails_after_quiescence) {
             self.probe_disk_failure()?;
         }
         let ends = self.context.plan.store.as_ref();
-        if let Some(end) = ends.and_then(|store| store.ends_calm) {
+        if let Some(end) = ends.and_then(|store| store.final_restart) {
             self.restart(end)?;
             self.quiesce()?;
             self.check_properties()?;
@@ -203,18 +203,18 @@ impl World {
         }
     }
 
-    /// The transport of some client, not of the observer, breaks.
+    /// Breaks the transport of a random client other than the observer.
     fn break_random_link(&mut self) {
         let index = 1 + self.context.rng.below(self.clients.len() - 1);
         if let Some(link) = self.clients[index].link() {
             let now = self.context.now;
             self.context.links[link].abort(now);
-            self.context.note(format_args!("{link:?} breaks"));
+            self.context.log(format_args!("{link:?} breaks"));
             self.context.stats.broken += 1;
         }
     }
 
-    /// An administrator disconnects some client, not the observer.
+    /// Kicks a random client other than the observer.
     fn kick_random_client(&mut self) -> Checked {
         let index = 1 + self.context.rng.below(self.clients.len() - 1);
         let client = ClientId::new(&self.clients[index].kicked());
@@ -241,12 +241,12 @@ impl World {
         Ok(sum)
     }
 
-    /// What all shards report.
+    /// The metrics of each shard.
     fn reports(&mut self) -> Result<Vec<(Counters, Gauges)>, Violation> {
         let mut reports = Vec::new();
         for driver in &mut self.drivers {
-            let question = ControlInput::Report(ControlRequestId(1));
-            driver.input(Input::Control(Box::new(question)), &mut self.context)?;
+            let request = ControlInput::Report(ControlRequestId(1));
+            driver.input(Input::Control(Box::new(request)), &mut self.context)?;
             for output in driver.take_reports() {
                 if let ControlOutput::Report {
                     counters, gauges, ..

@@ -9,11 +9,11 @@ use wire_mqtt::{
     WillProperties,
 };
 
-use super::wire::{Ghost, Wire};
+use super::connection::{AbandonedConnection, Connection};
 use super::{Behavior, Client, Kind};
+use crate::context::SimContext;
 use crate::history::{Ending, PublishId, Published, Seq};
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 /// A session expiry interval longer than any run, in seconds.
@@ -24,7 +24,7 @@ const V3_EXPIRY_S: u32 = 7_200;
 
 /// The parameters of the CONNECT packet.
 #[derive(Clone, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct ConnectOptions {
     /// When it was sent.
     pub(super) sent: Seq,
     pub(super) clean_start: bool,
@@ -43,19 +43,19 @@ pub(crate) struct Wish {
 }
 
 impl Client {
-    /// Connects, if the client wants to.
+    /// Connects if the behaviour calls for it and no earlier CONNECT is in transit.
     pub(super) fn maybe_connect(
         &mut self,
         behavior: Behavior,
         context: &mut SimContext,
     ) -> Result<Option<(ShardId, LinkId)>, Violation> {
-        let pending = self.memory.pending.map(|link| &context.links[link]);
+        let pending = self.session_state.pending.map(|link| &context.links[link]);
         if pending.is_some_and(|link| link.closed_by_broker.is_none()) {
             return Ok(None);
         }
         let wants = match behavior {
             Behavior::Random => self.kind == Kind::Observer || context.rng.chance(100),
-            Behavior::Calm => true,
+            Behavior::Quiescing => true,
             Behavior::Leaving => !self.has_left,
         };
         wants.then(|| self.connect(behavior, context)).transpose()
@@ -67,19 +67,23 @@ impl Client {
         behavior: Behavior,
         context: &mut SimContext,
     ) -> Result<(ShardId, LinkId), Violation> {
-        if let Some(wire) = self.wire.take() {
-            self.ended(&wire, Ending::TakenOver, context);
-            self.ghosts.push(Ghost::new(wire, false));
+        if let Some(transport) = self.transport.take() {
+            self.ended(&transport, Ending::TakenOver, context);
+            self.abandoned
+                .push(AbandonedConnection::new(transport, false));
         }
         let (capacity, delay) = (context.plan.pipe_bytes, context.plan.pipe_delay);
         let link = context.links.open(capacity, delay);
         context.history.begin_connection(Some(self.number));
         context.monitors.open(link, Some(self.number), self.version);
-        let wish = self.wish(behavior, link, context);
-        context.note(format_args!("{} connects on {link:?}: {wish:?}", self.id));
-        let mut wire = Wire::new(link, wish);
-        self.send_connect(&mut wire, context)?;
-        self.wire = Some(wire);
+        let options = self.choose_options(behavior, link, context);
+        context.log(format_args!(
+            "{} connects on {link:?}: {options:?}",
+            self.id
+        ));
+        let mut transport = Connection::new(link, options);
+        self.send_connect(&mut transport, context)?;
+        self.transport = Some(transport);
         let shard = context.rng.below(context.plan.shards);
         Ok((
             ShardId(u8::try_from(shard).expect("the shard count is small")),
@@ -87,12 +91,17 @@ impl Client {
         ))
     }
 
-    fn wish(&mut self, behavior: Behavior, link: LinkId, context: &mut SimContext) -> Wish {
+    fn choose_options(
+        &mut self,
+        behavior: Behavior,
+        link: LinkId,
+        context: &mut SimContext,
+    ) -> ConnectOptions {
         let rng = &mut context.rng;
         let is_settled = behavior != Behavior::Random || self.kind == Kind::Observer;
         let clean_start = behavior == Behavior::Leaving
             || self.version == Version::V31
-            || self.memory.is_uncertain
+            || self.session_state.is_uncertain
             || (!is_settled && rng.chance(200));
         let expiry_s = match self.version {
             _ if behavior == Behavior::Leaving || self.kind == Kind::Transient => 0,
@@ -101,14 +110,14 @@ impl Client {
             Version::V5 if is_settled => LONG_S,
             Version::V5 => rng.pick(&[0, 2, LONG_S, LONG_S]),
         };
-        let expects = match self.memory.expiry_s {
-            _ if clean_start || self.memory.session.is_none() => Some(false),
+        let expects = match self.session_state.expiry_s {
+            _ if clean_start || self.session_state.session.is_none() => Some(false),
             0 => Some(false),
             V3_EXPIRY_S.. => Some(true),
             short_s => self.has_expired(short_s, context).then_some(false),
         };
         let is_v5 = self.version == Version::V5;
-        let mut wish = Wish {
+        let mut options = ConnectOptions {
             sent: context.history.next(),
             clean_start,
             expiry_s,
@@ -126,7 +135,7 @@ impl Client {
             will: None,
         };
         if self.kind == Kind::Observer || !is_v5 {
-            wish.receive_max = None;
+            options.receive_max = None;
         }
         if self.kind == Kind::Ordinary && context.rng.chance(400) {
             let delay_s = if is_v5 {
@@ -134,10 +143,10 @@ impl Client {
             } else {
                 0
             };
-            wish.will = Some((self.make_will(context), delay_s));
-            context.history.connection(link).will = wish.will;
+            options.will = Some((self.make_will(context), delay_s));
+            context.history.connection(link).will = options.will;
         }
-        wish
+        options
     }
 
     fn make_will(&self, context: &mut SimContext) -> PublishId {
@@ -160,9 +169,9 @@ impl Client {
         })
     }
 
-    fn send_connect(&mut self, wire: &mut Wire, context: &SimContext) -> Checked {
-        let wish = wire.wish.clone();
-        let will = wish.will.map(|(id, delay_s)| {
+    fn send_connect(&mut self, transport: &mut Connection, context: &SimContext) -> Checked {
+        let options = transport.options.clone();
+        let will = options.will.map(|(id, delay_s)| {
             let message = &context.history.published[id.0];
             (message, message.payload(id), delay_s)
         });
@@ -177,40 +186,43 @@ impl Client {
             },
         });
         let connect = Connect {
-            clean_start: wish.clean_start,
-            keep_alive_s: wish.keep_alive_s,
+            clean_start: options.clean_start,
+            keep_alive_s: options.keep_alive_s,
             will,
             properties: ConnectProperties {
-                session_expiry_interval_s: (wish.expiry_s > 0).then_some(wish.expiry_s),
-                receive_maximum: wish.receive_max,
-                topic_alias_maximum: (wish.aliases_max > 0).then_some(wish.aliases_max),
+                session_expiry_interval_s: (options.expiry_s > 0).then_some(options.expiry_s),
+                receive_maximum: options.receive_max,
+                topic_alias_maximum: (options.aliases_max > 0).then_some(options.aliases_max),
                 ..ConnectProperties::default()
             },
             ..Connect::new(self.version, &self.id)
         };
         self.protocol
-            .connect(&connect, context.now, &mut wire.unsent)
-            .map_err(verb_violation)
+            .connect(&connect, context.now, &mut transport.unsent)
+            .map_err(request_violation)
     }
 
     /// CONNACK arrived.
     pub(super) fn handle_connack(&mut self, present: bool, context: &mut SimContext) -> Checked {
-        let wire = self.wire.as_mut().expect("a packet implies a connection");
-        let (link, wish) = (wire.link, wire.wish.clone());
+        let transport = self
+            .transport
+            .as_mut()
+            .expect("a packet implies a connection");
+        let (link, options) = (transport.link, transport.options.clone());
         // [v5 3.1.2-4] to [v5 3.1.2-6], [v5 3.2.2-2], [v5 3.2.2-3], [v311 3.2.2-1] to
         // [v311 3.2.2-3]
         ensure(
-            wish.expects.is_none_or(|expected| expected == present),
+            options.expects.is_none_or(|expected| expected == present),
             "takeover",
             || {
                 format!(
                     "{} on {link:?}: session present {present}, not {:?}",
-                    self.id, wish.expects
+                    self.id, options.expects
                 )
             },
         )?;
-        wire.is_up = true;
-        let is_lost = !present && self.must_have_survived(link, &wish, context);
+        transport.is_accepted = true;
+        let is_lost = !present && self.must_have_survived(link, &options, context);
         ensure(!is_lost, "takeover", || {
             format!(
                 "{} on {link:?}: its session ended with the process",
@@ -222,37 +234,41 @@ impl Client {
         let now = context.history.next();
         context.stats.connected += 1;
         context.stats.resumed += u64::from(present);
-        let kept = self.memory.session.filter(|_| present);
+        let kept = self.session_state.session.filter(|_| present);
         let session = kept.unwrap_or_else(|| {
-            if let Some(former) = self.memory.session {
+            if let Some(former) = self.session_state.session {
                 context
                     .history
                     .session(former)
                     .ended
-                    .get_or_insert(wish.sent);
+                    .get_or_insert(options.sent);
             }
-            self.memory.unreleased.clear();
-            self.memory.retained.clear();
-            context.history.begin_session(self.number, wish.sent)
+            self.session_state.unreleased.clear();
+            self.session_state.retained.clear();
+            context.history.begin_session(self.number, options.sent)
         });
-        self.memory.session = Some(session);
-        self.memory.expiry_s = wish.expiry_s;
-        self.memory.is_uncertain = false;
+        self.session_state.session = Some(session);
+        self.session_state.expiry_s = options.expiry_s;
+        self.session_state.is_uncertain = false;
         let connection = context.history.connection(link);
         connection.session = Some(session);
         connection.connected = Some((now, context.now));
         connection.is_resumed = present;
-        connection.is_session_short = wish.expiry_s == 0;
+        connection.is_session_short = options.expiry_s == 0;
         self.record_resent(context);
         Ok(())
     }
 
     /// Disconnects, and ends the session if this connection can.
     pub(super) fn leave(&mut self, context: &mut SimContext) -> Checked {
-        let Some(wire) = self.wire.as_ref().filter(|wire| wire.is_up) else {
+        let Some(transport) = self
+            .transport
+            .as_ref()
+            .filter(|transport| transport.is_accepted)
+        else {
             return Ok(());
         };
-        let is_session_ended = wire.wish.expiry_s == 0 || self.version == Version::V5;
+        let is_session_ended = transport.options.expiry_s == 0 || self.version == Version::V5;
         self.has_left = is_session_ended;
         self.send_disconnect(is_session_ended, ReasonCode::Success, context)
     }
@@ -267,10 +283,11 @@ impl Client {
         if !self.is_connected() {
             return Ok(());
         }
-        let Some(mut wire) = self.wire.take() else {
+        let Some(mut transport) = self.transport.take() else {
             return Ok(());
         };
-        let is_changed = ends_session && wire.wish.expiry_s > 0 && self.version == Version::V5;
+        let is_changed =
+            ends_session && transport.options.expiry_s > 0 && self.version == Version::V5;
         let disconnect = Disconnect {
             reason,
             properties: DisconnectProperties {
@@ -279,69 +296,78 @@ impl Client {
             },
         };
         self.protocol
-            .disconnect(&disconnect, &mut wire.unsent)
-            .map_err(verb_violation)?;
+            .disconnect(&disconnect, &mut transport.unsent)
+            .map_err(request_violation)?;
         let is_clean = reason == ReasonCode::Success || self.version != Version::V5;
         if is_clean {
-            let end = wire.end(context);
-            context.history.connection(wire.link).disconnect_end = Some(end);
+            let end = transport.end(context);
+            context.history.connection(transport.link).disconnect_end = Some(end);
         }
-        context.note(format_args!(
-            "{} says goodbye on {:?}: {disconnect:?}",
-            self.id, wire.link
+        context.log(format_args!(
+            "{} sends DISCONNECT on {:?}: {disconnect:?}",
+            self.id, transport.link
         ));
         self.ended(
-            &wire,
+            &transport,
             if is_clean { Ending::Clean } else { Ending::Cut },
             context,
         );
         if is_changed {
-            // Should the packet be lost, the session is still there.
-            self.memory.is_uncertain = true;
+            // If the packet is lost, the session survives.
+            self.session_state.is_uncertain = true;
             self.end_session(context);
         }
-        self.ghosts.push(Ghost::new(wire, true));
+        self.abandoned
+            .push(AbandonedConnection::new(transport, true));
         Ok(())
     }
 
     /// Closes the connection without DISCONNECT.
     pub(super) fn cut(&mut self, context: &mut SimContext) {
-        let Some(wire) = self.wire.take() else { return };
+        let Some(transport) = self.transport.take() else {
+            return;
+        };
         self.protocol.connection_lost();
-        context.note(format_args!("{} cuts {:?}", self.id, wire.link));
+        context.log(format_args!("{} cuts {:?}", self.id, transport.link));
         let now = context.now;
         context
             .links
-            .close_by_client(wire.link, now, &mut context.rng);
-        self.ended(&wire, Ending::Cut, context);
+            .close_by_client(transport.link, now, &mut context.rng);
+        self.ended(&transport, Ending::Cut, context);
     }
 
     /// Records the end of a connection as the client sees it.
-    pub(super) fn ended(&mut self, wire: &Wire, ending: Ending, context: &mut SimContext) {
+    pub(super) fn ended(
+        &mut self,
+        transport: &Connection,
+        ending: Ending,
+        context: &mut SimContext,
+    ) {
         let seq = context.history.next();
         let now = context.now;
-        context.history.connection(wire.link).ended = Some((seq, now, ending));
-        if wire.is_up {
-            if wire.wish.expiry_s == 0 {
+        context.history.connection(transport.link).ended = Some((seq, now, ending));
+        if transport.is_accepted {
+            if transport.options.expiry_s == 0 {
                 self.end_session(context);
             }
         } else {
             // The broker may or may not have processed CONNECT, so the session state is unknown.
-            let keeps = self.memory.expiry_s >= V3_EXPIRY_S && wire.wish.expiry_s >= V3_EXPIRY_S;
-            self.memory.is_uncertain |= wire.wish.clean_start || !keeps;
-            self.memory.pending = Some(wire.link);
+            let keeps = self.session_state.expiry_s >= V3_EXPIRY_S
+                && transport.options.expiry_s >= V3_EXPIRY_S;
+            self.session_state.is_uncertain |= transport.options.clean_start || !keeps;
+            self.session_state.pending = Some(transport.link);
         }
     }
 
     fn end_session(&self, context: &mut SimContext) {
         let seq = context.history.next();
-        if let Some(session) = self.memory.session {
+        if let Some(session) = self.session_state.session {
             context.history.session(session).ended.get_or_insert(seq);
         }
     }
 }
 
 /// Converts a client error to a violation: the simulator makes only valid requests.
-pub(super) fn verb_violation(error: VerbError) -> Violation {
+pub(super) fn request_violation(error: VerbError) -> Violation {
     Violation::new("well_formed", error.to_string())
 }

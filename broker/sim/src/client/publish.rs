@@ -4,10 +4,10 @@ use wire_client::VerbError;
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{PacketId, Publish, PublishProperties, ReasonCode, UserProperties, Version};
 
-use super::connect::verb_violation;
+use super::connect::request_violation;
 use super::{Client, Kind};
+use crate::context::SimContext;
 use crate::history::{PublishId, Published, Transmission};
-use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 /// The user property of messages that have one.
@@ -72,7 +72,7 @@ impl Client {
         let may_expire = is_v5 && delay_s.is_none() && rng.chance(100);
         let published = Published {
             publisher: self.number,
-            session: self.memory.session,
+            session: self.session_state.session,
             topic,
             qos,
             retain,
@@ -88,13 +88,13 @@ impl Client {
         let id = PublishId(context.history.published.len());
         let packet_id = match self.transmit(id, &published, context) {
             Err(VerbError::WindowFull) => return Ok(()),
-            other => other.map_err(verb_violation)?,
+            other => other.map_err(request_violation)?,
         };
-        let Some(wire) = &self.wire else {
+        let Some(transport) = &self.transport else {
             return Ok(());
         };
-        let (link, end) = (wire.link, wire.end(context));
-        context.note(format_args!(
+        let (link, end) = (transport.link, transport.end(context));
+        context.log(format_args!(
             "{} publishes {} on {} {link:?}: {qos:?} {packet_id:?} retain {retain} expiry {:?} size {payload_bytes}",
             self.id, id.0, published.topic, published.expiry_s
         ));
@@ -110,7 +110,7 @@ impl Client {
             .push_back((end, id));
         context.stats.published += 1;
         if let Some(packet_id) = packet_id {
-            self.memory.outbound.insert(packet_id, id);
+            self.session_state.outbound.insert(packet_id, id);
         }
         Ok(())
     }
@@ -121,7 +121,7 @@ impl Client {
         message: &Published,
         context: &SimContext,
     ) -> Result<Option<PacketId>, VerbError> {
-        let wire = self.wire.as_mut().ok_or(VerbError::NotConnected)?;
+        let transport = self.transport.as_mut().ok_or(VerbError::NotConnected)?;
         let payload = message.payload(id);
         let pairs: &[(&str, &str)] = if message.has_properties {
             &[USER_PROPERTY]
@@ -144,14 +144,16 @@ impl Client {
             ..Publish::new(topic, &payload)
         };
         self.protocol
-            .publish(&publish, context.now, &mut wire.unsent)
+            .publish(&publish, context.now, &mut transport.unsent)
     }
 
     /// Records the retransmission of unacknowledged messages, which the window may defer.
     pub(super) fn record_resent(&self, context: &mut SimContext) {
-        let Some(wire) = &self.wire else { return };
-        let (link, end) = (wire.link, wire.end(context));
-        for id in self.memory.outbound.values() {
+        let Some(transport) = &self.transport else {
+            return;
+        };
+        let (link, end) = (transport.link, transport.end(context));
+        for id in self.session_state.outbound.values() {
             let sent = context.history.next();
             context.history.published[id.0]
                 .transmissions
@@ -167,12 +169,9 @@ impl Client {
 
     /// Handles PUBREC, which transfers ownership of the message to the broker.
     pub(super) fn handle_received(&self, packet_id: PacketId, context: &mut SimContext) -> Checked {
-        let id = self.memory.outbound.get(&packet_id).copied();
+        let id = self.session_state.outbound.get(&packet_id).copied();
         ensure(id.is_some(), "acknowledged", || {
-            format!(
-                "{} has nothing to be acknowledged by {packet_id:?}",
-                self.id
-            )
+            format!("{} has no publish in flight with {packet_id:?}", self.id)
         })?;
         if let Some(id) = id {
             let now = context.history.next();
@@ -192,7 +191,7 @@ impl Client {
     ) -> Checked {
         if reason == ReasonCode::QuotaExceeded && context.may_disk_fail() {
             context.stats.refused += 1;
-            self.memory.outbound.remove(&packet_id);
+            self.session_state.outbound.remove(&packet_id);
             return Ok(());
         }
         // No other refusal is allowed. Having no matching subscribers is not an error.
@@ -202,13 +201,13 @@ impl Client {
             || format!("{}: {packet_id:?} was refused: {reason:?}", self.id),
         )?;
         self.handle_received(packet_id, context)?;
-        self.memory.outbound.remove(&packet_id);
+        self.session_state.outbound.remove(&packet_id);
         Ok(())
     }
 
     /// Drops an unacknowledged message of a session that the broker discarded.
     pub(super) fn handle_abandoned(&mut self, packet_id: PacketId) -> Result<(), Violation> {
-        let id = self.memory.outbound.remove(&packet_id);
+        let id = self.session_state.outbound.remove(&packet_id);
         ensure(id.is_some(), "acknowledged", || {
             format!("{} had no {packet_id:?}", self.id)
         })

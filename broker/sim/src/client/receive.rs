@@ -3,24 +3,24 @@
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
-use super::connect::verb_violation;
+use super::connect::request_violation;
 use super::event::{Arrival, OwnedEvent};
 use super::{Behavior, Client};
+use crate::context::SimContext;
 use crate::history::{Delivery, PublishId, number_in};
-use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 impl Client {
     /// Handles one event.
     pub(super) fn handle(&mut self, event: OwnedEvent, context: &mut SimContext) -> Checked {
-        context.note(format_args!("{} on {:?}: {event:?}", self.id, self.link()));
+        context.log(format_args!("{} on {:?}: {event:?}", self.id, self.link()));
         match event {
             OwnedEvent::Abandoned(packet_id) => self.handle_abandoned(packet_id),
             OwnedEvent::Connected { is_present } => self.handle_connack(is_present, context),
             OwnedEvent::Delivered(arrival) => self.handle_arrival(*arrival, context),
             OwnedEvent::Disconnected(reason) => {
-                if let Some(wire) = &mut self.wire {
-                    wire.farewell = Some(reason);
+                if let Some(transport) = &mut self.transport {
+                    transport.disconnect_reason = Some(reason);
                 }
                 Ok(())
             }
@@ -30,8 +30,8 @@ impl Client {
             OwnedEvent::Received(packet_id) => self.handle_received(packet_id, context),
             OwnedEvent::Refused(reason) => self.handle_refusal(reason, context),
             OwnedEvent::Released(packet_id) => {
-                self.memory.unreleased.remove(&packet_id);
-                self.memory.retained.remove(&packet_id);
+                self.session_state.unreleased.remove(&packet_id);
+                self.session_state.retained.remove(&packet_id);
                 Ok(())
             }
             OwnedEvent::Subscribed(packet_id, codes) => {
@@ -47,13 +47,16 @@ impl Client {
     }
 
     fn handle_arrival(&mut self, arrival: Arrival, context: &mut SimContext) -> Checked {
-        let wire = self.wire.as_mut().expect("a packet implies a connection");
-        let link = wire.link;
-        wire.due.extend(arrival.packet_id);
+        let transport = self
+            .transport
+            .as_mut()
+            .expect("a packet implies a connection");
+        let link = transport.link;
+        transport.due.extend(arrival.packet_id);
         if arrival.qos == Qos::ExactlyOnce {
-            self.memory.unreleased.extend(arrival.packet_id);
+            self.session_state.unreleased.extend(arrival.packet_id);
             if arrival.retain {
-                self.memory.retained.extend(arrival.packet_id);
+                self.session_state.retained.extend(arrival.packet_id);
             }
         }
         let id = number_in(&arrival.payload);
@@ -74,7 +77,7 @@ impl Client {
             dup: arrival.dup,
             identifiers: arrival.identifiers,
         };
-        let session = self.memory.session.ok_or_else(|| {
+        let session = self.session_state.session.ok_or_else(|| {
             Violation::new(
                 "well_formed",
                 format!("{} got PUBLISH before CONNACK", self.id),
@@ -94,37 +97,37 @@ impl Client {
             ));
         };
         let is_v5 = self.version == Version::V5;
-        let is_whole = message.payload(id) == arrival.payload
+        let is_intact = message.payload(id) == arrival.payload
             && message.topic == arrival.topic
             && arrival.has_property == (message.has_properties && is_v5)
             && arrival.expiry_s.is_some() == (message.expiry_s.is_some() && is_v5)
             && arrival.expiry_s <= message.expiry_s;
-        ensure(is_whole, "well_formed", || {
+        ensure(is_intact, "well_formed", || {
             format!("{} got {arrival:?}, which was {message:?}", self.id)
         })
     }
 
     /// Sends acknowledgements that are due, sometimes late, always in order.
     pub(super) fn acknowledge(&mut self, behavior: Behavior, context: &mut SimContext) -> Checked {
-        if !self.is_connected() || self.asleep_until > context.now {
+        if !self.is_connected() || self.stalled_until > context.now {
             return Ok(());
         }
-        let Some(wire) = &mut self.wire else {
+        let Some(transport) = &mut self.transport else {
             return Ok(());
         };
-        while let Some(packet_id) = wire.due.front().copied() {
+        while let Some(packet_id) = transport.due.front().copied() {
             if behavior == Behavior::Random && context.rng.chance(300) {
                 break;
             }
-            wire.due.pop_front();
+            transport.due.pop_front();
             self.protocol
                 .acknowledge(
                     packet_id,
                     ReasonCode::Success,
                     context.now,
-                    &mut wire.unsent,
+                    &mut transport.unsent,
                 )
-                .map_err(verb_violation)?;
+                .map_err(request_violation)?;
         }
         Ok(())
     }

@@ -6,9 +6,9 @@ use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use super::Client;
-use super::connect::Wish;
+use super::connect::ConnectOptions;
+use crate::context::SimContext;
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
 /// Time allowed for the removal of an expired session.
@@ -37,7 +37,7 @@ impl Client {
     pub(super) fn must_have_survived(
         &self,
         link: LinkId,
-        wish: &Wish,
+        options: &ConnectOptions,
         context: &SimContext,
     ) -> bool {
         let history = &context.history;
@@ -50,14 +50,17 @@ impl Client {
         let was_in_use = last.process + 1 == history.process()
             && last.connected.is_some()
             && context.links[LinkId(number)].detached_at == ended;
-        let life = Duration::from_secs(u64::from(self.memory.expiry_s));
-        was_in_use && !wish.clean_start && context.now.since(context.process.started) < life
+        let life = Duration::from_secs(u64::from(self.session_state.expiry_s));
+        was_in_use && !options.clean_start && context.now.since(context.process.started) < life
     }
 
     /// Whether the session began in an earlier process.
     pub(super) fn has_restarted(&self, context: &SimContext) -> bool {
         let history = &context.history;
-        let begun = self.memory.session.map(|id| history.sessions[id.0].begun);
+        let begun = self
+            .session_state
+            .session
+            .map(|id| history.sessions[id.0].begun);
         let start = history.restarts.last().map(|restart| restart.seq);
         begun.zip(start).is_some_and(|(begun, start)| begun < start)
     }
@@ -66,10 +69,10 @@ impl Client {
     /// follows.
     pub(super) fn forget_retained(&mut self, context: &SimContext) {
         let process = context.history.process();
-        if process > self.memory.process {
-            self.memory.process = process;
-            for packet_id in core::mem::take(&mut self.memory.retained) {
-                self.memory.unreleased.remove(&packet_id);
+        if process > self.session_state.process {
+            self.session_state.process = process;
+            for packet_id in core::mem::take(&mut self.session_state.retained) {
+                self.session_state.unreleased.remove(&packet_id);
             }
         }
     }
@@ -85,9 +88,10 @@ impl Client {
         let is_disk = is_unavailable || reason == ReasonCode::QuotaExceeded;
         let is_busy = is_unavailable || reason == ReasonCode::ServerBusy;
         context.stats.refused_connects += u64::from(reason != ReasonCode::ServerBusy);
-        let is_right = is_disk && context.may_disk_fail() || is_busy && context.may_be_overloaded();
-        ensure(is_right, "neighbours", || {
-            format!("{} was not let in: {reason:?}", self.id)
+        let is_justified =
+            is_disk && context.may_disk_fail() || is_busy && context.may_be_overloaded();
+        ensure(is_justified, "isolation", || {
+            format!("{} was refused: {reason:?}", self.id)
         })
     }
 }

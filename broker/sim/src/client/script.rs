@@ -6,8 +6,8 @@ use wire_message::ShardId;
 use wire_mqtt::ReasonCode;
 
 use super::{Behavior, Client, Kind};
+use crate::context::SimContext;
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::violation::Violation;
 
 impl Client {
@@ -16,7 +16,7 @@ impl Client {
         &mut self,
         context: &mut SimContext,
     ) -> Result<Option<(ShardId, LinkId)>, Violation> {
-        let is_up = self.is_connected();
+        let is_accepted = self.is_connected();
         if self.kind != Kind::Observer {
             let leaves = context.plan.leaves;
             if context.rng.chance(leaves) {
@@ -25,10 +25,10 @@ impl Client {
             if context.rng.chance(context.plan.sleeps) {
                 let longest = context.rng.pick(&[100, 2_000, 30_000]);
                 let delay = context.rng.delay(Duration::from_millis(longest));
-                self.asleep_until = context.now + delay;
+                self.stalled_until = context.now + delay;
             }
         }
-        if !is_up {
+        if !is_accepted {
             return Ok(None);
         }
         match (self.kind, context.rng.below(100)) {

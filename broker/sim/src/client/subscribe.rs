@@ -6,17 +6,17 @@ use wire_mqtt::{
     Version,
 };
 
-use super::connect::verb_violation;
-use super::wire::Request;
+use super::connect::request_violation;
+use super::connection::Request;
 use super::{Client, Kind};
+use crate::context::SimContext;
 use crate::history::{Seq, Subscription};
-use crate::outside::SimContext;
 use crate::violation::{Checked, Violation, ensure};
 
 impl Client {
     /// Subscribes to one or two filters, possibly replacing a subscription.
     pub(super) fn subscribe(&mut self, context: &mut SimContext) -> Checked {
-        let Some(session) = self.memory.session.filter(|_| self.is_connected()) else {
+        let Some(session) = self.session_state.session.filter(|_| self.is_connected()) else {
             return Ok(());
         };
         let mut wanted = vec![filter(self.kind, self.number.0, context)];
@@ -29,14 +29,14 @@ impl Client {
         let is_v5 = self.version == Version::V5 && self.kind != Kind::Observer;
         let identifier = (is_v5 && context.rng.chance(500)).then(|| context.rng.between(1, 300));
         let mut requests = Vec::new();
-        let mut places = Vec::new();
+        let mut indices = Vec::new();
         for text in &wanted {
             let request = self.request(text, context);
             let requested = context.history.next();
             let (group, filter) = split(text);
             let known = context.history.session(session);
             replace(&mut known.subscriptions, text, requested);
-            places.push(known.subscriptions.len());
+            indices.push(known.subscriptions.len());
             known.subscriptions.push(Subscription {
                 filter,
                 group,
@@ -52,19 +52,21 @@ impl Client {
             });
             requests.push(request);
         }
-        context.note(format_args!("{} subscribes to {requests:?}", self.id));
+        context.log(format_args!("{} subscribes to {requests:?}", self.id));
         let properties = SubscribeProperties {
             subscription_id: identifier,
             ..SubscribeProperties::default()
         };
-        let Some(wire) = &mut self.wire else {
+        let Some(transport) = &mut self.transport else {
             return Ok(());
         };
         let packet_id = self
             .protocol
-            .subscribe(&requests, properties, context.now, &mut wire.unsent)
-            .map_err(verb_violation)?;
-        wire.requests.insert(packet_id, Request::Subscribe(places));
+            .subscribe(&requests, properties, context.now, &mut transport.unsent)
+            .map_err(request_violation)?;
+        transport
+            .requests
+            .insert(packet_id, Request::Subscribe(indices));
         Ok(())
     }
 
@@ -94,13 +96,13 @@ impl Client {
 
     /// Subscribes, if there is no subscription.
     pub(super) fn subscribe_once(&mut self, context: &mut SimContext) -> Checked {
-        let is_asked = self
-            .wire
+        let is_pending = self
+            .transport
             .as_ref()
-            .is_some_and(|wire| !wire.requests.is_empty());
+            .is_some_and(|transport| !transport.requests.is_empty());
         // A request on a closed connection may have been lost.
-        let is_needed = !is_asked
-            && self.memory.session.is_some_and(|session| {
+        let is_needed = !is_pending
+            && self.session_state.session.is_some_and(|session| {
                 let mut all = context.history.session(session).subscriptions.iter();
                 !all.any(|one| one.is_wanted() && one.granted.is_some())
             });
@@ -113,38 +115,39 @@ impl Client {
 
     /// Unsubscribes from one filter.
     pub(super) fn unsubscribe(&mut self, context: &mut SimContext) -> Checked {
-        let Some(session) = self.memory.session.filter(|_| self.is_connected()) else {
+        let Some(session) = self.session_state.session.filter(|_| self.is_connected()) else {
             return Ok(());
         };
-        let Some(wire) = &mut self.wire else {
+        let Some(transport) = &mut self.transport else {
             return Ok(());
         };
         let requested = context.history.next();
         let known = &mut context.history.session(session).subscriptions;
         let live: Vec<usize> = (0..known.len())
-            .filter(|place| known[*place].is_wanted())
+            .filter(|index| known[*index].is_wanted())
             .collect();
         if live.is_empty() {
             return Ok(());
         }
-        let place = context.rng.pick(&live);
+        let index = context.rng.pick(&live);
         let known = &mut context.history.session(session).subscriptions;
-        let text = known[place].text();
-        // Those that it replaced end with it.
-        let places: Vec<usize> = (0..known.len())
-            .filter(|place| known[*place].text() == text)
+        let text = known[index].text();
+        // UNSUBSCRIBE also ends the earlier subscriptions to this filter.
+        let indices: Vec<usize> = (0..known.len())
+            .filter(|index| known[*index].text() == text)
             .collect();
-        for place in &places {
-            known[*place].withdrawn.get_or_insert(requested);
+        for index in &indices {
+            known[*index].withdrawn.get_or_insert(requested);
         }
-        context.note(format_args!("{} unsubscribes from {text}", self.id));
+        context.log(format_args!("{} unsubscribes from {text}", self.id));
         let none = UserProperties::NONE;
         let packet_id = self
             .protocol
-            .unsubscribe(&[text.as_str()], none, context.now, &mut wire.unsent)
-            .map_err(verb_violation)?;
-        wire.requests
-            .insert(packet_id, Request::Unsubscribe(places));
+            .unsubscribe(&[text.as_str()], none, context.now, &mut transport.unsent)
+            .map_err(request_violation)?;
+        transport
+            .requests
+            .insert(packet_id, Request::Unsubscribe(indices));
         Ok(())
     }
 
@@ -155,8 +158,9 @@ impl Client {
         codes: &[ReasonCode],
         context: &mut SimContext,
     ) -> Checked {
-        let request = self.answered(packet_id)?;
-        let (Request::Subscribe(places), Some(session)) = (request, self.memory.session) else {
+        let request = self.take_request(packet_id)?;
+        let (Request::Subscribe(indices), Some(session)) = (request, self.session_state.session)
+        else {
             return Err(Violation::new(
                 "well_formed",
                 format!("{} got SUBACK", self.id),
@@ -165,8 +169,8 @@ impl Client {
         let now = context.history.next();
         let may_disk_fail = context.may_disk_fail();
         let subscriptions = &mut context.history.session(session).subscriptions;
-        for (place, code) in places.into_iter().zip(codes) {
-            let subscription = &mut subscriptions[place];
+        for (index, code) in indices.into_iter().zip(codes) {
+            let subscription = &mut subscriptions[index];
             if code.is_error() && may_disk_fail {
                 subscription.withdrawn.get_or_insert(now);
                 continue;
@@ -188,8 +192,9 @@ impl Client {
         packet_id: PacketId,
         context: &mut SimContext,
     ) -> Checked {
-        let request = self.answered(packet_id)?;
-        let (Request::Unsubscribe(places), Some(session)) = (request, self.memory.session) else {
+        let request = self.take_request(packet_id)?;
+        let (Request::Unsubscribe(indices), Some(session)) = (request, self.session_state.session)
+        else {
             return Err(Violation::new(
                 "well_formed",
                 format!("{} got UNSUBACK", self.id),
@@ -197,24 +202,27 @@ impl Client {
         };
         let now = context.history.next();
         let subscriptions = &mut context.history.session(session).subscriptions;
-        for place in places {
-            subscriptions[place].gone.get_or_insert(now);
+        for index in indices {
+            subscriptions[index].gone.get_or_insert(now);
         }
         Ok(())
     }
 
-    fn answered(&mut self, packet_id: PacketId) -> Result<Request, Violation> {
-        let wire = self.wire.as_mut().expect("a packet implies a connection");
-        wire.requests.remove(&packet_id).ok_or_else(|| {
+    fn take_request(&mut self, packet_id: PacketId) -> Result<Request, Violation> {
+        let transport = self
+            .transport
+            .as_mut()
+            .expect("a packet implies a connection");
+        transport.requests.remove(&packet_id).ok_or_else(|| {
             Violation::new(
                 "well_formed",
-                format!("{}: nothing was asked by {packet_id:?}", self.id),
+                format!("{}: no request has {packet_id:?}", self.id),
             )
         })
     }
 }
 
-/// Marks what a new SUBSCRIBE replaces.
+/// Marks the subscriptions that a new SUBSCRIBE replaces.
 fn replace(known: &mut [Subscription], text: &str, requested: Seq) {
     for subscription in known {
         if subscription.text() == text {

@@ -2,8 +2,8 @@
 
 use wire_message::Instant;
 
+use crate::context::SimContext;
 use crate::links::LinkId;
-use crate::outside::SimContext;
 
 /// The read state requested by the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Connection {
     }
 
     /// Whether no work is pending.
-    pub(super) fn is_quiet(&self) -> bool {
+    pub(super) fn has_no_work(&self) -> bool {
         self.state == State::Reading && self.unsent.is_empty() && self.unreported == 0
     }
 }
@@ -83,7 +83,7 @@ impl Closing {
         } else {
             return false;
         }
-        context.moved += 1;
+        context.progress += 1;
         true
     }
 }
@@ -96,6 +96,6 @@ fn send(link: LinkId, unsent: &mut Vec<u8>, context: &mut SimContext) -> usize {
         .down
         .write(unsent, context.now, &mut context.rng);
     unsent.drain(..sent);
-    context.moved += sent as u64;
+    context.progress += sent as u64;
     sent
 }

@@ -4,7 +4,7 @@ use shard_engine::{ControlInput, ControlOutput, Grant, Input, Permission, RuleRe
 use wire_message::Instant;
 
 use super::Driver;
-use crate::outside::SimContext;
+use crate::context::SimContext;
 use crate::violation::Checked;
 
 /// A delayed reply to the engine.
@@ -51,8 +51,8 @@ impl Driver {
                 self.has_stopped = true;
                 return;
             }
-            told @ (ControlOutput::Reply { .. } | ControlOutput::Report { .. }) => {
-                return self.reports.push(told);
+            report @ (ControlOutput::Reply { .. } | ControlOutput::Report { .. }) => {
+                return self.reports.push(report);
             }
         };
         self.replies.push(Reply { due, input });
@@ -63,7 +63,7 @@ impl Driver {
         for place in (0..self.replies.len()).rev() {
             if self.replies[place].due <= context.now {
                 let reply = self.replies.swap_remove(place);
-                context.moved += 1;
+                context.progress += 1;
                 self.input(Input::Control(Box::new(reply.input)), context)?;
             }
         }

@@ -7,8 +7,8 @@ use shard_engine::{
 };
 
 use super::Driver;
+use crate::context::SimContext;
 use crate::history::ClientNumber;
-use crate::outside::SimContext;
 use crate::property::dropped_full;
 use crate::violation::{Checked, Violation};
 
@@ -25,16 +25,16 @@ impl Driver {
         }
         let clients = context.history.connections.iter();
         let clients: BTreeSet<ClientNumber> = clients.filter_map(|one| one.client).collect();
-        let mut told = 0;
+        let mut attributed = 0;
         for client in clients {
             let drops = self.drops_of(client, context)?;
             let known = self.drops.insert(client, drops).unwrap_or(0);
             let more = drops.saturating_sub(known);
             *context.history.drops.entry(client).or_default() += more;
-            told += more;
+            attributed += more;
         }
         // The engine's diagnostics are bounded, so some drops cannot be attributed.
-        context.history.drops_unattributed += new.saturating_sub(told);
+        context.history.drops_unattributed += new.saturating_sub(attributed);
         Ok(())
     }
 
@@ -52,16 +52,16 @@ impl Driver {
         let is_answer = |report: &ControlOutput| matches!(report, ControlOutput::Reply { id, .. } if *id == QUERY_ID);
         let answer = self.reports.iter().position(is_answer);
         let Some(ControlOutput::Reply {
-            reply: AdminReply::Diagnostics(troubles),
+            reply: AdminReply::Diagnostics(diagnostics),
             ..
         }) = answer.map(|place| self.reports.remove(place))
         else {
-            let text = format!("shard {} does not tell of {client:?}", self.shard);
+            let text = format!("shard {} has no diagnostics for {client:?}", self.shard);
             return Err(Violation::new("contract", text));
         };
-        let drops = troubles
+        let drops = diagnostics
             .iter()
-            .filter(|trouble| matches!(trouble.cause, Cause::QueueFull | Cause::WaitingFull));
-        Ok(drops.map(|trouble| trouble.times).sum())
+            .filter(|diagnostic| matches!(diagnostic.cause, Cause::QueueFull | Cause::WaitingFull));
+        Ok(drops.map(|diagnostic| diagnostic.times).sum())
     }
 }

@@ -4,7 +4,7 @@ use shard_engine::{ConnectionKey, Input, Next};
 
 use super::Driver;
 use super::connection::State;
-use crate::outside::SimContext;
+use crate::context::SimContext;
 use crate::violation::{Checked, ensure};
 
 /// Bytes read from a transport at once.
@@ -34,7 +34,7 @@ impl Driver {
         let limit = 1 + context.rng.below(READ_BYTES_MAX);
         let link = &mut context.links[connection.link];
         let read = link.up.read(&mut connection.rest, limit, context.now);
-        context.moved += read as u64;
+        context.progress += read as u64;
         if read == 0 && !is_due {
             if link.up.is_at_end(context.now) {
                 return self.report_closed(key, context);
@@ -45,11 +45,11 @@ impl Driver {
         if connection.rest.len() < connection.wanted && context.rng.chance(800) {
             return Ok(());
         }
-        self.give(key, context)
+        self.feed_buffered(key, context)
     }
 
     /// Gives the engine the bytes that it has not consumed.
-    fn give(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
+    fn feed_buffered(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
         let Some(connection) = self.connections.get_mut(&key) else {
             return Ok(());
         };
@@ -57,7 +57,7 @@ impl Driver {
         let received = self
             .engine
             .received(key, &bytes, context.time(), &mut self.outputs);
-        context.note(format_args!(
+        context.log(format_args!(
             "shard {}: {:?} of {} bytes of {:?}",
             self.shard,
             received,
@@ -65,10 +65,10 @@ impl Driver {
             connection.link
         ));
         let mut consumed = received.consumed;
-        let is_goodbye = bytes
+        let is_disconnect = bytes
             .get(consumed)
             .is_some_and(|first| first >> 4 == DISCONNECT);
-        if received.next == Next::Gone && is_goodbye {
+        if received.next == Next::Gone && is_disconnect {
             consumed = bytes.len();
         }
         ensure(consumed <= bytes.len(), "contract", || {
@@ -80,7 +80,7 @@ impl Driver {
         context
             .history
             .consume(connection.link, link.consumed, context.now, behind);
-        context.moved += consumed as u64;
+        context.progress += consumed as u64;
         connection.rest.extend_from_slice(&bytes[consumed..]);
         let left = connection.rest.len();
         connection.wanted = 0;
@@ -102,7 +102,7 @@ impl Driver {
         self.perform(context)?;
         let is_gone = !self.connections.contains_key(&key);
         ensure(received.next != Next::Gone || is_gone, "contract", || {
-            format!("{key:?} is said to be gone, and no output says so")
+            format!("{key:?} is gone without a Close or HandOver output")
         })
     }
 
@@ -111,7 +111,7 @@ impl Driver {
             .connections
             .remove(&key)
             .expect("the caller found the connection");
-        context.note(format_args!(
+        context.log(format_args!(
             "shard {}: {:?} ended",
             self.shard, connection.link
         ));
@@ -121,7 +121,7 @@ impl Driver {
             .close_by_broker(connection.link, now, &mut context.rng);
         context.monitors.closed(connection.link);
         context.links[connection.link].detached_at = Some(context.now);
-        context.moved += 1;
+        context.progress += 1;
         self.input(Input::Closed { connection: key }, context)
     }
 }

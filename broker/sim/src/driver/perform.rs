@@ -9,8 +9,8 @@ use wire_mqtt::PacketId;
 
 use super::connection::{Closing, Connection, State};
 use super::{CLOSE_GRACE, Driver};
+use crate::context::SimContext;
 use crate::defect::Defect;
-use crate::outside::SimContext;
 use crate::rings::HandoverState;
 use crate::violation::{Checked, Violation, ensure};
 
@@ -25,7 +25,7 @@ impl Driver {
     pub(super) fn perform(&mut self, context: &mut SimContext) -> Checked {
         let mut outputs = core::mem::take(&mut self.outputs);
         for output in outputs.actions.drain(..) {
-            context.moved += 1;
+            context.progress += 1;
             match output {
                 Output::Answer { to, answer } => self.answer(to, answer, context)?,
                 Output::Ask(request, read) => self.ask(request, read, context)?,
@@ -37,22 +37,22 @@ impl Driver {
                     to,
                     handover,
                 } => {
-                    let gone = self.void(connection)?;
-                    let is_unused = gone.unsent.is_empty();
+                    let removed = self.remove(connection)?;
+                    let is_unused = removed.unsent.is_empty();
                     ensure(is_unused, "contract", || {
                         "sent before it was handed over".into()
                     })?;
                     context.stats.handed_over += 1;
-                    context.note(format_args!(
+                    context.log(format_args!(
                         "shard {}: {:?} goes to {to}",
-                        self.shard, gone.link
+                        self.shard, removed.link
                     ));
-                    let cargo = HandoverState {
-                        link: gone.link,
-                        rest: gone.rest,
+                    let handover_state = HandoverState {
+                        link: removed.link,
+                        rest: removed.rest,
                     };
                     let entry = RingMessage::Handover(handover);
-                    self.push(to, entry, Some(Box::new(cargo)), context)?;
+                    self.push(to, entry, Some(Box::new(handover_state)), context)?;
                 }
                 Output::Push { to, entry } => self.push_with_defect(to, entry, context)?,
                 Output::Resume { connection } => self.resume(connection, context)?,
@@ -78,16 +78,16 @@ impl Driver {
     }
 
     /// Removes a connection and invalidates its key.
-    fn void(&mut self, key: ConnectionKey) -> Result<Connection, Violation> {
+    fn remove(&mut self, key: ConnectionKey) -> Result<Connection, Violation> {
         self.connections
             .remove(&key)
-            .ok_or_else(|| Violation::new("contract", format!("{key:?} is void and was named")))
+            .ok_or_else(|| Violation::new("contract", format!("{key:?} is used after its removal")))
     }
 
-    fn named(&mut self, key: ConnectionKey) -> Result<&mut Connection, Violation> {
+    fn connection_mut(&mut self, key: ConnectionKey) -> Result<&mut Connection, Violation> {
         self.connections
             .get_mut(&key)
-            .ok_or_else(|| Violation::new("contract", format!("{key:?} is void and was named")))
+            .ok_or_else(|| Violation::new("contract", format!("{key:?} is used after its removal")))
     }
 
     fn answer(&mut self, to: ShardId, answer: RingReply, context: &mut SimContext) -> Checked {
@@ -99,29 +99,32 @@ impl Driver {
     }
 
     fn close(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
-        let gone = self.void(key)?;
-        context.note(format_args!("shard {}: closes {:?}", self.shard, gone.link));
-        if context.injects(Defect::CloseForgotten, 500) {
+        let removed = self.remove(key)?;
+        context.log(format_args!(
+            "shard {}: closes {:?}",
+            self.shard, removed.link
+        ));
+        if context.injects(Defect::CloseSkipped, 500) {
             context.stats.harmed += 1;
             return Ok(());
         }
-        context.monitors.closed(gone.link);
-        context.links[gone.link].detached_at = Some(context.now);
+        context.monitors.closed(removed.link);
+        context.links[removed.link].detached_at = Some(context.now);
         let until = context.now + CLOSE_GRACE;
         self.closing.push(Closing {
-            link: gone.link,
-            unsent: gone.unsent,
+            link: removed.link,
+            unsent: removed.unsent,
             until,
         });
         Ok(())
     }
 
     fn resume(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
-        if context.injects(Defect::ResumeForgotten, 100) {
+        if context.injects(Defect::ResumeSkipped, 100) {
             context.stats.harmed += 1;
             return Ok(());
         }
-        self.named(key)?.state = State::Again;
+        self.connection_mut(key)?.state = State::Again;
         Ok(())
     }
 
@@ -130,7 +133,7 @@ impl Driver {
         &mut self,
         to: ShardId,
         entry: RingMessage,
-        cargo: Option<Box<HandoverState>>,
+        handover_state: Option<Box<HandoverState>>,
         context: &mut SimContext,
     ) -> Checked {
         match &entry {
@@ -173,8 +176,10 @@ impl Driver {
         }
         ensure(to != self.shard, "contract", || "an entry to itself".into())?;
         let (now, rng) = (context.now, &mut context.rng);
-        let held = context.rings.push(self.shard, to, (entry, cargo), now, rng);
-        self.rooms[to.index()] = self.rooms[to.index()].saturating_sub(1);
+        let held = context
+            .rings
+            .push(self.shard, to, (entry, handover_state), now, rng);
+        self.free_slots[to.index()] = self.free_slots[to.index()].saturating_sub(1);
         let capacity = context.plan.ring_entries;
         ensure(held <= capacity, "bounds", || {
             format!("{held} entries in a ring of {capacity}")
@@ -199,7 +204,7 @@ impl Driver {
         context: &mut SimContext,
     ) -> Checked {
         let range = range.start as usize..range.end as usize;
-        context.note(format_args!(
+        context.log(format_args!(
             "shard {}: {key:?} {range:?} {packet_id:?}",
             self.shard
         ));
@@ -222,7 +227,7 @@ impl Driver {
             let window = usize::from(settings.mqtt.connect.inflight_max);
             limit += window * (context.plan.payload_bytes_max as usize + HEADER_BYTES_MAX);
         }
-        let connection = self.named(key)?;
+        let connection = self.connection_mut(key)?;
         let link = connection.link;
         connection.unsent.extend_from_slice(bytes);
         let unsent = connection.unsent.len();
@@ -231,7 +236,7 @@ impl Driver {
         })?;
         if context.injects(Defect::BytesLost, 5) {
             context.stats.harmed += 1;
-            let connection = self.named(key)?;
+            let connection = self.connection_mut(key)?;
             connection.unsent.truncate(unsent - bytes.len());
             return Ok(());
         }

@@ -7,8 +7,8 @@ use store_model::{
 use wire_message::ShardId;
 
 use super::Driver;
+use crate::context::SimContext;
 use crate::defect::Defect;
-use crate::outside::SimContext;
 use crate::violation::{Checked, Violation};
 
 impl Driver {
@@ -42,17 +42,17 @@ impl Driver {
         while let Some(storage) = &mut context.storage
             && let Some(event) = storage.poll(self.shard, now, &mut context.rng)
         {
-            context.moved += 1;
+            context.progress += 1;
             let event = corrupt_event(event, context);
-            context.note(format_args!("shard {}: {event:?}", self.shard));
+            context.log(format_args!("shard {}: {event:?}", self.shard));
             self.input(Input::Store(event), context)?;
         }
         Ok(())
     }
 
-    /// Passes a batch on to the store, unless the run's defect does something else with it.
+    /// Submits a batch, subject to the injected defect.
     pub(super) fn submit(&mut self, mut batch: Batch, context: &mut SimContext) -> Checked {
-        context.note(format_args!("shard {}: submits {batch:?}", self.shard));
+        context.log(format_args!("shard {}: submits {batch:?}", self.shard));
         context.stats.batches += 1;
         let through = batch.sequence;
         if context.injects(Defect::BatchLost, 50) && !batch.operations.is_empty() {
@@ -67,9 +67,10 @@ impl Driver {
         }
         if context.injects(Defect::DurableEarly, 1_000) {
             context.stats.harmed += 1;
-            self.early.push(Input::Store(Event::Durable { through }));
+            self.forged_inputs
+                .push(Input::Store(Event::Durable { through }));
         }
-        let storage = context.storage.as_mut().ok_or_else(without)?;
+        let storage = context.storage.as_mut().ok_or_else(no_store)?;
         storage.submit(self.shard, batch)
     }
 
@@ -80,18 +81,18 @@ impl Driver {
         read: Read,
         context: &mut SimContext,
     ) -> Checked {
-        context.note(format_args!(
+        context.log(format_args!(
             "shard {}: asks {request:?} {read:?}",
             self.shard
         ));
         context.stats.questions += 1;
-        let storage = context.storage.as_mut().ok_or_else(without)?;
+        let storage = context.storage.as_mut().ok_or_else(no_store)?;
         storage.ask(self.shard, request, read)
     }
 
     /// Queues a durability watermark for another shard, unless the defect drops it.
     pub(super) fn send_watermark(&mut self, to: ShardId, through: u64, context: &mut SimContext) {
-        if context.injects(Defect::WatermarkForgotten, 1_000) {
+        if context.injects(Defect::WatermarkLost, 1_000) {
             context.stats.harmed += 1;
             return;
         }
@@ -100,18 +101,18 @@ impl Driver {
     }
 }
 
-/// Changes an answer, if the defect strikes.
+/// Applies the injected defect to a store reply.
 fn corrupt_event(event: Event, context: &mut SimContext) -> Event {
     match event {
         Event::Answer(request, Answer::Flights(flights)) if !flights.is_empty() => {
-            if context.injects(Defect::FlightsForgotten, 1_000) {
+            if context.injects(Defect::InflightLost, 1_000) {
                 context.stats.harmed += 1;
                 return Event::Answer(request, Answer::Flights(Vec::new()));
             }
             Event::Answer(request, Answer::Flights(flights))
         }
         Event::Answer(request, Answer::Receipts(receipts)) if !receipts.is_empty() => {
-            if context.injects(Defect::ReceiptsForgotten, 1_000) {
+            if context.injects(Defect::DedupRecordsLost, 1_000) {
                 context.stats.harmed += 1;
                 return Event::Answer(request, Answer::Receipts(Vec::new()));
             }
@@ -121,6 +122,6 @@ fn corrupt_event(event: Event, context: &mut SimContext) -> Event {
     }
 }
 
-fn without() -> Violation {
+fn no_store() -> Violation {
     Violation::new("contract", "an engine without a store uses it".into())
 }

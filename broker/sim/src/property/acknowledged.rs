@@ -36,14 +36,16 @@ pub(super) fn check(history: &History) -> Result<u64, Violation> {
             }
         }
     }
-    let (drops, untold) = (&history.drops, history.drops_unattributed);
-    let silent = missed.iter().map(|(client, missed)| {
+    let (drops, unattributed) = (&history.drops, history.drops_unattributed);
+    let unexplained = missed.iter().map(|(client, missed)| {
         let dropped = drops.get(client).copied().unwrap_or(0);
         (missed.len() as u64).saturating_sub(dropped)
     });
-    ensure(silent.sum::<u64>() <= untold, "acknowledged", || {
-        format!("dropped were {drops:?} and {untold} of somebody's, but missed were {missed:?}")
-    })?;
+    ensure(
+        unexplained.sum::<u64>() <= unattributed,
+        "acknowledged",
+        || format!("missing {missed:?}; dropped {drops:?} and {unattributed} unattributed"),
+    )?;
     Ok(owed)
 }
 

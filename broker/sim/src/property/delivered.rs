@@ -38,6 +38,6 @@ pub(super) fn check(history: &History, counters: &Counters) -> Checked {
     // QoS 0 messages may be dropped while a session is loading from disk.
     let dropped = super::dropped_full(counters) + counters.delivery_dropped_qos0_msg;
     ensure(missed.len() as u64 <= dropped, "delivered", || {
-        format!("{dropped} dropped, but missed were {missed:?}")
+        format!("{dropped} dropped, but missing {missed:?}")
     })
 }

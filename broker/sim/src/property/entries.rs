@@ -2,8 +2,8 @@
 //!
 //! Source: ARCHITECTURE.md, "Overview".
 
+use crate::context::SimContext;
 use crate::history::History;
-use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
 /// Checks the property for every pair of shards.

@@ -39,7 +39,7 @@ pub(super) fn check(history: &History, was_full: bool, has_dropped: bool) -> Che
             let before = last.insert(stream, id);
             // The first transmission of a resent message may have matched no subscription.
             let is_repeated = message.copies() > 1 || was_full && message.transmissions.len() > 1;
-            let is_restored = has_dropped && history.starts_since(message.first_sent()) > 0;
+            let is_restored = has_dropped && history.restarts_since(message.first_sent()) > 0;
             ensure(
                 is_repeated || is_restored || before.is_none_or(|before| before < id),
                 "ordered",

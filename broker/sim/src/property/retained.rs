@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::Qos;
 
+use crate::context::SimContext;
 use crate::history::{History, PublishId, Published, Session};
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
 /// Checks the deliveries of the final subscriber, which has the last session.
 pub(crate) fn check(context: &SimContext) -> Checked {
     let history = &context.history;
-    let Some(newcomer) = history.sessions.last() else {
+    let Some(probe) = history.sessions.last() else {
         return Ok(());
     };
     let topics: BTreeSet<&str> = history
@@ -28,11 +28,7 @@ pub(crate) fn check(context: &SimContext) -> Checked {
         .map(|message| message.topic.as_str())
         .collect();
     let mut found = BTreeMap::<&str, Vec<Option<PublishId>>>::new();
-    for delivery in newcomer
-        .deliveries
-        .iter()
-        .filter(|delivery| delivery.retain)
-    {
+    for delivery in probe.deliveries.iter().filter(|delivery| delivery.retain) {
         found
             .entry(&delivery.topic)
             .or_default()
@@ -91,14 +87,14 @@ fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
         return Ok(());
     };
     // With Retain As Published, live messages have the flag too.
-    let is_told_apart = !session
+    let is_distinguishable = !session
         .subscriptions
         .iter()
         .any(|one| one.retain_as_published);
     let last = history.message(*last);
     let newer = before.iter().find(|(newer, other, _)| {
         let newer = history.message(*newer);
-        let is_ordered = (*is_copy && is_told_apart) || newer.publisher == last.publisher;
+        let is_ordered = (*is_copy && is_distinguishable) || newer.publisher == last.publisher;
         other == qos && is_ordered && supersedes(newer, last)
     });
     ensure(newer.is_none(), "retained", || {
@@ -122,9 +118,9 @@ fn candidates(history: &History, topic: &str) -> BTreeSet<Option<PublishId>> {
         .iter()
         .filter(|(_, message)| !all.iter().any(|(_, newer)| supersedes(newer, message)))
         .flat_map(|(id, message)| {
-            let is_lasting = message.payload_bytes > 0;
-            let may_vanish = message.expiry_s.is_some() || !is_lasting;
-            [is_lasting.then_some(Some(*id)), may_vanish.then_some(None)]
+            let has_value = message.payload_bytes > 0;
+            let may_vanish = message.expiry_s.is_some() || !has_value;
+            [has_value.then_some(Some(*id)), may_vanish.then_some(None)]
         })
         .flatten()
         .collect();

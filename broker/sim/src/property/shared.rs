@@ -55,7 +55,7 @@ fn check_one(
         Qos::AtLeastOnce | Qos::ExactlyOnce => counters.delivery_redispatched,
     };
     // A restart loses track of which member had an unacknowledged message.
-    let starts = history.starts_since(message.first_sent());
+    let starts = history.restarts_since(message.first_sent());
     ensure(
         fresh as u64 <= (message.copies() as u64 + again) * (1 + starts as u64),
         "shared",
@@ -81,7 +81,7 @@ fn check_one(
     )
 }
 
-/// Whether a member is there from before the message was sent to the end.
+/// Whether the session was a member from before the publish until the end of the run.
 fn is_owed(session: &Session, message: &Published, group: &str) -> bool {
     let alone = Session {
         subscriptions: session

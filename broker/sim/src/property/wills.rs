@@ -6,9 +6,9 @@
 use shard_engine::Counters;
 use wire_message::Qos;
 
+use crate::context::SimContext;
 use crate::history::{Connection, Ending, History, PublishId, Session};
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::violation::{Checked, ensure};
 
 /// Checks the wills received by the observer.

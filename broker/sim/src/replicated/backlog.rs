@@ -8,7 +8,7 @@ use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 use super::client::Client;
 use super::context::PARTITIONS;
 use super::world::{World, running};
-use crate::replicated::machine::LineId;
+use crate::replicated::machine::ConnectionId;
 
 /// No wildcard of another client matches it.
 const TOPIC: &str = "$backlog";
@@ -17,7 +17,7 @@ const TOPIC: &str = "$backlog";
 const SUBSCRIBE: &[u8] = b"\x82\x0d\x00\x09\x00\x08$backlog\x01";
 
 /// No other client uses it.
-const LINE: LineId = LineId(0);
+const CONNECTION_ID: ConnectionId = ConnectionId(0);
 
 impl World {
     /// Connects a client that publishes to itself and acknowledges nothing. It shares the partition of
@@ -37,8 +37,8 @@ impl World {
             .and_then(|it| it.leader);
         let node = leader.and_then(|it| running(&mut self.nodes, it.member));
         let machine = &mut node.expect("no fault has happened yet").machine;
-        machine.open(LINE, self.context.now);
-        machine.send(LINE, &packets(&id), self.context.now);
+        machine.open(CONNECTION_ID, self.context.now);
+        machine.send(CONNECTION_ID, &packets(&id), self.context.now);
         self.context
             .log(format_args!("p{} gets a backlog", partition.0));
     }

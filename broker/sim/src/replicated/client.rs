@@ -1,7 +1,7 @@
 //! MQTT clients, and their connections to the nodes.
 
 mod act;
-mod quitter;
+mod leaving_member;
 mod receive;
 
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use shard_replication::{Leader, Member, PartitionId, Version as MapVersion};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, Version};
 
-use self::quitter::Quitter;
+use self::leaving_member::LeavingMember;
 use super::consensus::Consensus;
 use super::context::{Context, PARTITIONS, label};
 use super::faults::Schedule;
 use super::node::Node;
 use super::oracle::{Oracle, SECOND_GROUP, is_shared};
 use super::world::running;
-use crate::replicated::machine::LineId;
+use crate::replicated::machine::ConnectionId;
 use crate::violation::{Checked, ensure};
 
 const TOPICS: [&str; 8] = ["a/1", "a/2", "b/1", "c/3", "d/4", "e/5", "f/6", "g/7"];
@@ -40,7 +40,7 @@ const GROUP_FILTERS: [&[&str]; 3] = [&["$share/g/h/8"], &["$share/g/h/+"], &["$s
 /// An expiry interval that outlasts the run.
 const LONG_EXPIRY_S: u32 = 3600;
 
-/// What a client can touch.
+/// The parts of the simulation that a client uses.
 pub(super) struct Environment<'a> {
     pub(super) nodes: &'a mut [Option<Node>],
     pub(super) consensus: &'a Consensus,
@@ -62,7 +62,7 @@ enum Request {
 #[derive(Debug)]
 struct Connection {
     node: Member,
-    line: LineId,
+    connection_id: ConnectionId,
     /// With zero, the session is not stored.
     expiry_s: u32,
     /// Where a stored session runs.
@@ -87,7 +87,9 @@ impl Connection {
 
     /// Takes the broker's bytes, and returns whether the connection has ended.
     fn read(&self, nodes: &mut [Option<Node>]) -> (Vec<u8>, bool) {
-        running(nodes, self.node).map_or((Vec::new(), true), |node| node.machine.take(self.line))
+        running(nodes, self.node).map_or((Vec::new(), true), |node| {
+            node.machine.take(self.connection_id)
+        })
     }
 
     fn flush(&mut self, nodes: &mut [Option<Node>], now: Instant) {
@@ -97,10 +99,10 @@ impl Connection {
         {
             if !self.unsent.is_empty() {
                 node.machine
-                    .send(self.line, &core::mem::take(&mut self.unsent), now);
+                    .send(self.connection_id, &core::mem::take(&mut self.unsent), now);
             }
             if self.is_closing {
-                node.machine.lose(self.line, now);
+                node.machine.lose(self.connection_id, now);
             }
         }
     }
@@ -129,7 +131,7 @@ pub(super) struct Client {
     unreleased: usize,
     /// Messages that it must still get acknowledged after the faults.
     probes: usize,
-    quitter: Option<Quitter>,
+    leaving_member: Option<LeavingMember>,
     act_at: Instant,
 }
 
@@ -155,16 +157,17 @@ impl Client {
             roles.push((0, rng.pick(&CLEAN_FILTERS)));
         }
         roles.extend([(LONG_EXPIRY_S, rng.pick(&GROUP_FILTERS)); 2]);
-        let quitter = roles.len() + 1;
+        let leaving_member = roles.len() + 1;
         if rng.chance(500) {
-            roles.resize(quitter + 1, (LONG_EXPIRY_S, &[SECOND_GROUP]));
+            roles.resize(leaving_member + 1, (LONG_EXPIRY_S, &[SECOND_GROUP]));
         }
         let clients = roles
             .into_iter()
             .enumerate()
             .map(|(number, (expiry_s, filters))| {
-                let is_v311 =
-                    matches!(expiry_s, 0 | LONG_EXPIRY_S) && number != quitter && rng.chance(300);
+                let is_v311 = matches!(expiry_s, 0 | LONG_EXPIRY_S)
+                    && number != leaving_member
+                    && rng.chance(300);
                 Self {
                     number,
                     id: format!("c{number}-{}", rng.below(1000)),
@@ -184,7 +187,7 @@ impl Client {
                     in_flight: BTreeMap::new(),
                     unreleased: 0,
                     probes: 0,
-                    quitter: (number == quitter).then(Quitter::default),
+                    leaving_member: (number == leaving_member).then(LeavingMember::default),
                     act_at: Instant::ZERO,
                 }
             });

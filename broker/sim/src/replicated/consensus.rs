@@ -71,7 +71,7 @@ impl Consensus {
     }
 
     fn connects(&self, from: Process, to: Process, network: &Network, now: Instant) -> bool {
-        now >= self.cut_until[from.place()].max(self.cut_until[to.place()])
+        now >= self.cut_until[from.machine_index()].max(self.cut_until[to.machine_index()])
             && network.reaches(from, to)
     }
 

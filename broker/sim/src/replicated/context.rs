@@ -151,7 +151,7 @@ pub(super) const fn label(node: NodeId) -> u8 {
 }
 
 /// The index of the machine that runs a node.
-pub(super) fn place(node: NodeId) -> usize {
+pub(super) fn machine_index(node: NodeId) -> usize {
     usize::from(label(node) % 10) - 1
 }
 

@@ -3,7 +3,7 @@
 use cluster_link::NodeId;
 use wire_message::Instant;
 
-use super::context::{Context, label, place, successor};
+use super::context::{Context, label, machine_index, successor};
 use super::network::{Role, Segment};
 use super::node::Persisted;
 use super::world::World;
@@ -91,14 +91,14 @@ pub(super) struct Schedule {
 impl Schedule {
     pub(super) fn observe(&mut self, event: Trigger, node: NodeId) {
         if self.trigger == Some(event) {
-            (self.due, self.target) = (Instant::ZERO, Some(place(node)));
+            (self.due, self.target) = (Instant::ZERO, Some(machine_index(node)));
         }
     }
 
     /// Like [`Self::observe`], but the fault hits at some step of the work that the event starts.
     pub(super) fn observe_start(&mut self, event: Trigger, node: NodeId, context: &mut Context) {
         if self.trigger == Some(event) && self.target.is_none() {
-            (self.due, self.target) = (context.after(1, 20), Some(place(node)));
+            (self.due, self.target) = (context.after(1, 20), Some(machine_index(node)));
         }
     }
 
@@ -112,7 +112,7 @@ impl Schedule {
     ) {
         if context.rng.chance(if is_partial { 600 } else { 50 }) {
             let node = context.rng.pick(&[follower, follower, leader]);
-            (self.due, self.target) = (Instant::ZERO, Some(place(node)));
+            (self.due, self.target) = (Instant::ZERO, Some(machine_index(node)));
         }
     }
 

@@ -14,7 +14,7 @@ const WINDOW: u64 = 256 << 10;
 pub(crate) struct InboundLink {
     receiver: Option<Receiver>,
     /// Buffers the handshake until it is complete.
-    beginning: Vec<u8>,
+    handshake: Vec<u8>,
     is_open: bool,
     /// The last frame reported to the receiver as settled.
     settled: u64,
@@ -24,28 +24,28 @@ pub(crate) struct InboundLink {
 impl InboundLink {
     /// Resets the per-connection state.
     pub(crate) fn disconnect(&mut self) {
-        self.beginning.clear();
+        self.handshake.clear();
         self.answer.clear();
         self.is_open = false;
     }
 
-    /// Feeds bytes from `partner` to a shard, dropping the frames that `loses` selects.
+    /// Feeds bytes from another node to a shard.
     pub(crate) fn take(
         &mut self,
         bytes: &[u8],
-        (partner, sender): (PeerIncarnation, ShardId),
+        (incarnation, sender): (PeerIncarnation, ShardId),
         (machine, shard): (&mut Machine, ShardId),
         now: Instant,
     ) -> Result<(), LinkError> {
-        let peer = partner.peer;
+        let peer = incarnation.peer;
         let key = InboundLinkKey {
             peer,
             shard: sender,
         };
         let mut rest = bytes.to_vec();
         if !self.is_open {
-            self.beginning.append(&mut rest);
-            let Some((hello, length)) = Hello::read(&self.beginning)? else {
+            self.handshake.append(&mut rest);
+            let Some((hello, length)) = Hello::read(&self.handshake)? else {
                 return Ok(());
             };
             let known = self.receiver.take().filter(|known| known.is_for(&hello));
@@ -58,14 +58,14 @@ impl InboundLink {
             }
             machine.call(shard, now, |engine, _, out| {
                 if is_new {
-                    engine.open_inbound_link(partner, &hello, out);
+                    engine.open_inbound_link(incarnation, &hello, out);
                 } else {
                     engine.reopen_inbound_link(key, out);
                 }
             });
             self.is_open = true;
-            rest = self.beginning.split_off(length);
-            self.beginning.clear();
+            rest = self.handshake.split_off(length);
+            self.handshake.clear();
         }
         let Some(receiver) = &mut self.receiver else {
             return Ok(());

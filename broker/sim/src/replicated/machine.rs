@@ -23,11 +23,11 @@ use wire_message::{Instant, Seed, ShardId};
 pub(crate) const SEED: Seed = Seed(7);
 
 /// Slots of a ring.
-const ROOM: usize = 4096;
+const RING_SLOTS: usize = 4096;
 
 /// A client's connection; never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LineId(pub(crate) usize);
+pub(crate) struct ConnectionId(pub(crate) usize);
 
 #[derive(Debug)]
 pub(crate) struct Machine {
@@ -38,12 +38,12 @@ pub(crate) struct Machine {
     rng: Rng,
     out: Outputs,
     rings: VecDeque<(ShardId, ShardId, Item)>,
-    keys: BTreeMap<(ShardId, ConnectionKey), LineId>,
-    lines: BTreeMap<LineId, Line>,
+    keys: BTreeMap<(ShardId, ConnectionKey), ConnectionId>,
+    client_sockets: BTreeMap<ConnectionId, ClientSocket>,
     /// Messages for other nodes.
-    posted: Vec<(ShardId, Peer, RingMessage)>,
+    remote_entries: Vec<(ShardId, Peer, RingMessage)>,
     /// Send completions, delivered after all current outputs are performed.
-    taken: Vec<(ShardId, Input)>,
+    send_completions: Vec<(ShardId, Input)>,
     /// Per shard: whether it has had input since it last ended a turn.
     has_input: Vec<bool>,
     /// Submitted operations that are not synced yet.
@@ -52,7 +52,7 @@ pub(crate) struct Machine {
 
 #[derive(Debug)]
 enum Item {
-    Adopt(Box<Handover>, LineId),
+    Handover(Box<Handover>, ConnectionId),
     Answer(RingReply),
     Durable(u64),
     Entry(RingMessage),
@@ -61,9 +61,9 @@ enum Item {
 
 /// The broker's end of a connection.
 #[derive(Debug, Default)]
-struct Line {
+struct ClientSocket {
     /// Its shard and key; `None` during a handover.
-    place: Option<(ShardId, ConnectionKey)>,
+    location: Option<(ShardId, ConnectionKey)>,
     unread: Vec<u8>,
     sent: Vec<u8>,
     is_paused: bool,
@@ -75,7 +75,7 @@ pub(crate) struct Start {
     pub(crate) disk: Disk,
     pub(crate) shards: usize,
     pub(crate) clock: WallClock,
-    pub(crate) chance: u64,
+    pub(crate) rng_seed: u64,
 }
 
 impl Machine {
@@ -90,23 +90,23 @@ impl Machine {
             disk,
             shards,
             clock,
-            chance,
+            rng_seed,
         } = start;
-        let plan = FaultPlan::calm(chance);
+        let plan = FaultPlan::calm(rng_seed);
         let opened = MemoryStore::open(disk, plan, shards, clock, SEED);
         let (store, opened) = opened.expect("the disk is sound");
         let (settings, epochs) = (Arc::new(settings), Arc::new(Epochs::in_cluster(shards)));
         let engine = |shard: ShardId| {
-            let place = ShardInfo {
+            let info = ShardInfo {
                 shard,
                 shards,
                 seed: opened.seed,
                 epochs: Arc::clone(&epochs),
                 clock,
                 store: Some(opened.first),
-                rng_seed: chance.wrapping_add(shard.index() as u64),
+                rng_seed: rng_seed.wrapping_add(shard.index() as u64),
             };
-            let mut engine = Engine::new(Arc::clone(&settings), place, now);
+            let mut engine = Engine::new(Arc::clone(&settings), info, now);
             engine.enable_replication(replication.clone());
             engine
         };
@@ -114,14 +114,14 @@ impl Machine {
         let mut machine = Self {
             engines: all.map(engine).collect(),
             store,
-            rng: Rng::new(chance),
+            rng: Rng::new(rng_seed),
             out: Outputs::default(),
             rings: VecDeque::new(),
             keys: BTreeMap::new(),
-            lines: BTreeMap::new(),
-            posted: Vec::new(),
+            client_sockets: BTreeMap::new(),
+            remote_entries: Vec::new(),
             buffer_events: Vec::new(),
-            taken: Vec::new(),
+            send_completions: Vec::new(),
             has_input: vec![true; shards],
             unsynced: Vec::new(),
         };
@@ -160,69 +160,76 @@ impl Machine {
     /// Tells a shard that its rings are empty.
     pub(crate) fn report_room(&mut self, shard: ShardId, now: Instant) {
         for to in self.shards().filter(|to| *to != shard) {
-            self.input(shard, Input::Room { to, slots: ROOM }, now);
+            self.input(
+                shard,
+                Input::Room {
+                    to,
+                    slots: RING_SLOTS,
+                },
+                now,
+            );
         }
     }
 
     /// Takes the pending messages for other nodes.
-    pub(crate) fn take_posted(&mut self) -> Vec<(ShardId, Peer, RingMessage)> {
-        core::mem::take(&mut self.posted)
+    pub(crate) fn take_remote_entries(&mut self) -> Vec<(ShardId, Peer, RingMessage)> {
+        core::mem::take(&mut self.remote_entries)
     }
 
     /// A client connects.
-    pub(crate) fn open(&mut self, line: LineId, now: Instant) {
+    pub(crate) fn open(&mut self, connection_id: ConnectionId, now: Instant) {
         let shard = ShardId(0);
         let peer = SocketAddr::from(([127, 0, 0, 1], 4000));
         let accepted = self.engines[shard.index()].accepted(ListenerId(0), peer, now);
-        let place = accepted.ok().map(|key| (shard, key));
-        if let Some(place) = place {
-            self.keys.insert(place, line);
+        let location = accepted.ok().map(|key| (shard, key));
+        if let Some(location) = location {
+            self.keys.insert(location, connection_id);
         }
-        let is_closed = place.is_none();
-        let line_state = Line {
-            place,
+        let is_closed = location.is_none();
+        let socket = ClientSocket {
+            location,
             is_closed,
-            ..Line::default()
+            ..ClientSocket::default()
         };
-        self.lines.insert(line, line_state);
+        self.client_sockets.insert(connection_id, socket);
     }
 
     /// A client sends bytes.
-    pub(crate) fn send(&mut self, line: LineId, bytes: &[u8], now: Instant) {
-        if let Some(state) = self.lines.get_mut(&line) {
+    pub(crate) fn send(&mut self, connection_id: ConnectionId, bytes: &[u8], now: Instant) {
+        if let Some(state) = self.client_sockets.get_mut(&connection_id) {
             state.unread.extend_from_slice(bytes);
-            self.read(line, now);
+            self.read(connection_id, now);
         }
     }
 
     /// Takes the bytes for a client, and returns whether the broker then closed the connection.
-    pub(crate) fn take(&mut self, line: LineId) -> (Vec<u8>, bool) {
-        let Some(state) = self.lines.get_mut(&line) else {
+    pub(crate) fn take(&mut self, connection_id: ConnectionId) -> (Vec<u8>, bool) {
+        let Some(state) = self.client_sockets.get_mut(&connection_id) else {
             return (Vec::new(), true);
         };
         let (sent, is_closed) = (core::mem::take(&mut state.sent), state.is_closed);
         if is_closed {
-            self.lines.remove(&line);
+            self.client_sockets.remove(&connection_id);
         }
         (sent, is_closed)
     }
 
     /// A client's connection is lost.
-    pub(crate) fn lose(&mut self, line: LineId, now: Instant) {
-        let state = self.lines.remove(&line);
-        if let Some(place) = state.and_then(|state| state.place) {
-            self.keys.remove(&place);
-            let (shard, connection) = place;
+    pub(crate) fn lose(&mut self, connection_id: ConnectionId, now: Instant) {
+        let state = self.client_sockets.remove(&connection_id);
+        if let Some(location) = state.and_then(|state| state.location) {
+            self.keys.remove(&location);
+            let (shard, connection) = location;
             self.input(shard, Input::Closed { connection }, now);
         }
     }
 
-    fn read(&mut self, line: LineId, now: Instant) {
+    fn read(&mut self, connection_id: ConnectionId, now: Instant) {
         loop {
-            let Some(state) = self.lines.get_mut(&line) else {
+            let Some(state) = self.client_sockets.get_mut(&connection_id) else {
                 return;
             };
-            let Some((shard, key)) = state.place.filter(|_| !state.is_paused) else {
+            let Some((shard, key)) = state.location.filter(|_| !state.is_paused) else {
                 return;
             };
             self.has_input[shard.index()] = true;

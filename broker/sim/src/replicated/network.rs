@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shard_replication::{Endpoint, Member};
 use wire_message::{Instant, ShardId};
 
-use super::context::{Context, place};
+use super::context::{Context, machine_index};
 
 /// A running node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +15,8 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn place(self) -> usize {
-        place(self.member.node)
+    pub(super) fn machine_index(self) -> usize {
+        machine_index(self.member.node)
     }
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Socket {
     pub(super) role: Role,
     pub(super) local: (Process, ShardId),
     pub(super) remote: (Process, ShardId),
-    pub(super) heard_at: Instant,
+    pub(super) last_received: Instant,
     /// When the last segment sent arrives.
     pub(super) busy_until: Instant,
 }
@@ -102,7 +102,7 @@ impl Network {
     }
 
     pub(super) fn reaches(&self, from: Process, to: Process) -> bool {
-        self.responsive.contains(&to) && self.is_open(from.place(), to.place())
+        self.responsive.contains(&to) && self.is_open(from.machine_index(), to.machine_index())
     }
 
     pub(super) fn connect(
@@ -118,7 +118,7 @@ impl Network {
             role,
             local,
             remote,
-            heard_at: context.now,
+            last_received: context.now,
             busy_until: context.now,
         };
         self.send(&mut socket, Segment::Open, context);
@@ -143,7 +143,9 @@ impl Network {
         if cuts == 0 {
             return due;
         }
-        let is_open = |(it, _): &Arrival| self.is_open(it.local.0.place(), it.remote.0.place());
+        let is_open = |(it, _): &Arrival| {
+            self.is_open(it.local.0.machine_index(), it.remote.0.machine_index())
+        };
         let (arrived, stalled): (Vec<_>, Vec<_>) = due.into_iter().partition(is_open);
         self.stalled.extend(stalled);
         arrived

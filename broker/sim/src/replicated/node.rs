@@ -86,7 +86,7 @@ impl Node {
             disk: persisted.disk,
             shards: shards.into(),
             clock: WallClock::new(UnixMillis(1_700_000_000_000 + skew)),
-            chance: context.rng.number(),
+            rng_seed: context.rng.number(),
         };
         let replication = ReplicationSettings {
             member,
@@ -107,7 +107,7 @@ impl Node {
             map_due: None,
             action: Action::default(),
         };
-        node.recall(&persisted.peers, context.now);
+        node.restore_peers(&persisted.peers, context.now);
         if let Some(map) = persisted.map
             && context.rng.chance(500)
         {
@@ -118,7 +118,7 @@ impl Node {
 
     /// Ends the process and loses unsynced writes.
     pub(super) fn crash(self) -> Persisted {
-        let peers = self.remembered();
+        let peers = self.known_peers();
         Persisted {
             disk: self.machine.crash(),
             peers,
@@ -246,7 +246,7 @@ impl Node {
     }
 
     fn push_to_links(&mut self, now: Instant) {
-        for (id, peer, entry) in self.machine.take_posted() {
+        for (id, peer, entry) in self.machine.take_remote_entries() {
             let shard = &mut self.shards[id.index()];
             shard.wake_at = Some(now);
             let link = &mut shard.outbound[usize::from(peer.0)];

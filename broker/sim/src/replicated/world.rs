@@ -9,7 +9,7 @@ use wire_message::Instant;
 
 use super::client::{Client, Environment};
 use super::consensus::Consensus;
-use super::context::{Context, REPLICAS, label, place};
+use super::context::{Context, REPLICAS, label, machine_index};
 use super::faults::{Schedule, Trigger};
 use super::logs::{check_store, records, replicated_state};
 use super::moves::check_balanced;
@@ -53,7 +53,7 @@ pub(super) struct World {
 
 /// A node, unless that incarnation has ended.
 pub(super) fn running(nodes: &mut [Option<Node>], member: Member) -> Option<&mut Node> {
-    nodes[place(member.node)]
+    nodes[machine_index(member.node)]
         .as_mut()
         .filter(|it| it.process.member.incarnation == member.incarnation)
 }
@@ -216,7 +216,7 @@ impl World {
     fn deliver(&mut self) {
         for (mut socket, segment) in self.network.step(self.context.now) {
             let (process, shard) = socket.local;
-            let Some(node) = &mut self.nodes[process.place()] else {
+            let Some(node) = &mut self.nodes[process.machine_index()] else {
                 continue;
             };
             if node.process == process {
@@ -322,7 +322,7 @@ impl World {
             let nodes = partition
                 .isr
                 .iter()
-                .filter_map(|it| self.nodes[place(*it)].as_ref());
+                .filter_map(|it| self.nodes[machine_index(*it)].as_ref());
             let mut images = nodes.map(|it| it.machine.image());
             let copies: Vec<_> = images.clone().map(|it| replicated_state(it, id)).collect();
             ensure(copies.iter().all(|it| *it == copies[0]), "replicas", || {

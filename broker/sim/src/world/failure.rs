@@ -27,8 +27,8 @@ impl World {
     ///
     /// Source: design/persistence.md, "Failure handling".
     pub(super) fn probe_disk_failure(&mut self) -> Checked {
-        self.context.note(format_args!("the disk fails"));
-        self.context.is_calm = false;
+        self.context.log(format_args!("the disk fails"));
+        self.context.is_quiescent = false;
         if let Some(storage) = &mut self.context.storage {
             storage.fail();
         }
@@ -38,68 +38,72 @@ impl World {
                 break;
             }
             self.clients[1].publish_to("room/0/0".into(), &mut self.context)?;
-            self.round(ROUND, Behavior::Calm)?;
+            self.round(ROUND, Behavior::Quiescing)?;
         }
         let first = PublishId(self.context.history.published.len());
-        let passing = self.clients.len();
+        let first_transient = self.clients.len();
         for _ in 0..2 {
             let number = ClientNumber(self.clients.len());
             let client = Client::new(number, Kind::Transient, &mut self.context);
             self.clients.push(client);
         }
-        let are_served = |world: &Self| world.clients[passing..].iter().all(Client::is_served);
+        let are_served = |world: &Self| {
+            world.clients[first_transient..]
+                .iter()
+                .all(Client::is_served)
+        };
         self.run_until("clients that need no disk are not served", are_served)?;
         for number in 0..MESSAGES {
             let (topic, context) = (format!("$passing/{number}"), &mut self.context);
-            self.clients[passing].publish_to(topic, context)?;
+            self.clients[first_transient].publish_to(topic, context)?;
             self.clients[1].publish_to(format!("room/0/{number}"), context)?;
             self.run_until("messages that need no disk are not taken", are_served)?;
         }
         self.run_until("messages that need no disk do not arrive", |world| {
-            world.has_arrived(first, passing)
+            world.has_arrived(first, first_transient)
         })?;
-        self.check_no_false_acks(first, passing)?;
+        self.check_no_false_acks(first, first_transient)?;
         self.restart(End::PowerLost)?;
         self.quiesce()?;
         self.check_properties()
     }
 
     /// Whether the second transient client has every message of the first, from `first` on.
-    fn has_arrived(&self, first: PublishId, passing: usize) -> bool {
+    fn has_arrived(&self, first: PublishId, first_transient: usize) -> bool {
         let history = &self.context.history;
-        let is_own = |number: &usize| history.published[*number].publisher.0 == passing;
+        let is_own = |number: &usize| history.published[*number].publisher.0 == first_transient;
         let mut wanted = (first.0..history.published.len()).filter(is_own);
         wanted.all(|number| {
             let mut sessions = history.sessions.iter();
-            let receiver = sessions.find(|session| session.client.0 == passing + 1);
+            let receiver = sessions.find(|session| session.client.0 == first_transient + 1);
             let mut all = receiver.iter().flat_map(|session| &session.deliveries);
             all.any(|delivery| delivery.message == Some(PublishId(number)))
         })
     }
 
-    /// Nothing that needs the disk was acknowledged since it has failed.
-    fn check_no_false_acks(&mut self, first: PublishId, passing: usize) -> Checked {
+    /// Checks that no message that needs the failed disk was acknowledged.
+    fn check_no_false_acks(&mut self, first: PublishId, first_transient: usize) -> Checked {
         for message in &self.context.history.published[first.0..] {
-            if message.publisher.0 >= passing {
+            if message.publisher.0 >= first_transient {
                 self.context.stats.without_disk += 1;
                 continue;
             }
-            let is_promised = message.qos > Qos::AtMostOnce && message.acknowledged.is_some();
-            ensure(!is_promised, "acknowledged", || {
-                format!("the disk has failed, and this was promised: {message:?}")
+            let is_acknowledged = message.qos > Qos::AtMostOnce && message.acknowledged.is_some();
+            ensure(!is_acknowledged, "acknowledged", || {
+                format!("acknowledged after the disk failed: {message:?}")
             })?;
         }
         Ok(())
     }
 
-    /// Goes on until `is_done`.
+    /// Runs rounds until `is_done`.
     fn run_until(&mut self, otherwise: &str, is_done: impl Fn(&Self) -> bool) -> Checked {
         for _ in 0..ROUNDS_MAX {
             if is_done(self) {
                 return Ok(());
             }
-            self.round(ROUND, Behavior::Calm)?;
+            self.round(ROUND, Behavior::Quiescing)?;
         }
-        Err(Violation::new("neighbours", otherwise.to_owned()))
+        Err(Violation::new("isolation", otherwise.to_owned()))
     }
 }

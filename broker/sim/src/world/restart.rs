@@ -9,9 +9,9 @@ use store_model::{Family, StoreState};
 use wire_message::ShardId;
 
 use super::World;
+use crate::context::SimContext;
 use crate::defect::Defect;
 use crate::driver::Driver;
-use crate::outside::SimContext;
 use crate::plan::End;
 use crate::property::check_entries;
 use crate::rings::Rings;
@@ -39,7 +39,7 @@ impl World {
         (has_failed && context.rng.chance(3)).then_some(End::Killed)
     }
 
-    /// The process ends, and another one begins.
+    /// Restarts the broker process.
     pub(super) fn restart(&mut self, end: End) -> Checked {
         let storage = self.context.storage.as_ref();
         let has_failed = storage.is_some_and(|storage| storage.state() == StoreState::Failed);
@@ -65,7 +65,7 @@ impl World {
         check_entries(&self.context.history, &self.context)?;
         self.drivers.clear();
         let context = &mut self.context;
-        context.note(format_args!("the process ends: {end:?}"));
+        context.log(format_args!("the process ends: {end:?}"));
         let now = context.now;
         context.links.end_of_process(now, &mut context.rng);
         context.monitors.end_of_process();
@@ -87,7 +87,7 @@ impl World {
     pub(super) fn start(&mut self, disk: Disk) -> Checked {
         let context = &mut self.context;
         context.is_stopping = false;
-        context.is_calm = false;
+        context.is_quiescent = false;
         if context.history.process() > 0 {
             let is_clock_new = context.rng.chance(500);
             context.process = context.process.next(context.now, is_clock_new);
@@ -105,7 +105,7 @@ impl World {
             context.storage = Some(storage);
         }
         let process = context.process;
-        context.note(format_args!("{process:?} begins with {shards} shards"));
+        context.log(format_args!("{process:?} begins with {shards} shards"));
         self.drivers = drivers(context);
         let Some(storage) = &context.storage else {
             return Ok(());
@@ -114,7 +114,7 @@ impl World {
         self.restore(&image, seed)
     }
 
-    /// When all sessions have ended, nothing of them is left on the disk.
+    /// Checks that ended sessions have left no records.
     pub(super) fn check_disk_leaks(&mut self) -> Checked {
         let Some(storage) = &mut self.context.storage else {
             return Ok(());

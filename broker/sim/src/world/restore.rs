@@ -66,8 +66,8 @@ impl World {
 
     fn restore_session(&mut self, session: &StoredSession, seed: Seed) {
         let context = &mut self.context;
-        context.note(format_args!("restored: {session:?}"));
-        if context.injects(Defect::SessionForgotten, 200) {
+        context.log(format_args!("restored: {session:?}"));
+        if context.injects(Defect::SessionLost, 200) {
             context.stats.harmed += 1;
             return;
         }
@@ -81,5 +81,5 @@ impl World {
 }
 
 fn unanswered() -> Violation {
-    Violation::new("contract", "an answer does not fit its question".into())
+    Violation::new("contract", "a store reply does not match its read".into())
 }

@@ -1,4 +1,4 @@
-//! What a client does of its own accord.
+//! The actions that a client initiates.
 
 use core::time::Duration;
 
@@ -13,12 +13,12 @@ use super::{Client, Connection, Environment, LONG_EXPIRY_S, Request, TOPICS};
 use crate::replicated::context::{CLOCK_SKEW_MS, Context, label};
 use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
-use crate::replicated::machine::LineId;
+use crate::replicated::machine::ConnectionId;
 use crate::replicated::oracle::{GROUP_TOPIC, Kind, SECOND_GROUP, State, is_match, is_shared};
 use crate::replicated::world::running;
 
 /// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The prefix of the retained topics. No wildcard matches it.
 const RETAINED: &str = "$retained/r";
@@ -38,7 +38,10 @@ impl Client {
             connection.progress_at = now;
         }
         // After the faults a client never gives up, since reconnecting would hide a hang.
-        if has_faults && now.since(connection.progress_at) >= PATIENCE && context.rng.chance(200) {
+        if has_faults
+            && now.since(connection.progress_at) >= RESPONSE_TIMEOUT
+            && context.rng.chance(200)
+        {
             self.leave("times out", true, environment);
             return;
         }
@@ -74,10 +77,10 @@ impl Client {
     fn connect(&mut self, environment: &mut Environment<'_>) {
         let context = &mut *environment.context;
         let (now, number) = (context.now, self.number);
-        let place = self
+        let machine_index = self
             .home
             .unwrap_or(context.rng.below(environment.nodes.len()));
-        let Some(node) = environment.nodes[place]
+        let Some(node) = environment.nodes[machine_index]
             .as_mut()
             .filter(|it| it.is_reading(now))
         else {
@@ -103,8 +106,8 @@ impl Client {
         });
         let unsent = self.encode_connect(clean_start, expiry_s, will, now);
         self.connects += 1;
-        let line = LineId(self.connects * 100 + number);
-        node.machine.open(line, now);
+        let connection_id = ConnectionId(self.connects * 100 + number);
+        node.machine.open(connection_id, now);
         context.log(format_args!(
             "c{number} CONNECT n{} id {} p{} {:?} clean {clean_start} expiry {expiry_s}",
             label(node.process.member.node),
@@ -114,7 +117,7 @@ impl Client {
         ));
         self.connection = Some(Connection {
             node: node.process.member,
-            line,
+            connection_id,
             expiry_s,
             leader: None,
             connected_at: None,
@@ -272,7 +275,7 @@ impl Client {
         let has_waited = context.has_faults
             && connection
                 .connected_at
-                .is_some_and(|at| context.now.since(at) >= PATIENCE);
+                .is_some_and(|at| context.now.since(at) >= RESPONSE_TIMEOUT);
         // Giving up a subscription while a message is owed would hide the loss of that message.
         let may_give_up = context.has_faults && !environment.oracle.is_owed(self.number);
         let unsubscribes = if environment.schedule.awaits_subscriber() {
@@ -341,7 +344,7 @@ impl Client {
             let map = running(environment.nodes, leader.member).and_then(|it| it.map_of(partition));
             map.map_or(leader.epoch, PartitionMap::version)
         });
-        let qos = if self.quitter.is_some() {
+        let qos = if self.leaving_member.is_some() {
             Qos::AtLeastOnce
         } else {
             environment.context.qos_max

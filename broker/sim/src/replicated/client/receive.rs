@@ -70,7 +70,7 @@ impl Client {
             .handle_input(bytes, now, &mut connection.unsent, |event| {
                 events.push(Incoming::new(&event, self.expiry_s > 0));
             });
-        if self.quitter.is_some() {
+        if self.leaving_member.is_some() {
             connection.unsent.truncate(written);
         }
         if let Err(error) = result {
@@ -86,7 +86,7 @@ impl Client {
                 }
                 Incoming::Connected(is_present) => {
                     self.connected(&mut connection, is_present, environment)?;
-                    self.quitter_connected(is_present, environment);
+                    self.leaving_member_connected(is_present, environment);
                 }
                 Incoming::Delivered(message, qos) => {
                     self.unreleased += usize::from(qos == Qos::ExactlyOnce);
@@ -258,8 +258,8 @@ impl Client {
         environment
             .oracle
             .check_due(message, environment.context.now)?;
-        if let Some(quitter) = &mut self.quitter {
-            quitter.withheld.push(message);
+        if let Some(leaving_member) = &mut self.leaving_member {
+            leaving_member.withheld.push(message);
             return Ok(());
         }
         if self.is_member() {

@@ -9,12 +9,12 @@ use super::{Item, Machine};
 impl Machine {
     pub(super) fn deliver(&mut self, from: ShardId, to: ShardId, item: Item, now: Instant) {
         match item {
-            Item::Adopt(handover, line) => {
+            Item::Handover(handover, connection_id) => {
                 let key = self.engines[to.index()].accept_handover(&handover, now);
-                if let Some(state) = self.lines.get_mut(&line) {
-                    state.place = Some((to, key));
-                    self.keys.insert((to, key), line);
-                    self.read(line, now);
+                if let Some(state) = self.client_sockets.get_mut(&connection_id) {
+                    state.location = Some((to, key));
+                    self.keys.insert((to, key), connection_id);
+                    self.read(connection_id, now);
                 } else {
                     self.input(to, Input::Closed { connection: key }, now);
                 }
@@ -39,14 +39,14 @@ impl Machine {
         }
         out.bytes.clear();
         self.out = out;
-        for (shard, sent) in core::mem::take(&mut self.taken) {
+        for (shard, sent) in core::mem::take(&mut self.send_completions) {
             self.input(shard, sent, now);
         }
-        for line in resumed {
-            if let Some(state) = self.lines.get_mut(&line) {
+        for connection_id in resumed {
+            if let Some(state) = self.client_sockets.get_mut(&connection_id) {
                 state.is_paused = false;
             }
-            self.read(line, now);
+            self.read(connection_id, now);
         }
     }
 
@@ -57,9 +57,11 @@ impl Machine {
             }
             Output::Ask(request, read) => self.store.ask(shard, request, read),
             Output::Close { connection, .. } => {
-                let line = self.keys.remove(&(shard, connection));
-                if let Some(state) = line.and_then(|line| self.lines.get_mut(&line)) {
-                    (state.place, state.is_closed) = (None, true);
+                let connection_id = self.keys.remove(&(shard, connection));
+                if let Some(state) = connection_id
+                    .and_then(|connection_id| self.client_sockets.get_mut(&connection_id))
+                {
+                    (state.location, state.is_closed) = (None, true);
                 }
             }
             Output::Control(output) => {
@@ -76,18 +78,18 @@ impl Machine {
                 to,
                 handover,
             } => {
-                if let Some(line) = self.keys.remove(&(shard, connection)) {
-                    if let Some(state) = self.lines.get_mut(&line) {
-                        state.place = None;
+                if let Some(connection_id) = self.keys.remove(&(shard, connection)) {
+                    if let Some(state) = self.client_sockets.get_mut(&connection_id) {
+                        state.location = None;
                     }
                     self.rings
-                        .push_back((shard, to, Item::Adopt(handover, line)));
+                        .push_back((shard, to, Item::Handover(handover, connection_id)));
                 }
             }
             Output::Push { to, entry } => match to.index().checked_sub(self.engines.len()) {
                 Some(peer) => {
                     let peer = Peer(u8::try_from(peer).expect("the node count fits in a byte"));
-                    self.posted.push((shard, peer, entry));
+                    self.remote_entries.push((shard, peer, entry));
                 }
                 None => self.rings.push_back((shard, to, Item::Entry(entry))),
             },
@@ -118,11 +120,14 @@ impl Machine {
 
     /// Delivers bytes to a client without backpressure.
     fn sent(&mut self, shard: ShardId, connection: shard_engine::ConnectionKey, bytes: &[u8]) {
-        let line = self.keys.get(&(shard, connection));
-        if let Some(state) = line.and_then(|line| self.lines.get_mut(line)) {
+        let connection_id = self.keys.get(&(shard, connection));
+        if let Some(state) =
+            connection_id.and_then(|connection_id| self.client_sockets.get_mut(connection_id))
+        {
             state.sent.extend_from_slice(bytes);
         }
         let bytes = u32::try_from(bytes.len()).expect("packets are short");
-        self.taken.push((shard, Input::Sent { connection, bytes }));
+        self.send_completions
+            .push((shard, Input::Sent { connection, bytes }));
     }
 }

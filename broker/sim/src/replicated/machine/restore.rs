@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use shard_topics::TopicKey;
 use store_model::{Answer, Number, Read, Reader, WallClock};
-use wire_message::{ClientId, Instant};
+use wire_message::Instant;
 
 use super::{Machine, SEED};
 
@@ -31,11 +31,7 @@ impl Machine {
                 let until = Some(Number::FIRST_REPLICATED);
                 for session in &chunk.sessions {
                     let client = session.client.as_str();
-                    let home = if until.is_some() {
-                        self.engines[0].home_of_client(client)
-                    } else {
-                        ClientId::home(client, shards, SEED)
-                    };
+                    let home = self.engines[0].home_of_client(client);
                     let others = self.engines[home.index()].restore_session(session, now);
                     for (to, restored) in others {
                         self.engines[to.index()].restore_for(home, &restored);

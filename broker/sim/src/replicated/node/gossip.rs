@@ -23,14 +23,14 @@ pub(super) struct KnownPeer {
     number: Peer,
     process: Process,
     state: State,
-    heard_at: Instant,
+    last_received: Instant,
     /// When all links and channels to it were last open.
     connected_at: Instant,
 }
 
 impl Node {
     /// Registers the peers of the previous incarnation as down.
-    pub(super) fn recall(&mut self, peers: &[Process], now: Instant) {
+    pub(super) fn restore_peers(&mut self, peers: &[Process], now: Instant) {
         for id in self.machine.shards() {
             self.machine.engines[id.index()].await_members();
             self.machine.report_room(id, now);
@@ -45,7 +45,7 @@ impl Node {
         self.update_members(now);
     }
 
-    pub(super) fn remembered(&self) -> Vec<Process> {
+    pub(super) fn known_peers(&self) -> Vec<Process> {
         let peers = self.peers.iter().filter(|it| it.state != State::Forgotten);
         peers.map(|it| it.process).collect()
     }
@@ -70,7 +70,7 @@ impl Node {
             number,
             process,
             state: State::Down,
-            heard_at: now,
+            last_received: now,
             connected_at: now,
         });
         for shard in self.machine.shards() {
@@ -124,8 +124,9 @@ impl Node {
                 self.hear(other, network, context);
             }
         }
-        let is_silent =
-            |it: &Socket| it.role == Role::Channel && now.since(it.heard_at) >= FAILOVER_TIMEOUT;
+        let is_silent = |it: &Socket| {
+            it.role == Role::Channel && now.since(it.last_received) >= FAILOVER_TIMEOUT
+        };
         self.close_where(is_silent, network, context);
         let mut unreachable = BTreeSet::new();
         for index in 0..self.peers.len() {
@@ -159,7 +160,7 @@ impl Node {
     fn hear(&mut self, other: Process, network: &mut Network, context: &mut Context) {
         let index = usize::from(self.identify(other, context.now).peer.0);
         let peer = &mut self.peers[index];
-        peer.heard_at = context.now;
+        peer.last_received = context.now;
         if peer.state != State::Up || peer.process != other {
             peer.process = other;
             let is_stale = |it: &Socket| {
@@ -185,7 +186,7 @@ impl Node {
     /// Reports a silent peer as down, and later forgets it unless it is live in the map.
     fn age_peer(&mut self, index: usize, network: &mut Network, context: &mut Context) {
         let (now, peer) = (context.now, self.peers[index]);
-        let (node, silence) = (peer.process.member.node, now.since(peer.heard_at));
+        let (node, silence) = (peer.process.member.node, now.since(peer.last_received));
         let may_forget = silence >= context.gossip_timeout * 2
             && self
                 .map

@@ -73,16 +73,17 @@ impl Node {
                 shard.inbound.entry(to).or_default().disconnect();
             }
             Role::Outbound => {
-                let (partner, mut hello) = (self.identify(other, now), Vec::new());
-                self.shards[id.index()].outbound[usize::from(partner.peer.0)].connect(&mut hello);
+                let (incarnation, mut hello) = (self.identify(other, now), Vec::new());
+                self.shards[id.index()].outbound[usize::from(incarnation.peer.0)]
+                    .connect(&mut hello);
                 network.send(&mut socket, Segment::Data(hello), context);
                 self.machine.call(id, now, |engine, _, out| {
-                    engine.register_node(partner, out);
-                    engine.reconnected(partner.peer, out);
+                    engine.register_node(incarnation, out);
+                    engine.reconnected(incarnation.peer, out);
                 });
             }
         }
-        socket.heard_at = now;
+        socket.last_received = now;
         self.shards[id.index()].sockets.push(socket);
     }
 
@@ -142,7 +143,7 @@ impl Node {
         else {
             return false;
         };
-        open.heard_at = now;
+        open.last_received = now;
         if socket.role == Role::Channel {
             let result = self.machine.call(id, now, |engine, now, out| {
                 engine.channel_received(from, bytes, now, out)
@@ -150,13 +151,18 @@ impl Node {
             result.expect("engines send well-formed frames");
             return true;
         }
-        let partner = self.identify(socket.remote.0, now);
+        let incarnation = self.identify(socket.remote.0, now);
         let shard = &mut self.shards[id.index()];
         let result = if socket.role == Role::Inbound {
             let link = shard.inbound.entry(from).or_default();
-            link.take(bytes, (partner, from.shard), (&mut self.machine, id), now)
+            link.take(
+                bytes,
+                (incarnation, from.shard),
+                (&mut self.machine, id),
+                now,
+            )
         } else {
-            shard.outbound[usize::from(partner.peer.0)].handle_bytes(bytes)
+            shard.outbound[usize::from(incarnation.peer.0)].handle_bytes(bytes)
         };
         if let Err(error) = &result {
             log(socket, &format!("gets {error:?} on"), context);

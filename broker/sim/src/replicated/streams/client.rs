@@ -12,13 +12,13 @@ use wire_mqtt::{
 use super::TOPICS;
 use super::oracle::{StreamOracle, is_poison};
 use crate::replicated::context::Context;
-use crate::replicated::machine::LineId;
+use crate::replicated::machine::ConnectionId;
 use crate::replicated::node::Node;
 use crate::replicated::world::running;
 use crate::violation::{Checked, Violation, ensure};
 
 /// Above those of the other clients.
-const FIRST_LINE: usize = 1 << 30;
+const FIRST_CONNECTION_ID: usize = 1 << 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
@@ -31,7 +31,7 @@ pub(super) struct StreamClient {
     id: String,
     protocol: Client,
     node: Option<Member>,
-    line: LineId,
+    connection_id: ConnectionId,
     unsent: Vec<u8>,
     act_at: Instant,
     session: Session,
@@ -60,7 +60,7 @@ impl StreamClient {
                 ..Settings::default()
             }),
             node: None,
-            line: LineId(FIRST_LINE + number),
+            connection_id: ConnectionId(FIRST_CONNECTION_ID + number),
             unsent: Vec::new(),
             act_at: Instant::ZERO,
             session: Session {
@@ -96,7 +96,7 @@ impl StreamClient {
         if !node.is_reading(now) {
             return Ok(());
         }
-        let (bytes, has_ended) = node.machine.take(self.line);
+        let (bytes, has_ended) = node.machine.take(self.connection_id);
         if !bytes.is_empty() {
             self.receive(&bytes, oracle, context)?;
         }
@@ -105,7 +105,7 @@ impl StreamClient {
             || is_due && context.has_faults && context.rng.chance(40)
         {
             context.log(format_args!("r{} is disconnected", self.session.number));
-            node.machine.lose(self.line, now);
+            node.machine.lose(self.connection_id, now);
             (self.node, self.act_at) = (None, context.after(1, 600));
             return Ok(());
         }
@@ -114,14 +114,14 @@ impl StreamClient {
         }
         if !self.unsent.is_empty() {
             node.machine
-                .send(self.line, &core::mem::take(&mut self.unsent), now);
+                .send(self.connection_id, &core::mem::take(&mut self.unsent), now);
         }
         Ok(())
     }
 
     fn connect(&mut self, nodes: &mut [Option<Node>], context: &mut Context) {
-        let (place, session) = (context.rng.below(nodes.len()), &mut self.session);
-        let Some(node) = nodes[place]
+        let (machine_index, session) = (context.rng.below(nodes.len()), &mut self.session);
+        let Some(node) = nodes[machine_index]
             .as_mut()
             .filter(|it| it.is_reading(context.now))
         else {
@@ -140,8 +140,11 @@ impl StreamClient {
         self.protocol
             .connect(&connect, context.now, &mut self.unsent)
             .expect("the packet is valid");
-        (self.node, self.line) = (Some(node.process.member), LineId(self.line.0 + 100));
-        node.machine.open(self.line, context.now);
+        (self.node, self.connection_id) = (
+            Some(node.process.member),
+            ConnectionId(self.connection_id.0 + 100),
+        );
+        node.machine.open(self.connection_id, context.now);
     }
 
     fn receive(

@@ -24,7 +24,7 @@ pub(super) fn check(history: &History) -> Checked {
             !delivery.retain && sent.is_some_and(|last| last.sent < start.seq)
         };
         let found = session.deliveries.iter().find(is_old);
-        ensure(found.is_none(), "returned", || {
+        ensure(found.is_none(), "ended_sessions", || {
             let Session { client, begun, .. } = session;
             format!(
                 "{client:?}, whose session began at {begun:?}, got {found:?} from before a start"

@@ -3,8 +3,8 @@
 use wire_message::{Qos, ShardId, TopicRef};
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 
+use crate::context::SimContext;
 use crate::links::LinkId;
-use crate::outside::SimContext;
 
 /// A client without session state.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl FaultyClient {
         self.unsent.drain(..sent);
         let is_over = context.links[link].down.is_at_end(context.now);
         if is_over || context.rng.chance(10) {
-            self.go(context);
+            self.disconnect(context);
         } else if self.unsent.len() < 1_000 {
             self.misbehave(number, context);
         }
@@ -47,7 +47,7 @@ impl FaultyClient {
     }
 
     /// Closes the connection without DISCONNECT.
-    pub(crate) fn go(&mut self, context: &mut SimContext) {
+    pub(crate) fn disconnect(&mut self, context: &mut SimContext) {
         if let Some(link) = self.link.take() {
             let now = context.now;
             context.links.close_by_client(link, now, &mut context.rng);

@@ -18,9 +18,9 @@ type Receiver = (ClientNumber, Option<usize>, Option<u32>);
 
 /// Checks the property for each client.
 pub(super) fn check(history: &History) -> Checked {
-    let mut in_all = BTreeMap::<(Receiver, PublishId), usize>::new();
-    let mut in_one = BTreeMap::<(LinkId, PublishId), usize>::new();
-    let has_started = !history.restarts.is_empty();
+    let mut per_receiver = BTreeMap::<(Receiver, PublishId), usize>::new();
+    let mut per_connection = BTreeMap::<(LinkId, PublishId), usize>::new();
+    let has_restarted = !history.restarts.is_empty();
     // A restart loses track of which member had an unacknowledged message.
     let mut again = BTreeMap::<(ClientNumber, PublishId), usize>::new();
     for (number, session) in history.sessions.iter().enumerate() {
@@ -33,32 +33,32 @@ pub(super) fn check(history: &History) -> Checked {
         {
             let Some(id) = delivery.message else { continue };
             let sent = history.message(id).first_sent();
-            let starts = sent.map_or(0, |sent| history.starts_since(Some(sent)));
+            let starts = sent.map_or(0, |sent| history.restarts_since(Some(sent)));
             if is_shared {
                 again.insert((session.client, id), starts);
             }
             if !may_be_redelivered(delivery, is_shared) {
                 let is_once = delivery.qos == Qos::ExactlyOnce;
                 let process = (!is_once).then(|| history.process_of(delivery.link));
-                let receiver = (session.client, has_started.then_some(number), process);
-                *in_all.entry((receiver, id)).or_default() += 1;
+                let receiver = (session.client, has_restarted.then_some(number), process);
+                *per_receiver.entry((receiver, id)).or_default() += 1;
             }
             // A resuming member may also get its own redispatched messages.
             if !(is_shared && (delivery.dup || starts > 0)) {
-                *in_one.entry((delivery.link, id)).or_default() += 1;
+                *per_connection.entry((delivery.link, id)).or_default() += 1;
             }
         }
     }
-    for (((client, ..), id), count) in in_all {
+    for (((client, ..), id), count) in per_receiver {
         let again = again.get(&(client, id)).copied().unwrap_or(0);
         let copies = history.copies(id) + again;
-        ensure(count <= copies, "doubled", || {
+        ensure(count <= copies, "duplicates", || {
             format!("{client:?} got {id:?} {count} times, which was sent {copies} times")
         })?;
     }
-    for ((link, id), count) in in_one {
+    for ((link, id), count) in per_connection {
         let copies = history.copies(id);
-        ensure(count <= copies, "doubled", || {
+        ensure(count <= copies, "duplicates", || {
             format!("{link:?} carried {id:?} {count} times, which was sent {copies} times")
         })?;
     }

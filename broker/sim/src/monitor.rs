@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use wire_message::{Instant, ShardId};
 use wire_mqtt::{DecodeError, Frame, Packet, Publish, Side, Version, frame};
 
+use crate::context::{DISK_GRACE, SimContext};
 use crate::history::{ClientNumber, History, PublishId, number_in};
 use crate::links::LinkId;
-use crate::outside::{DISK_GRACE, SimContext};
 use crate::violation::{Checked, Violation, ensure};
 
 /// A connection as the engines see it.
@@ -37,7 +37,7 @@ impl Monitor {
 /// How often a message was put into the ring from one shard to another, for plain subscriptions.
 type Entries = BTreeMap<(PublishId, ShardId, ShardId), usize>;
 
-/// All connections that no engine has closed, and what went through the rings.
+/// Monitors of all open connections and of the rings.
 #[derive(Debug, Default)]
 pub(crate) struct Monitors {
     open: BTreeMap<LinkId, Monitor>,
@@ -48,28 +48,28 @@ pub(crate) struct Monitors {
 impl Monitors {
     /// A client connects.
     pub(crate) fn open(&mut self, link: LinkId, client: Option<ClientNumber>, version: Version) {
-        let watch = Monitor {
+        let monitor = Monitor {
             client,
             version,
             sent: Vec::new(),
             is_accepted: false,
         };
-        self.open.insert(link, watch);
+        self.open.insert(link, monitor);
     }
 
-    /// The engine closed the connection, or was told that it is closed.
+    /// Stops monitoring a connection.
     pub(crate) fn closed(&mut self, link: LinkId) {
-        let Some(watch) = self.open.remove(&link) else {
+        let Some(monitor) = self.open.remove(&link) else {
             return;
         };
-        if let Some(client) = watch.client
+        if let Some(client) = monitor.client
             && self.current.get(&client) == Some(&link)
         {
             self.current.remove(&client);
         }
     }
 
-    /// An entry with a message goes from one shard to another.
+    /// Counts a message in a ring.
     pub(crate) fn entry(&mut self, from: ShardId, to: ShardId, payload: &[u8]) {
         if let Some(id) = number_in(payload) {
             *self.entries.entry((id, from, to)).or_default() += 1;
@@ -94,31 +94,31 @@ impl Monitors {
         now: Instant,
         grace: Duration,
     ) -> Checked {
-        let Some(watch) = self.open.get_mut(&link) else {
+        let Some(monitor) = self.open.get_mut(&link) else {
             return Err(Violation::new(
                 "contract",
                 format!("bytes for {link:?}, which is closed"),
             ));
         };
-        watch.sent.extend_from_slice(bytes);
+        monitor.sent.extend_from_slice(bytes);
         loop {
-            let size = match frame(&watch.sent, u32::MAX) {
+            let size = match frame(&monitor.sent, u32::MAX) {
                 Ok(Frame::More { .. }) => return Ok(()),
                 Ok(Frame::Whole { size }) => size as usize,
                 Err(error) => return Err(Violation::new("well_formed", error.to_string())),
             };
-            let bytes: Vec<u8> = watch.sent.drain(..size).collect();
-            let packet = watch.decode(&bytes).map_err(|error| {
-                let text = format!("{error} for {link:?} of {:?}: {bytes:02x?}", watch.client);
+            let bytes: Vec<u8> = monitor.sent.drain(..size).collect();
+            let packet = monitor.decode(&bytes).map_err(|error| {
+                let text = format!("{error} for {link:?} of {:?}: {bytes:02x?}", monitor.client);
                 Violation::new("well_formed", text)
             })?;
             if let Packet::Connack(connack) = &packet {
-                let is_first = !watch.is_accepted;
+                let is_first = !monitor.is_accepted;
                 ensure(is_first, "well_formed", || {
                     format!("two CONNACKs on {link:?}")
                 })?;
-                watch.is_accepted = !connack.reason.is_error();
-                if let Some(client) = watch.client.filter(|_| watch.is_accepted)
+                monitor.is_accepted = !connack.reason.is_error();
+                if let Some(client) = monitor.client.filter(|_| monitor.is_accepted)
                     && let Some(other) = self.current.insert(client, link)
                 {
                     let text = format!("{client:?} has {other:?} and {link:?} at once");
@@ -126,14 +126,14 @@ impl Monitors {
                 }
             }
             // [v5 3.2.0-1]: CONNACK comes first; [v5 3.14.0-1]: no DISCONNECT before it.
-            let is_in_turn = watch.is_accepted || matches!(packet, Packet::Connack(_));
+            let is_in_turn = monitor.is_accepted || matches!(packet, Packet::Connack(_));
             ensure(is_in_turn, "well_formed", || {
                 format!("{packet:?} before CONNACK on {link:?}")
             })?;
             if let Packet::Publish(publish) = &packet {
                 // Retransmissions are exempt from expiry.
                 if !publish.dup {
-                    is_alive(publish, link, history, now, grace)?;
+                    is_unexpired(publish, link, history, now, grace)?;
                 }
             }
         }
@@ -143,7 +143,7 @@ impl Monitors {
 /// Checks that an expired message is not sent, [v5 3.3.2-5].
 ///
 /// `grace` covers a delivery that has begun and then waits for the disk.
-fn is_alive(
+fn is_unexpired(
     publish: &Publish<'_>,
     link: LinkId,
     history: &History,
@@ -162,14 +162,14 @@ fn is_alive(
         return Ok(());
     }
     let age = now.since(accepted);
-    let is_alive = age < Duration::from_secs(u64::from(expiry_s)) + grace;
-    ensure(is_alive, "expired", || {
+    let is_unexpired = age < Duration::from_secs(u64::from(expiry_s)) + grace;
+    ensure(is_unexpired, "expired", || {
         format!("{age:?} after it came, {link:?} gets {publish:?}, which was {message:?}")
     })
 }
 
 impl SimContext {
-    /// An engine sends bytes to a client.
+    /// Checks bytes that an engine sends to a client.
     pub(crate) fn sent(&mut self, link: LinkId, bytes: &[u8]) -> Checked {
         let stored = self.storage.as_ref();
         let wait = self.plan.settings.store_wait_max + DISK_GRACE;

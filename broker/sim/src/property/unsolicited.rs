@@ -31,17 +31,17 @@ fn check_one(history: &History, session: &Session, delivery: &Delivery) -> Check
         .filter(|one| one.matches(&delivery.topic) && one.may_apply(since, delivery.arrived))
         .filter(|one| delivery.retain || !is_own || !one.no_local)
         .collect();
-    let whose = session.client;
-    ensure(!possible.is_empty(), "unasked", || {
-        format!("{whose:?} did not ask for {delivery:?}")
+    let client = session.client;
+    ensure(!possible.is_empty(), "unsolicited", || {
+        format!("{client:?} did not ask for {delivery:?}")
     })?;
     let is_flag_right = message.is_none_or(|message| match (delivery.retain, message.retain) {
         (true, was_retained) => was_retained,
         (false, true) => possible.iter().any(|one| !one.retain_as_published),
         (false, false) => true,
     });
-    ensure(is_flag_right, "unasked", || {
-        format!("{whose:?}: RETAIN is wrong in {delivery:?}")
+    ensure(is_flag_right, "unsolicited", || {
+        format!("{client:?}: RETAIN is wrong in {delivery:?}")
     })?;
     let granted = possible
         .iter()
@@ -50,16 +50,16 @@ fn check_one(history: &History, session: &Session, delivery: &Delivery) -> Check
         .unwrap_or(Qos::AtMostOnce);
     let sent_qos = message.map_or(Qos::ExactlyOnce, |message| message.qos);
     let most = granted.min(sent_qos);
-    ensure(delivery.qos <= most, "unasked", || {
-        format!("{whose:?}: {delivery:?} above {most:?}")
+    ensure(delivery.qos <= most, "unsolicited", || {
+        format!("{client:?}: {delivery:?} above {most:?}")
     })?;
     let known: BTreeSet<u32> = possible.iter().filter_map(|one| one.identifier).collect();
     let is_known = delivery
         .identifiers
         .iter()
         .all(|identifier| known.contains(identifier));
-    ensure(is_known, "unasked", || {
-        format!("{whose:?}: {delivery:?} has other identifiers")
+    ensure(is_known, "unsolicited", || {
+        format!("{client:?}: {delivery:?} has other identifiers")
     })?;
     let (Some(sent), false, false) = (sent, delivery.retain, is_own) else {
         return Ok(());
@@ -71,8 +71,8 @@ fn check_one(history: &History, session: &Session, delivery: &Delivery) -> Check
         let is_named = one
             .identifier
             .is_none_or(|number| delivery.identifiers.contains(&number));
-        ensure(is_named, "unasked", || {
-            format!("{whose:?}: {delivery:?} does not name {one:?}")
+        ensure(is_named, "unsolicited", || {
+            format!("{client:?}: {delivery:?} does not name {one:?}")
         })?;
     }
     Ok(())

@@ -10,8 +10,8 @@ use shard_rules::{Environment, Scratch, Template};
 use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
 
+use crate::context::SimContext;
 use crate::history::{History, PublishId, number_in};
-use crate::outside::SimContext;
 use crate::rules::BUFFER;
 use crate::violation::{Violation, ensure};
 
@@ -61,7 +61,7 @@ pub(crate) fn check(history: &History, context: &SimContext) -> Result<u64, Viol
         let id = PublishId(number);
         let count = counts.get(&id).copied().unwrap_or(0);
         if message.topic.starts_with('$') {
-            ensure(count == 0, "tapped", || {
+            ensure(count == 0, "rule_outputs", || {
                 format!("the filter `#` matched {message:?}")
             })?;
             continue;
@@ -70,8 +70,8 @@ pub(crate) fn check(history: &History, context: &SimContext) -> Result<u64, Viol
         let is_due = message.delay_s.is_none() && message.payload_bytes > 0;
         let least = usize::from(is_promised && is_due && message.is_certain());
         let most = history.copies(id)
-            + history.starts_since(message.first_sent()) * message.transmissions.len().max(1);
-        ensure((least..=most).contains(&count), "tapped", || {
+            + history.restarts_since(message.first_sent()) * message.transmissions.len().max(1);
+        ensure((least..=most).contains(&count), "rule_outputs", || {
             format!("rules saw {id:?} {count} times instead of {least} to {most}: {message:?}")
         })?;
         owed += least as u64;

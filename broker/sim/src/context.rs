@@ -9,13 +9,13 @@ use wire_message::Instant;
 use crate::defect::Defect;
 use crate::history::History;
 use crate::links::Links;
+use crate::monitor::Monitors;
 use crate::plan::Plan;
 use crate::process::Process;
 use crate::rings::Rings;
 use crate::stats::Stats;
 use crate::storage::Storage;
 use crate::trace::Trace;
-use crate::watch::Monitors;
 
 /// Time that shards take to see that the disk has caught up.
 pub(crate) const DISK_GRACE: Duration = Duration::from_secs(2);
@@ -44,15 +44,15 @@ pub(crate) struct SimContext {
     pub(crate) trace: Trace,
     pub(crate) stats: Stats,
     /// Whether faults have ended and all messages are delivered.
-    pub(crate) is_calm: bool,
+    pub(crate) is_quiescent: bool,
     /// Whether the broker was told to stop.
     pub(crate) is_stopping: bool,
     /// Progress counter of bytes, packets and entries, used to detect quiescence.
-    pub(crate) moved: u64,
+    pub(crate) progress: u64,
 }
 
 impl SimContext {
-    /// The world before the first event.
+    /// The context before the first event.
     pub(crate) fn new(plan: Plan, is_traced: bool) -> Self {
         let now = Instant::from_secs(1);
         Self {
@@ -67,9 +67,9 @@ impl SimContext {
             monitors: Monitors::default(),
             trace: Trace::new(is_traced),
             stats: Stats::default(),
-            is_calm: false,
+            is_quiescent: false,
             is_stopping: false,
-            moved: 0,
+            progress: 0,
             plan,
         }
     }
@@ -80,21 +80,21 @@ impl SimContext {
     }
 
     /// Adds a line to the trace.
-    pub(crate) fn note(&mut self, text: Arguments<'_>) {
+    pub(crate) fn log(&mut self, text: Arguments<'_>) {
         self.trace.line(self.now, text);
     }
 
     /// Whether store reads and writes may currently fail.
     pub(crate) const fn may_disk_fail(&self) -> bool {
-        self.storage.is_some() && !self.is_calm
+        self.storage.is_some() && !self.is_quiescent
     }
 
-    /// Whether a shard may refuse a client because it can't keep up.
+    /// Whether overload protection may refuse a client.
     pub(crate) const fn may_be_overloaded(&self) -> bool {
-        self.plan.overloads > 0 && !self.is_calm
+        self.plan.overloads > 0 && !self.is_quiescent
     }
 
-    /// Whether the disk could not keep up, now or a short time ago.
+    /// Whether the store lags, or did so recently.
     pub(crate) fn is_disk_behind(&mut self) -> bool {
         let grace = self.plan.settings.store_wait_max + DISK_GRACE;
         if self.storage.as_ref().is_some_and(Storage::is_behind) {

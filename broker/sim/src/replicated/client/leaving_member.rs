@@ -8,7 +8,7 @@ use crate::replicated::oracle::{SECOND_GROUP, State};
 
 /// The member that ends its session. It subscribes with QoS 1, since a sent QoS 2 message may not go to another member.
 #[derive(Debug, Default)]
-pub(super) struct Quitter {
+pub(super) struct LeavingMember {
     /// The unacknowledged deliveries of its latest connection.
     pub(super) withheld: Vec<usize>,
 }
@@ -18,11 +18,11 @@ impl Client {
         let is_subscribed =
             |client| environment.oracle.state(client, SECOND_GROUP) == State::Active;
         if !is_subscribed(self.number) {
-            if self.quitter.is_none() || is_subscribed(self.number - 1) {
+            if self.leaving_member.is_none() || is_subscribed(self.number - 1) {
                 self.subscribe(SECOND_GROUP, environment);
             }
         } else if self
-            .quitter
+            .leaving_member
             .as_ref()
             .is_some_and(|it| !it.withheld.is_empty())
             && environment.context.has_faults
@@ -45,20 +45,20 @@ impl Client {
     }
 
     /// A missing session shows that the last connection's DISCONNECT has taken effect.
-    pub(super) fn quitter_connected(
+    pub(super) fn leaving_member_connected(
         &mut self,
         is_present: bool,
         environment: &mut Environment<'_>,
     ) {
         let withheld = self
-            .quitter
+            .leaving_member
             .as_mut()
             .map(|it| core::mem::take(&mut it.withheld));
         if let Some(withheld) = withheld.filter(|it| !is_present && !it.is_empty()) {
             environment
                 .oracle
                 .member_ended(&withheld, environment.context);
-            self.quitter = None;
+            self.leaving_member = None;
         }
     }
 }

@@ -40,15 +40,15 @@ impl World {
         if let Some(storage) = &mut self.context.storage {
             storage.quiesce();
         }
-        for vandal in &mut self.faulty_clients {
-            vandal.go(&mut self.context);
+        for client in &mut self.faulty_clients {
+            client.disconnect(&mut self.context);
         }
-        self.context.note(format_args!("calm"));
-        self.settle(Behavior::Calm, Client::is_settled)?;
+        self.context.log(format_args!("calm"));
+        self.settle(Behavior::Quiescing, Client::is_settled)?;
         // Let will delays and short sessions expire.
-        self.advance_time(Duration::from_secs(10), Behavior::Calm)?;
-        self.settle(Behavior::Calm, Client::is_settled)?;
-        self.context.is_calm = true;
+        self.advance_time(Duration::from_secs(10), Behavior::Quiescing)?;
+        self.settle(Behavior::Quiescing, Client::is_settled)?;
+        self.context.is_quiescent = true;
         let now = self.context.history.next();
         self.context.history.calm = Some(now);
         Ok(())
@@ -59,33 +59,33 @@ impl World {
     /// Source: what shard/README.md says of groups.
     pub(super) fn probe_offline_members(&mut self) -> Checked {
         let mut present = BTreeSet::new();
-        let mut away = Vec::new();
+        let mut offline = Vec::new();
         for client in &mut self.clients {
             let Some(group) = client.membership(&self.context) else {
                 continue;
             };
             if !present.insert(group) {
-                away.push(client.stay_away(&mut self.context)?);
+                offline.push(client.go_offline(&mut self.context)?);
             }
         }
-        if away.is_empty() {
+        if offline.is_empty() {
             return Ok(());
         }
-        self.settle(Behavior::Calm, Client::is_settled)?;
+        self.settle(Behavior::Quiescing, Client::is_settled)?;
         let first = PublishId(self.context.history.published.len());
         for number in 0..8 {
             self.clients[1].publish_to(format!("work/{number}"), &mut self.context)?;
         }
-        self.settle(Behavior::Calm, Client::is_settled)?;
-        self.clients.iter_mut().for_each(Client::come_back);
-        self.settle(Behavior::Calm, Client::is_settled)?;
-        self.advance_time(Duration::from_secs(4), Behavior::Calm)?;
+        self.settle(Behavior::Quiescing, Client::is_settled)?;
+        self.clients.iter_mut().for_each(Client::allow_reconnect);
+        self.settle(Behavior::Quiescing, Client::is_settled)?;
+        self.advance_time(Duration::from_secs(4), Behavior::Quiescing)?;
         for session in &self.context.history.sessions {
             let is_late = |one: &&Delivery| {
                 one.message.is_some_and(|id| id >= first) && !self.is_delayed(one)
             };
             let found = session.deliveries.iter().find(is_late);
-            let found = found.filter(|_| away.contains(&session.client));
+            let found = found.filter(|_| offline.contains(&session.client));
             ensure(found.is_none(), "shared", || {
                 format!("{:?} was away and got {found:?}", session.client)
             })?;
@@ -104,9 +104,9 @@ impl World {
     /// Checks the retained messages with a new subscriber.
     pub(super) fn probe_retained(&mut self) -> Checked {
         let number = ClientNumber(self.clients.len());
-        let newcomer = Client::new(number, Kind::Observer, &mut self.context);
-        self.clients.push(newcomer);
-        self.settle(Behavior::Calm, Client::is_settled)?;
+        let probe = Client::new(number, Kind::Observer, &mut self.context);
+        self.clients.push(probe);
+        self.settle(Behavior::Quiescing, Client::is_settled)?;
         crate::property::check_retained(&self.context)
     }
 
@@ -118,7 +118,7 @@ impl World {
             driver.input(Input::Stop, &mut self.context)?;
         }
         for _ in 0..ROUNDS_MAX {
-            self.round(ROUND, Behavior::Calm)?;
+            self.round(ROUND, Behavior::Quiescing)?;
             let are_gone = self.clients.iter().all(Client::is_gone);
             if are_gone && self.drivers.iter().all(Driver::has_stopped) {
                 break;
@@ -134,7 +134,7 @@ impl World {
             ensure(left == 0, "stop", || format!("{gauges:?}"))?;
         }
         // Flush the last writes to the store.
-        self.round(ROUND, Behavior::Calm)?;
+        self.round(ROUND, Behavior::Quiescing)?;
         self.context.plan.stall = stall;
         Ok(())
     }
@@ -160,34 +160,38 @@ impl World {
 
     /// Runs until the system is quiescent and every client `is_done`.
     fn settle(&mut self, behavior: Behavior, is_done: fn(&Client) -> bool) -> Checked {
-        let mut still = 0;
-        let patience = 3 + 2 * self.context.plan.pipe_delay.as_micros() / ROUND.as_micros();
+        let mut idle_rounds = 0;
+        let idle_rounds_min = 3 + 2 * self.context.plan.pipe_delay.as_micros() / ROUND.as_micros();
         for _ in 0..ROUNDS_MAX {
-            let before = self.context.moved;
+            let before = self.context.progress;
             self.round(ROUND, behavior)?;
-            let is_quiet = self
+            let has_no_work = self
                 .clients
                 .iter()
-                .all(|client| is_done(client) && client.is_quiet())
-                && self.drivers.iter().all(Driver::is_quiet)
+                .all(|client| is_done(client) && client.has_no_work())
+                && self.drivers.iter().all(Driver::has_no_work)
                 && self.context.rings.is_empty()
-                && self.context.storage.as_ref().is_none_or(Storage::is_quiet);
-            let is_still = is_quiet && self.context.moved == before;
-            still = if is_still { still + 1 } else { 0 };
-            if still > patience {
+                && self
+                    .context
+                    .storage
+                    .as_ref()
+                    .is_none_or(Storage::has_no_work);
+            let is_idle = has_no_work && self.context.progress == before;
+            idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
+            if idle_rounds > idle_rounds_min {
                 return Ok(());
             }
         }
         let waiting: Vec<String> = self
             .clients
             .iter()
-            .filter(|client| !client.is_quiet())
+            .filter(|client| !client.has_no_work())
             .map(Client::state)
             .collect();
         let drivers: Vec<String> = self.drivers.iter().map(Driver::state).collect();
         Err(Violation::new(
             "liveness",
-            format!("never at rest: {waiting:#?} {drivers:#?}"),
+            format!("no quiescence: {waiting:#?} {drivers:#?}"),
         ))
     }
 

@@ -6,12 +6,12 @@ use shard_engine::{Input, Publish, RequestId, RingMessage, RingReply};
 use wire_message::{Message, ShardId};
 
 use super::Driver;
+use crate::context::SimContext;
 use crate::defect::Defect;
-use crate::outside::SimContext;
 use crate::violation::Checked;
 
 impl Driver {
-    /// Puts an entry into a ring, unless the run's defect does something else with it.
+    /// Pushes a ring entry, subject to the injected defect.
     pub(super) fn push_with_defect(
         &mut self,
         to: ShardId,
@@ -42,14 +42,14 @@ impl Driver {
                 if is_early {
                     context.stats.harmed += 1;
                     self.forged.push((to, request));
-                    self.early.push(known(to, request));
+                    self.forged_inputs.push(known(to, request));
                 }
                 Ok(())
             }
             RingMessage::RetainedStore(request, message, retaining, is_urgent) => {
-                if context.injects(Defect::RetainedForgotten, 200) {
+                if context.injects(Defect::RetainedLost, 200) {
                     context.stats.harmed += 1;
-                    self.early.push(Input::Answer {
+                    self.forged_inputs.push(Input::Answer {
                         from: to,
                         answer: RingReply::Stored(request, 0),
                     });
@@ -95,7 +95,7 @@ impl Driver {
             return Ok(());
         }
         self.push(to, entry(payload.clone()), None, context)?;
-        if context.injects(Defect::EntryDoubled, 50) {
+        if context.injects(Defect::EntryDuplicated, 50) {
             context.stats.harmed += 1;
             return self.push(to, entry(payload), None, context);
         }
@@ -118,7 +118,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Swaps the last two entries with messages, if the defect strikes.
+    /// Injects [`Defect::EntriesSwapped`].
     fn maybe_swap_last(&mut self, to: ShardId, context: &mut SimContext) {
         if context.injects(Defect::EntriesSwapped, 300) {
             let is_message = |entry: &RingMessage| {

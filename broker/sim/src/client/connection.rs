@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use wire_mqtt::{Frame, Packet, PacketId, ReasonCode, Side, Version, frame};
 
-use super::connect::Wish;
+use super::connect::ConnectOptions;
+use crate::context::SimContext;
 use crate::links::LinkId;
-use crate::outside::SimContext;
 use crate::violation::{Checked, Violation};
 
 /// A pending request, with the indices of the subscriptions that it affects.
@@ -20,33 +20,33 @@ pub(super) enum Request {
 
 /// A connection.
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct Connection {
     pub(super) link: LinkId,
     /// The parameters of the CONNECT packet.
-    pub(super) wish: Wish,
+    pub(super) options: ConnectOptions,
     /// Whether CONNACK arrived.
-    pub(super) is_up: bool,
+    pub(super) is_accepted: bool,
     /// Messages to acknowledge, in order.
     pub(super) due: VecDeque<PacketId>,
     /// SUBSCRIBE and UNSUBSCRIBE without an answer.
     pub(super) requests: BTreeMap<PacketId, Request>,
     /// The reason code of the broker's DISCONNECT.
-    pub(super) farewell: Option<ReasonCode>,
+    pub(super) disconnect_reason: Option<ReasonCode>,
     /// Bytes to send.
     pub(super) unsent: Vec<u8>,
     received: Vec<u8>,
 }
 
-impl Wire {
+impl Connection {
     /// A transport on which nothing was sent.
-    pub(super) const fn new(link: LinkId, wish: Wish) -> Self {
+    pub(super) const fn new(link: LinkId, options: ConnectOptions) -> Self {
         Self {
             link,
-            wish,
-            is_up: false,
+            options,
+            is_accepted: false,
             due: VecDeque::new(),
             requests: BTreeMap::new(),
-            farewell: None,
+            disconnect_reason: None,
             unsent: Vec::new(),
             received: Vec::new(),
         }
@@ -54,7 +54,7 @@ impl Wire {
 
     /// Returns the complete packets received, and whether the stream has ended.
     ///
-    /// Partial packets stay buffered, so that a [`Ghost`] starts at a packet boundary.
+    /// Partial packets stay buffered, so that a [`AbandonedConnection`] starts at a packet boundary.
     pub(super) fn read(&mut self, context: &mut SimContext) -> (Vec<u8>, bool) {
         let is_at_end = read(self.link, &mut self.received, context);
         let mut whole = 0;
@@ -70,37 +70,40 @@ impl Wire {
     }
 
     /// Whether no work is pending.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.is_up && self.due.is_empty() && self.requests.is_empty() && self.unsent.is_empty()
+    pub(super) fn has_no_work(&self) -> bool {
+        self.is_accepted
+            && self.due.is_empty()
+            && self.requests.is_empty()
+            && self.unsent.is_empty()
     }
 }
 
 /// A connection that the client abandoned and the broker has not closed yet.
 #[derive(Debug)]
-pub(super) struct Ghost {
+pub(super) struct AbandonedConnection {
     pub(super) link: LinkId,
     /// Whether CONNACK arrived.
-    pub(super) is_up: bool,
+    pub(super) is_accepted: bool,
     /// The reason code of the broker's DISCONNECT.
-    pub(super) farewell: Option<ReasonCode>,
+    pub(super) disconnect_reason: Option<ReasonCode>,
     /// Whether the client sent DISCONNECT.
-    pub(super) said_goodbye: bool,
+    pub(super) sent_disconnect: bool,
     is_at_end: bool,
     received: Vec<u8>,
     unsent: Vec<u8>,
 }
 
-impl Ghost {
+impl AbandonedConnection {
     /// A connection that the client does not use any more.
-    pub(super) fn new(wire: Wire, said_goodbye: bool) -> Self {
+    pub(super) fn new(transport: Connection, sent_disconnect: bool) -> Self {
         Self {
-            link: wire.link,
-            is_up: wire.is_up,
-            farewell: wire.farewell,
-            said_goodbye,
+            link: transport.link,
+            is_accepted: transport.is_accepted,
+            disconnect_reason: transport.disconnect_reason,
+            sent_disconnect,
             is_at_end: false,
-            received: wire.received,
-            unsent: wire.unsent,
+            received: transport.received,
+            unsent: transport.unsent,
         }
     }
 
@@ -113,7 +116,7 @@ impl Ghost {
             let packet = Packet::decode(&packet, version, Side::Client)
                 .map_err(|error| Violation::new("well_formed", error.to_string()))?;
             if let Packet::Disconnect(disconnect) = packet {
-                self.farewell = Some(disconnect.reason);
+                self.disconnect_reason = Some(disconnect.reason);
             }
         }
         Ok(())
@@ -121,7 +124,7 @@ impl Ghost {
 
     /// Whether it can be closed.
     pub(super) const fn is_over(&self) -> bool {
-        self.is_at_end || self.said_goodbye && self.unsent.is_empty()
+        self.is_at_end || self.sent_disconnect && self.unsent.is_empty()
     }
 }
 
@@ -134,13 +137,13 @@ pub(super) fn flush(link: LinkId, unsent: &mut Vec<u8>, context: &mut SimContext
         .up
         .write(unsent, context.now, &mut context.rng);
     unsent.drain(..sent);
-    context.moved += sent as u64;
+    context.progress += sent as u64;
 }
 
 /// Reads what arrived; true at the end of the stream.
 pub(super) fn read(link: LinkId, received: &mut Vec<u8>, context: &mut SimContext) -> bool {
     let limit = 1 + context.rng.below(8192);
     let link = &mut context.links[link];
-    context.moved += link.down.read(received, limit, context.now) as u64;
+    context.progress += link.down.read(received, limit, context.now) as u64;
     link.down.is_at_end(context.now)
 }

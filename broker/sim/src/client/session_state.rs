@@ -9,7 +9,7 @@ use crate::links::LinkId;
 
 /// The client's view of its session.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct SessionState {
     /// The session, if the client may have one.
     pub(super) session: Option<SessionId>,
     /// How long the session outlives a connection, seconds.
