@@ -3,9 +3,9 @@
 //! Shares no code with the broker. Each check has its own file, and `tests.rs` has a history that
 //! it must reject.
 
-mod books;
-mod delays;
 mod deliveries;
+mod index;
+mod latency;
 mod order;
 mod retained;
 mod sessions;
@@ -17,15 +17,15 @@ use std::fmt::Write as _;
 use wire_message::Qos;
 
 use crate::history::{ClientId, Event, History, MessageId};
-use books::HistoryIndex;
+use index::HistoryIndex;
 
-pub(crate) use delays::delays;
+pub(crate) use latency::latencies;
 
 /// The kind of a violation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ViolationKind {
     /// A payload or topic that no client of this round has sent.
-    Damaged,
+    Corrupt,
     /// An acknowledged message did not reach a subscribed session.
     Lost,
     /// Its first delivery followed a later message of the same publisher, topic and QoS.
@@ -40,31 +40,31 @@ pub(crate) enum ViolationKind {
         instead_of: MessageId,
     },
     /// The broker violated the protocol or refused a valid request.
-    Rule(String),
+    Protocol(String),
     /// A session that was acknowledged is not present.
     SessionLost,
     /// An expired or discarded session is present.
-    SessionUndead,
+    SessionResurrected,
     /// A delayed message or will arrived early.
     TooEarly,
     /// A message arrived after its expiry.
     TooLate,
     /// A QoS 1 message arrived more often on one connection than it was sent.
-    TooOften { times: usize },
+    Qos1Duplicate { times: usize },
     /// A QoS 2 message reached one session more than once.
-    Twice,
+    Qos2Duplicate,
     /// A will was published after a normal DISCONNECT.
     Withdrawn,
     /// A subscription identifier that belongs to none of the session's matching subscriptions.
-    OtherIdentifier,
+    WrongIdentifier,
     /// Delivered with another QoS than the lower of message and subscription.
-    OtherQos(Qos),
+    WrongQos(Qos),
 }
 
 /// A violation, with the affected client and message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Violation {
-    pub(crate) wrong: ViolationKind,
+    pub(crate) kind: ViolationKind,
     pub(crate) client: ClientId,
     pub(crate) message: Option<MessageId>,
 }
@@ -81,9 +81,9 @@ pub(crate) fn audit(history: &History) -> Vec<Violation> {
     order::check(&index, &mut found);
     retained::check(&index, &mut found);
     found.extend(missing(history));
-    let forgets = |(_, event): &(_, Event)| matches!(event, Event::Forgotten { .. });
-    if history.events.iter().any(forgets) {
-        found.retain(|violation| violation.wrong.is_loss());
+    let is_rollback = |(_, event): &(_, Event)| matches!(event, Event::RolledBack { .. });
+    if history.events.iter().any(is_rollback) {
+        found.retain(|violation| violation.kind.is_loss());
     }
     found.sort();
     found
@@ -101,12 +101,12 @@ pub(crate) fn has_seen_all(history: &History, client: ClientId) -> bool {
 }
 
 /// Formats the violations with the events of their messages.
-pub(crate) fn tell(history: &History, violations: &[Violation]) -> String {
+pub(crate) fn format_violations(history: &History, violations: &[Violation]) -> String {
     let mut text = format!("{} violations\n", violations.len());
     for violation in violations.iter().take(DETAILED_MAX) {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "  {}", violation.describe(history));
-        text.push_str(&history.life(violation.message, Some(violation.client)));
+        text.push_str(&history.describe_message(violation.message, Some(violation.client)));
     }
     if violations.len() > DETAILED_MAX {
         let _ = writeln!(text, "  and:");
@@ -122,21 +122,21 @@ impl ViolationKind {
     /// deliveries and revive sessions.
     const fn is_loss(&self) -> bool {
         match self {
-            Self::Damaged
+            Self::Corrupt
             | Self::Lost
             | Self::RetainedLost { .. }
-            | Self::Rule(_)
+            | Self::Protocol(_)
             | Self::SessionLost => true,
             Self::Misordered { .. }
             | Self::NotSubscribed
-            | Self::OtherIdentifier
-            | Self::OtherQos(_)
+            | Self::WrongIdentifier
+            | Self::WrongQos(_)
             | Self::Repeated { .. }
-            | Self::SessionUndead
+            | Self::SessionResurrected
             | Self::TooEarly
             | Self::TooLate
-            | Self::TooOften { .. }
-            | Self::Twice
+            | Self::Qos1Duplicate { .. }
+            | Self::Qos2Duplicate
             | Self::Withdrawn => false,
         }
     }
@@ -145,7 +145,7 @@ impl ViolationKind {
 impl Violation {
     fn describe(&self, history: &History) -> String {
         let name = &history.client(self.client).name;
-        let mut text = format!("{:?}: client {name}", self.wrong);
+        let mut text = format!("{:?}: client {name}", self.kind);
         let message = self.message.and_then(|id| Some((id, history.message(id)?)));
         if let Some((id, message)) = message {
             let publisher = &history.client(message.publisher).name;

@@ -31,7 +31,7 @@ pub(crate) struct Launch {
     pub(crate) shards: u32,
     pub(crate) durability: Durability,
     /// Additional configuration.
-    pub(crate) more: String,
+    pub(crate) extra_config: String,
     /// The strace output file, if any.
     pub(crate) recording: Option<PathBuf>,
 }
@@ -60,7 +60,7 @@ impl Launch {
         // Another process may take the port first; the broker then exits, so retry with a new one.
         for _ in 0..5 {
             let mut broker = self.spawn()?;
-            if broker.listens() {
+            if broker.wait_until_listening() {
                 return Ok(broker);
             }
         }
@@ -82,7 +82,7 @@ impl Launch {
         let address = (Ipv4Addr::LOCALHOST, port).into();
         let mut broker = Broker::run(command, &self.log(), address)?;
         if self.recording.is_some() {
-            broker.pid = recorded(&mut broker.child, broker.pid, &self.binary)?;
+            broker.pid = traced_pid(&mut broker.child, broker.pid, &self.binary)?;
         }
         Ok(broker)
     }
@@ -101,7 +101,7 @@ impl Launch {
              store.memory_bytes = 8MB\n{durability}{}",
             self.data().display(),
             self.shards,
-            self.more
+            self.extra_config
         )
     }
 }
@@ -126,7 +126,7 @@ impl Broker {
         })
     }
 
-    fn listens(&mut self) -> bool {
+    fn wait_until_listening(&mut self) -> bool {
         let deadline = Instant::now() + START_TIMEOUT;
         while Instant::now() < deadline && !self.has_ended() {
             if TcpStream::connect(self.address).is_ok() {
@@ -145,12 +145,12 @@ impl Broker {
     /// Describes each thread: name, wait channel (0 for none), and run and run queue time in
     /// nanoseconds.
     pub(crate) fn threads(&self) -> String {
-        let tell = |task: fs::DirEntry| {
+        let describe = |task: fs::DirEntry| {
             let read = |name| fs::read_to_string(task.path().join(name)).unwrap_or_default();
             let words = ["comm", "wchan", "schedstat"].map(|name| read(name).trim().to_owned());
             words.join(" ")
         };
-        tasks(self.pid).map(tell).collect::<Vec<_>>().join("; ")
+        tasks(self.pid).map(describe).collect::<Vec<_>>().join("; ")
     }
 
     /// A condition that holds once none of its threads has been seen waiting for the disk for `time`.
@@ -202,7 +202,7 @@ impl Broker {
             match self.child.try_wait() {
                 Ok(Some(status)) => return Ok(status),
                 Ok(None) if Instant::now() < deadline => thread::sleep(INTERVAL),
-                Ok(None) => return Err("the broker goes on after a signal".to_owned()),
+                Ok(None) => return Err("the broker keeps running after a signal".to_owned()),
                 Err(error) => return Err(format!("wait for the broker: {error}")),
             }
         }
@@ -226,8 +226,8 @@ fn tasks(pid: Pid) -> impl Iterator<Item = fs::DirEntry> {
     tasks.into_iter().flatten().flatten()
 }
 
-/// The broker that strace, which is `parent`, has started.
-fn recorded(parent: &mut Child, pid: Pid, binary: &Path) -> Result<Pid, String> {
+/// Waits for strace to start the broker, and returns the broker's process ID.
+fn traced_pid(parent: &mut Child, pid: Pid, binary: &Path) -> Result<Pid, String> {
     let binary = fs::canonicalize(binary).map_err(|error| format!("find the broker: {error}"))?;
     let list = format!("/proc/{pid}/task/{pid}/children");
     let deadline = Instant::now() + EXIT_TIMEOUT;

@@ -1,12 +1,12 @@
 //! Fault injection into a cluster of three brokers, one fault at a time.
 
-mod act;
-mod cast;
 mod configuration;
+mod fault;
+mod half_open;
 mod network;
 mod node;
-mod trouble;
-mod unheard;
+mod phase;
+mod workload;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use act::Phase;
+use fault::{KINDS, Kind};
 use network::Network;
 use node::{Node, Plan};
-use trouble::{KINDS, Kind};
+use phase::Phase;
 
-use crate::chance::Rng;
+use crate::rng::Rng;
 
 const NODES: usize = 3;
 
@@ -46,21 +46,21 @@ struct Cluster {
 }
 
 /// Forms a cluster, tests a half-open link, and injects every kind of fault once in random order.
-/// `say` receives progress lines.
+/// `report_progress` receives progress lines.
 ///
 /// # Errors
 ///
 /// The violations, or the error that prevented the audit. Logs, data and histories are kept in the
 /// directory that the message names.
-pub fn play_cluster(
+pub fn run_cluster(
     settings: &ClusterSettings,
     seed: u64,
-    say: &mut dyn FnMut(&str),
+    report_progress: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
     let folder = tempfile::Builder::new().prefix("skein-cluster-").tempdir();
     let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
-    let played = play(settings, folder.path(), seed, say);
-    played.map_err(|error| {
+    let result = run(settings, folder.path(), seed, report_progress);
+    result.map_err(|error| {
         let kept = folder.keep();
         format!(
             "{error}\nlogs, data and histories are in {}",
@@ -69,41 +69,49 @@ pub fn play_cluster(
     })
 }
 
-fn play(
+fn run(
     settings: &ClusterSettings,
     folder: &Path,
     seed: u64,
-    say: &mut dyn FnMut(&str),
+    report_progress: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
     let mut rng = Rng::new(seed);
     let mut cluster = Cluster::form(settings, folder, &mut rng)?;
-    say("  node 0 gives a connection up, and node 1 does not hear of it");
-    let prelude = unheard::play(&mut cluster).and_then(|()| {
-        say("  all nodes change the configuration, while its leader is killed and then cut off");
-        say(&format!("    {}", configuration::play(&mut cluster)?));
+    report_progress("  node 0 aborts a connection, which stays half-open on node 1");
+    let prelude = half_open::run(&mut cluster).and_then(|()| {
+        report_progress(
+            "  all nodes change the configuration, while its leader is killed and then cut off",
+        );
+        report_progress(&format!("    {}", configuration::run(&mut cluster)?));
         Ok(())
     });
     if let Err(error) = prelude {
-        let nodes = cluster.nodes.iter().map(Node::condition);
+        let nodes = cluster.nodes.iter().map(Node::diagnostics);
         return Err(error + "\n" + &nodes.collect::<String>());
     }
-    let (mut kinds, mut wrong) = (KINDS.to_vec(), String::new());
+    let (mut kinds, mut failures) = (KINDS.to_vec(), String::new());
     for number in 0..kinds.len() {
         let at = rng.draw() % kinds.len() as u64;
         // The upgrade comes first, so that all other faults hit a cluster of two versions.
         let upgrade = kinds.iter().position(|kind| *kind == Kind::Restart);
         let upgrade = upgrade.filter(|_| settings.other != settings.binary);
         let kind = kinds.remove(upgrade.unwrap_or(usize::try_from(at).unwrap_or(0)));
-        let mut act = Phase::new(&mut cluster, number, kind, rng.draw());
-        let fault = act.fault();
-        say(&format!("  {fault}"));
-        match act.play() {
-            Ok(summary) => say(&format!("    {summary}")),
+        let mut phase = Phase::new(&mut cluster, number, kind, rng.draw());
+        let fault = phase.fault();
+        report_progress(&format!("  {fault}"));
+        match phase.run() {
+            Ok(summary) => report_progress(&format!("    {summary}")),
             Err(error) => {
-                say("    that broke a promise");
-                wrong.extend(["act ", &number.to_string(), ", ", &fault.to_string(), ": "]);
-                wrong.extend([error.as_str(), "\n"]);
-                let history = act.stage.log.history.whole();
+                report_progress("    FAILED");
+                failures.extend([
+                    "phase ",
+                    &number.to_string(),
+                    ", ",
+                    &fault.to_string(),
+                    ": ",
+                ]);
+                failures.extend([error.as_str(), "\n"]);
+                let history = phase.client_set.log.history.describe_all();
                 let written = fs::write(folder.join(format!("history{number}")), history);
                 written.map_err(|error| error.to_string())?;
             }
@@ -113,10 +121,14 @@ fn play(
         }
     }
     for node in &mut cluster.nodes {
-        wrong += &node.stop().err().unwrap_or_default();
-        wrong += &node.alarms();
+        failures += &node.stop().err().unwrap_or_default();
+        failures += &node.logged_errors();
     }
-    if wrong.is_empty() { Ok(()) } else { Err(wrong) }
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(failures)
+    }
 }
 
 impl Cluster {

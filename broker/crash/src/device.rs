@@ -16,8 +16,8 @@ use wire_mqtt::{
 use crate::connection::{Connection, Ended};
 use crate::history::{Client, ClientId, Event, Kind, MessageId};
 use crate::log::Log;
+use crate::mqtt::{ClientEvent, Mqtt};
 use crate::payload;
-use crate::told::{ClientEvent, Mqtt};
 
 /// The connection parameters of a client.
 #[derive(Clone, Debug)]
@@ -75,7 +75,7 @@ pub(crate) struct Device {
     /// The will of the next connection.
     pub(crate) will: Option<MessageSpec>,
     /// The will of the last connection.
-    pub(crate) left_will: Option<MessageId>,
+    pub(crate) last_will: Option<MessageId>,
 }
 
 impl Device {
@@ -95,7 +95,7 @@ impl Device {
             granted: BTreeSet::new(),
             clean: false,
             will: None,
-            left_will: None,
+            last_will: None,
         }
     }
 
@@ -118,7 +118,7 @@ impl Device {
     }
 
     /// Number of in-flight publishes.
-    pub(crate) fn unfinished(&self) -> usize {
+    pub(crate) fn inflight(&self) -> usize {
         self.mqtt.client.unfinished()
     }
 
@@ -156,19 +156,19 @@ impl Device {
             properties,
             ..Connect::new(self.profile.version, &self.profile.name)
         };
-        if let (Some(draft), Some((_, bytes))) = (&self.will, &will) {
-            connect.will = Some(build_will(draft, bytes));
+        if let (Some(spec), Some((_, bytes))) = (&self.will, &will) {
+            connect.will = Some(build_will(spec, bytes));
         }
         let written = self
             .mqtt
             .client
             .connect(&connect, Instant::ZERO, &mut self.mqtt.out);
         written.expect("a short CONNECT can be encoded");
-        self.left_will = will.map(|(id, _)| id);
-        if let Some(id) = self.left_will {
-            log.note(Event::Sent(id));
+        self.last_will = will.map(|(id, _)| id);
+        if let Some(id) = self.last_will {
+            log.record(Event::Sent(id));
         }
-        log.note(Event::Connecting {
+        log.record(Event::Connecting {
             client: self.id,
             clean: self.clean,
         });
@@ -181,7 +181,7 @@ impl Device {
         if self.connection.take().is_some() {
             self.mqtt.client.connection_lost();
             self.mqtt.out.clear();
-            log.note(Event::Closed(self.id));
+            log.record(Event::Closed(self.id));
         }
     }
 
@@ -195,21 +195,21 @@ impl Device {
     }
 
     /// Publishes if the window allows.
-    pub(crate) fn publish(&mut self, draft: &MessageSpec, log: &mut Log) {
-        let id = log.message(self.id, &draft.topic, draft.qos, draft.kind);
+    pub(crate) fn publish(&mut self, spec: &MessageSpec, log: &mut Log) {
+        let id = log.message(self.id, &spec.topic, spec.qos, spec.kind);
         let mut expiry_interval_s = None;
-        let mut topic = draft.topic.to_string();
-        let mut payload = payload::encode(log.seed, id, draft.padding);
-        match draft.kind {
+        let mut topic = spec.topic.to_string();
+        let mut payload = payload::encode(log.seed, id, spec.padding);
+        match spec.kind {
             Kind::Clear => payload.clear(),
             Kind::Delayed(delay) => topic = format!("$delayed/{}/{topic}", delay.as_secs()),
-            Kind::Expiring(life) => expiry_interval_s = u32::try_from(life.as_secs()).ok(),
+            Kind::Expiring(expiry) => expiry_interval_s = u32::try_from(expiry.as_secs()).ok(),
             Kind::Plain | Kind::Retained | Kind::Will(_) => {}
         }
         let topic = TopicRef::new(&topic).expect("topics of rounds are valid");
         let publish = Publish {
-            qos: draft.qos,
-            retain: matches!(draft.kind, Kind::Clear | Kind::Retained),
+            qos: spec.qos,
+            retain: matches!(spec.kind, Kind::Clear | Kind::Retained),
             properties: PublishProperties {
                 expiry_interval_s,
                 ..PublishProperties::default()
@@ -223,7 +223,7 @@ impl Device {
         // If the window is full, the message is not sent and no event is recorded.
         if let Ok(Some(packet_id)) = sent {
             self.publishing.insert(packet_id, (id, false));
-            log.note(Event::Sent(id));
+            log.record(Event::Sent(id));
         }
     }
 
@@ -239,8 +239,8 @@ impl Device {
         };
         let request = [FilterRequest::new(&spec.filter, spec.qos)];
         let client = &mut self.mqtt.client;
-        let asked = client.subscribe(&request, properties, Instant::ZERO, &mut self.mqtt.out);
-        if let Ok(packet_id) = asked {
+        let sent = client.subscribe(&request, properties, Instant::ZERO, &mut self.mqtt.out);
+        if let Ok(packet_id) = sent {
             let filter = Rc::clone(&spec.filter);
             self.requests.insert(
                 packet_id,
@@ -250,7 +250,7 @@ impl Device {
                 },
             );
             let (client, filter, qos) = (self.id, Rc::clone(&spec.filter), spec.qos);
-            log.note(Event::Subscribing {
+            log.record(Event::Subscribing {
                 client,
                 filter,
                 qos,
@@ -262,20 +262,20 @@ impl Device {
     pub(crate) fn unsubscribe(&mut self, filter: &Rc<str>, log: &mut Log) {
         let none = UserProperties::default();
         let client = &mut self.mqtt.client;
-        let asked = client.unsubscribe(&[filter], none, Instant::ZERO, &mut self.mqtt.out);
-        if let Ok(packet_id) = asked {
+        let sent = client.unsubscribe(&[filter], none, Instant::ZERO, &mut self.mqtt.out);
+        if let Ok(packet_id) = sent {
             let request = Request {
                 filter: Rc::clone(filter),
                 subscribes: false,
             };
             self.requests.insert(packet_id, request);
             self.granted.remove(filter);
-            log.note(Event::Unsubscribing(self.id, Rc::clone(filter)));
+            log.record(Event::Unsubscribing(self.id, Rc::clone(filter)));
         }
     }
 
     /// Flushes output and handles input.
-    pub(crate) fn serve(&mut self, log: &mut Log) {
+    pub(crate) fn poll(&mut self, log: &mut Log) {
         let Some(connection) = &mut self.connection else {
             return;
         };
@@ -283,8 +283,8 @@ impl Device {
         // Read even after a send error: bytes received before the close still count.
         let sent = connection.send(&mut self.mqtt.out);
         let received = connection.receive(&mut bytes);
-        for told in self.mqtt.take(&bytes) {
-            self.told(told, log);
+        for event in self.mqtt.take(&bytes) {
+            self.handle_event(event, log);
         }
         let answered = match &mut self.connection {
             Some(connection) => connection.send(&mut self.mqtt.out),
@@ -296,18 +296,18 @@ impl Device {
         }
     }
 
-    fn told(&mut self, told: ClientEvent, log: &mut Log) {
-        match told {
+    fn handle_event(&mut self, event: ClientEvent, log: &mut Log) {
+        match event {
             ClientEvent::Abandoned(packet_id) => drop(self.publishing.remove(&packet_id)),
             ClientEvent::Connected(present) => self.connected(present, log),
-            ClientEvent::Delivered(delivery) => log.note(Event::Delivered(self.id, delivery)),
+            ClientEvent::Delivered(delivery) => log.record(Event::Delivered(self.id, delivery)),
             ClientEvent::Ended => self.close(log),
             ClientEvent::Finished(packet_id, reason) => {
                 let ended = self.publishing.remove(&packet_id);
                 match ended {
-                    Some((id, false)) if !reason.is_error() => log.note(Event::Taken(id)),
+                    Some((id, false)) if !reason.is_error() => log.record(Event::Acknowledged(id)),
                     Some((_, false)) => {
-                        log.note(Event::Fault(
+                        log.record(Event::Fault(
                             self.id,
                             format!("PUBLISH refused: {reason:?}"),
                         ));
@@ -317,21 +317,21 @@ impl Device {
                 }
             }
             ClientEvent::Refused(why) => {
-                log.note(Event::Fault(self.id, why));
+                log.record(Event::Fault(self.id, why));
                 self.close(log);
             }
             ClientEvent::Requested(packet_id, granted) => self.requested(packet_id, granted, log),
-            ClientEvent::Taken(packet_id) => {
-                if let Some((id, taken)) = self.publishing.get_mut(&packet_id) {
-                    *taken = true;
-                    log.note(Event::Taken(*id));
+            ClientEvent::Acknowledged(packet_id) => {
+                if let Some((id, is_acknowledged)) = self.publishing.get_mut(&packet_id) {
+                    *is_acknowledged = true;
+                    log.record(Event::Acknowledged(*id));
                 }
             }
         }
     }
 
     fn connected(&mut self, present: bool, log: &mut Log) {
-        log.note(Event::Connected {
+        log.record(Event::Connected {
             client: self.id,
             present,
         });
@@ -340,8 +340,12 @@ impl Device {
             self.granted.clear();
         }
         // The client has just retransmitted these.
-        for (id, _) in self.publishing.values().filter(|(_, taken)| !taken) {
-            log.note(Event::Sent(*id));
+        for (id, _) in self
+            .publishing
+            .values()
+            .filter(|(_, is_acknowledged)| !is_acknowledged)
+        {
+            log.record(Event::Sent(*id));
         }
     }
 
@@ -351,28 +355,28 @@ impl Device {
         };
         let filter = request.filter;
         if !granted {
-            log.note(Event::Fault(
+            log.record(Event::Fault(
                 self.id,
                 format!("subscription to {filter} refused"),
             ));
         } else if request.subscribes {
             self.granted.insert(Rc::clone(&filter));
-            log.note(Event::Subscribed(self.id, filter));
+            log.record(Event::Subscribed(self.id, filter));
         } else {
-            log.note(Event::Unsubscribed(self.id, filter));
+            log.record(Event::Unsubscribed(self.id, filter));
         }
     }
 }
 
-fn build_will<'a>(draft: &'a MessageSpec, payload: &'a [u8]) -> Will<'a> {
+fn build_will<'a>(spec: &'a MessageSpec, payload: &'a [u8]) -> Will<'a> {
     let mut delay_interval_s = None;
-    if let Kind::Will(delay) = draft.kind {
+    if let Kind::Will(delay) = spec.kind {
         delay_interval_s = u32::try_from(delay.as_secs()).ok();
     }
     Will {
-        topic: TopicRef::new(&draft.topic).expect("topics of rounds are valid"),
+        topic: TopicRef::new(&spec.topic).expect("topics of rounds are valid"),
         payload,
-        qos: draft.qos,
+        qos: spec.qos,
         retain: false,
         properties: WillProperties {
             delay_interval_s,

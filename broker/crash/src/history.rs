@@ -24,7 +24,7 @@ pub(crate) struct Client {
     pub(crate) node: usize,
 }
 
-/// How a message is to be treated.
+/// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// An empty message that clears a retained one.
@@ -39,17 +39,17 @@ pub(crate) enum Kind {
     Will(Duration),
 }
 
-/// A message as its publisher made it.
+/// A published message.
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
     pub(crate) publisher: ClientId,
-    /// Where subscribers see it.
+    /// The topic without a `$delayed` prefix.
     pub(crate) topic: Rc<str>,
     pub(crate) qos: Qos,
     pub(crate) kind: Kind,
 }
 
-/// A message as a subscriber's application saw it.
+/// A received message.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
     /// `None` if the payload is corrupt or from another round.
@@ -67,13 +67,13 @@ pub(crate) struct Delivery {
 /// An event in the history.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
-    /// The connection ended, whoever ended it.
+    /// Either side closed the connection.
     Closed(ClientId),
     /// CONNACK arrived.
     Connected { client: ClientId, present: bool },
     /// CONNECT was written.
     Connecting { client: ClientId, clean: bool },
-    /// The application was given a message.
+    /// A message was delivered.
     Delivered(ClientId, Delivery),
     /// From here on a cluster may change partition leaders, which ends connections and repeats
     /// unconfirmed QoS 1 messages.
@@ -81,13 +81,13 @@ pub(crate) enum Event {
     /// The broker violated the protocol or refused a valid request.
     Fault(ClientId, String),
     /// Data acknowledged after this time may have been lost in a crash.
-    Forgotten { since: Duration },
-    /// The broker was ended; its log is not to be trusted from here on.
+    RolledBack { since: Duration },
+    /// The broker process was stopped or killed.
     Killed,
     /// A probe of the retained messages has finished.
-    Looked(ClientId),
+    ProbeFinished(ClientId),
     /// A probe of the retained messages has started.
-    Looking(ClientId),
+    ProbeStarted(ClientId),
     /// PUBLISH, or CONNECT with a will, was written, for the first time or again.
     Sent(MessageId),
     /// The broker listens.
@@ -102,7 +102,7 @@ pub(crate) enum Event {
         identifier: u32,
     },
     /// PUBACK or PUBREC arrived: the broker owns the message.
-    Taken(MessageId),
+    Acknowledged(MessageId),
     /// UNSUBACK arrived.
     Unsubscribed(ClientId, Rc<str>),
     /// UNSUBSCRIBE was written.
@@ -145,7 +145,7 @@ impl History {
     }
 
     /// Every event, a line each.
-    pub(crate) fn whole(&self) -> String {
+    pub(crate) fn describe_all(&self) -> String {
         let lines = self
             .events
             .iter()
@@ -154,15 +154,21 @@ impl History {
     }
 
     /// The events of one message and one receiver, one per line.
-    pub(crate) fn life(&self, message: Option<MessageId>, client: Option<ClientId>) -> String {
+    pub(crate) fn describe_message(
+        &self,
+        message: Option<MessageId>,
+        client: Option<ClientId>,
+    ) -> String {
         let mut lines = String::new();
         for (at, event) in &self.events {
             let concerns = match event {
-                Event::Forgotten { .. }
+                Event::RolledBack { .. }
                 | Event::Killed
                 | Event::Failover
                 | Event::Started { .. } => true,
-                Event::Sent(id) | Event::Taken(id) | Event::Withdrawn(id) => message == Some(*id),
+                Event::Sent(id) | Event::Acknowledged(id) | Event::Withdrawn(id) => {
+                    message == Some(*id)
+                }
                 Event::Delivered(id, delivery) => {
                     client == Some(*id) && message.is_some() && delivery.message == message
                 }
@@ -170,8 +176,8 @@ impl History {
                 | Event::Connected { client: id, .. }
                 | Event::Connecting { client: id, .. }
                 | Event::Fault(id, _)
-                | Event::Looked(id)
-                | Event::Looking(id)
+                | Event::ProbeFinished(id)
+                | Event::ProbeStarted(id)
                 | Event::Subscribed(id, _)
                 | Event::Subscribing { client: id, .. }
                 | Event::Unsubscribed(id, _)

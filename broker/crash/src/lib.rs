@@ -8,32 +8,32 @@
 //! This is not a benchmark. The seed fixes client actions and kill times, but not the interleaving
 //! of the broker's threads, so reproducing a violation may take several runs.
 //!
-//! Start at `round.rs`, then `audit.rs`. [`play`] tests one broker, [`play_cluster`] a cluster of
-//! three with network faults, and [`play_operations`] routine cluster operations.
+//! Start at `round.rs`, then `audit.rs`. [`run`] tests one broker, [`run_cluster`] a cluster of
+//! three with network faults, and [`run_operations`] routine cluster operations.
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
 mod audit;
 mod broker;
-mod cast;
-mod chance;
+mod client_set;
 mod cluster;
 mod connection;
 mod device;
 mod history;
 mod log;
-mod look;
+mod mqtt;
 mod operations;
-mod part;
 mod payload;
 mod power;
 mod recording;
+mod retained_probe;
+mod rng;
+mod role;
 mod round;
 mod settings;
-mod stage;
 mod target;
-mod told;
+mod workload;
 
-pub use cluster::{ClusterSettings, play_cluster};
-pub use operations::play_operations;
-pub use round::play;
+pub use cluster::{ClusterSettings, run_cluster};
+pub use operations::run_operations;
+pub use round::run;
 pub use settings::{Durability, Ending, Outcome, Settings};

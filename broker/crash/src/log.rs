@@ -25,7 +25,7 @@ impl Log {
         }
     }
 
-    pub(crate) fn note(&mut self, event: Event) {
+    pub(crate) fn record(&mut self, event: Event) {
         self.history.events.push((self.began.elapsed(), event));
     }
 
@@ -52,7 +52,7 @@ impl Log {
     }
 
     /// Time since the last event.
-    pub(crate) fn quiet(&self) -> Duration {
+    pub(crate) fn idle_time(&self) -> Duration {
         let last = self
             .history
             .events

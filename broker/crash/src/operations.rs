@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 
 use self::node::Node;
 use self::queues::Queues;
-use crate::chance::Rng;
 use crate::cluster::is_replicated;
+use crate::rng::Rng;
 
 /// Operations in a round.
 const STEPS: usize = 3;
@@ -70,7 +70,7 @@ struct Round<'a> {
 /// # Errors
 ///
 /// The first check that failed, and the folder in which the logs and data are kept.
-pub fn play_operations(binary: &Path, seed: u64) -> Result<String, String> {
+pub fn run_operations(binary: &Path, seed: u64) -> Result<String, String> {
     let folder = tempfile::Builder::new()
         .prefix("skein-operations-")
         .tempdir();
@@ -86,10 +86,10 @@ pub fn play_operations(binary: &Path, seed: u64) -> Result<String, String> {
         changes: 0,
     };
     let mut steps = Vec::new();
-    let played = round.play(&mut steps);
+    let result = round.run(&mut steps);
     drop(round);
     let steps = steps.join(", ");
-    match played {
+    match result {
         Ok(()) => Ok(steps),
         Err(error) => Err(format!(
             "{steps}: {error}\nlogs and data are in {}",
@@ -99,7 +99,7 @@ pub fn play_operations(binary: &Path, seed: u64) -> Result<String, String> {
 }
 
 impl Round<'_> {
-    fn play(&mut self, steps: &mut Vec<String>) -> Result<(), String> {
+    fn run(&mut self, steps: &mut Vec<String>) -> Result<(), String> {
         let mut keygen = Command::new(self.binary);
         let made = keygen
             .args(["cluster", "keygen"])
@@ -304,8 +304,8 @@ impl Round<'_> {
         let ids: BTreeSet<_> = rules
             .filter_map(|rule| Some(rule["id"].as_str()?.to_owned()))
             .collect();
-        let wrong = || format!("{} has the rules {ids:?}, not {:?}", node.name, self.rules);
-        (ids == self.rules).then_some(()).ok_or_else(wrong)
+        let error = || format!("{} has the rules {ids:?}, not {:?}", node.name, self.rules);
+        (ids == self.rules).then_some(()).ok_or_else(error)
     }
 
     /// Waits until all nodes have the confirmed rules at one version, and are the voters.

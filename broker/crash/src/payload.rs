@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payload_tells_its_message() {
+    fn a_payload_round_trips() {
         for padding in [0, 1, 1000] {
             let bytes = encode(5, MessageId(77), padding);
             assert_eq!(bytes.len(), FRAME_BYTES + padding);
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_byte_a_cut_and_another_round_are_seen() {
+    fn corrupt_truncated_and_foreign_payloads_are_rejected() {
         let bytes = encode(5, MessageId(77), 20);
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();

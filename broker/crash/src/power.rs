@@ -4,7 +4,7 @@
 //! may be removed or replaced by garbage, as on a real disk.
 
 mod cut;
-mod ledger;
+mod disk_state;
 
 pub(crate) use cut::{Cut, cut};
-pub(crate) use ledger::Ledger;
+pub(crate) use disk_state::DiskState;

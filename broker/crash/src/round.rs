@@ -4,17 +4,17 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::audit::{Violation, ViolationKind, audit, missing, tell};
+use crate::audit::{Violation, ViolationKind, audit, format_violations, missing};
 use crate::broker::{Broker, Launch};
-use crate::cast::cast;
-use crate::chance::Rng;
+use crate::client_set::{ClientSet, QUIET};
 use crate::history::Event;
 use crate::log::Log;
-use crate::look::RetainedProbe;
-use crate::part::{Mode, Role};
-use crate::power::{Cut, Ledger, cut};
-use crate::stage::{ClientSet, QUIET};
+use crate::power::{Cut, DiskState, cut};
+use crate::retained_probe::RetainedProbe;
+use crate::rng::Rng;
+use crate::role::{Mode, Role};
 use crate::target::{self, Target};
+use crate::workload::create_clients;
 use crate::{Durability, Ending, Outcome, Settings, recording};
 
 /// Time allowed for in-flight publishes to complete.
@@ -36,8 +36,8 @@ struct Round<'a> {
     settings: &'a Settings,
     rng: Rng,
     launch: Launch,
-    stage: ClientSet,
-    lives: usize,
+    client_set: ClientSet,
+    run_count: usize,
     lost: Cut,
     /// History time of the oldest unsynced log write at the last power loss.
     unsynced_since: Option<Duration>,
@@ -53,7 +53,7 @@ struct Round<'a> {
 /// # Errors
 ///
 /// If the round cannot be audited, for example because the broker does not start.
-pub fn play(settings: &Settings, seed: u64) -> Result<Outcome, String> {
+pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
     let began = Instant::now();
     let folder = tempfile::Builder::new().prefix("skein-crash-").tempdir();
     let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
@@ -61,51 +61,52 @@ pub fn play(settings: &Settings, seed: u64) -> Result<Outcome, String> {
     if settings.has_bridge {
         let target =
             Target::start().map_err(|error| format!("start the bridge's target: {error}"))?;
-        round.launch.more = target.config();
+        round.launch.extra_config = target.config();
         round.target = Some((target, seed));
     }
-    let played = round.play();
-    let history = &round.stage.log.history;
-    let violations = played
+    let result = round.run();
+    let history = &round.client_set.log.history;
+    let violations = result
         .as_ref()
         .map(|()| [audit(history), round.bridge_violations()].concat());
     let violations = violations.unwrap_or_default();
-    let mut told = violations.len();
+    let mut violation_count = violations.len();
     let log = fs::read_to_string(round.launch.log()).unwrap_or_default();
-    let alarms: Vec<_> = log.lines().filter(|line| is_alarm(line)).collect();
-    told += alarms.len();
-    let mut report = tell(history, &violations);
-    for alarm in &alarms {
+    let logged_errors: Vec<_> = log.lines().filter(|line| is_error_line(line)).collect();
+    violation_count += logged_errors.len();
+    let mut report = format_violations(history, &violations);
+    for line in &logged_errors {
         report += "  in the broker's log: ";
-        report += alarm;
+        report += line;
         report += "\n";
     }
-    if played.is_err() || told > 0 && !settings.is_control() {
+    if result.is_err() || violation_count > 0 && !settings.is_control() {
         // Keep the evidence for debugging.
         let kept = folder.keep();
         report += "  log and data are kept in ";
         report += &kept.to_string_lossy();
-        fs::write(kept.join("history"), history.whole()).map_err(|error| error.to_string())?;
+        fs::write(kept.join("history"), history.describe_all())
+            .map_err(|error| error.to_string())?;
     }
-    played.map_err(|error| format!("seed {seed}: {error}\n{report}"))?;
+    result.map_err(|error| format!("seed {seed}: {error}\n{report}"))?;
     Ok(Outcome {
-        violations: told,
+        violations: violation_count,
         report,
         summary: round.summary(seed, began.elapsed()),
         log_bytes_lost: round.lost.log_bytes,
     })
 }
 
-fn is_alarm(line: &str) -> bool {
+fn is_error_line(line: &str) -> bool {
     line.contains("ERROR") || line.contains("panicked")
 }
 
 impl<'a> Round<'a> {
     fn new(settings: &'a Settings, seed: u64, folder: PathBuf) -> Self {
         let mut rng = Rng::new(seed);
-        let lives = usize::try_from(rng.within(2, 4)).unwrap_or(2);
+        let run_count = usize::try_from(rng.within(2, 4)).unwrap_or(2);
         let mut log = Log::new(seed);
-        let clients = cast(lives, &mut rng, &mut log);
+        let clients = create_clients(run_count, &mut rng, &mut log);
         let recorded = settings.ending == Ending::PowerLoss;
         let launch = Launch {
             binary: settings.binary.clone(),
@@ -113,22 +114,22 @@ impl<'a> Round<'a> {
             folder,
             shards: 1,
             durability: settings.durability,
-            more: String::new(),
+            extra_config: String::new(),
         };
-        let stage = ClientSet {
+        let client_set = ClientSet {
             log,
             clients,
             rng: rng.fork(),
             addresses: Vec::new(),
             mode: Mode::Pause,
-            life: 0,
+            run_number: 0,
         };
         Self {
             settings,
             rng,
             launch,
-            stage,
-            lives,
+            client_set,
+            run_count,
             lost: Cut::default(),
             unsynced_since: None,
             was_syncing: false,
@@ -137,61 +138,61 @@ impl<'a> Round<'a> {
         }
     }
 
-    fn play(&mut self) -> Result<(), String> {
+    fn run(&mut self) -> Result<(), String> {
         let changes = self.rng.once_in(2);
         self.launch.shards = *self.rng.pick(&[1, 2, 3]);
         let mut running = None;
-        for life in 0..self.lives {
+        for run_number in 0..self.run_count {
             if changes {
                 self.launch.shards = *self.rng.pick(&[1, 2, 3]);
             }
-            let (mut broker, ledger) = match running.take() {
+            let (mut broker, disk_state) = match running.take() {
                 Some(running) => running,
-                None => self.start(life)?,
+                None => self.start(run_number)?,
             };
-            self.begin(life, &broker);
-            if life > 0 {
-                self.look(&mut broker)?;
+            self.begin(run_number, &broker);
+            if run_number > 0 {
+                self.probe_retained(&mut broker)?;
             }
             self.load(&mut broker)?;
-            if life + 1 == self.lives {
+            if run_number + 1 == self.run_count {
                 self.finish(&mut broker)?;
                 broker.terminate()?;
                 return broker.stopped();
             }
             if self.settings.ending == Ending::Never {
-                self.stage.close_all();
-                running = Some((broker, ledger));
+                self.client_set.close_all();
+                running = Some((broker, disk_state));
             } else {
-                self.end(broker, &ledger)?;
+                self.end(broker, &disk_state)?;
             }
         }
         Ok(())
     }
 
     /// Starts the broker and returns it with the initial state of its disk.
-    fn start(&mut self, life: usize) -> Result<(Broker, Ledger), String> {
-        if life > 0 && self.rng.once_in(3) {
-            self.die_while_starting()?;
+    fn start(&mut self, run_number: usize) -> Result<(Broker, DiskState), String> {
+        if run_number > 0 && self.rng.once_in(3) {
+            self.kill_during_startup()?;
         }
-        let ledger = self.ledger()?;
-        Ok((self.launch.start()?, ledger))
+        let disk_state = self.disk_state()?;
+        Ok((self.launch.start()?, disk_state))
     }
 
-    fn begin(&mut self, life: usize, broker: &Broker) {
-        self.stage.addresses = vec![broker.address];
-        self.stage.life = life;
+    fn begin(&mut self, run_number: usize, broker: &Broker) {
+        self.client_set.addresses = vec![broker.address];
+        self.client_set.run_number = run_number;
         if let Some((target, _)) = &self.target {
             // An outage, a backlog that drains, another outage.
-            target.set_up(life % 2 == 1);
+            target.set_up(run_number % 2 == 1);
         }
         let shards = self.launch.shards;
-        self.stage.log.note(Event::Started { shards });
+        self.client_set.log.record(Event::Started { shards });
     }
 
     /// Runs the workload for a random time.
     fn load(&mut self, broker: &mut Broker) -> Result<(), String> {
-        for (_, role) in &mut self.stage.clients {
+        for (_, role) in &mut self.client_set.clients {
             if let Role::Publisher(publisher) = role {
                 publisher.left = self.rng.within(50, 600);
             }
@@ -199,7 +200,7 @@ impl<'a> Round<'a> {
         // Usually end under full load, sometimes during the first subscriptions.
         let longest = if self.rng.once_in(4) { 150 } else { 1500 };
         let time = Duration::from_millis(self.rng.within(10, longest));
-        self.stage.mode = Mode::Load;
+        self.client_set.mode = Mode::Load;
         self.run_until(broker, time, |_| false).map(|_| ())
     }
 
@@ -211,9 +212,9 @@ impl<'a> Round<'a> {
         mut condition: impl FnMut(&mut ClientSet) -> bool,
     ) -> Result<bool, String> {
         let mut ended = false;
-        let held = self.stage.until(limit, |stage| {
+        let held = self.client_set.until(limit, |client_set| {
             ended = broker.has_ended();
-            ended || condition(stage)
+            ended || condition(client_set)
         });
         if ended {
             let log = fs::read_to_string(self.launch.log()).unwrap_or_default();
@@ -223,31 +224,31 @@ impl<'a> Round<'a> {
     }
 
     /// Ends the broker run as configured.
-    fn end(&mut self, mut broker: Broker, ledger: &Ledger) -> Result<(), String> {
+    fn end(&mut self, mut broker: Broker, disk_state: &DiskState) -> Result<(), String> {
         // Sometimes stop gracefully, which must lose nothing either.
         let graceful = self.settings.ending != Ending::Wiped && self.rng.once_in(6);
         // The store syncs while it preallocates its logs. That holds up writes for as long as the disk takes.
-        let (stage, settings) = (&mut self.stage, self.settings);
+        let (client_set, settings) = (&mut self.client_set, self.settings);
         let waits = settings.ending == Ending::Kill && settings.durability != Durability::Strict;
         let mut has_caught_up = broker.unblocked_for(WRITE_LAG_MAX);
-        if waits && !stage.until(FINISH_TIMEOUT, |_| has_caught_up()) {
+        if waits && !client_set.until(FINISH_TIMEOUT, |_| has_caught_up()) {
             return Err("the store never catches up".to_owned());
         }
-        let now = self.stage.log.now();
+        let now = self.client_set.log.now();
         if graceful {
             broker.terminate()?;
         } else {
             broker.kill()?;
-            self.after_kill(ledger)?;
+            self.after_kill(disk_state)?;
         }
         // Record each connection's close as it happens, while the broker stops.
-        if !self.stage.broker_ended() {
+        if !self.client_set.broker_ended() {
             return Err("connections outlive the broker".to_owned());
         }
-        if let Some(since) = self.forgotten_since(now).filter(|_| !graceful) {
-            self.stage.log.note(Event::Forgotten { since });
+        if let Some(since) = self.rollback_point(now).filter(|_| !graceful) {
+            self.client_set.log.record(Event::RolledBack { since });
             // Otherwise a reused packet id would look like a duplicate.
-            for (device, _) in &mut self.stage.clients {
+            for (device, _) in &mut self.client_set.clients {
                 device.forget_unreleased();
             }
         }
@@ -256,7 +257,7 @@ impl<'a> Round<'a> {
 
     /// The time after which acknowledged data may be lost in a crash at `now`. `None` if none may
     /// be, which includes negative controls.
-    fn forgotten_since(&self, now: Duration) -> Option<Duration> {
+    fn rollback_point(&self, now: Duration) -> Option<Duration> {
         if self.settings.is_control() {
             return None;
         }
@@ -281,36 +282,36 @@ impl<'a> Round<'a> {
     }
 
     /// Kills the broker during startup, before any client request.
-    fn die_while_starting(&mut self) -> Result<(), String> {
-        let ledger = self.ledger()?;
+    fn kill_during_startup(&mut self) -> Result<(), String> {
+        let disk_state = self.disk_state()?;
         let mut broker = self.launch.spawn()?;
         let time = Duration::from_millis(self.rng.within(0, 300));
-        self.stage.until(time, |_| false);
+        self.client_set.until(time, |_| false);
         broker.kill()?;
-        self.stage.log.note(Event::Killed);
-        self.after_kill(&ledger)
+        self.client_set.log.record(Event::Killed);
+        self.after_kill(&disk_state)
     }
 
-    fn ledger(&self) -> Result<Ledger, String> {
-        Ledger::of(&self.launch.data()).map_err(|error| format!("list the data: {error}"))
+    fn disk_state(&self) -> Result<DiskState, String> {
+        DiskState::of(&self.launch.data()).map_err(|error| format!("list the data: {error}"))
     }
 
-    fn after_kill(&mut self, ledger: &Ledger) -> Result<(), String> {
+    fn after_kill(&mut self, disk_state: &DiskState) -> Result<(), String> {
         match self.settings.ending {
             Ending::Kill | Ending::Never => Ok(()),
             Ending::PowerLoss => {
                 let path = self.launch.folder.join("recording");
                 let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
-                let mut ledger = ledger.clone();
-                ledger.follow(&recording::lines(&text))?;
-                ledger.look();
+                let mut disk_state = disk_state.clone();
+                disk_state.replay(&recording::lines(&text))?;
+                disk_state.resolve_renames();
                 let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
                 let now = now.map_err(|error| error.to_string())?;
-                let unsynced = ledger.log_unsynced_since();
+                let unsynced = disk_state.log_unsynced_since();
                 self.unsynced_since =
-                    unsynced.map(|since| (self.stage.log.now() + since).saturating_sub(now));
-                self.was_syncing = ledger.is_log_syncing();
-                let lost = cut(&ledger, &mut self.rng)?;
+                    unsynced.map(|since| (self.client_set.log.now() + since).saturating_sub(now));
+                self.was_syncing = disk_state.is_log_syncing();
+                let lost = cut(&disk_state, &mut self.rng)?;
                 self.lost.log_bytes += lost.log_bytes;
                 self.lost.bytes += lost.bytes;
                 self.lost.names += lost.names;
@@ -326,19 +327,21 @@ impl<'a> Round<'a> {
 
     /// Completes in-flight publishes and drains all queues.
     fn finish(&mut self, broker: &mut Broker) -> Result<(), String> {
-        self.stage.mode = Mode::Finish;
-        if !self.run_until(broker, FINISH_TIMEOUT, |stage| stage.unfinished() == 0)? {
-            let left = self.stage.unfinished();
+        self.client_set.mode = Mode::Finish;
+        if !self.run_until(broker, FINISH_TIMEOUT, |client_set| {
+            client_set.inflight() == 0
+        })? {
+            let left = self.client_set.inflight();
             return Err(format!(
                 "{left} messages of publishers are never acknowledged"
             ));
         }
-        self.stage.mode = Mode::Drain;
-        self.run_until(broker, DRAIN_TIMEOUT, |stage| {
-            let quiet = stage.log.quiet();
-            quiet > LOST_AFTER || quiet > QUIET && missing(&stage.log.history).is_empty()
+        self.client_set.mode = Mode::Drain;
+        self.run_until(broker, DRAIN_TIMEOUT, |client_set| {
+            let quiet = client_set.log.idle_time();
+            quiet > LOST_AFTER || quiet > QUIET && missing(&client_set.log.history).is_empty()
         })?;
-        self.stage.mode = Mode::Pause;
+        self.client_set.mode = Mode::Pause;
         if let Some((target, _)) = &self.target {
             target.set_up(true);
         }
@@ -347,15 +350,15 @@ impl<'a> Round<'a> {
             && self
                 .bridge_violations()
                 .iter()
-                .any(|it| it.wrong == ViolationKind::Lost)
+                .any(|it| it.kind == ViolationKind::Lost)
         {
             self.run_until(broker, QUIET, |_| false)?;
         }
-        self.look(broker)
+        self.probe_retained(broker)
     }
 
     fn bridge_violations(&self) -> Vec<Violation> {
-        let history = &self.stage.log.history;
+        let history = &self.client_set.log.history;
         self.target
             .as_ref()
             .map_or_else(Vec::new, |(server, seed)| {
@@ -364,19 +367,21 @@ impl<'a> Round<'a> {
     }
 
     /// Probes all retained messages while the other clients are paused.
-    fn look(&mut self, broker: &mut Broker) -> Result<(), String> {
+    fn probe_retained(&mut self, broker: &mut Broker) -> Result<(), String> {
         self.probes += 1;
-        let look = RetainedProbe::begin(self.probes, "r/#", &mut self.stage);
-        let seen = self.run_until(broker, FINISH_TIMEOUT, |stage| look.is_over(stage))?;
+        let probe = RetainedProbe::begin(self.probes, "r/#", &mut self.client_set);
+        let seen = self.run_until(broker, FINISH_TIMEOUT, |client_set| {
+            probe.is_over(client_set)
+        })?;
         if !seen {
             return Err("a new client can't connect or subscribe".to_owned());
         }
-        look.end(&mut self.stage);
+        probe.end(&mut self.client_set);
         Ok(())
     }
 
     fn summary(&self, seed: u64, took: Duration) -> String {
-        let events = &self.stage.log.history.events;
+        let events = &self.client_set.log.history.events;
         let count = |of: fn(&Event) -> bool| events.iter().filter(|(_, event)| of(event)).count();
         let mut shards = Vec::new();
         for (_, event) in events {
@@ -388,7 +393,7 @@ impl<'a> Round<'a> {
             "seed {seed}: shards {:?}, {} messages acknowledged, {} delivered, {} connections, \
              {} bytes and {} names lost, {} of the log's, {:.1} s",
             shards,
-            count(|event| matches!(event, Event::Taken(_))),
+            count(|event| matches!(event, Event::Acknowledged(_))),
             count(|event| matches!(event, Event::Delivered(..))),
             count(|event| matches!(event, Event::Connected { .. })),
             self.lost.bytes,

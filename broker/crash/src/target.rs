@@ -58,7 +58,7 @@ rule_engine.rules.all {{ sql = "SELECT payload FROM \"t/+\"", actions = ["http:t
         self.state.is_up.store(is_up, Ordering::Relaxed);
     }
 
-    /// The messages that have arrived; `None` for a payload that nobody sent.
+    /// The received messages; `None` for a corrupt payload.
     pub(crate) fn arrivals(&self, seed: u64) -> Vec<Option<MessageId>> {
         let arrivals = self
             .state
@@ -103,16 +103,16 @@ fn serve(mut stream: &TcpStream, state: &State) -> io::Result<()> {
     Ok(())
 }
 
-/// Every acknowledged message of `t/+` must have arrived, and those of one publisher first in the order in which it sent them.
+/// Checks that every acknowledged message on `t/+` arrived, in order per publisher. Duplicates are allowed.
 pub(crate) fn audit(history: &History, arrivals: &[Option<MessageId>]) -> Vec<Violation> {
-    let taken = history.events.iter().filter_map(|(_, event)| {
-        if let Event::Taken(id) = event {
+    let acknowledged = history.events.iter().filter_map(|(_, event)| {
+        if let Event::Acknowledged(id) = event {
             Some(*id)
         } else {
             None
         }
     });
-    let mut required: BTreeMap<_, _> = taken
+    let mut required: BTreeMap<_, _> = acknowledged
         .filter_map(|id| Some((id, history.message(id)?)))
         .collect();
     required.retain(|_, message| {
@@ -122,7 +122,7 @@ pub(crate) fn audit(history: &History, arrivals: &[Option<MessageId>]) -> Vec<Vi
     for arrival in arrivals {
         let Some(id) = *arrival else {
             found.push(Violation {
-                wrong: ViolationKind::Damaged,
+                kind: ViolationKind::Corrupt,
                 client: crate::history::ClientId(0),
                 message: None,
             });
@@ -134,7 +134,7 @@ pub(crate) fn audit(history: &History, arrivals: &[Option<MessageId>]) -> Vec<Vi
                 .filter(|after| *after > id)
         {
             found.push(Violation {
-                wrong: ViolationKind::Misordered { after },
+                kind: ViolationKind::Misordered { after },
                 client: message.publisher,
                 message: Some(id),
             });
@@ -142,7 +142,7 @@ pub(crate) fn audit(history: &History, arrivals: &[Option<MessageId>]) -> Vec<Vi
     }
     let missing = required.iter().filter(|(id, _)| !seen.contains(*id));
     found.extend(missing.map(|(id, message)| Violation {
-        wrong: ViolationKind::Lost,
+        kind: ViolationKind::Lost,
         client: message.publisher,
         message: Some(*id),
     }));
@@ -157,7 +157,7 @@ mod tests {
     use crate::history::{ClientId, Message};
 
     #[test]
-    fn loss_disorder_and_damage_are_found_and_repetition_is_allowed() {
+    fn loss_reordering_and_corruption_are_detected_and_duplicates_allowed() {
         let mut history = History::default();
         let [first, second] = [(); 2].map(|()| {
             let id = history.add_message(Message {
@@ -166,13 +166,15 @@ mod tests {
                 qos: Qos::AtLeastOnce,
                 kind: Kind::Plain,
             });
-            history.events.push((Duration::ZERO, Event::Taken(id)));
+            history
+                .events
+                .push((Duration::ZERO, Event::Acknowledged(id)));
             id
         });
         let kinds = |arrivals: &[Option<MessageId>]| {
             audit(&history, arrivals)
                 .into_iter()
-                .map(|found| found.wrong)
+                .map(|found| found.kind)
                 .collect::<Vec<_>>()
         };
         assert_eq!(kinds(&[first, second, first].map(Some)), []);
@@ -182,7 +184,7 @@ mod tests {
         );
         assert_eq!(
             kinds(&[Some(first), None]),
-            [ViolationKind::Damaged, ViolationKind::Lost]
+            [ViolationKind::Corrupt, ViolationKind::Lost]
         );
     }
 }

@@ -2,13 +2,13 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "tests read their environment and say how far they are"
+    reason = "tests read their environment and print their progress"
 )]
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_crash::{ClusterSettings, play_cluster, play_operations};
+use broker_crash::{ClusterSettings, run_cluster, run_operations};
 
 /// Rounds of operations that run at the same time. They mostly wait.
 const ROUNDS_AT_ONCE: usize = 4;
@@ -36,8 +36,8 @@ fn a_cluster_keeps_its_promises_whatever_goes_wrong() {
     let first = first_seed();
     for seed in first..first + number("CLUSTER_ROUNDS").unwrap_or(1) {
         println!("seed {seed}");
-        let played = play_cluster(&settings, seed, &mut |line| println!("{line}"));
-        played.unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
+        let result = run_cluster(&settings, seed, &mut |line| println!("{line}"));
+        result.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
 }
 
@@ -46,21 +46,21 @@ fn the_configuration_survives_ordinary_operations() {
     let binary = std::env::var_os("SKEIN_BIN").expect("SKEIN_BIN names the binary `skein`");
     let (first, rounds) = (first_seed(), number("CLUSTER_OPERATIONS").unwrap_or(2));
     let next = AtomicU64::new(first);
-    let play = || {
+    let run = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let has_failed = |seed: &u64| {
-            let played = play_operations(binary.as_ref(), *seed);
-            let (Ok(report) | Err(report)) = &played;
-            let verdict = if played.is_ok() { "passed" } else { "FAILED" };
+            let result = run_operations(binary.as_ref(), *seed);
+            let (Ok(report) | Err(report)) = &result;
+            let verdict = if result.is_ok() { "passed" } else { "FAILED" };
             println!("operations of seed {seed} {verdict}: {report}");
-            played.is_err()
+            result.is_err()
         };
         let seeds = seeds.take_while(|seed| *seed < first + rounds);
         seeds.filter(has_failed).collect::<Vec<_>>()
     };
     let failed = std::thread::scope(|scope| {
-        let players = [(); ROUNDS_AT_ONCE].map(|()| scope.spawn(play));
-        players.map(|player| player.join().expect("a round does not panic"))
+        let threads = [(); ROUNDS_AT_ONCE].map(|()| scope.spawn(run));
+        threads.map(|thread| thread.join().expect("a round does not panic"))
     });
     assert_eq!(failed.concat(), [0_u64; 0], "these seeds failed");
 }

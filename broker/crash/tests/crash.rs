@@ -3,12 +3,12 @@
     clippy::disallowed_methods,
     clippy::panic,
     clippy::print_stdout,
-    reason = "tests read their environment and say how far they are"
+    reason = "tests read their environment and print their progress"
 )]
 
 use std::path::PathBuf;
 
-use broker_crash::{Durability, Ending, Outcome, Settings, play};
+use broker_crash::{Durability, Ending, Outcome, Settings, run};
 
 /// A number from the environment.
 fn number(name: &str) -> Option<u64> {
@@ -37,7 +37,7 @@ fn round_with(ending: Ending, durability: Durability, seed: u64, has_bridge: boo
         has_bridge,
     };
     println!("{ending:?}, {durability:?}, CRASH_SEED={seed}");
-    let outcome = play(&settings, seed).unwrap_or_else(|error| panic!("{error}"));
+    let outcome = run(&settings, seed).unwrap_or_else(|error| panic!("{error}"));
     println!("  {}", outcome.summary);
     outcome
 }
@@ -49,8 +49,8 @@ fn rounds(ending: Ending, durability: Durability, count: u64) -> Vec<Outcome> {
     seeds.map(|seed| round(ending, durability, seed)).collect()
 }
 
-/// Every round must be without a violation.
-fn assert_kept(outcomes: &[Outcome]) {
+/// Asserts that no round has a violation.
+fn assert_no_violations(outcomes: &[Outcome]) {
     for outcome in outcomes {
         assert_eq!(
             outcome.violations, 0,
@@ -63,12 +63,12 @@ fn assert_kept(outcomes: &[Outcome]) {
 #[test]
 fn nothing_acknowledged_is_lost_when_the_broker_is_killed() {
     let count = number("CRASH_ROUNDS").unwrap_or(5);
-    assert_kept(&rounds(Ending::Kill, Durability::Strict, count));
+    assert_no_violations(&rounds(Ending::Kill, Durability::Strict, count));
 }
 
 #[test]
 fn nothing_acknowledged_is_lost_when_the_power_fails() {
-    keeps_through_power_losses(Durability::Strict);
+    assert_survives_power_losses(Durability::Strict);
 }
 
 #[test]
@@ -77,55 +77,55 @@ fn a_bridge_loses_nothing_through_outages_kills_and_power_failures() {
     for ending in [Ending::Kill, Ending::PowerLoss] {
         let outcomes =
             (first..first + count).map(|seed| round_with(ending, Durability::Strict, seed, true));
-        assert_kept(&outcomes.collect::<Vec<_>>());
+        assert_no_violations(&outcomes.collect::<Vec<_>>());
     }
 }
 
-fn keeps_through_power_losses(durability: Durability) {
+fn assert_survives_power_losses(durability: Durability) {
     let count = number("CRASH_ROUNDS").unwrap_or(3);
     let first = first_seed();
     let mut lost = 0;
-    for (played, seed) in (first..first + count + 10).enumerate() {
+    for (result, seed) in (first..first + count + 10).enumerate() {
         // A round in which everything was synced tests nothing, so continue until bytes are lost.
-        if played as u64 >= count && lost > 0 {
+        if result as u64 >= count && lost > 0 {
             return;
         }
         let outcome = round(Ending::PowerLoss, durability, seed);
         lost += outcome.log_bytes_lost;
-        assert_kept(&[outcome]);
+        assert_no_violations(&[outcome]);
     }
     assert!(lost > 0, "no power loss took anything from the log");
 }
 
 /// The page cache survives a process kill. Syncs are rare here because they would stall writes.
 #[test]
-fn what_was_written_is_there_without_a_sync_when_the_broker_is_killed() {
+fn unsynced_writes_survive_a_kill() {
     let count = number("CRASH_ROUNDS").unwrap_or(3);
-    assert_kept(&rounds(Ending::Kill, Durability::Late, count));
+    assert_no_violations(&rounds(Ending::Kill, Durability::Late, count));
 }
 
 /// A power loss may lose only data whose sync was not yet due.
 #[test]
-fn what_was_acknowledged_before_the_last_sync_is_there_when_the_power_fails() {
-    keeps_through_power_losses(Durability::Relaxed);
+fn synced_data_survives_a_power_loss_with_relaxed_durability() {
+    assert_survives_power_losses(Durability::Relaxed);
 }
 
 /// Control: a violation here is unrelated to crashes.
 #[test]
-fn nothing_is_lost_when_nobody_is_killed() {
-    assert_kept(&rounds(Ending::Never, Durability::Strict, 1));
+fn nothing_is_lost_without_a_crash() {
+    assert_no_violations(&rounds(Ending::Never, Durability::Strict, 1));
 }
 
-/// Control: without its data no broker can pass.
+/// Negative control: deleting the data must fail the audit.
 #[test]
-fn the_audit_finds_what_is_lost_with_the_data_folder() {
+fn the_audit_detects_a_deleted_data_directory() {
     let violations = ["SessionLost", "RetainedLost"];
     assert_found(Ending::Wiped, Durability::Strict, &violations);
 }
 
-/// Control: what is acknowledged before it is synced is really gone.
+/// Negative control: a power loss must remove acknowledged but unsynced data.
 #[test]
-fn the_audit_finds_what_is_lost_with_unsynced_bytes() {
+fn the_audit_detects_lost_unsynced_writes() {
     assert_found(Ending::PowerLoss, Durability::Late, &["Lost"]);
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use wire_message::Qos;
 
-use super::books::{Arrival, ClientRecord, HistoryIndex, Lifecycle, Position, Subscription};
+use super::index::{Arrival, ClientRecord, HistoryIndex, Lifecycle, Position, Subscription};
 use super::{Violation, ViolationKind};
 use crate::history::{ClientId, Event, Kind, Message, MessageId};
 
@@ -29,24 +29,26 @@ pub(super) fn missing(index: &HistoryIndex<'_>) -> Vec<Violation> {
         if record.subscriptions.is_empty() {
             continue;
         }
-        let came = arrived(record);
+        let received = arrived(record);
         for (id, message, lifecycle) in index.messages() {
             let mut required = record
                 .subscriptions
                 .iter()
                 .filter(|one| is_required(one, message, lifecycle));
-            if !came.contains(&id) && required.any(|one| !one.is_shared()) {
+            if !received.contains(&id) && required.any(|one| !one.is_shared()) {
                 found.push(lost(client, id));
             }
         }
         for shared in record.subscriptions.iter().filter(|one| one.is_shared()) {
             let group = groups.entry(&shared.filter).or_default();
-            group.came.extend(&came);
+            group.received.extend(&received);
             group.members.push((client, shared));
         }
     }
     for group in groups.values() {
-        for (id, message, lifecycle) in index.messages().filter(|(id, ..)| !group.came.contains(id))
+        for (id, message, lifecycle) in index
+            .messages()
+            .filter(|(id, ..)| !group.received.contains(id))
         {
             let mut required = group
                 .members
@@ -62,7 +64,7 @@ pub(super) fn missing(index: &HistoryIndex<'_>) -> Vec<Violation> {
 #[derive(Default)]
 struct Group<'a> {
     members: Vec<(ClientId, &'a Subscription)>,
-    came: BTreeSet<MessageId>,
+    received: BTreeSet<MessageId>,
 }
 
 fn arrived(record: &ClientRecord<'_>) -> BTreeSet<MessageId> {
@@ -77,24 +79,24 @@ fn arrived(record: &ClientRecord<'_>) -> BTreeSet<MessageId> {
 
 fn lost(client: ClientId, id: MessageId) -> Violation {
     Violation {
-        wrong: ViolationKind::Lost,
+        kind: ViolationKind::Lost,
         client,
         message: Some(id),
     }
 }
 
 fn is_required(subscription: &Subscription, message: &Message, lifecycle: &Lifecycle) -> bool {
-    let promised = match message.kind {
+    let is_guaranteed = match message.kind {
         Kind::Clear | Kind::Expiring(_) => false,
         Kind::Delayed(_) | Kind::Plain | Kind::Retained | Kind::Will(_) => true,
     };
-    promised
-        && lifecycle.taken.is_some()
-        && lifecycle.forgotten.is_none()
+    is_guaranteed
+        && lifecycle.acknowledged_at.is_some()
+        && lifecycle.rolled_back.is_none()
         && lifecycle
             .sent
             .first()
-            .is_some_and(|sent| subscription.promises(*sent))
+            .is_some_and(|sent| subscription.guarantees(*sent))
         && subscription.matches(&message.topic)
 }
 
@@ -102,9 +104,9 @@ fn is_required(subscription: &Subscription, message: &Message, lifecycle: &Lifec
 pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
     for (_, event) in &index.history.events {
         if let Event::Fault(client, text) = event {
-            let wrong = ViolationKind::Rule(text.clone());
+            let kind = ViolationKind::Protocol(text.clone());
             found.push(Violation {
-                wrong,
+                kind,
                 client: *client,
                 message: None,
             });
@@ -123,7 +125,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
             if arrival.delivery.empty {
                 continue;
             }
-            match judge(index, record, arrival) {
+            match check_delivery(index, record, arrival) {
                 Ok(_)
                     if arrival.delivery.qos != Qos::ExactlyOnce
                         && index.follows_failover(arrival.at) => {}
@@ -136,9 +138,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
                     counts.count(client, arrival, id, sends, found);
                 }
                 Ok(_) => {}
-                Err(wrong) => {
+                Err(kind) => {
                     found.push(Violation {
-                        wrong,
+                        kind,
                         client,
                         message: arrival.delivery.message,
                     });
@@ -160,15 +162,15 @@ fn check_groups(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
         }
     }
     for members in groups.values() {
-        let mut came = BTreeSet::new();
+        let mut received = BTreeSet::new();
         for (client, record) in members {
             let deliveries = record.arrivals.iter().map(|arrival| arrival.delivery);
             let once = deliveries.filter(|delivery| delivery.qos == Qos::ExactlyOnce);
             let again = once
                 .filter_map(|it| it.message)
-                .filter(|id| !came.insert(*id));
+                .filter(|id| !received.insert(*id));
             found.extend(again.map(|id| Violation {
-                wrong: ViolationKind::Twice,
+                kind: ViolationKind::Qos2Duplicate,
                 client: *client,
                 message: Some(id),
             }));
@@ -177,18 +179,18 @@ fn check_groups(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
 }
 
 /// Checks one delivery in isolation.
-fn judge<'b>(
+fn check_delivery<'b>(
     index: &'b HistoryIndex<'_>,
     record: &ClientRecord<'_>,
     arrival: &Arrival<'_>,
 ) -> Result<(MessageId, &'b Message, &'b Lifecycle), ViolationKind> {
     let delivery = arrival.delivery;
-    let id = delivery.message.ok_or(ViolationKind::Damaged)?;
-    let message = index.history.message(id).ok_or(ViolationKind::Damaged)?;
-    let lifecycle = index.lifecycle(id).ok_or(ViolationKind::Damaged)?;
-    let first = *lifecycle.sent.first().ok_or(ViolationKind::Damaged)?;
+    let id = delivery.message.ok_or(ViolationKind::Corrupt)?;
+    let message = index.history.message(id).ok_or(ViolationKind::Corrupt)?;
+    let lifecycle = index.lifecycle(id).ok_or(ViolationKind::Corrupt)?;
+    let first = *lifecycle.sent.first().ok_or(ViolationKind::Corrupt)?;
     if *message.topic != *delivery.topic {
-        return Err(ViolationKind::Damaged);
+        return Err(ViolationKind::Corrupt);
     }
     if lifecycle
         .withdrawn
@@ -198,23 +200,27 @@ fn judge<'b>(
     }
     // Wills and delayed messages are matched when the broker publishes them.
     let by_broker = matches!(message.kind, Kind::Delayed(_) | Kind::Will(_));
-    let matched = lifecycle.taken.filter(|_| !by_broker && !delivery.retain);
-    let matched = matched.map_or(arrival.at, |taken| index.later(taken, ROUTING_DELAY_MAX));
-    let fitting = record
+    let matched = lifecycle
+        .acknowledged_at
+        .filter(|_| !by_broker && !delivery.retain);
+    let matched = matched.map_or(arrival.at, |acknowledged_at| {
+        index.later(acknowledged_at, ROUTING_DELAY_MAX)
+    });
+    let matching = record
         .subscriptions
         .iter()
         .filter(|one| one.overlaps(first, matched.max(first + 1)) && one.matches(&message.topic));
-    let fitting: Vec<_> = fitting.collect();
-    if fitting.is_empty() {
+    let matching: Vec<_> = matching.collect();
+    if matching.is_empty() {
         return Err(ViolationKind::NotSubscribed);
     }
-    if !fitting
+    if !matching
         .iter()
         .any(|one| one.qos.min(message.qos) == delivery.qos)
     {
-        return Err(ViolationKind::OtherQos(delivery.qos));
+        return Err(ViolationKind::WrongQos(delivery.qos));
     }
-    let known = |identifier| fitting.iter().any(|one| one.identifier == identifier);
+    let known = |identifier| matching.iter().any(|one| one.identifier == identifier);
     let named = !delivery.identifiers.is_empty() || known(0);
     if !named
         || !delivery
@@ -222,13 +228,13 @@ fn judge<'b>(
             .iter()
             .all(|identifier| known(*identifier))
     {
-        return Err(ViolationKind::OtherIdentifier);
+        return Err(ViolationKind::WrongIdentifier);
     }
-    in_time(index, message, lifecycle, arrival)?;
+    check_timing(index, message, lifecycle, arrival)?;
     Ok((id, message, lifecycle))
 }
 
-fn in_time(
+fn check_timing(
     index: &HistoryIndex<'_>,
     message: &Message,
     lifecycle: &Lifecycle,
@@ -247,13 +253,15 @@ fn in_time(
         Kind::Delayed(delay) if time(at) + EARLY_TOLERANCE < time(first) + delay => {
             Err(ViolationKind::TooEarly)
         }
-        Kind::Expiring(life) => {
+        Kind::Expiring(expiry) => {
             // A delivery that began before expiry completes whenever the client reconnects.
-            let (closed, opened) = arrival.away;
+            let (closed, opened) = arrival.offline;
             let begun = time(first) < time(closed) + CLOSE_TOLERANCE;
             // Messages in transit between partitioned nodes do not age.
-            let from = lifecycle.taken.map_or(latest, |taken| taken.max(latest));
-            let late = time(opened) > time(from) + life + LATE_TOLERANCE;
+            let from = lifecycle
+                .acknowledged_at
+                .map_or(latest, |acknowledged_at| acknowledged_at.max(latest));
+            let late = time(opened) > time(from) + expiry + LATE_TOLERANCE;
             if late && !begun {
                 Err(ViolationKind::TooLate)
             } else {
@@ -306,14 +314,14 @@ impl Counts {
                 .or_default()
         };
         *times += 1;
-        let wrong = match *times {
+        let kind = match *times {
             times if times != sends + 1 => return,
-            _ if exactly_once => ViolationKind::Twice,
-            times if !self.is_shared => ViolationKind::TooOften { times },
+            _ if exactly_once => ViolationKind::Qos2Duplicate,
+            times if !self.is_shared => ViolationKind::Qos1Duplicate { times },
             _ => return,
         };
         found.push(Violation {
-            wrong,
+            kind,
             client,
             message: Some(id),
         });

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::Qos;
 
-use super::books::{Arrival, ClientRecord, HistoryIndex, Subscription};
+use super::index::{Arrival, ClientRecord, HistoryIndex, Subscription};
 use super::{Violation, ViolationKind};
 use crate::history::{ClientId, Kind, Message, MessageId};
 
@@ -19,7 +19,7 @@ struct Progress {
     /// The last message and its connection.
     last: Option<(MessageId, usize)>,
     /// Rewinds on this connection.
-    steps: usize,
+    rewinds: usize,
 }
 
 pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
@@ -28,34 +28,34 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
         if record.subscriptions.iter().any(Subscription::is_shared) {
             continue;
         }
-        let mut rows = BTreeMap::<StreamKey<'_>, Progress>::new();
+        let mut streams = BTreeMap::<StreamKey<'_>, Progress>::new();
         for arrival in &record.arrivals {
             let Some((id, message)) = ordered(index, arrival) else {
                 continue;
             };
             let publisher = message.publisher;
             let delivered = arrival.delivery.qos;
-            let row = (
+            let key = (
                 arrival.session,
                 publisher,
                 &*message.topic,
                 message.qos,
                 delivered,
             );
-            let publishing = index
+            let publisher_connections = index
                 .records
                 .get(publisher.0)
                 .map_or(0, |one| one.connections);
-            let progress = rows.entry(row).or_default();
-            let wrong = progress.advance(id, arrival.connection, publishing);
-            let wrong = wrong.filter(|wrong| {
-                let misordered = matches!(wrong, ViolationKind::Misordered { .. });
+            let progress = streams.entry(key).or_default();
+            let kind = progress.advance(id, arrival.connection, publisher_connections);
+            let kind = kind.filter(|kind| {
+                let misordered = matches!(kind, ViolationKind::Misordered { .. });
                 let may_replay = index.follows_failover(arrival.at);
                 !(misordered && is_new(index, record, id)) && (misordered || !may_replay)
             });
-            if let Some(wrong) = wrong {
+            if let Some(kind) = kind {
                 found.push(Violation {
-                    wrong,
+                    kind,
                     client,
                     message: Some(id),
                 });
@@ -84,39 +84,45 @@ fn is_new(index: &HistoryIndex<'_>, record: &ClientRecord<'_>, id: MessageId) ->
     let [first, .., last] = lifecycle.sent[..] else {
         return false;
     };
-    let stood = |one: &Subscription| {
+    let was_in_force = |one: &Subscription| {
         let granted = one.granted.is_some_and(|granted| granted < first);
-        granted && one.left.is_none_or(|left| last < left) && one.matches(&message.topic)
+        granted
+            && one
+                .guarantee_ended
+                .is_none_or(|guarantee_ended| last < guarantee_ended)
+            && one.matches(&message.topic)
     };
-    !record.subscriptions.iter().any(stood)
+    !record.subscriptions.iter().any(was_in_force)
 }
 
 impl Progress {
-    /// Checks the next message. `publishing`, the publisher's connection count, bounds the rewinds.
+    /// Checks the next message. `publisher_connections`, the publisher's connection count, bounds the rewinds.
     fn advance(
         &mut self,
         id: MessageId,
         connection: usize,
-        publishing: usize,
+        publisher_connections: usize,
     ) -> Option<ViolationKind> {
         let first = self.seen.insert(id);
         let newest = self.newest.max(Some(id));
         let overtaken = self.newest.filter(|newest| first && *newest > id);
         self.newest = newest;
-        let back = match self.last {
+        let is_rewind = match self.last {
             Some((last, on)) if on == connection => last >= id,
             Some(_) | None => {
-                self.steps = 0;
+                self.rewinds = 0;
                 false
             }
         };
         self.last = Some((id, connection));
-        self.steps += usize::from(back);
+        self.rewinds += usize::from(is_rewind);
         if let Some(after) = overtaken {
             return Some(ViolationKind::Misordered { after });
         }
         // Each reconnect of the publisher may resend unacknowledged messages.
-        let repeated = back && self.steps == publishing.max(1);
-        repeated.then_some(ViolationKind::Repeated { times: self.steps })
+        let repeated = is_rewind && self.rewinds == publisher_connections.max(1);
+        repeated.then_some(ViolationKind::Repeated {
+            times: self.rewinds,
+        })
     }
 }

@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::books::{Arrival, ClientRecord, HistoryIndex, Position};
+use super::index::{Arrival, ClientRecord, HistoryIndex, Position};
 use super::{Violation, ViolationKind};
 use crate::history::{ClientId, Event, Kind, MessageId};
 
 pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
-    let mut looking = BTreeMap::<ClientId, Position>::new();
+    let mut probing = BTreeMap::<ClientId, Position>::new();
     for (at, (_, event)) in index.history.events.iter().enumerate() {
-        if let Event::Looking(client) = event {
-            looking.insert(*client, at);
-        } else if let Event::Looked(client) = event {
-            let from = looking.remove(client).unwrap_or(at);
+        if let Event::ProbeStarted(client) = event {
+            probing.insert(*client, at);
+        } else if let Event::ProbeFinished(client) = event {
+            let from = probing.remove(client).unwrap_or(at);
             check_probe(index, *client, from, at, found);
         }
     }
     for (client, record) in index.clients() {
-        if looking.contains_key(&client) {
+        if probing.contains_key(&client) {
             // An abandoned probe is not checked: see [`has_seen_all`].
             continue;
         }
@@ -36,7 +36,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
 /// Whether a probe has received all required retained messages.
 pub(super) fn has_seen_all(index: &HistoryIndex<'_>, client: ClientId) -> bool {
     let events = &index.history.events;
-    let is_begin = |(_, event): &(_, Event)| matches!(event, Event::Looking(one) if *one == client);
+    let is_begin =
+        |(_, event): &(_, Event)| matches!(event, Event::ProbeStarted(one) if *one == client);
     let mut found = Vec::new();
     if let Some(from) = events.iter().position(is_begin) {
         check_probe(index, client, from, events.len(), &mut found);
@@ -54,38 +55,54 @@ fn check_probe(
 ) {
     let record = index.records.get(client.0);
     let arrivals = record.into_iter().flat_map(|record| &record.arrivals);
-    let shown = arrivals.filter(|arrival| (from..to).contains(&arrival.at));
-    let shown: BTreeMap<_, _> = shown
+    let received = arrivals.filter(|arrival| (from..to).contains(&arrival.at));
+    let received: BTreeMap<_, _> = received
         .filter_map(|arrival| Some((&*arrival.delivery.topic, arrival.delivery.message?)))
         .collect();
-    for (topic, least) in acknowledged(index, from) {
-        let right = match shown.get(topic) {
-            Some(id) => *id >= least,
-            None => may_be_clear(index, topic, least, to),
+    for (topic, oldest_allowed) in acknowledged(index, from) {
+        let is_valid = match received.get(topic) {
+            Some(id) => *id >= oldest_allowed,
+            None => may_be_clear(index, topic, oldest_allowed, to),
         };
-        if !right {
-            found.push(lost(client, topic, least, shown.get(topic).copied()));
+        if !is_valid {
+            found.push(lost(
+                client,
+                topic,
+                oldest_allowed,
+                received.get(topic).copied(),
+            ));
         }
     }
 }
 
-/// By topic, the last message to retain, or to clear, that was acknowledged before `at`.
+/// For each topic, the last retained message or deletion acknowledged before `at`.
 fn acknowledged<'b>(index: &'b HistoryIndex<'_>, at: Position) -> BTreeMap<&'b str, MessageId> {
-    let taken = index.messages().filter(|(_, message, lifecycle)| {
+    let messages = index.messages().filter(|(_, message, lifecycle)| {
         let retains = matches!(message.kind, Kind::Clear | Kind::Retained);
-        let forgotten = lifecycle.forgotten.is_some_and(|forgotten| forgotten < at);
-        retains && !forgotten && lifecycle.taken.is_some_and(|taken| taken < at)
+        let rolled_back = lifecycle
+            .rolled_back
+            .is_some_and(|rolled_back| rolled_back < at);
+        retains
+            && !rolled_back
+            && lifecycle
+                .acknowledged_at
+                .is_some_and(|acknowledged_at| acknowledged_at < at)
     });
-    taken
+    messages
         .map(|(id, message, _)| (&*message.topic, id))
         .collect()
 }
 
-/// Whether `least`, or a later message sent before `to`, cleared the topic.
-fn may_be_clear(index: &HistoryIndex<'_>, topic: &str, least: MessageId, to: Position) -> bool {
+/// Whether `oldest_allowed`, or a later message sent before `to`, cleared the topic.
+fn may_be_clear(
+    index: &HistoryIndex<'_>,
+    topic: &str,
+    oldest_allowed: MessageId,
+    to: Position,
+) -> bool {
     index.messages().any(|(id, message, lifecycle)| {
         let clears = message.kind == Kind::Clear && *message.topic == *topic;
-        clears && id >= least && lifecycle.sent.first().is_some_and(|sent| *sent < to)
+        clears && id >= oldest_allowed && lifecycle.sent.first().is_some_and(|sent| *sent < to)
     })
 }
 
@@ -98,24 +115,29 @@ fn too_old(
 ) -> Option<Violation> {
     let topic = &*arrival.delivery.topic;
     let id = arrival.delivery.message?;
-    let asked = record.subscriptions.iter().filter(|one| one.matches(topic));
-    let asked = asked
-        .map(|one| one.asked)
-        .filter(|asked| *asked < arrival.at);
+    let requested = record.subscriptions.iter().filter(|one| one.matches(topic));
+    let requested = requested
+        .map(|one| one.requested)
+        .filter(|requested| *requested < arrival.at);
     // The delivery may belong to any of them, so use the earliest.
-    let least = *acknowledged(index, asked.min()?).get(topic)?;
-    (id < least).then(|| lost(client, topic, least, Some(id)))
+    let oldest_allowed = *acknowledged(index, requested.min()?).get(topic)?;
+    (id < oldest_allowed).then(|| lost(client, topic, oldest_allowed, Some(id)))
 }
 
-fn lost(client: ClientId, topic: &str, least: MessageId, seen: Option<MessageId>) -> Violation {
+fn lost(
+    client: ClientId,
+    topic: &str,
+    oldest_allowed: MessageId,
+    seen: Option<MessageId>,
+) -> Violation {
     let topic = topic.to_owned();
-    let wrong = ViolationKind::RetainedLost {
+    let kind = ViolationKind::RetainedLost {
         topic,
-        instead_of: least,
+        instead_of: oldest_allowed,
     };
     Violation {
-        wrong,
+        kind,
         client,
-        message: seen.or(Some(least)),
+        message: seen.or(Some(oldest_allowed)),
     }
 }

@@ -1,4 +1,4 @@
-//! Sessions: those that were acknowledged are present, those that expired are not.
+//! Checks that acknowledged sessions are present, and expired ones are not.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ struct SessionState {
     /// CONNACK arrived on this connection.
     accepted: bool,
     /// When the last accepted connection ended.
-    left: Duration,
+    disconnected: Duration,
     /// When the last connection ended, accepted or not.
     closed: Duration,
     /// When the session was created, and when its client last connected.
-    made: Duration,
-    came: Duration,
+    created: Duration,
+    connected: Duration,
     /// When the connection before the last one ended.
-    left_before: Duration,
+    previously_disconnected: Duration,
 }
 
 pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
@@ -37,7 +37,7 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
             Event::Closed(client) => change(&mut known, *client, |one| {
                 one.closed = *now;
                 if one.accepted {
-                    one.left = *now;
+                    one.disconnected = *now;
                 }
             }),
             Event::Connecting { client, clean } => change(&mut known, *client, |one| {
@@ -48,34 +48,34 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
             Event::Connected { client, present } => {
                 let expiry = history.client(*client).expiry;
                 change(&mut known, *client, |one| {
-                    if let Some(wrong) = one.judge(*present, expiry, *now, started) {
+                    if let Some(kind) = one.check_present(*present, expiry, *now, started) {
                         let client = *client;
                         found.push(Violation {
-                            wrong,
+                            kind,
                             client,
                             message: None,
                         });
                     }
                     if !one.confirmed || !present {
-                        one.made = *now;
+                        one.created = *now;
                     }
                     one.confirmed = true;
                     one.accepted = true;
-                    one.came = *now;
-                    one.left_before = one.left;
+                    one.connected = *now;
+                    one.previously_disconnected = one.disconnected;
                 });
             }
-            Event::Forgotten { since } => known.iter_mut().for_each(|one| one.forget(*since)),
+            Event::RolledBack { since } => known.iter_mut().for_each(|one| one.roll_back(*since)),
             Event::Delivered(..)
             | Event::Fault(..)
             | Event::Killed
-            | Event::Looked(_)
-            | Event::Looking(_)
+            | Event::ProbeFinished(_)
+            | Event::ProbeStarted(_)
             | Event::Failover
             | Event::Sent(_)
             | Event::Subscribed(..)
             | Event::Subscribing { .. }
-            | Event::Taken(_)
+            | Event::Acknowledged(_)
             | Event::Unsubscribed(..)
             | Event::Unsubscribing(..)
             | Event::Withdrawn(_) => {}
@@ -93,26 +93,26 @@ fn change(known: &mut [SessionState], client: ClientId, change: impl FnOnce(&mut
 
 impl SessionState {
     /// Allows the loss of state that the broker recorded after `since`.
-    fn forget(&mut self, since: Duration) {
-        self.confirmed &= self.made < since;
-        if self.came >= since {
-            self.left = self.left_before;
+    fn roll_back(&mut self, since: Duration) {
+        self.confirmed &= self.created < since;
+        if self.connected >= since {
+            self.disconnected = self.previously_disconnected;
         }
     }
 
-    fn judge(
+    fn check_present(
         self,
         present: bool,
         expiry: Duration,
         now: Duration,
         started: Duration,
     ) -> Option<ViolationKind> {
-        let must = self.confirmed && now + CLOSE_TOLERANCE < self.left + expiry;
+        let must_be_present = self.confirmed && now + CLOSE_TOLERANCE < self.disconnected + expiry;
         // After a crash the disconnect time may be unknown, so expiry counts from the restart.
         let expired = now > self.closed.max(started) + expiry + CLOSE_TOLERANCE;
         match present {
-            false if must => Some(ViolationKind::SessionLost),
-            true if self.clean || expired => Some(ViolationKind::SessionUndead),
+            false if must_be_present => Some(ViolationKind::SessionLost),
+            true if self.clean || expired => Some(ViolationKind::SessionResurrected),
             _ => None,
         }
     }

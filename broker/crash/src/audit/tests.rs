@@ -5,7 +5,7 @@ mod times;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::delays::Delays;
+use super::latency::Latencies;
 use super::*;
 use crate::history::{Client, Delivery, Event, Kind, Message};
 
@@ -33,7 +33,7 @@ impl Fixture {
                 expiry: Duration::from_secs(100),
                 node: 0,
             });
-            fixture.tell(Event::Started { shards: 1 });
+            fixture.record(Event::Started { shards: 1 });
             fixture.connect(client, false);
         }
         fixture
@@ -42,32 +42,32 @@ impl Fixture {
     /// Like `new`, with a subscription to `t`.
     fn subscribed(qos: Qos) -> Self {
         let mut fixture = Self::new();
-        fixture.ask("t", qos, 0);
-        fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+        fixture.subscribe("t", qos, 0);
+        fixture.record(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
         fixture
     }
 
-    fn tell(&mut self, event: Event) {
+    fn record(&mut self, event: Event) {
         self.now += Duration::from_millis(10);
         self.history.events.push((self.now, event));
     }
 
     fn connect(&mut self, client: ClientId, present: bool) {
-        self.tell(Event::Connecting {
+        self.record(Event::Connecting {
             client,
             clean: false,
         });
-        self.tell(Event::Connected { client, present });
+        self.record(Event::Connected { client, present });
     }
 
     fn reconnect(&mut self, client: ClientId) {
-        self.tell(Event::Closed(client));
+        self.record(Event::Closed(client));
         self.connect(client, true);
     }
 
-    fn ask(&mut self, filter: &str, qos: Qos, identifier: u32) {
+    fn subscribe(&mut self, filter: &str, qos: Qos, identifier: u32) {
         let filter = Rc::from(filter);
-        self.tell(Event::Subscribing {
+        self.record(Event::Subscribing {
             client: SUBSCRIBER,
             filter,
             qos,
@@ -75,9 +75,9 @@ impl Fixture {
         });
     }
 
-    fn leave(&mut self) {
-        self.tell(Event::Unsubscribing(SUBSCRIBER, Rc::from("t")));
-        self.tell(Event::Unsubscribed(SUBSCRIBER, Rc::from("t")));
+    fn unsubscribe(&mut self) {
+        self.record(Event::Unsubscribing(SUBSCRIBER, Rc::from("t")));
+        self.record(Event::Unsubscribed(SUBSCRIBER, Rc::from("t")));
     }
 
     fn send(&mut self, qos: Qos, kind: Kind) -> MessageId {
@@ -88,13 +88,13 @@ impl Fixture {
             qos,
             kind,
         });
-        self.tell(Event::Sent(id));
+        self.record(Event::Sent(id));
         id
     }
 
     fn publish(&mut self, qos: Qos) -> MessageId {
         let id = self.send(qos, Kind::Plain);
-        self.tell(Event::Taken(id));
+        self.record(Event::Acknowledged(id));
         id
     }
 
@@ -115,32 +115,32 @@ impl Fixture {
             identifiers: Vec::new(),
         };
         change(&mut delivery);
-        self.tell(Event::Delivered(SUBSCRIBER, delivery));
+        self.record(Event::Delivered(SUBSCRIBER, delivery));
     }
 
     /// Returns the violation kinds, and asserts that the report names each.
     fn kinds(&self) -> Vec<ViolationKind> {
         let violations = audit(&self.history);
-        let text = tell(&self.history, &violations);
+        let text = format_violations(&self.history, &violations);
         assert!(
             violations
                 .iter()
-                .all(|one| text.contains(&format!("{:?}", one.wrong)))
+                .all(|one| text.contains(&format!("{:?}", one.kind)))
         );
         violations
             .into_iter()
-            .map(|violation| violation.wrong)
+            .map(|violation| violation.kind)
             .collect()
     }
 }
 
 #[test]
-fn a_message_that_was_acknowledged_must_come_before_or_after_the_crash() {
+fn an_acknowledged_message_must_be_delivered_despite_a_crash() {
     for qos in [ONE, TWO] {
         let mut fixture = Fixture::subscribed(TWO);
         let (first, second) = (fixture.publish(qos), fixture.publish(qos));
         fixture.deliver(first, qos);
-        fixture.tell(Event::Killed);
+        fixture.record(Event::Killed);
         assert_eq!(fixture.kinds(), [ViolationKind::Lost]);
         fixture.reconnect(SUBSCRIBER);
         fixture.deliver(second, qos);
@@ -149,7 +149,7 @@ fn a_message_that_was_acknowledged_must_come_before_or_after_the_crash() {
 }
 
 #[test]
-fn a_message_without_acknowledgement_may_come_or_not() {
+fn an_unacknowledged_message_is_optional() {
     let mut fixture = Fixture::subscribed(ONE);
     let id = fixture.send(ONE, Kind::Plain);
     assert_eq!(fixture.kinds(), []);
@@ -158,25 +158,25 @@ fn a_message_without_acknowledgement_may_come_or_not() {
 }
 
 #[test]
-fn nothing_is_promised_before_suback_and_after_unsubscribe() {
+fn delivery_is_required_only_between_suback_and_unsubscribe() {
     let mut fixture = Fixture::new();
-    fixture.ask("t", ONE, 0);
+    fixture.subscribe("t", ONE, 0);
     fixture.publish(ONE);
-    fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+    fixture.record(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
     assert_eq!(fixture.kinds(), []);
     fixture.publish(ONE);
     assert_eq!(fixture.kinds(), [ViolationKind::Lost]);
-    fixture.leave();
+    fixture.unsubscribe();
     assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
-fn who_subscribes_long_after_a_message_must_not_get_it() {
+fn a_much_later_subscription_must_not_get_a_message() {
     let with = |pause_ms: u64| {
         let mut fixture = Fixture::new();
         let id = fixture.publish(ONE);
         fixture.now += Duration::from_millis(pause_ms);
-        fixture.ask("t", ONE, 0);
+        fixture.subscribe("t", ONE, 0);
         fixture.deliver(id, ONE);
         fixture.kinds()
     };
@@ -186,19 +186,19 @@ fn who_subscribes_long_after_a_message_must_not_get_it() {
 }
 
 #[test]
-fn what_was_published_after_unsuback_or_in_a_former_session_must_not_come() {
+fn a_delivery_to_an_ended_subscription_is_unsolicited() {
     let mut fixture = Fixture::subscribed(ONE);
-    fixture.leave();
+    fixture.unsubscribe();
     let id = fixture.publish(ONE);
     fixture.deliver(id, ONE);
     assert_eq!(fixture.kinds(), [ViolationKind::NotSubscribed]);
     let mut fixture = Fixture::subscribed(ONE);
-    fixture.tell(Event::Closed(SUBSCRIBER));
-    fixture.tell(Event::Connecting {
+    fixture.record(Event::Closed(SUBSCRIBER));
+    fixture.record(Event::Connecting {
         client: SUBSCRIBER,
         clean: true,
     });
-    fixture.tell(Event::Connected {
+    fixture.record(Event::Connected {
         client: SUBSCRIBER,
         present: false,
     });
@@ -209,25 +209,25 @@ fn what_was_published_after_unsuback_or_in_a_former_session_must_not_come() {
 }
 
 #[test]
-fn a_session_that_ends_with_its_connection_is_promised_nothing() {
+fn an_ended_clean_session_requires_no_delivery() {
     let mut fixture = Fixture::subscribed(ONE);
     fixture.publish(ONE);
     assert_eq!(fixture.kinds(), [ViolationKind::Lost]);
     fixture.history.clients[SUBSCRIBER.0].expiry = Duration::ZERO;
-    fixture.tell(Event::Closed(SUBSCRIBER));
+    fixture.record(Event::Closed(SUBSCRIBER));
     assert_eq!(fixture.kinds(), []);
 }
 
 #[test]
-fn what_a_group_shares_comes_to_one_of_its_sessions() {
+fn a_shared_message_must_reach_one_member() {
     let mut fixture = Fixture::new();
-    fixture.ask("$share/g/t", ONE, 0);
-    fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("$share/g/t")));
+    fixture.subscribe("$share/g/t", ONE, 0);
+    fixture.record(Event::Subscribed(SUBSCRIBER, Rc::from("$share/g/t")));
     let (first, second) = (fixture.publish(ONE), fixture.publish(ONE));
     assert_eq!(fixture.kinds(), [ViolationKind::Lost, ViolationKind::Lost]);
     // The publisher is a member, too.
     let (filter, qos) = (Rc::from("$share/g/t"), ONE);
-    fixture.tell(Event::Subscribing {
+    fixture.record(Event::Subscribing {
         client: PUBLISHER,
         filter,
         qos,
@@ -247,31 +247,31 @@ fn what_a_group_shares_comes_to_one_of_its_sessions() {
 }
 
 #[test]
-fn a_group_is_served_again_only_if_the_publisher_sent_again() {
+fn a_group_may_get_a_duplicate_only_after_a_retransmission() {
     let with = |repeats: bool| {
         let mut fixture = Fixture::new();
-        fixture.ask("$share/g/t", TWO, 0);
+        fixture.subscribe("$share/g/t", TWO, 0);
         let id = fixture.publish(TWO);
         fixture.deliver(id, TWO);
-        fixture.tell(Event::Killed);
+        fixture.record(Event::Killed);
         if repeats {
-            fixture.tell(Event::Sent(id));
+            fixture.record(Event::Sent(id));
         }
         fixture.reconnect(SUBSCRIBER);
         fixture.deliver(id, TWO);
         fixture.kinds()
     };
     assert_eq!(with(true), []);
-    assert_eq!(with(false), [ViolationKind::Twice]);
+    assert_eq!(with(false), [ViolationKind::Qos2Duplicate]);
 }
 
 #[test]
-fn where_groups_are_exact_two_members_must_not_get_the_same() {
+fn in_a_cluster_a_group_gets_qos_2_once() {
     for has_left in [false, true] {
         let mut fixture = Fixture::new();
         fixture.history.are_groups_exact = true;
-        fixture.ask("$share/g/t", TWO, 0);
-        fixture.tell(Event::Subscribing {
+        fixture.subscribe("$share/g/t", TWO, 0);
+        fixture.record(Event::Subscribing {
             client: PUBLISHER,
             filter: Rc::from("$share/g/t"),
             qos: TWO,
@@ -281,31 +281,31 @@ fn where_groups_are_exact_two_members_must_not_get_the_same() {
             fixture.reconnect(SUBSCRIBER);
         }
         let id = fixture.publish(TWO);
-        fixture.tell(Event::Failover);
+        fixture.record(Event::Failover);
         fixture.deliver(id, TWO);
         fixture.deliver(id, TWO);
         let Some((_, Event::Delivered(client, _))) = fixture.history.events.last_mut() else {
             unreachable!("it was the last to happen")
         };
         *client = PUBLISHER;
-        assert_eq!(fixture.kinds(), [ViolationKind::Twice]);
+        assert_eq!(fixture.kinds(), [ViolationKind::Qos2Duplicate]);
     }
 }
 
 #[test]
-fn a_message_of_qos_2_must_not_come_twice_to_a_session() {
+fn a_session_gets_qos_2_once() {
     let mut fixture = Fixture::subscribed(TWO);
     let id = fixture.publish(TWO);
     fixture.deliver(id, TWO);
-    fixture.tell(Event::Killed);
+    fixture.record(Event::Killed);
     fixture.reconnect(SUBSCRIBER);
     assert_eq!(fixture.kinds(), []);
     fixture.deliver(id, TWO);
-    assert_eq!(fixture.kinds(), [ViolationKind::Twice]);
+    assert_eq!(fixture.kinds(), [ViolationKind::Qos2Duplicate]);
 }
 
 #[test]
-fn a_message_of_qos_1_may_come_again_for_a_reason_only() {
+fn a_qos_1_duplicate_needs_a_reconnect() {
     let mut fixture = Fixture::subscribed(ONE);
     let id = fixture.publish(ONE);
     fixture.deliver(id, ONE);
@@ -317,15 +317,15 @@ fn a_message_of_qos_1_may_come_again_for_a_reason_only() {
         fixture.kinds(),
         [
             ViolationKind::Repeated { times: 1 },
-            ViolationKind::TooOften { times: 2 }
+            ViolationKind::Qos1Duplicate { times: 2 }
         ]
     );
     let mut fixture = Fixture::subscribed(ONE);
     let id = fixture.send(ONE, Kind::Plain);
     fixture.deliver(id, ONE);
     fixture.reconnect(PUBLISHER);
-    fixture.tell(Event::Sent(id));
-    fixture.tell(Event::Taken(id));
+    fixture.record(Event::Sent(id));
+    fixture.record(Event::Acknowledged(id));
     fixture.deliver(id, ONE);
     assert_eq!(fixture.kinds(), []);
 }
@@ -351,18 +351,18 @@ fn first_arrivals_keep_the_order_of_their_publisher() {
 }
 
 #[test]
-fn the_repetition_of_what_came_before_the_subscription_may_come_late() {
+fn a_retransmission_may_be_late_if_its_original_preceded_the_subscription() {
     let with = |qos: Qos, repeats: bool| {
         let mut fixture = Fixture::new();
         let first = fixture.send(qos, Kind::Plain);
-        fixture.ask("t", TWO, 0);
-        fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+        fixture.subscribe("t", TWO, 0);
+        fixture.record(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
         let second = fixture.publish(qos);
         fixture.deliver(second, qos);
         if repeats {
             fixture.reconnect(PUBLISHER);
-            fixture.tell(Event::Sent(first));
-            fixture.tell(Event::Taken(first));
+            fixture.record(Event::Sent(first));
+            fixture.record(Event::Acknowledged(first));
         }
         fixture.deliver(first, qos);
         (fixture.kinds(), second)
@@ -376,7 +376,7 @@ fn the_repetition_of_what_came_before_the_subscription_may_come_late() {
 }
 
 #[test]
-fn a_step_back_on_one_connection_needs_a_publisher_that_came_back() {
+fn a_rewind_needs_a_publisher_reconnect() {
     let fixture = |comes_back: bool| {
         let mut fixture = Fixture::subscribed(ONE);
         let (first, second) = (fixture.send(ONE, Kind::Plain), fixture.publish(ONE));
@@ -385,8 +385,8 @@ fn a_step_back_on_one_connection_needs_a_publisher_that_came_back() {
         if comes_back {
             fixture.reconnect(PUBLISHER);
         }
-        fixture.tell(Event::Sent(first));
-        fixture.tell(Event::Taken(first));
+        fixture.record(Event::Sent(first));
+        fixture.record(Event::Acknowledged(first));
         fixture.deliver(first, ONE);
         fixture.kinds()
     };
@@ -395,7 +395,7 @@ fn a_step_back_on_one_connection_needs_a_publisher_that_came_back() {
 }
 
 #[test]
-fn messages_of_other_qos_are_not_ordered_with_these() {
+fn different_qos_levels_are_unordered() {
     let mut fixture = Fixture::subscribed(TWO);
     let (first, second) = (fixture.publish(TWO), fixture.publish(ONE));
     fixture.deliver(second, ONE);
@@ -404,7 +404,7 @@ fn messages_of_other_qos_are_not_ordered_with_these() {
 }
 
 #[test]
-fn a_payload_or_topic_that_nobody_sent_is_damage() {
+fn an_unknown_payload_or_topic_is_corruption() {
     let mut fixture = Fixture::subscribed(ONE);
     fixture.deliver_as(|_| {});
     let id = fixture.publish(ONE);
@@ -418,7 +418,7 @@ fn a_payload_or_topic_that_nobody_sent_is_damage() {
     assert_eq!(
         kinds
             .iter()
-            .filter(|wrong| **wrong == ViolationKind::Damaged)
+            .filter(|kind| **kind == ViolationKind::Corrupt)
             .count(),
         3,
         "{kinds:?}"
@@ -428,8 +428,8 @@ fn a_payload_or_topic_that_nobody_sent_is_damage() {
 #[test]
 fn qos_and_identifier_are_those_of_a_matching_subscription() {
     let mut fixture = Fixture::new();
-    fixture.ask("t", ONE, 5);
-    fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+    fixture.subscribe("t", ONE, 5);
+    fixture.record(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
     let id = fixture.publish(TWO);
     let mut with = |qos, identifiers: Vec<u32>| {
         fixture.history.events.truncate(10);
@@ -441,24 +441,24 @@ fn qos_and_identifier_are_those_of_a_matching_subscription() {
         fixture.kinds()
     };
     assert_eq!(with(ONE, vec![5]), []);
-    assert_eq!(with(TWO, vec![5]), [ViolationKind::OtherQos(TWO)]);
-    assert_eq!(with(ONE, vec![6]), [ViolationKind::OtherIdentifier]);
-    assert_eq!(with(ONE, vec![]), [ViolationKind::OtherIdentifier]);
+    assert_eq!(with(TWO, vec![5]), [ViolationKind::WrongQos(TWO)]);
+    assert_eq!(with(ONE, vec![6]), [ViolationKind::WrongIdentifier]);
+    assert_eq!(with(ONE, vec![]), [ViolationKind::WrongIdentifier]);
 }
 
 #[test]
-fn a_broken_rule_of_the_protocol_is_told() {
+fn a_protocol_violation_is_reported() {
     let mut fixture = Fixture::new();
-    fixture.tell(Event::Fault(SUBSCRIBER, "packet id reused".to_owned()));
+    fixture.record(Event::Fault(SUBSCRIBER, "packet id reused".to_owned()));
     assert_eq!(
         fixture.kinds(),
-        [ViolationKind::Rule("packet id reused".to_owned())]
+        [ViolationKind::Protocol("packet id reused".to_owned())]
     );
 }
 
 #[test]
 fn filters_match_level_by_level() {
-    use super::books::matches;
+    use super::index::matches;
     for (filter, topic, expected) in [
         ("t/#", "t", true),
         ("t/#", "t/1/2", true),
@@ -477,17 +477,17 @@ fn filters_match_level_by_level() {
 fn a_repeated_delivery_is_allowed_only_after_a_failover_and_for_qos_1() {
     let often = vec![
         ViolationKind::Repeated { times: 1 },
-        ViolationKind::TooOften { times: 2 },
+        ViolationKind::Qos1Duplicate { times: 2 },
     ];
     for (fails, qos, kinds) in [
         (true, ONE, vec![]),
         (false, ONE, often),
-        (true, TWO, vec![ViolationKind::Twice]),
+        (true, TWO, vec![ViolationKind::Qos2Duplicate]),
     ] {
         let mut fixture = Fixture::subscribed(qos);
         let id = fixture.publish(qos);
         if fails {
-            fixture.tell(Event::Failover);
+            fixture.record(Event::Failover);
         }
         fixture.reconnect(SUBSCRIBER);
         fixture.deliver(id, qos);
@@ -500,34 +500,34 @@ fn a_repeated_delivery_is_allowed_only_after_a_failover_and_for_qos_1() {
 }
 
 #[test]
-fn what_is_published_again_to_a_node_that_has_ended_must_not_come_twice() {
+fn a_qos_2_retransmission_after_a_failover_is_not_duplicated() {
     let mut fixture = Fixture::subscribed(TWO);
     fixture.history.clients[PUBLISHER.0].node = 1;
     let id = fixture.send(TWO, Kind::Plain);
     fixture.deliver(id, TWO);
-    fixture.tell(Event::Failover);
+    fixture.record(Event::Failover);
     fixture.reconnect(PUBLISHER);
-    fixture.tell(Event::Sent(id));
-    fixture.tell(Event::Taken(id));
+    fixture.record(Event::Sent(id));
+    fixture.record(Event::Acknowledged(id));
     assert_eq!(fixture.kinds(), []);
     fixture.deliver(id, TWO);
-    assert_eq!(fixture.kinds(), [ViolationKind::Twice]);
+    assert_eq!(fixture.kinds(), [ViolationKind::Qos2Duplicate]);
 }
 
 #[test]
-fn delays_are_those_of_messages_that_nothing_was_in_the_way_of() {
+fn latency_is_measured_for_unaffected_nodes_only() {
     let mut fixture = Fixture::subscribed(ONE);
     let id = fixture.send(ONE, Kind::Plain);
     fixture.now += Duration::from_secs(2);
-    fixture.tell(Event::Taken(id));
+    fixture.record(Event::Acknowledged(id));
     fixture.now += Duration::from_secs(1);
     fixture.deliver(id, ONE);
-    let found = delays(&fixture.history, |_| true, |_, _| true);
+    let found = latencies(&fixture.history, |_| true, |_, _| true);
     assert_eq!(found.acknowledged.as_secs(), 2);
     assert_eq!(found.delivered.as_secs(), 3);
     assert_eq!(
-        delays(&fixture.history, |_| false, |_, _| false),
-        Delays::default()
+        latencies(&fixture.history, |_| false, |_, _| false),
+        Latencies::default()
     );
 }
 
@@ -535,15 +535,15 @@ fn delays_are_those_of_messages_that_nothing_was_in_the_way_of() {
 fn a_retry_does_not_hide_a_delay() {
     let mut fixture = Fixture::subscribed(ONE);
     let id = fixture.send(ONE, Kind::Plain);
-    fixture.tell(Event::Connecting {
+    fixture.record(Event::Connecting {
         client: PUBLISHER,
         clean: false,
     });
     fixture.now += Duration::from_secs(5);
     fixture.reconnect(PUBLISHER);
-    fixture.tell(Event::Sent(id));
-    fixture.tell(Event::Taken(id));
-    let found = delays(&fixture.history, |_| true, |_, _| true);
+    fixture.record(Event::Sent(id));
+    fixture.record(Event::Acknowledged(id));
+    let found = latencies(&fixture.history, |_| true, |_, _| true);
     assert_eq!(found.connected.as_secs(), 5);
     assert_eq!(found.acknowledged.as_secs(), 5);
 }

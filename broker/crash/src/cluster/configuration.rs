@@ -19,23 +19,23 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// # Errors
 ///
 /// If the nodes disagree afterwards, or a confirmed change is missing.
-pub(super) fn play(cluster: &mut Cluster) -> Result<String, String> {
+pub(super) fn run(cluster: &mut Cluster) -> Result<String, String> {
     let clis: Vec<_> = cluster.nodes.iter().map(Node::cli).collect();
     let is_over = AtomicBool::new(false);
-    let (disturbed, attempts) = thread::scope(|scope| {
+    let (injected, attempts) = thread::scope(|scope| {
         let write = |(node, cli)| {
             let is_over = &is_over;
             scope.spawn(move || add_rules(node, cli, is_over))
         };
         let writers: Vec<_> = clis.iter().enumerate().map(write).collect();
-        let disturbed = disturb(cluster, &clis);
+        let injected = inject_faults(cluster, &clis);
         is_over.store(true, Ordering::Relaxed);
         let attempts = writers
             .into_iter()
             .flat_map(|writer| writer.join().unwrap_or_default());
-        (disturbed, attempts.collect::<Vec<_>>())
+        (injected, attempts.collect::<Vec<_>>())
     });
-    disturbed?;
+    injected?;
     let agreed = until("all nodes have the same rules", || {
         let lists: Option<Vec<_>> = clis
             .iter()
@@ -80,15 +80,15 @@ fn add_rules(node: usize, cli: &Cli, is_over: &AtomicBool) -> Vec<(String, bool)
     attempts
 }
 
-fn disturb(cluster: &mut Cluster, clis: &[Cli]) -> Result<(), String> {
+fn inject_faults(cluster: &mut Cluster, clis: &[Cli]) -> Result<(), String> {
     let killed = leader(clis, None)?;
     cluster.nodes[killed].kill()?;
     leader(clis, Some(killed))?;
     until("the killed node has ended", || {
-        cluster.nodes[killed].has_left().then_some(())
+        cluster.nodes[killed].has_previous_exited().then_some(())
     })?;
     cluster.nodes[killed].start()?;
-    until("the cluster is whole", || {
+    until("the cluster is fully replicated", || {
         cluster.is_replicated().then_some(())
     })?;
     let isolated = leader(clis, None)?;
@@ -100,7 +100,7 @@ fn disturb(cluster: &mut Cluster, clis: &[Cli]) -> Result<(), String> {
     directions().try_for_each(|(from, to)| cluster.network.cut(from, to))?;
     leader(clis, Some(isolated))?;
     directions().try_for_each(|(from, to)| Network::heal(from, to))?;
-    until("the cluster is whole", || {
+    until("the cluster is fully replicated", || {
         cluster.is_replicated().then_some(())
     })
 }
@@ -133,5 +133,5 @@ fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T, S
         }
         thread::sleep(INTERVAL);
     }
-    Err(format!("not in time: {what}"))
+    Err(format!("timed out waiting until {what}"))
 }

@@ -64,21 +64,21 @@ impl Network {
 
     /// Drops all packets from `from` to `to`.
     pub(super) fn cut(&self, from: usize, to: usize) -> Result<(), String> {
-        Self::point(from, to, self.nodes)
+        Self::set_neighbour(from, to, self.nodes)
     }
 
     /// The opposite of [`Self::cut`].
     pub(super) fn heal(from: usize, to: usize) -> Result<(), String> {
-        Self::point(from, to, to)
+        Self::set_neighbour(from, to, to)
     }
 
-    /// On `from`, resolves the address of `to` to the MAC address of `whose`.
-    fn point(from: usize, to: usize, whose: usize) -> Result<(), String> {
+    /// On `from`, resolves the address of `to` to the MAC address of `mac_owner`.
+    fn set_neighbour(from: usize, to: usize, mac_owner: usize) -> Result<(), String> {
         ip(&format!(
             "-n {} neighbour replace {} lladdr {} nud permanent dev wire",
             name(from),
             address(to),
-            mac(whose)
+            mac(mac_owner)
         ))
     }
 
@@ -122,6 +122,6 @@ fn ip(arguments: &str) -> Result<(), String> {
     if done.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&done.stderr);
-    Err(format!("ip {arguments}: {}", said.trim()))
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    Err(format!("ip {arguments}: {}", stderr.trim()))
 }

@@ -123,7 +123,7 @@ impl Node {
 
     /// Whether the previous process has exited. On a busy machine that takes seconds even after
     /// SIGKILL, and clients keep running meanwhile.
-    pub(super) fn has_left(&mut self) -> bool {
+    pub(super) fn has_previous_exited(&mut self) -> bool {
         self.killed.take_if(Broker::has_ended);
         self.killed.is_none() && self.leaving.as_mut().is_none_or(Broker::has_ended)
     }
@@ -179,18 +179,20 @@ impl Node {
     }
 
     /// Thread states and logged errors, to diagnose an unresponsive node.
-    pub(super) fn condition(&self) -> String {
+    pub(super) fn diagnostics(&self) -> String {
         let threads = self.broker.as_ref().map(Broker::threads);
         let threads = threads.unwrap_or_default();
-        format!("node {}: {threads}\n{}", self.number, self.alarms())
+        format!("node {}: {threads}\n{}", self.number, self.logged_errors())
     }
 
     /// The errors and panics in its log.
-    pub(super) fn alarms(&self) -> String {
+    pub(super) fn logged_errors(&self) -> String {
         let log = fs::read_to_string(self.log_file()).unwrap_or_default();
         let lines = log.lines();
-        let alarms = lines.filter(|line| line.contains("ERROR") || line.contains("panicked"));
-        let alarms = alarms.map(|line| format!("in the log of node {}: {line}\n", self.number));
-        alarms.collect()
+        let logged_errors =
+            lines.filter(|line| line.contains("ERROR") || line.contains("panicked"));
+        let logged_errors =
+            logged_errors.map(|line| format!("in the log of node {}: {line}\n", self.number));
+        logged_errors.collect()
     }
 }

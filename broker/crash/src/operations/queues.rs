@@ -3,14 +3,14 @@
 use std::net::Ipv4Addr;
 
 use super::TIMEOUT;
-use crate::audit::{ViolationKind, audit, missing, tell};
-use crate::cast::{profile, publisher, spec, steady};
-use crate::chance::Rng;
+use crate::audit::{ViolationKind, audit, format_violations, missing};
+use crate::client_set::ClientSet;
 use crate::device::Device;
 use crate::log::Log;
-use crate::part::{Mode, Presence, Role};
-use crate::stage::ClientSet;
-use crate::told::qos;
+use crate::mqtt::qos;
+use crate::rng::Rng;
+use crate::role::{Mode, Presence, Role};
+use crate::workload::{fixed_subscriber, profile, publisher, spec};
 
 /// Enough that every node leads some.
 const SESSIONS: u64 = 16;
@@ -31,7 +31,7 @@ impl Queues {
                 profile(&format!("offline-{number}"), number, &mut rng),
                 &mut log,
             );
-            let subscriber = steady(Presence::Away, vec![spec("t/#", qos(1), 1)]);
+            let subscriber = fixed_subscriber(Presence::Offline, vec![spec("t/#", qos(1), 1)]);
             clients.push((device, Role::Subscriber(subscriber)));
         }
         Self(ClientSet {
@@ -40,7 +40,7 @@ impl Queues {
             rng,
             addresses: Vec::new(),
             mode: Mode::Load,
-            life: 0,
+            run_number: 0,
         })
     }
 
@@ -58,7 +58,7 @@ impl Queues {
 
     fn until_idle(&mut self) -> Result<(), String> {
         let is_idle = |(device, role): &(Device, Role)| match role {
-            Role::Publisher(publisher) => publisher.left == 0 && device.unfinished() == 0,
+            Role::Publisher(publisher) => publisher.left == 0 && device.inflight() == 0,
             Role::Subscriber(subscriber) => subscriber.settled && !device.is_open(),
             Role::WillClient(_) => true,
         };
@@ -74,11 +74,10 @@ impl Queues {
         self.0
             .until(TIMEOUT, |set| missing(&set.log.history).is_empty());
         let mut violations = audit(&self.0.log.history);
-        violations
-            .retain(|it| matches!(it.wrong, ViolationKind::Lost | ViolationKind::SessionLost));
+        violations.retain(|it| matches!(it.kind, ViolationKind::Lost | ViolationKind::SessionLost));
         violations
             .is_empty()
             .then_some(())
-            .ok_or_else(|| tell(&self.0.log.history, &violations))
+            .ok_or_else(|| format_violations(&self.0.log.history, &violations))
     }
 }

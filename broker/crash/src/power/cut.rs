@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use super::ledger::{Item, Ledger, is_log};
-use crate::chance::Rng;
+use super::disk_state::{DiskState, Item, is_log};
+use crate::rng::Rng;
 
 /// The amount of data lost.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,18 +34,18 @@ enum Tail {
 /// # Errors
 ///
 /// A file holds more than its recording says: it was written in a way that is not recorded.
-pub(crate) fn cut(ledger: &Ledger, rng: &mut Rng) -> Result<Cut, String> {
+pub(crate) fn cut(disk_state: &DiskState, rng: &mut Rng) -> Result<Cut, String> {
     let tail = *rng.pick(&[Tail::Gone, Tail::Gone, Tail::Partial, Tail::Garbage]);
     // File systems with a journal keep names that were never synced, in most cases.
-    let names_go = rng.once_in(2);
+    let loses_entries = rng.once_in(2);
     let mut cut = Cut::default();
-    for (path, item) in &ledger.items {
+    for (path, item) in &disk_state.items {
         let done = check(path, item).and_then(|()| {
-            if names_go && !item.is_named {
+            if loses_entries && !item.is_entry_durable {
                 cut.names += 1;
-                drop_name(path, item)?;
+                revert_entry(path, item)?;
             }
-            shorten(path, item, tail, rng, &mut cut)
+            truncate(path, item, tail, rng, &mut cut)
         });
         done.map_err(|error| format!("{}: {error}", path.display()))?;
     }
@@ -72,7 +72,7 @@ fn check(path: &Path, item: &Item) -> io::Result<()> {
 }
 
 /// Reverts an unsynced rename or creation.
-fn drop_name(path: &Path, item: &Item) -> io::Result<()> {
+fn revert_entry(path: &Path, item: &Item) -> io::Result<()> {
     match &item.former {
         _ if !path.exists() => Ok(()),
         Some(former) => fs::rename(path, former),
@@ -81,7 +81,7 @@ fn drop_name(path: &Path, item: &Item) -> io::Result<()> {
     }
 }
 
-fn shorten(path: &Path, item: &Item, tail: Tail, rng: &mut Rng, cut: &mut Cut) -> io::Result<()> {
+fn truncate(path: &Path, item: &Item, tail: Tail, rng: &mut Rng, cut: &mut Cut) -> io::Result<()> {
     let path = if path.exists() {
         Some(path)
     } else {
@@ -137,7 +137,7 @@ mod tests {
     /// Cuts a directory with one 10-byte file. If `synced`, its name and first 4 bytes are durable.
     fn cut_one(seed: u64, recorded: u64, synced: bool) -> (Result<Cut, String>, Option<Vec<u8>>) {
         let folder = tempfile::tempdir().expect("a temporary directory can be created");
-        let mut ledger = Ledger::of(folder.path()).expect("it can be read");
+        let mut disk_state = DiskState::of(folder.path()).expect("it can be read");
         let path = folder.path().join("1.log");
         fs::write(&path, b"0123456789").expect("it can be written");
         let (name, parent) = (path.display(), folder.path().display());
@@ -149,15 +149,15 @@ mod tests {
             if synced { &syncs } else { "" },
             recorded - 4
         );
-        ledger
-            .follow(&lines(&recording))
+        disk_state
+            .replay(&lines(&recording))
             .expect("the recording replays");
-        let cut = cut(&ledger, &mut Rng::new(seed));
+        let cut = cut(&disk_state, &mut Rng::new(seed));
         (cut, fs::read(&path).ok())
     }
 
     #[test]
-    fn what_was_synced_stays_and_the_rest_goes_in_many_ways() {
+    fn synced_bytes_survive_and_the_tail_varies() {
         let (mut lengths, mut garbled) = (Vec::new(), 0);
         for seed in 0..50 {
             let (cut, bytes) = cut_one(seed, 10, true);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_was_not_synced_goes_sometimes() {
+    fn an_unsynced_directory_entry_is_sometimes_lost() {
         let there = (0..20)
             .filter(|seed| cut_one(*seed, 10, false).1.is_some())
             .count();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_nobody_recorded_are_an_error() {
+    fn unrecorded_bytes_are_an_error() {
         let (cut, _) = cut_one(1, 9, true);
         assert!(cut.is_err_and(|error| error.contains("has 10 bytes, 9 were recorded")));
     }

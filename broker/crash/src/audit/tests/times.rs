@@ -8,13 +8,13 @@ use super::*;
 fn sessions_that_were_acknowledged_are_present_and_expired_ones_are_not() {
     let after = |pause_s: u64, clean: bool, present: bool| {
         let mut fixture = Fixture::new();
-        fixture.tell(Event::Closed(SUBSCRIBER));
+        fixture.record(Event::Closed(SUBSCRIBER));
         fixture.now += Duration::from_secs(pause_s);
-        fixture.tell(Event::Connecting {
+        fixture.record(Event::Connecting {
             client: SUBSCRIBER,
             clean,
         });
-        fixture.tell(Event::Connected {
+        fixture.record(Event::Connected {
             client: SUBSCRIBER,
             present,
         });
@@ -22,8 +22,8 @@ fn sessions_that_were_acknowledged_are_present_and_expired_ones_are_not() {
     };
     assert_eq!(after(0, false, true), []);
     assert_eq!(after(0, false, false), [ViolationKind::SessionLost]);
-    assert_eq!(after(0, true, true), [ViolationKind::SessionUndead]);
-    assert_eq!(after(102, false, true), [ViolationKind::SessionUndead]);
+    assert_eq!(after(0, true, true), [ViolationKind::SessionResurrected]);
+    assert_eq!(after(102, false, true), [ViolationKind::SessionResurrected]);
     assert_eq!(after(102, false, false), []);
     // Within the tolerance, both results are valid.
     assert_eq!(after(100, false, true), []);
@@ -34,13 +34,13 @@ fn sessions_that_were_acknowledged_are_present_and_expired_ones_are_not() {
 fn a_connection_that_was_not_accepted_may_keep_a_session_alive_or_not() {
     let with = |present: bool| {
         let mut fixture = Fixture::new();
-        fixture.tell(Event::Closed(SUBSCRIBER));
+        fixture.record(Event::Closed(SUBSCRIBER));
         fixture.now += Duration::from_secs(98);
-        fixture.tell(Event::Connecting {
+        fixture.record(Event::Connecting {
             client: SUBSCRIBER,
             clean: false,
         });
-        fixture.tell(Event::Closed(SUBSCRIBER));
+        fixture.record(Event::Closed(SUBSCRIBER));
         fixture.now += Duration::from_secs(4);
         fixture.connect(SUBSCRIBER, present);
         fixture.kinds()
@@ -52,45 +52,45 @@ fn a_connection_that_was_not_accepted_may_keep_a_session_alive_or_not() {
 #[test]
 fn an_expiry_that_a_crash_interrupted_counts_from_the_start() {
     let mut fixture = Fixture::new();
-    fixture.tell(Event::Killed);
-    fixture.tell(Event::Closed(SUBSCRIBER));
+    fixture.record(Event::Killed);
+    fixture.record(Event::Closed(SUBSCRIBER));
     fixture.now += Duration::from_secs(50);
-    fixture.tell(Event::Started { shards: 1 });
+    fixture.record(Event::Started { shards: 1 });
     fixture.now += Duration::from_mins(1);
     fixture.connect(SUBSCRIBER, true);
     assert_eq!(fixture.kinds(), []);
 }
 
-fn look(shown: Option<u32>, clears: bool) -> Vec<ViolationKind> {
+fn probe(shown: Option<u32>, clears: bool) -> Vec<ViolationKind> {
     let mut fixture = Fixture::new();
     for _ in 0..2 {
         let id = fixture.send(ONE, Kind::Retained);
-        fixture.tell(Event::Taken(id));
+        fixture.record(Event::Acknowledged(id));
     }
     fixture.send(ONE, if clears { Kind::Clear } else { Kind::Retained });
-    fixture.tell(Event::Killed);
-    fixture.tell(Event::Looking(SUBSCRIBER));
-    fixture.ask("t", ONE, 0);
+    fixture.record(Event::Killed);
+    fixture.record(Event::ProbeStarted(SUBSCRIBER));
+    fixture.subscribe("t", ONE, 0);
     if let Some(number) = shown {
         fixture.deliver_as(|delivery| {
             delivery.message = Some(MessageId(number));
             delivery.retain = true;
         });
     }
-    fixture.tell(Event::Looked(SUBSCRIBER));
+    fixture.record(Event::ProbeFinished(SUBSCRIBER));
     fixture.kinds()
 }
 
 #[test]
-fn a_look_shows_the_last_retained_value_that_was_acknowledged_or_a_later_one() {
-    assert_eq!(look(Some(1), false), []);
-    assert_eq!(look(Some(2), false), []);
-    assert_eq!(look(None, true), []);
+fn a_probe_must_see_the_last_acknowledged_retained_value_or_a_later_one() {
+    assert_eq!(probe(Some(1), false), []);
+    assert_eq!(probe(Some(2), false), []);
+    assert_eq!(probe(None, true), []);
     let (topic, instead_of) = ("t".to_owned(), MessageId(1));
     let lost = ViolationKind::RetainedLost { topic, instead_of };
     // Reported by both the probe check and the delivery check.
-    assert_eq!(look(Some(0), false), [lost.clone(), lost.clone()]);
-    assert_eq!(look(None, false), [lost]);
+    assert_eq!(probe(Some(0), false), [lost.clone(), lost.clone()]);
+    assert_eq!(probe(None, false), [lost]);
 }
 
 #[test]
@@ -99,11 +99,11 @@ fn wills_come_after_their_delay_unless_they_were_withdrawn() {
         let mut fixture = Fixture::subscribed(ONE);
         let id = fixture.send(ONE, Kind::Will(Duration::from_secs(1)));
         if withdrawn {
-            fixture.tell(Event::Withdrawn(id));
+            fixture.record(Event::Withdrawn(id));
         } else {
-            fixture.tell(Event::Taken(id));
+            fixture.record(Event::Acknowledged(id));
         }
-        fixture.tell(Event::Closed(PUBLISHER));
+        fixture.record(Event::Closed(PUBLISHER));
         fixture.now += Duration::from_millis(pause_ms);
         if comes {
             fixture.deliver(id, ONE);
@@ -118,21 +118,21 @@ fn wills_come_after_their_delay_unless_they_were_withdrawn() {
 }
 
 #[test]
-fn what_the_broker_publishes_comes_once_or_with_qos_1_again_after_a_crash() {
+fn only_a_qos_1_delayed_message_may_repeat_after_a_crash() {
     let with = |qos: Qos, kills: bool| {
         let mut fixture = Fixture::subscribed(qos);
         let id = fixture.send(qos, Kind::Delayed(Duration::ZERO));
-        fixture.tell(Event::Taken(id));
+        fixture.record(Event::Acknowledged(id));
         fixture.deliver(id, qos);
         if kills {
-            fixture.tell(Event::Killed);
+            fixture.record(Event::Killed);
         }
         fixture.reconnect(SUBSCRIBER);
         fixture.deliver(id, qos);
         fixture.kinds()
     };
-    assert_eq!(with(TWO, false), [ViolationKind::Twice]);
-    assert_eq!(with(TWO, true), [ViolationKind::Twice]);
+    assert_eq!(with(TWO, false), [ViolationKind::Qos2Duplicate]);
+    assert_eq!(with(TWO, true), [ViolationKind::Qos2Duplicate]);
     assert_eq!(with(ONE, true), []);
 }
 
@@ -141,7 +141,7 @@ fn delayed_messages_come_when_they_are_due() {
     let with = |kind: Kind, pause_ms: Option<u64>| {
         let mut fixture = Fixture::subscribed(ONE);
         let id = fixture.send(ONE, kind);
-        fixture.tell(Event::Taken(id));
+        fixture.record(Event::Acknowledged(id));
         if let Some(pause) = pause_ms {
             fixture.now += Duration::from_millis(pause);
             fixture.deliver(id, ONE);
@@ -158,10 +158,10 @@ fn delayed_messages_come_when_they_are_due() {
 fn an_expired_message_comes_only_if_its_delivery_was_begun_in_time() {
     let with = |before_ms: u64, pause_ms: u64, comes: bool| {
         let mut fixture = Fixture::subscribed(ONE);
-        fixture.tell(Event::Closed(SUBSCRIBER));
+        fixture.record(Event::Closed(SUBSCRIBER));
         fixture.now += Duration::from_millis(before_ms);
         let id = fixture.send(ONE, Kind::Expiring(Duration::from_secs(1)));
-        fixture.tell(Event::Taken(id));
+        fixture.record(Event::Acknowledged(id));
         fixture.now += Duration::from_millis(pause_ms);
         fixture.connect(SUBSCRIBER, true);
         if comes {
@@ -178,14 +178,14 @@ fn an_expired_message_comes_only_if_its_delivery_was_begun_in_time() {
 
 /// A power loss that may roll back the last second.
 fn power_lost(fixture: &mut Fixture) {
-    fixture.tell(Event::Closed(SUBSCRIBER));
-    fixture.tell(Event::Killed);
+    fixture.record(Event::Closed(SUBSCRIBER));
+    fixture.record(Event::Killed);
     let since = fixture.now.saturating_sub(Duration::from_secs(1));
-    fixture.tell(Event::Forgotten { since });
+    fixture.record(Event::RolledBack { since });
 }
 
 #[test]
-fn what_was_answered_shortly_before_the_power_failed_may_be_gone() {
+fn a_rollback_may_lose_recently_acknowledged_messages() {
     let with = |pause_s: u64| {
         let mut fixture = Fixture::subscribed(ONE);
         fixture.publish(ONE);
@@ -199,23 +199,23 @@ fn what_was_answered_shortly_before_the_power_failed_may_be_gone() {
 }
 
 #[test]
-fn subscriptions_and_sessions_are_promised_once_they_are_old_enough() {
+fn a_rollback_must_keep_older_sessions() {
     let mut fixture = Fixture::new();
     fixture.now += Duration::from_secs(2);
-    fixture.ask("t", ONE, 0);
-    fixture.tell(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
+    fixture.subscribe("t", ONE, 0);
+    fixture.record(Event::Subscribed(SUBSCRIBER, Rc::from("t")));
     power_lost(&mut fixture);
     // The session survived without the subscription.
     fixture.connect(SUBSCRIBER, true);
     fixture.publish(ONE);
     assert_eq!(fixture.kinds(), []);
-    fixture.tell(Event::Closed(SUBSCRIBER));
+    fixture.record(Event::Closed(SUBSCRIBER));
     fixture.connect(SUBSCRIBER, false);
     assert_eq!(fixture.kinds(), [ViolationKind::SessionLost]);
 }
 
 #[test]
-fn a_broker_that_forgot_may_repeat_itself_and_may_not_lose_what_is_retained() {
+fn a_rollback_may_cause_duplicates_but_must_keep_older_retained_messages() {
     let mut fixture = Fixture::subscribed(TWO);
     let id = fixture.publish(TWO);
     fixture.deliver(id, TWO);
@@ -226,11 +226,11 @@ fn a_broker_that_forgot_may_repeat_itself_and_may_not_lose_what_is_retained() {
     let with = |pause_s: u64| {
         let mut fixture = Fixture::new();
         let id = fixture.send(ONE, Kind::Retained);
-        fixture.tell(Event::Taken(id));
+        fixture.record(Event::Acknowledged(id));
         fixture.now += Duration::from_secs(pause_s);
         power_lost(&mut fixture);
-        fixture.tell(Event::Looking(SUBSCRIBER));
-        fixture.tell(Event::Looked(SUBSCRIBER));
+        fixture.record(Event::ProbeStarted(SUBSCRIBER));
+        fixture.record(Event::ProbeFinished(SUBSCRIBER));
         fixture.kinds().len()
     };
     assert_eq!((with(0), with(2)), (0, 1));

@@ -5,25 +5,25 @@ use std::rc::Rc;
 
 use wire_mqtt::Version;
 
+use crate::client_set::{ClientSet, QUIET};
 use crate::device::{Device, FilterSpec, Profile};
 use crate::history::{ClientId, Event};
-use crate::part::{Mode, Presence, Role, Subscriber};
-use crate::stage::{ClientSet, QUIET};
-use crate::told::qos;
+use crate::mqtt::qos;
+use crate::role::{Mode, Presence, Role, Subscriber};
 
 /// A running probe. All other clients are paused.
 pub(crate) struct RetainedProbe {
     /// The indices of the probing clients, at the end of the client list.
-    places: Range<usize>,
+    indices: Range<usize>,
     filter: Rc<str>,
 }
 
 impl RetainedProbe {
     /// Adds one client per broker to read `filter`. `number` makes their ids unique.
-    pub(crate) fn begin(number: usize, filter: &str, stage: &mut ClientSet) -> Self {
-        stage.mode = Mode::Pause;
-        let first = stage.clients.len();
-        for node in 0..stage.addresses.len() {
+    pub(crate) fn begin(number: usize, filter: &str, client_set: &mut ClientSet) -> Self {
+        client_set.mode = Mode::Pause;
+        let first = client_set.clients.len();
+        for node in 0..client_set.addresses.len() {
             let profile = Profile {
                 name: format!("look-{number}-{node}"),
                 version: Version::V5,
@@ -32,34 +32,34 @@ impl RetainedProbe {
                 window: 1,
                 node,
             };
-            let mut device = Device::new(profile, &mut stage.log);
+            let mut device = Device::new(profile, &mut client_set.log);
             device.clean = true;
             let role = Role::Subscriber(passive_subscriber());
-            stage.clients.push((device, role));
+            client_set.clients.push((device, role));
         }
         Self {
-            places: first..stage.clients.len(),
+            indices: first..client_set.clients.len(),
             filter: Rc::from(filter),
         }
     }
 
     /// Advances the probe and returns whether it is complete.
-    pub(crate) fn is_over(&self, stage: &mut ClientSet) -> bool {
-        let quiet = stage.log.quiet();
+    pub(crate) fn is_over(&self, client_set: &mut ClientSet) -> bool {
+        let quiet = client_set.log.idle_time();
         let ClientSet {
             clients,
             log,
             addresses,
             ..
-        } = stage;
+        } = client_set;
         let mut are_over = true;
-        for (device, _) in &mut clients[self.places.clone()] {
+        for (device, _) in &mut clients[self.indices.clone()] {
             are_over &= device.has(&self.filter);
             if !device.is_open() {
                 // A starting broker may close early connections.
                 device.connect(addresses[device.node()], log);
             } else if device.is_connected() && !device.has(&self.filter) && !device.is_waiting() {
-                log.note(Event::Looking(device.id));
+                log.record(Event::ProbeStarted(device.id));
                 let spec = FilterSpec {
                     filter: Rc::clone(&self.filter),
                     qos: qos(2),
@@ -72,23 +72,23 @@ impl RetainedProbe {
     }
 
     /// The probing clients.
-    pub(crate) fn clients(&self, stage: &ClientSet) -> Vec<ClientId> {
-        let clients = stage.clients[self.places.clone()].iter();
+    pub(crate) fn clients(&self, client_set: &ClientSet) -> Vec<ClientId> {
+        let clients = client_set.clients[self.indices.clone()].iter();
         clients.map(|(device, _)| device.id).collect()
     }
 
     /// Ends the probe and marks its results for the audit.
-    pub(crate) fn end(self, stage: &mut ClientSet) {
-        for client in self.clients(stage) {
-            stage.log.note(Event::Looked(client));
+    pub(crate) fn end(self, client_set: &mut ClientSet) {
+        for client in self.clients(client_set) {
+            client_set.log.record(Event::ProbeFinished(client));
         }
-        self.leave(stage);
+        self.abandon(client_set);
     }
 
     /// Removes the clients. Their results are audited only after [`Self::end`].
-    pub(crate) fn leave(self, stage: &mut ClientSet) {
-        for (mut device, _) in stage.clients.drain(self.places) {
-            device.close(&mut stage.log);
+    pub(crate) fn abandon(self, client_set: &mut ClientSet) {
+        for (mut device, _) in client_set.clients.drain(self.indices) {
+            device.close(&mut client_set.log);
         }
     }
 }
@@ -99,7 +99,7 @@ fn passive_subscriber() -> Subscriber {
         presence: Presence::Always,
         specs: Vec::new(),
         transient: Vec::new(),
-        forgets: false,
+        uses_clean_start: false,
         settled: true,
     }
 }

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 
 use super::network::Network;
 use super::node::Node;
-use crate::chance::Rng;
+use crate::rng::Rng;
 
 /// The kind of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub(super) enum Kind {
     /// A graceful restart, into the other version if there is one.
     Restart,
     /// A process is killed, and started again. Meanwhile its clients use another node.
-    Scatter,
-    /// The same with an empty disk. When it has caught up, a second node is lost in that way.
+    KillAndRedirect,
+    /// Like `KillAndRedirect`, with the loss of the disk. Once the node has caught up, a second one is wiped.
     Wipe,
 }
 
@@ -39,7 +39,7 @@ pub(super) const KINDS: [Kind; 8] = [
     Kind::Isolate,
     Kind::Kill,
     Kind::Restart,
-    Kind::Scatter,
+    Kind::KillAndRedirect,
     Kind::Wipe,
 ];
 
@@ -50,7 +50,7 @@ pub(super) struct Fault {
     pub(super) node: usize,
     /// The other side of a partition, or the node that clients move to.
     pub(super) other: usize,
-    pub(super) lasts: Duration,
+    pub(super) duration: Duration,
 }
 
 impl Fault {
@@ -63,7 +63,7 @@ impl Fault {
             kind,
             node,
             other: *rng.pick(&others),
-            lasts: Duration::from_millis(rng.within(low, high)),
+            duration: Duration::from_millis(rng.within(low, high)),
         }
     }
 
@@ -78,7 +78,7 @@ impl Fault {
                 cut.try_for_each(|(from, to)| network.cut(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGSTOP),
-            Kind::Kill | Kind::Scatter | Kind::Wipe => node.kill(),
+            Kind::Kill | Kind::KillAndRedirect | Kind::Wipe => node.kill(),
             Kind::Restart => node.terminate(),
         }
     }
@@ -100,7 +100,7 @@ impl Fault {
                 cut.try_for_each(|(from, to)| Network::heal(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGCONT),
-            Kind::Kill | Kind::Scatter => node.start(),
+            Kind::Kill | Kind::KillAndRedirect => node.start(),
             Kind::Wipe => node.wipe().and_then(|()| node.start()),
             Kind::Restart => {
                 swap(binary, &mut node.binary);
@@ -115,7 +115,7 @@ impl Fault {
             Kind::Cut => (from, to) == (node, other) || (to, from) == (node, other),
             Kind::CutOneWay => (from, to) == (node, other),
             Kind::Isolate => from == node || to == node,
-            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Scatter | Kind::Wipe => false,
+            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::KillAndRedirect | Kind::Wipe => false,
         }
     }
 
@@ -140,13 +140,15 @@ impl fmt::Display for Fault {
         match self.kind {
             Kind::Cut => write!(f, "nodes {node} and {other} cut off from each other")?,
             Kind::CutOneWay => write!(f, "nothing from node {node} to node {other}")?,
-            Kind::Freeze => write!(f, "node {node} stands still")?,
+            Kind::Freeze => write!(f, "node {node} suspended")?,
             Kind::Isolate => write!(f, "node {node} cut off from all others")?,
             Kind::Kill => write!(f, "node {node} killed")?,
             Kind::Restart => write!(f, "node {node} stopped")?,
-            Kind::Scatter => write!(f, "node {node} killed, its clients sent to node {other},")?,
+            Kind::KillAndRedirect => {
+                write!(f, "node {node} killed, its clients sent to node {other},")?
+            }
             Kind::Wipe => write!(f, "node {node} and then node {other} lost with their disks")?,
         }
-        write!(f, " for {:.1} s", self.lasts.as_secs_f64())
+        write!(f, " for {:.1} s", self.duration.as_secs_f64())
     }
 }

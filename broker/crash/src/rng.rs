@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_gives_the_same_numbers_and_another_gives_others() {
+    fn the_seed_determines_the_sequence() {
         let numbers = |seed| {
             let mut rng = Rng::new(seed);
             (0..8).map(|_| rng.within(3, 9)).collect::<Vec<_>>()

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::chance::Rng;
 use crate::device::Device;
 use crate::history::Event;
 use crate::log::Log;
-use crate::part::{Mode, Role, StepContext};
+use crate::rng::Rng;
+use crate::role::{Mode, Role, StepContext};
 
 /// Socket polling interval. With so few sockets, polling each is cheap.
 const INTERVAL: Duration = Duration::from_millis(1);
@@ -24,7 +24,7 @@ pub(crate) struct ClientSet {
     /// One address per node.
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) mode: Mode,
-    pub(crate) life: usize,
+    pub(crate) run_number: usize,
 }
 
 impl ClientSet {
@@ -34,7 +34,7 @@ impl ClientSet {
             let mut context = StepContext {
                 address: self.addresses[device.node()],
                 mode: self.mode,
-                life: self.life,
+                run_number: self.run_number,
                 rng: &mut self.rng,
                 log: &mut self.log,
             };
@@ -72,7 +72,7 @@ impl ClientSet {
     pub(crate) fn record_due_wills(&mut self) {
         for (device, role) in &mut self.clients {
             if let Role::WillClient(will_client) = role {
-                will_client.cut_off(device, &mut self.log);
+                will_client.record_due_will(device, &mut self.log);
             }
         }
     }
@@ -81,18 +81,21 @@ impl ClientSet {
     /// closed.
     pub(crate) fn broker_ended(&mut self) -> bool {
         self.record_due_wills();
-        self.log.note(Event::Killed);
+        self.log.record(Event::Killed);
         self.mode = Mode::Pause;
-        self.until(Duration::from_secs(10), |stage| {
-            stage.clients.iter().all(|(device, _)| !device.is_open())
+        self.until(Duration::from_secs(10), |client_set| {
+            client_set
+                .clients
+                .iter()
+                .all(|(device, _)| !device.is_open())
         })
     }
 
     /// In-flight publishes of all clients.
-    pub(crate) fn unfinished(&self) -> usize {
+    pub(crate) fn inflight(&self) -> usize {
         self.clients
             .iter()
-            .map(|(device, _)| device.unfinished())
+            .map(|(device, _)| device.inflight())
             .sum()
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Item {
     /// The write offset in a file that is being overwritten from its start.
     pub(crate) overwrite_at: Option<u64>,
     /// Whether its directory entry is durable.
-    pub(crate) is_named: bool,
+    pub(crate) is_entry_durable: bool,
     /// The durable name that it had before.
     pub(crate) former: Option<PathBuf>,
     /// Whether a write or truncation was interrupted, so that the file may exceed `written`.
@@ -30,7 +30,7 @@ pub(crate) struct Item {
 
 /// The directory state, reconstructed from a recording.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct DiskState {
     folder: PathBuf,
     pub(crate) items: BTreeMap<PathBuf, Item>,
     /// Syncs in progress by thread, with the data that each covers.
@@ -48,15 +48,15 @@ enum Covered {
     Names(Vec<PathBuf>),
 }
 
-impl Ledger {
+impl DiskState {
     /// Scans a directory and treats all of it as durable.
     pub(crate) fn of(folder: &Path) -> io::Result<Self> {
-        let mut ledger = Self {
+        let mut disk_state = Self {
             folder: folder.to_owned(),
             ..Self::default()
         };
-        ledger.add(folder)?;
-        Ok(ledger)
+        disk_state.add(folder)?;
+        Ok(disk_state)
     }
 
     fn add(&mut self, folder: &Path) -> io::Result<()> {
@@ -67,7 +67,7 @@ impl Ledger {
             is_folder,
             written: bytes,
             synced: bytes,
-            is_named: true,
+            is_entry_durable: true,
             ..Item::default()
         };
         self.items.insert(folder.to_owned(), known(true, 0));
@@ -90,7 +90,7 @@ impl Ledger {
     /// # Errors
     ///
     /// If an unsupported system call touches the directory.
-    pub(crate) fn follow(&mut self, lines: &[Line]) -> Result<(), String> {
+    pub(crate) fn replay(&mut self, lines: &[Line]) -> Result<(), String> {
         for line in lines {
             match line {
                 Line::Begun(call) => self.begin(call),
@@ -105,7 +105,7 @@ impl Ledger {
     }
 
     /// Resolves interrupted renames by inspecting the directory.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn resolve_renames(&mut self) {
         for call in core::mem::take(&mut self.renames).into_values() {
             if call.path(0).is_some_and(|from| !from.exists()) {
                 self.rename(&call);
@@ -176,7 +176,7 @@ impl Ledger {
         match call.name.as_str() {
             "fsync" | "fdatasync" => {
                 if let Some(covered) = sync {
-                    self.settle(covered);
+                    self.mark_durable(covered);
                 }
             }
             "write" | "writev" => self.write(call, result, None),
@@ -209,7 +209,7 @@ impl Ledger {
         inside(call.file()) || inside(call.path(0)) || inside(call.path(1))
     }
 
-    fn settle(&mut self, covered: Covered) {
+    fn mark_durable(&mut self, covered: Covered) {
         match covered {
             Covered::Bytes(path, bytes, begun) => {
                 if let Some(item) = self.items.get_mut(&path) {
@@ -220,7 +220,7 @@ impl Ledger {
             Covered::Names(paths) => {
                 for path in paths {
                     if let Some(item) = self.items.get_mut(&path) {
-                        item.is_named = true;
+                        item.is_entry_durable = true;
                         item.former = None;
                     }
                 }
@@ -261,8 +261,8 @@ impl Ledger {
         if let Some(item) = self.items.get_mut(&path)
             && is_written
         {
-            let goes_on = item.written == 0 || call.arguments.contains("O_APPEND");
-            item.overwrite_at = (!goes_on).then_some(0);
+            let appends = item.written == 0 || call.arguments.contains("O_APPEND");
+            item.overwrite_at = (!appends).then_some(0);
         }
     }
 
@@ -285,18 +285,18 @@ impl Ledger {
         };
         let replaced = self.items.remove(&to);
         // A replaced file cannot be restored, so a rename over a durable name always survives.
-        if replaced.is_none_or(|old| !old.is_named) {
-            item.former = if item.is_named {
+        if replaced.is_none_or(|old| !old.is_entry_durable) {
+            item.former = if item.is_entry_durable {
                 Some(from)
             } else {
                 item.former
             };
-            item.is_named = false;
+            item.is_entry_durable = false;
         } else {
             // The journal orders directory changes, so all earlier entries survive too.
-            item.is_named = true;
+            item.is_entry_durable = true;
             if let Some(folder) = to.parent() {
-                self.settle(Covered::Names(self.names_in(folder)));
+                self.mark_durable(Covered::Names(self.names_in(folder)));
             }
         }
         self.items.insert(to, item);

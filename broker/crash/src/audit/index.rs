@@ -17,10 +17,10 @@ pub(super) type Position = usize;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lifecycle {
     pub(super) sent: Vec<Position>,
-    pub(super) taken: Option<Position>,
+    pub(super) acknowledged_at: Option<Position>,
     pub(super) withdrawn: Option<Position>,
     /// When a permitted rollback voided its acknowledgement.
-    pub(super) forgotten: Option<Position>,
+    pub(super) rolled_back: Option<Position>,
 }
 
 /// The lifetime of a subscription.
@@ -29,12 +29,12 @@ pub(super) struct Subscription {
     pub(super) filter: Rc<str>,
     pub(super) qos: Qos,
     pub(super) identifier: u32,
-    pub(super) asked: Position,
+    pub(super) requested: Position,
     pub(super) granted: Option<Position>,
     /// When its delivery guarantee ended.
-    pub(super) left: Option<Position>,
+    pub(super) guarantee_ended: Option<Position>,
     /// Messages published after this must not be delivered.
-    pub(super) gone: Option<Position>,
+    pub(super) removed: Option<Position>,
 }
 
 /// A delivery to a client.
@@ -46,9 +46,9 @@ pub(super) struct Arrival<'a> {
     pub(super) session: usize,
     /// The ordinal of the client's connection.
     pub(super) connection: usize,
-    /// When the connection before this one ended, and when this one began.
-    pub(super) away: (Position, Position),
-    /// When CONNACK came on this connection.
+    /// The end of the previous connection and the start of this one.
+    pub(super) offline: (Position, Position),
+    /// The position of this connection's CONNACK.
     pub(super) accepted: Position,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct ClientRecord<'a> {
     pub(super) connections: usize,
     sessions: usize,
     last_closed: Position,
-    away: (Position, Position),
+    offline: (Position, Position),
     accepted: Position,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct HistoryIndex<'a> {
     pub(super) lifecycles: Vec<Lifecycle>,
     pub(super) records: Vec<ClientRecord<'a>>,
     /// Number of broker exits.
-    ends: usize,
+    exits: usize,
     /// The first [`Event::Failover`].
     failover: Option<Position>,
 }
@@ -82,21 +82,21 @@ impl<'a> HistoryIndex<'a> {
             history,
             lifecycles: vec![Lifecycle::default(); history.messages.len()],
             records: vec![ClientRecord::default(); history.clients.len()],
-            ends: 0,
+            exits: 0,
             failover: None,
         };
         for (at, (_, event)) in history.events.iter().enumerate() {
-            index.enter(at, event);
+            index.add_event(at, event);
         }
         index
     }
 
     /// The id, content and lifecycle of each message.
     pub(super) fn messages(&self) -> impl Iterator<Item = (MessageId, &Message, &Lifecycle)> {
-        let fated = self.history.messages.iter().zip(&self.lifecycles);
+        let pairs = self.history.messages.iter().zip(&self.lifecycles);
         (0..)
             .map(MessageId)
-            .zip(fated)
+            .zip(pairs)
             .map(|(id, (m, f))| (id, m, f))
     }
 
@@ -124,7 +124,7 @@ impl<'a> HistoryIndex<'a> {
         match (message.qos, by_broker) {
             (Qos::ExactlyOnce, _) => 1,
             // The broker records the publish after routing it, so a crash in between repeats it.
-            (Qos::AtMostOnce | Qos::AtLeastOnce, true) => lifecycle.sent.len() + self.ends,
+            (Qos::AtMostOnce | Qos::AtLeastOnce, true) => lifecycle.sent.len() + self.exits,
             (Qos::AtMostOnce | Qos::AtLeastOnce, false) => lifecycle.sent.len(),
         }
     }
@@ -134,19 +134,19 @@ impl<'a> HistoryIndex<'a> {
         self.failover.is_some_and(|failover| failover < at)
     }
 
-    fn enter(&mut self, at: Position, event: &'a Event) {
+    fn add_event(&mut self, at: Position, event: &'a Event) {
         match event {
             Event::Sent(id) => self.change(*id, |lifecycle| lifecycle.sent.push(at)),
-            Event::Taken(id) => self.change(*id, |lifecycle| {
-                lifecycle.taken.get_or_insert(at);
+            Event::Acknowledged(id) => self.change(*id, |lifecycle| {
+                lifecycle.acknowledged_at.get_or_insert(at);
             }),
             Event::Withdrawn(id) => self.change(*id, |lifecycle| lifecycle.withdrawn = Some(at)),
-            Event::Forgotten { since } => self.forget(at, *since),
-            Event::Killed => self.ends += 1,
+            Event::RolledBack { since } => self.roll_back(at, *since),
+            Event::Killed => self.exits += 1,
             Event::Failover => self.failover = self.failover.or(Some(at)),
             Event::Closed(client) => {
-                let ends = self.history.client(*client).expiry.is_zero();
-                self.record(*client).closed(at, ends);
+                let ends_session = self.history.client(*client).expiry.is_zero();
+                self.record(*client).closed(at, ends_session);
             }
             Event::Connecting { client, clean } => self.record(*client).connecting(at, *clean),
             Event::Connected { client, present } => self.record(*client).connected(at, *present),
@@ -161,54 +161,61 @@ impl<'a> HistoryIndex<'a> {
                     filter: Rc::clone(filter),
                     qos: *qos,
                     identifier: *identifier,
-                    asked: at,
+                    requested: at,
                     granted: None,
-                    left: None,
-                    gone: None,
+                    guarantee_ended: None,
+                    removed: None,
                 };
                 self.record(*client).subscriptions.push(subscription);
             }
             Event::Subscribed(client, filter) => {
-                let asked = self.record(*client).with(filter).next_back();
-                if let Some(subscription) = asked {
+                let requested = self.record(*client).subscriptions_to(filter).next_back();
+                if let Some(subscription) = requested {
                     subscription.granted.get_or_insert(at);
                 }
             }
             Event::Unsubscribing(client, filter) => {
-                self.record(*client).with(filter).for_each(|one| {
-                    one.left.get_or_insert(at);
-                });
+                self.record(*client)
+                    .subscriptions_to(filter)
+                    .for_each(|one| {
+                        one.guarantee_ended.get_or_insert(at);
+                    });
             }
             Event::Unsubscribed(client, filter) => {
-                self.record(*client).with(filter).for_each(|one| {
-                    one.gone.get_or_insert(at);
-                });
+                self.record(*client)
+                    .subscriptions_to(filter)
+                    .for_each(|one| {
+                        one.removed.get_or_insert(at);
+                    });
             }
-            Event::Fault(..) | Event::Looked(_) | Event::Looking(_) | Event::Started { .. } => {}
+            Event::Fault(..)
+            | Event::ProbeFinished(_)
+            | Event::ProbeStarted(_)
+            | Event::Started { .. } => {}
         }
     }
 
     /// Voids the guarantees of acknowledgements sent after `since`.
-    fn forget(&mut self, at: Position, since: Duration) {
+    fn roll_back(&mut self, at: Position, since: Duration) {
         let events = &self.history.events;
         let first = events.partition_point(|(time, _)| *time < since);
         for (message, lifecycle) in self.history.messages.iter().zip(&mut self.lifecycles) {
-            // A will is acknowledged by CONNACK, but its `Taken` event is recorded at the
+            // A will is acknowledged by CONNACK, but its `Acknowledged` event is recorded at the
             // disconnect.
             let is_will = matches!(message.kind, Kind::Will(_));
             let answered = if is_will {
                 lifecycle.sent.last()
             } else {
-                lifecycle.taken.as_ref()
+                lifecycle.acknowledged_at.as_ref()
             };
             if answered.is_some_and(|answered| *answered >= first) {
-                lifecycle.forgotten.get_or_insert(at);
+                lifecycle.rolled_back.get_or_insert(at);
             }
         }
         for record in &mut self.records {
             for subscription in &mut record.subscriptions {
                 if subscription.granted.is_some_and(|granted| granted >= first) {
-                    subscription.left.get_or_insert(at);
+                    subscription.guarantee_ended.get_or_insert(at);
                 }
             }
         }
@@ -233,17 +240,17 @@ impl<'a> HistoryIndex<'a> {
 impl<'a> ClientRecord<'a> {
     fn connecting(&mut self, at: Position, clean: bool) {
         self.connections += 1;
-        self.away = (self.last_closed, at);
+        self.offline = (self.last_closed, at);
         if clean {
             for subscription in &mut self.subscriptions {
-                subscription.left.get_or_insert(at);
+                subscription.guarantee_ended.get_or_insert(at);
             }
         }
     }
 
-    fn closed(&mut self, at: Position, ends: bool) {
+    fn closed(&mut self, at: Position, ends_session: bool) {
         self.last_closed = at;
-        if ends {
+        if ends_session {
             self.end_session(at);
         }
     }
@@ -258,8 +265,8 @@ impl<'a> ClientRecord<'a> {
     fn end_session(&mut self, at: Position) {
         self.sessions += 1;
         for subscription in &mut self.subscriptions {
-            subscription.left.get_or_insert(self.last_closed);
-            subscription.gone.get_or_insert(at);
+            subscription.guarantee_ended.get_or_insert(self.last_closed);
+            subscription.removed.get_or_insert(at);
         }
     }
 
@@ -269,16 +276,19 @@ impl<'a> ClientRecord<'a> {
             delivery,
             session: self.sessions,
             connection: self.connections,
-            away: self.away,
+            offline: self.offline,
             accepted: self.accepted,
         });
     }
 
     /// The possibly active subscriptions to `filter`, oldest first.
-    fn with(&mut self, filter: &str) -> impl DoubleEndedIterator<Item = &mut Subscription> {
+    fn subscriptions_to(
+        &mut self,
+        filter: &str,
+    ) -> impl DoubleEndedIterator<Item = &mut Subscription> {
         self.subscriptions
             .iter_mut()
-            .filter(move |one| *one.filter == *filter && one.gone.is_none())
+            .filter(move |one| *one.filter == *filter && one.removed.is_none())
     }
 }
 
@@ -289,13 +299,13 @@ impl Subscription {
     }
 
     /// Whether it guarantees delivery of a message first sent at `sent`.
-    pub(super) fn promises(&self, sent: Position) -> bool {
-        self.left.is_none() && self.granted.is_some_and(|granted| granted < sent)
+    pub(super) fn guarantees(&self, sent: Position) -> bool {
+        self.guarantee_ended.is_none() && self.granted.is_some_and(|granted| granted < sent)
     }
 
     /// Whether it may have been active between `from` and `to`.
     pub(super) fn overlaps(&self, from: Position, to: Position) -> bool {
-        self.asked < to && self.gone.is_none_or(|gone| from < gone)
+        self.requested < to && self.removed.is_none_or(|removed| from < removed)
     }
 
     pub(super) fn matches(&self, topic: &str) -> bool {

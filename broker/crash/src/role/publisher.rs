@@ -7,10 +7,10 @@ use wire_message::Qos;
 use wire_mqtt::Version;
 
 use super::{Mode, StepContext};
-use crate::chance::Rng;
 use crate::device::{Device, MessageSpec};
 use crate::history::Kind;
-use crate::told::qos;
+use crate::mqtt::qos;
+use crate::rng::Rng;
 
 /// Maximum messages per step, for fairness.
 const STEP: usize = 8;
@@ -42,16 +42,16 @@ impl Publisher {
             return;
         }
         for _ in 0..STEP {
-            if self.left == 0 || device.unfinished() >= self.window {
+            if self.left == 0 || device.inflight() >= self.window {
                 return;
             }
             self.left -= 1;
-            let draft = self.draft(device.version(), context.rng);
-            device.publish(&draft, context.log);
+            let spec = self.next_message(device.version(), context.rng);
+            device.publish(&spec, context.log);
         }
     }
 
-    fn draft(&self, version: Version, rng: &mut Rng) -> MessageSpec {
+    fn next_message(&self, version: Version, rng: &mut Rng) -> MessageSpec {
         let padding = match rng.within(0, 199) {
             0 => rng.within(10_000, 60_000),
             1..20 => rng.within(200, 4_000),

@@ -3,32 +3,32 @@
 use super::*;
 use crate::recording::lines;
 
-fn after(recording: &str) -> Ledger {
-    let mut ledger = Ledger {
+fn after(recording: &str) -> DiskState {
+    let mut disk_state = DiskState {
         folder: "/d".into(),
-        ..Ledger::default()
+        ..DiskState::default()
     };
     let folder = Item {
         is_folder: true,
-        is_named: true,
+        is_entry_durable: true,
         ..Item::default()
     };
-    ledger.items.insert("/d".into(), folder);
-    ledger
-        .follow(&lines(recording))
+    disk_state.items.insert("/d".into(), folder);
+    disk_state
+        .replay(&lines(recording))
         .expect("the recording replays");
-    ledger
+    disk_state
 }
 
-fn item<'a>(ledger: &'a Ledger, path: &str) -> &'a Item {
-    ledger.items.get(Path::new(path)).expect("it is there")
+fn item<'a>(disk_state: &'a DiskState, path: &str) -> &'a Item {
+    disk_state.items.get(Path::new(path)).expect("it is there")
 }
 
 const CREATE: &str = "1 openat(AT_FDCWD</>, \"/d/a\", O_WRONLY|O_CREAT, 0644) = 3</d/a>\n\
                       1 write(3</d/a>, \"\"..., 10) = 10\n";
 
 #[test]
-fn a_file_that_is_written_once_more_is_durable_as_far_as_it_was_synced_since() {
+fn overwritten_bytes_need_another_sync() {
     let again = "1 fdatasync(3</d/a>) = 0\n\
                  1 openat(AT_FDCWD</>, \"/d/a\", O_WRONLY) = 4</d/a>\n\
                  1 rename(\"/d/a\", \"/d/b\") = 0\n\
@@ -50,7 +50,7 @@ fn a_file_that_is_written_once_more_is_durable_as_far_as_it_was_synced_since() {
 }
 
 #[test]
-fn bytes_are_durable_up_to_the_begin_of_a_sync_that_ended() {
+fn a_completed_sync_covers_the_bytes_written_before_it() {
     let sync = "1 fdatasync(3</d/a> <unfinished ...>\n\
                 2 write(3</d/a>, \"\"..., 5) = 5\n";
     let begun = after(&format!("{CREATE}{sync}"));
@@ -72,35 +72,38 @@ fn bytes_are_durable_up_to_the_begin_of_a_sync_that_ended() {
 #[test]
 fn names_are_durable_when_their_folder_was_synced() {
     let created = after(CREATE);
-    assert!(!item(&created, "/d/a").is_named);
+    assert!(!item(&created, "/d/a").is_entry_durable);
     let synced = after(&format!("{CREATE}1 fsync(4</d>) = 0\n"));
-    assert!(item(&synced, "/d/a").is_named);
+    assert!(item(&synced, "/d/a").is_entry_durable);
     let renamed = "1 rename(\"/d/a\", \"/d/b\") = 0\n";
     let renamed = after(&format!("{CREATE}1 fsync(4</d>) = 0\n{renamed}"));
     assert_eq!(item(&renamed, "/d/b").former, Some("/d/a".into()));
-    assert!(!item(&renamed, "/d/b").is_named && renamed.items.len() == 2);
+    assert!(!item(&renamed, "/d/b").is_entry_durable && renamed.items.len() == 2);
 }
 
 #[test]
-fn a_name_that_replaces_another_stays_with_those_that_were_made_before() {
+fn a_replacing_rename_makes_earlier_entries_durable() {
     let create =
         |name| format!("1 openat(AT_FDCWD</>, \"/d/{name}\", O_CREAT, 0644) = 3</d/{name}>\n");
     let (manifest, next, later) = (create("manifest"), create("next"), create("later"));
     let rename = "1 rename(\"/d/next\", \"/d/a\") = 0\n";
-    let ledger = after(&format!(
+    let disk_state = after(&format!(
         "{CREATE}1 fsync(4</d>) = 0\n{manifest}{next}{rename}{later}"
     ));
-    assert!(item(&ledger, "/d/a").is_named && item(&ledger, "/d/manifest").is_named);
-    assert!(!item(&ledger, "/d/later").is_named);
+    assert!(
+        item(&disk_state, "/d/a").is_entry_durable
+            && item(&disk_state, "/d/manifest").is_entry_durable
+    );
+    assert!(!item(&disk_state, "/d/later").is_entry_durable);
 }
 
 #[test]
-fn the_folder_shows_whether_a_rename_was_done_in_whose_middle_the_process_ended() {
+fn an_interrupted_rename_is_resolved_from_the_directory() {
     for is_done in [false, true] {
         let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let place = folder.path().display();
         fs::write(folder.path().join("current"), "1").expect("it can be written");
-        let mut ledger = Ledger::of(folder.path()).expect("it can be read");
+        let mut disk_state = DiskState::of(folder.path()).expect("it can be read");
         let create = |name| {
             format!(
                 "1 openat(AT_FDCWD</>, \"{place}/{name}\", O_CREAT, 0644) = 3<{place}/{name}>\n"
@@ -108,27 +111,27 @@ fn the_folder_shows_whether_a_rename_was_done_in_whose_middle_the_process_ended(
         };
         let rename = format!("1 rename(\"{place}/next\", \"{place}/current\" <unfinished ...>\n");
         let recording = [create("manifest"), create("next"), rename].concat();
-        ledger
-            .follow(&lines(&recording))
+        disk_state
+            .replay(&lines(&recording))
             .expect("the recording replays");
         if !is_done {
             fs::write(folder.path().join("next"), "2").expect("it can be written");
         }
-        ledger.look();
-        let manifest = item(&ledger, &format!("{place}/manifest"));
-        assert_eq!(manifest.is_named, is_done);
+        disk_state.resolve_renames();
+        let manifest = item(&disk_state, &format!("{place}/manifest"));
+        assert_eq!(manifest.is_entry_durable, is_done);
     }
 }
 
 #[test]
-fn a_write_that_did_not_end_is_torn_and_a_call_that_is_unknown_is_an_error() {
+fn an_interrupted_write_is_torn_and_an_unknown_call_is_an_error() {
     let torn = after(&format!(
         "{CREATE}1 write(3</d/a>, \"\"..., 5 <unfinished ...>\n"
     ));
     assert!(item(&torn, "/d/a").is_torn && item(&torn, "/d/a").written == 10);
-    let mut ledger = after(CREATE);
+    let mut disk_state = after(CREATE);
     let unknown = lines("1 sendfile(3</d/a>, 4</x>, NULL, 9) = 9\n");
-    assert!(ledger.follow(&unknown).is_err());
+    assert!(disk_state.replay(&unknown).is_err());
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::act::STALL_MAX;
+use super::phase::STALL_MAX;
 use super::{Cluster, Network};
 
 /// MQTT 3.1.1 CONNECT packets for a persistent and a clean session.
@@ -32,22 +32,22 @@ const ARRIVED_AFTER: Duration = Duration::from_millis(100);
 
 /// Usually covers the last TCP retransmission. The kernel aborts the connection 3 seconds after the
 /// first transmission.
-const UNHEARD: Duration = Duration::from_millis(2_900);
+const CUT_DURATION: Duration = Duration::from_millis(2_900);
 
 /// Runs the scenario between the first two nodes.
 ///
 /// # Errors
 ///
 /// If the publisher is held for too long, or refused.
-pub(super) fn play(cluster: &mut Cluster) -> Result<(), String> {
+pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
     // Many client IDs, so that the first node leads some of the sessions.
     for last in b'A'..=b'Z' {
         let packet = [&SUBSCRIBER[..SUBSCRIBER.len() - 1], &[last]].concat();
         let mut subscriber = connect(cluster.nodes[0].address(), &packet)?;
-        ask(&mut subscriber, SUBSCRIBE, SUBACK)?;
+        exchange(&mut subscriber, SUBSCRIBE, SUBACK)?;
     }
     let mut publisher = connect(cluster.nodes[1].address(), PUBLISHER)?;
-    ask(&mut publisher, PUBLISHES[0], PUBACKS[0])?;
+    exchange(&mut publisher, PUBLISHES[0], PUBACKS[0])?;
     cluster.nodes[0].signal(Signal::SIGSTOP)?;
     let sent = publisher.write_all(PUBLISHES[1]);
     sent.map_err(|error| format!("publish: {error}"))?;
@@ -55,9 +55,9 @@ pub(super) fn play(cluster: &mut Cluster) -> Result<(), String> {
     sleep(ARRIVED_AFTER);
     cluster.network.cut(0, 1)?;
     cluster.nodes[0].signal(Signal::SIGCONT)?;
-    sleep(UNHEARD);
+    sleep(CUT_DURATION);
     Network::heal(0, 1)?;
-    ask(&mut publisher, &[], PUBACKS[1])
+    exchange(&mut publisher, &[], PUBACKS[1])
 }
 
 fn connect(address: SocketAddr, packet: &[u8]) -> Result<TcpStream, String> {
@@ -66,12 +66,12 @@ fn connect(address: SocketAddr, packet: &[u8]) -> Result<TcpStream, String> {
         Ok(stream)
     });
     let mut stream = stream.map_err(|error| format!("connect: {error}"))?;
-    ask(&mut stream, packet, CONNACK)?;
+    exchange(&mut stream, packet, CONNACK)?;
     Ok(stream)
 }
 
 /// Sends `packet` and expects `answer`.
-fn ask(stream: &mut TcpStream, packet: &[u8], answer: &[u8]) -> Result<(), String> {
+fn exchange(stream: &mut TcpStream, packet: &[u8], answer: &[u8]) -> Result<(), String> {
     let mut got = vec![0; answer.len()];
     let done = stream.write_all(packet);
     let done = done.and_then(|()| stream.read_exact(&mut got));

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::books::{HistoryIndex, Position, Subscription};
+use super::index::{HistoryIndex, Position, Subscription};
 use crate::history::{ClientId, Event, History, Kind, MessageId};
 
 /// Maximum latencies over all clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Delays {
+pub(crate) struct Latencies {
     /// From the first CONNECT to the CONNACK that accepts the client.
     pub(crate) connected: Duration,
     /// From the first PUBLISH to its acknowledgement.
@@ -21,12 +21,12 @@ pub(crate) struct Delays {
 
 /// Measures answers on nodes for which `is_unaffected` holds, including retries, and deliveries of
 /// messages that were sent once on paths for which `is_reachable` holds.
-pub(crate) fn delays(
+pub(crate) fn latencies(
     history: &History,
     is_unaffected: impl Fn(usize) -> bool,
     is_reachable: impl Fn(usize, usize) -> bool,
-) -> Delays {
-    let (index, mut delays) = (HistoryIndex::of(history), Delays::default());
+) -> Latencies {
+    let (index, mut latencies) = (HistoryIndex::of(history), Latencies::default());
     let between = |from: Position, to: Position| {
         let time = |at: Position| {
             history
@@ -44,15 +44,16 @@ pub(crate) fn delays(
             && let Some(since) = connecting.remove(client)
             && is_unaffected(history.client(*client).node)
         {
-            delays.connected = delays.connected.max(now.saturating_sub(since));
+            latencies.connected = latencies.connected.max(now.saturating_sub(since));
         }
     }
     for (_, message, lifecycle) in index.messages() {
         let node = history.client(message.publisher).node;
-        if let (&[sent, ..], Some(taken)) = (&lifecycle.sent[..], lifecycle.taken)
+        if let (&[sent, ..], Some(acknowledged_at)) =
+            (&lifecycle.sent[..], lifecycle.acknowledged_at)
             && is_unaffected(node)
         {
-            delays.acknowledged = delays.acknowledged.max(between(sent, taken));
+            latencies.acknowledged = latencies.acknowledged.max(between(sent, acknowledged_at));
         }
     }
     for (client, record) in index.clients() {
@@ -79,11 +80,11 @@ pub(crate) fn delays(
                 && is_reachable(from, to)
             {
                 let took = between(sent, arrival.at);
-                if took > delays.delivered {
-                    (delays.delivered, delays.slowest) = (took, id.map(|id| (client, id)));
+                if took > latencies.delivered {
+                    (latencies.delivered, latencies.slowest) = (took, id.map(|id| (client, id)));
                 }
             }
         }
     }
-    delays
+    latencies
 }

@@ -23,7 +23,7 @@ pub(crate) enum ClientEvent {
     /// SUBACK or UNSUBACK, and whether it grants all that was asked for.
     Requested(PacketId, bool),
     /// PUBREC.
-    Taken(PacketId),
+    Acknowledged(PacketId),
 }
 
 /// The protocol state machine and its output buffer.
@@ -48,22 +48,22 @@ impl Mqtt {
 
     /// Decodes input into events. A protocol error becomes the last event.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Vec<ClientEvent> {
-        let (mut told, seed) = (Vec::new(), self.seed);
-        let taken = self
+        let (mut events, seed) = (Vec::new(), self.seed);
+        let result = self
             .client
             .handle_input(bytes, Instant::ZERO, &mut self.out, |event| {
-                told.extend(ClientEvent::of(&event, seed));
+                events.extend(ClientEvent::of(&event, seed));
             });
-        if let Err(error) = taken {
-            told.push(ClientEvent::Refused(error.to_string()));
+        if let Err(error) = result {
+            events.push(ClientEvent::Refused(error.to_string()));
         }
-        told
+        events
     }
 }
 
 impl ClientEvent {
     fn of(event: &Event<'_>, seed: u64) -> Option<Self> {
-        let told = match event {
+        let owned = match event {
             Event::Abandoned(id) => Self::Abandoned(*id),
             Event::Connected(connack) => Self::Connected(connack.session_present),
             Event::Delivered(delivery) => {
@@ -79,29 +79,29 @@ impl ClientEvent {
             }
             Event::Disconnected(disconnect) => ended("disconnected", disconnect.reason),
             Event::Published(id, reason) => Self::Finished(*id, *reason),
-            Event::Received(id, _) => Self::Taken(*id),
+            Event::Received(id, _) => Self::Acknowledged(*id),
             Event::Refused(connack) => ended("refused", connack.reason),
             Event::Subscribed(suback) => {
                 let granted = suback.codes.iter().all(|code| !code.is_error());
                 Self::Requested(suback.packet_id, granted)
             }
             Event::Unsubscribed(unsuback) => Self::Requested(unsuback.packet_id, true),
-            Event::Auth(_) => Self::Refused("AUTH without having asked".to_owned()),
+            Event::Auth(_) => Self::Refused("unsolicited AUTH".to_owned()),
             Event::Pong | Event::Released(_) | Event::Stray(..) => return None,
         };
-        Some(told)
+        Some(owned)
     }
 }
 
 /// Classifies a refusal or disconnect by the broker.
 fn ended(how: &str, reason: ReasonCode) -> ClientEvent {
-    let passing = [
+    let transient = [
         ReasonCode::ServerShuttingDown,
         ReasonCode::ServerUnavailable,
         ReasonCode::ServerBusy,
         ReasonCode::UseAnotherServer,
     ];
-    if passing.contains(&reason) {
+    if transient.contains(&reason) {
         return ClientEvent::Ended;
     }
     ClientEvent::Refused(format!("{how}: {reason:?}"))

@@ -2,17 +2,17 @@
 
 mod publisher;
 mod subscriber;
-mod will_bearer;
+mod will_client;
 
 pub(crate) use publisher::Publisher;
 pub(crate) use subscriber::{Presence, Subscriber};
-pub(crate) use will_bearer::{Departure, NEVER, Progress, WillClient};
+pub(crate) use will_client::{Departure, NEVER, Progress, WillClient};
 
 use std::net::SocketAddr;
 
-use crate::chance::Rng;
 use crate::device::Device;
 use crate::log::Log;
+use crate::rng::Rng;
 
 /// The workload mode of all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) struct StepContext<'a> {
     pub(crate) address: SocketAddr,
     pub(crate) mode: Mode,
     /// The number of the current broker run.
-    pub(crate) life: usize,
+    pub(crate) run_number: usize,
     pub(crate) rng: &'a mut Rng,
     pub(crate) log: &'a mut Log,
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use crate::chance::Rng;
 use crate::device::{Device, FilterSpec, MessageSpec, Profile};
 use crate::history::Kind;
 use crate::log::Log;
-use crate::part::Presence::{Always, Away, Flapping};
-use crate::part::{Departure, NEVER, Presence, Progress, Publisher, Role, Subscriber, WillClient};
-use crate::told::qos;
+use crate::mqtt::qos;
+use crate::rng::Rng;
+use crate::role::Presence::{Always, Flapping, Offline};
+use crate::role::{Departure, NEVER, Presence, Progress, Publisher, Role, Subscriber, WillClient};
 
 /// Topics that all publishers share.
 const TOPICS: u64 = 6;
@@ -23,11 +23,15 @@ const PUBLISHERS: u64 = 6;
 /// Longer than any round.
 const EXPIRY_S: u32 = 3600;
 
-/// The session expiry of a client before 5.0, which the broker sets.
+/// The broker's default session expiry for MQTT 3.x.
 const EXPIRY_BEFORE_V5_S: u32 = 7200;
 
-/// Creates all clients for a round with `lives` broker runs.
-pub(crate) fn cast(lives: usize, rng: &mut Rng, log: &mut Log) -> Vec<(Device, Role)> {
+/// Creates all clients for a round with `run_count` broker runs.
+pub(crate) fn create_clients(
+    run_count: usize,
+    rng: &mut Rng,
+    log: &mut Log,
+) -> Vec<(Device, Role)> {
     let mut clients = Vec::new();
     let mut add = |profile: Profile, role: Role| clients.push((Device::new(profile, log), role));
     for number in 0..PUBLISHERS {
@@ -38,39 +42,39 @@ pub(crate) fn cast(lives: usize, rng: &mut Rng, log: &mut Log) -> Vec<(Device, R
         let (profile, subscriber) = subscriber(number, rng);
         add(profile, Role::Subscriber(subscriber));
     }
-    for (number, presence) in (0..).zip([Always, Away]) {
+    for (number, presence) in (0..).zip([Always, Offline]) {
         for (filter, name) in [("r/#", "retained"), ("d/#", "delayed"), ("w/#", "wills")] {
             let profile = profile(&format!("{name}-{number}"), number, rng);
             let specs = vec![spec(filter, qos(1 + number), 1)];
-            add(profile, Role::Subscriber(steady(presence, specs)));
+            add(profile, Role::Subscriber(fixed_subscriber(presence, specs)));
         }
     }
-    for (number, presence) in (0..).zip([Always, Flapping, Away]) {
+    for (number, presence) in (0..).zip([Always, Flapping, Offline]) {
         let profile = profile(&format!("sharing-{number}"), number, rng);
         let specs = vec![spec("$share/group/t/3", qos(2), 1)];
-        add(profile, Role::Subscriber(steady(presence, specs)));
+        add(profile, Role::Subscriber(fixed_subscriber(presence, specs)));
     }
     let short = Profile {
         expiry_s: 2,
         ..profile("short", 1, rng)
     };
     let specs = vec![spec("t/#", qos(rng.within(1, 2)), 1)];
-    add(short, Role::Subscriber(steady(Away, specs)));
+    add(short, Role::Subscriber(fixed_subscriber(Offline, specs)));
     let short = Profile {
         expiry_s: 2,
         ..profile("short-online", 1, rng)
     };
     let specs = vec![spec("t/1", qos(rng.within(1, 2)), 1)];
-    add(short, Role::Subscriber(steady(Flapping, specs)));
-    for life in 0..lives {
-        for (name, will_client) in will_clients(life, rng) {
+    add(short, Role::Subscriber(fixed_subscriber(Flapping, specs)));
+    for run_number in 0..run_count {
+        for (name, will_client) in will_clients(run_number, rng) {
             add(profile(&name, 1, rng), Role::WillClient(will_client));
         }
     }
     clients
 }
 
-/// Even numbers speak 3.1.1, odd ones 5.0.
+/// Even numbers use MQTT 3.1.1, odd ones MQTT 5.
 pub(crate) fn profile(name: &str, number: u64, rng: &mut Rng) -> Profile {
     let is_v5 = number % 2 == 1;
     Profile {
@@ -114,7 +118,7 @@ pub(crate) fn publisher(number: u64, rng: &mut Rng) -> (Profile, Publisher) {
 }
 
 fn subscriber(number: u64, rng: &mut Rng) -> (Profile, Subscriber) {
-    let presences = [Always, Away, Flapping];
+    let presences = [Always, Offline, Flapping];
     let presence = *rng.pick(&presences);
     let one = |rng: &mut Rng| format!("t/{}", rng.within(0, TOPICS - 1));
     let mut specs = match rng.within(0, 4) {
@@ -124,14 +128,14 @@ fn subscriber(number: u64, rng: &mut Rng) -> (Profile, Subscriber) {
         2 => vec![spec("t/#", qos(1), 1), spec("t/2", qos(2), 2)],
         _ => vec![spec(&one(rng), qos(rng.within(1, 2)), 1)],
     };
-    let changes = presence != Away && rng.once_in(2);
+    let changes = presence != Offline && rng.once_in(2);
     let mut transient = Vec::new();
     if changes {
         // One filter per topic, distinct from the permanent subscriptions.
         transient.extend((0..TOPICS).map(|number| spec(&format!("+/{number}"), qos(1), 3)));
     }
     // Before 5.0 a session that starts clean ends with its connection: there is nothing to audit.
-    let forgets = number % 2 == 1 && presence == Flapping && rng.once_in(2);
+    let uses_clean_start = number % 2 == 1 && presence == Flapping && rng.once_in(2);
     if rng.once_in(4) {
         for spec in &mut specs {
             spec.identifier = 0;
@@ -143,24 +147,24 @@ fn subscriber(number: u64, rng: &mut Rng) -> (Profile, Subscriber) {
         presence,
         specs,
         transient,
-        forgets,
+        uses_clean_start,
         settled,
     };
     (profile(&name, number, rng), subscriber)
 }
 
-pub(crate) fn steady(presence: Presence, specs: Vec<FilterSpec>) -> Subscriber {
+pub(crate) fn fixed_subscriber(presence: Presence, specs: Vec<FilterSpec>) -> Subscriber {
     Subscriber {
         presence,
         specs,
         transient: Vec::new(),
-        forgets: false,
+        uses_clean_start: false,
         settled: false,
     }
 }
 
 /// Clients with wills for one broker run.
-pub(crate) fn will_clients(life: usize, rng: &mut Rng) -> Vec<(String, WillClient)> {
+pub(crate) fn will_clients(run_number: usize, rng: &mut Rng) -> Vec<(String, WillClient)> {
     let plan = [
         ("due", Duration::from_secs(1), Departure::Killed),
         ("at-once", Duration::ZERO, Departure::Killed),
@@ -169,7 +173,7 @@ pub(crate) fn will_clients(life: usize, rng: &mut Rng) -> Vec<(String, WillClien
     ];
     let will_clients = plan.into_iter().map(|(name, delay, departure)| {
         let kind = Kind::Will(delay);
-        let topic = Rc::from(format!("w/{name}/{life}"));
+        let topic = Rc::from(format!("w/{name}/{run_number}"));
         let will = MessageSpec {
             topic,
             qos: qos(rng.within(1, 2)),
@@ -179,10 +183,10 @@ pub(crate) fn will_clients(life: usize, rng: &mut Rng) -> Vec<(String, WillClien
         let will_client = WillClient {
             will,
             departure,
-            life,
+            run_number,
             progress: Progress::default(),
         };
-        (format!("{name}-{life}"), will_client)
+        (format!("{name}-{run_number}"), will_client)
     });
     will_clients.collect()
 }

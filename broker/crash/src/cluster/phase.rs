@@ -4,21 +4,21 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::Cluster;
-use super::cast::{WILL_STAGE, cast};
-use super::trouble::{Fault, Kind};
-use crate::audit::{ViolationKind, audit, delays, has_seen_all, missing, tell};
-use crate::chance::Rng;
+use super::fault::{Fault, Kind};
+use super::workload::{WILL_RUN, create_clients};
+use crate::audit::{ViolationKind, audit, format_violations, has_seen_all, latencies, missing};
+use crate::client_set::{ClientSet, QUIET};
 use crate::history::Event;
 use crate::log::Log;
-use crate::look::RetainedProbe;
-use crate::part::{Departure, Mode, Progress, Role};
-use crate::stage::{ClientSet, QUIET};
+use crate::retained_probe::RetainedProbe;
+use crate::rng::Rng;
+use crate::role::{Departure, Mode, Progress, Role};
 
 /// Interval between two messages of a publisher.
 const INTERVAL: Duration = Duration::from_millis(20);
 
 /// Maximum backlog that a stalled publisher catches up on.
-const BEHIND_MAX: u64 = 20;
+const BACKLOG_MAX: u64 = 20;
 
 /// Time allowed for clients to connect and subscribe.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,7 +44,7 @@ pub(super) struct Phase<'a> {
     /// The prefix of client ids and topics.
     name: String,
     fault: Fault,
-    pub(super) stage: ClientSet,
+    pub(super) client_set: ClientSet,
     probes: usize,
     /// Time from the drain until retained messages converged.
     converged_after: Duration,
@@ -55,25 +55,25 @@ impl<'a> Phase<'a> {
         let (mut rng, mut log) = (Rng::new(seed), Log::new(seed));
         let is_balanced = cluster.nodes.iter().all(super::Node::is_balanced);
         if !is_balanced {
-            log.note(Event::Failover);
+            log.record(Event::Failover);
         }
         let (name, nodes) = (format!("act{number}"), cluster.nodes.len());
         let fault = Fault::choose(kind, nodes, &mut rng);
         log.history.are_groups_exact = true;
-        let clients = cast(&name, nodes, is_balanced, &mut rng, &mut log);
-        let stage = ClientSet {
+        let clients = create_clients(&name, nodes, is_balanced, &mut rng, &mut log);
+        let client_set = ClientSet {
             log,
             clients,
             rng: rng.fork(),
             addresses: cluster.nodes.iter().map(super::Node::address).collect(),
             mode: Mode::Load,
-            life: 0,
+            run_number: 0,
         };
         Self {
             cluster,
             name,
             fault,
-            stage,
+            client_set,
             probes: 0,
             converged_after: Duration::ZERO,
         }
@@ -84,8 +84,8 @@ impl<'a> Phase<'a> {
     /// # Errors
     ///
     /// The violations, or the step that failed.
-    pub(super) fn play(&mut self) -> Result<String, String> {
-        self.settle()?;
+    pub(super) fn run(&mut self) -> Result<String, String> {
+        self.set_up()?;
         self.load(Duration::from_millis(500))?;
         self.inject(self.fault)?;
         if self.fault.kind == Kind::Wipe {
@@ -97,41 +97,41 @@ impl<'a> Phase<'a> {
                 ..self.fault
             })?;
         }
-        for (device, role) in &mut self.stage.clients {
+        for (device, role) in &mut self.client_set.clients {
             if matches!(role, Role::WillClient(_)) {
-                device.close(&mut self.stage.log);
+                device.close(&mut self.client_set.log);
             }
         }
         self.recover()?;
         self.drain()?;
-        self.look()?;
-        self.judge()
+        self.probe_retained()?;
+        self.audit_history()
     }
 
-    /// Drives the clients until `condition` holds or `limit` passes. Returns whether it held.
+    /// Drives the clients until `diagnostics` holds or `limit` passes. Returns whether it held.
     fn run_until(
         &mut self,
         limit: Duration,
         mut condition: impl FnMut(&mut ClientSet) -> bool,
     ) -> Result<bool, String> {
         let (nodes, mut ended) = (&mut self.cluster.nodes, None);
-        let held = self.stage.until(limit, |stage| {
+        let held = self.client_set.until(limit, |client_set| {
             ended = nodes.iter_mut().position(super::Node::has_ended);
-            ended.is_some() || condition(stage)
+            ended.is_some() || condition(client_set)
         });
         ended.map_or(Ok(held), |node| Err(format!("node {node} ended by itself")))
     }
 
     /// Waits until all clients have their permanent subscriptions, and then their wills.
-    fn settle(&mut self) -> Result<(), String> {
-        for life in [0, WILL_STAGE] {
-            self.stage.life = life;
-            let settled = self.run_until(SETUP_TIMEOUT, |stage| {
-                stage.clients.iter().all(|(device, role)| match role {
+    fn set_up(&mut self) -> Result<(), String> {
+        for run_number in [0, WILL_RUN] {
+            self.client_set.run_number = run_number;
+            let settled = self.run_until(SETUP_TIMEOUT, |client_set| {
+                client_set.clients.iter().all(|(device, role)| match role {
                     Role::Subscriber(subscriber) => subscriber.settled,
                     Role::Publisher(_) => device.is_connected(),
                     Role::WillClient(client) => {
-                        life != WILL_STAGE
+                        run_number != WILL_RUN
                             || client.progress == Progress::Over
                             || client.departure == Departure::Killed && device.is_connected()
                     }
@@ -142,20 +142,20 @@ impl<'a> Phase<'a> {
             }
         }
         // No client with a will disconnects normally from here on.
-        self.stage.record_due_wills();
+        self.client_set.record_due_wills();
         Ok(())
     }
 
     /// Publishes at a fixed rate for `time`.
     fn load(&mut self, time: Duration) -> Result<(), String> {
-        self.stage.mode = Mode::Load;
-        let mut next = self.stage.log.now();
-        let fed = self.run_until(time, |stage| {
-            while next < stage.log.now() {
+        self.client_set.mode = Mode::Load;
+        let mut next = self.client_set.log.now();
+        let fed = self.run_until(time, |client_set| {
+            while next < client_set.log.now() {
                 next += INTERVAL;
-                for (_, role) in &mut stage.clients {
+                for (_, role) in &mut client_set.clients {
                     if let Role::Publisher(publisher) = role {
-                        publisher.left = (publisher.left + 1).min(BEHIND_MAX);
+                        publisher.left = (publisher.left + 1).min(BACKLOG_MAX);
                     }
                 }
             }
@@ -166,59 +166,59 @@ impl<'a> Phase<'a> {
 
     /// Publishes a burst, so that the kill hits in-flight messages.
     fn burst(&mut self) -> Result<(), String> {
-        self.stage.mode = Mode::Load;
-        for (_, role) in &mut self.stage.clients {
+        self.client_set.mode = Mode::Load;
+        for (_, role) in &mut self.client_set.clients {
             if let Role::Publisher(publisher) = role {
-                publisher.left = BEHIND_MAX;
+                publisher.left = BACKLOG_MAX;
             }
         }
-        let time = Duration::from_micros(self.stage.rng.within(500, 3_000));
+        let time = Duration::from_micros(self.client_set.rng.within(500, 3_000));
         self.run_until(time, |_| false).map(|_| ())
     }
 
     /// Injects a fault under load, heals it, and completes all publishes.
     fn inject(&mut self, fault: Fault) -> Result<(), String> {
         self.burst()?;
-        self.stage.log.note(Event::Failover);
+        self.client_set.log.record(Event::Failover);
         fault.begin(&mut self.cluster.nodes, &self.cluster.network)?;
-        let redirects = matches!(fault.kind, Kind::Scatter | Kind::Wipe);
+        let redirects = matches!(fault.kind, Kind::KillAndRedirect | Kind::Wipe);
         if redirects {
-            self.stage.addresses[fault.node] = self.cluster.nodes[fault.other].address();
+            self.client_set.addresses[fault.node] = self.cluster.nodes[fault.other].address();
         }
-        self.load(fault.lasts)?;
+        self.load(fault.duration)?;
         if redirects {
             // The other two nodes must serve all publishers.
             self.finish()?;
         }
-        let deadline = self.stage.log.now() + SETUP_TIMEOUT;
-        while !self.cluster.nodes[fault.node].has_left() {
-            if self.stage.log.now() > deadline {
-                return Err("a node goes on after a signal".to_owned());
+        let deadline = self.client_set.log.now() + SETUP_TIMEOUT;
+        while !self.cluster.nodes[fault.node].has_previous_exited() {
+            if self.client_set.log.now() > deadline {
+                return Err("a node keeps running after a signal".to_owned());
             }
             self.load(5 * INTERVAL)?;
         }
         let cluster = &mut *self.cluster;
         fault.end(&mut cluster.nodes, &cluster.network, &mut cluster.other)?;
-        self.stage.addresses[fault.node] = cluster.nodes[fault.node].address();
+        self.client_set.addresses[fault.node] = cluster.nodes[fault.node].address();
         self.load(Duration::from_secs(1))?;
         self.finish()
     }
 
     /// Waits for in-flight publishes to complete.
     fn finish(&mut self) -> Result<(), String> {
-        self.stage.mode = Mode::Finish;
-        if self.run_until(RECOVER_TIMEOUT, |stage| stage.unfinished() == 0)? {
+        self.client_set.mode = Mode::Finish;
+        if self.run_until(RECOVER_TIMEOUT, |client_set| client_set.inflight() == 0)? {
             return Ok(());
         }
-        let left = self.stage.unfinished();
+        let left = self.client_set.inflight();
         Err(format!("{left} messages are never acknowledged"))
     }
 
     /// Waits until all replicas are in sync again.
     fn recover(&mut self) -> Result<(), String> {
-        let end = self.stage.log.now() + RECOVER_TIMEOUT;
+        let end = self.client_set.log.now() + RECOVER_TIMEOUT;
         while !self.cluster.is_replicated() {
-            if self.stage.log.now() > end {
+            if self.client_set.log.now() > end {
                 return Err("the replicas do not catch up".to_owned());
             }
             self.run_until(Duration::from_millis(200), |_| false)?;
@@ -228,10 +228,10 @@ impl<'a> Phase<'a> {
 
     /// Connects all subscribers and drains their queues.
     fn drain(&mut self) -> Result<(), String> {
-        self.stage.mode = Mode::Drain;
-        let drained = self.run_until(DRAIN_TIMEOUT, |stage| {
-            let quiet = stage.log.quiet();
-            quiet > LOST_AFTER || quiet > QUIET && missing(&stage.log.history).is_empty()
+        self.client_set.mode = Mode::Drain;
+        let drained = self.run_until(DRAIN_TIMEOUT, |client_set| {
+            let quiet = client_set.log.idle_time();
+            quiet > LOST_AFTER || quiet > QUIET && missing(&client_set.log.history).is_empty()
         });
         drained?
             .then_some(())
@@ -239,39 +239,41 @@ impl<'a> Phase<'a> {
     }
 
     /// Probes the retained messages on each node until they converge.
-    fn look(&mut self) -> Result<(), String> {
-        let begin = self.stage.log.now();
+    fn probe_retained(&mut self) -> Result<(), String> {
+        let begin = self.client_set.log.now();
         let end = begin + CONVERGE_TIMEOUT;
         loop {
-            self.converged_after = self.stage.log.now().saturating_sub(begin);
+            self.converged_after = self.client_set.log.now().saturating_sub(begin);
             self.probes += 1;
             let filter = format!("{}/r/#", self.name);
-            let look = RetainedProbe::begin(self.probes, &filter, &mut self.stage);
-            if !self.run_until(SETUP_TIMEOUT, |stage| look.is_over(stage))? {
+            let probe = RetainedProbe::begin(self.probes, &filter, &mut self.client_set);
+            if !self.run_until(SETUP_TIMEOUT, |client_set| probe.is_over(client_set))? {
                 return Err("a new client can't connect or subscribe".to_owned());
             }
             let (history, mut clients) = (
-                &self.stage.log.history,
-                look.clients(&self.stage).into_iter(),
+                &self.client_set.log.history,
+                probe.clients(&self.client_set).into_iter(),
             );
-            if clients.all(|client| has_seen_all(history, client)) || self.stage.log.now() > end {
-                look.end(&mut self.stage);
+            if clients.all(|client| has_seen_all(history, client))
+                || self.client_set.log.now() > end
+            {
+                probe.end(&mut self.client_set);
                 return Ok(());
             }
-            look.leave(&mut self.stage);
+            probe.abandon(&mut self.client_set);
         }
     }
 
     /// Audits the history and checks the latency bounds.
-    fn judge(&self) -> Result<String, String> {
-        let history = &self.stage.log.history;
+    fn audit_history(&self) -> Result<String, String> {
+        let history = &self.client_set.log.history;
         let mut violations = audit(history);
         if self.fault.leaves_a_minority() {
             // The publisher sends the message again on its next connection.
-            let refusal = ViolationKind::Rule("disconnected: QuotaExceeded".to_owned());
-            violations.retain(|violation| violation.wrong != refusal);
+            let refusal = ViolationKind::Protocol("disconnected: QuotaExceeded".to_owned());
+            violations.retain(|violation| violation.failures != refusal);
         }
-        let delays = delays(
+        let latencies = latencies(
             history,
             |node| self.fault.is_unaffected(node),
             |from, to| self.fault.is_unaffected(from) && self.fault.is_unaffected(to),
@@ -280,35 +282,35 @@ impl<'a> Phase<'a> {
         let count = |of: fn(&Event) -> bool| events.clone().filter(|(_, event)| of(event)).count();
         let summary = format!(
             "connected within {:.1} s, {} messages acknowledged within {:.1} s, {} delivered within \
-             {:.1} s; retained alike after {:.0} s; {:.0} s",
-            delays.connected.as_secs_f64(),
-            count(|event| matches!(event, Event::Taken(_))),
-            delays.acknowledged.as_secs_f64(),
+             {:.1} s; retained converged after {:.0} s; {:.0} s",
+            latencies.connected.as_secs_f64(),
+            count(|event| matches!(event, Event::Acknowledged(_))),
+            latencies.acknowledged.as_secs_f64(),
             count(|event| matches!(event, Event::Delivered(..))),
-            delays.delivered.as_secs_f64(),
+            latencies.delivered.as_secs_f64(),
             self.converged_after.as_secs_f64(),
-            self.stage.log.now().as_secs_f64()
+            self.client_set.log.now().as_secs_f64()
         );
-        let mut wrong = String::new();
+        let mut failures = String::new();
         if !violations.is_empty() {
-            wrong += &tell(history, &violations);
+            failures += &format_violations(history, &violations);
         }
-        if delays
+        if latencies
             .acknowledged
-            .max(delays.connected)
-            .max(delays.delivered)
+            .max(latencies.connected)
+            .max(latencies.delivered)
             > STALL_MAX
         {
             // Writing to a String cannot fail.
-            let _ = writeln!(wrong, "clients of other nodes were held: {summary}");
-            if let Some((client, message)) = delays.slowest {
-                wrong += &history.life(Some(message), Some(client));
+            let _ = writeln!(failures, "clients of other nodes were stalled: {summary}");
+            if let Some((client, message)) = latencies.slowest {
+                failures += &history.describe_message(Some(message), Some(client));
             }
         }
-        if wrong.is_empty() {
+        if failures.is_empty() {
             Ok(summary)
         } else {
-            Err(wrong)
+            Err(failures)
         }
     }
 

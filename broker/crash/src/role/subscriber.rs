@@ -10,7 +10,7 @@ use crate::device::{Device, FilterSpec};
 pub(crate) enum Presence {
     Always,
     /// Until it has subscribed, and at the end.
-    Away,
+    Offline,
     /// Connects and disconnects at random.
     Flapping,
 }
@@ -22,7 +22,7 @@ pub(crate) struct Subscriber {
     /// Subscriptions that are added and removed repeatedly.
     pub(crate) transient: Vec<FilterSpec>,
     /// Whether it sometimes connects with a clean start.
-    pub(crate) forgets: bool,
+    pub(crate) uses_clean_start: bool,
     /// Whether all permanent subscriptions are granted, so that it may go offline.
     pub(crate) settled: bool,
 }
@@ -31,10 +31,10 @@ impl Subscriber {
     pub(super) fn act(&mut self, device: &mut Device, context: &mut StepContext<'_>) {
         let drains = context.mode == Mode::Drain;
         if !device.is_open() {
-            if self.stays_away(drains, context) {
+            if self.stays_offline(drains, context) {
                 return;
             }
-            if self.forgets && !drains && context.rng.once_in(3) {
+            if self.uses_clean_start && !drains && context.rng.once_in(3) {
                 device.clean = true;
             }
             device.connect(context.address, context.log);
@@ -52,7 +52,7 @@ impl Subscriber {
         }
         let leaves = match self.presence {
             Presence::Always => false,
-            Presence::Away => true,
+            Presence::Offline => true,
             Presence::Flapping => context.rng.once_in(60),
         };
         if leaves {
@@ -66,11 +66,11 @@ impl Subscriber {
         }
     }
 
-    fn stays_away(&self, drains: bool, context: &mut StepContext<'_>) -> bool {
+    fn stays_offline(&self, drains: bool, context: &mut StepContext<'_>) -> bool {
         match self.presence {
             _ if drains => false,
             Presence::Always => false,
-            Presence::Away => self.settled,
+            Presence::Offline => self.settled,
             Presence::Flapping => !context.rng.once_in(40),
         }
     }

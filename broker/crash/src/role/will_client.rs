@@ -25,7 +25,7 @@ pub(crate) struct WillClient {
     pub(crate) will: MessageSpec,
     pub(crate) departure: Departure,
     /// The broker run in which it connects.
-    pub(crate) life: usize,
+    pub(crate) run_number: usize,
     pub(crate) progress: Progress,
 }
 
@@ -45,9 +45,9 @@ pub(crate) enum Progress {
 
 impl WillClient {
     pub(super) fn act(&mut self, device: &mut Device, context: &mut StepContext<'_>) {
-        if context.life != self.life || context.mode != Mode::Load {
+        if context.run_number != self.run_number || context.mode != Mode::Load {
             // If its broker run ended first, the outcome of the will is unknown.
-            if context.life > self.life {
+            if context.run_number > self.run_number {
                 self.progress = Progress::Over;
             }
             return;
@@ -82,7 +82,7 @@ impl WillClient {
             }
             Progress::Returning(will) => {
                 if device.is_connected() {
-                    context.log.note(Event::Withdrawn(will));
+                    context.log.record(Event::Withdrawn(will));
                     self.progress = Progress::Over;
                 } else if !device.is_open() {
                     self.progress = Progress::Over;
@@ -97,17 +97,17 @@ impl WillClient {
             return;
         }
         device.leave();
-        let borne = device.left_will.take();
+        let will = device.last_will.take();
         device.will = None;
-        self.progress = borne.map_or(Progress::Over, Progress::Leaving);
+        self.progress = will.map_or(Progress::Over, Progress::Leaving);
     }
 
     /// If the client is connected, its connection is about to be lost, and the will is due.
-    pub(crate) fn cut_off(&mut self, device: &Device, log: &mut Log) {
-        let bears = self.progress == Progress::Armed && device.is_connected();
-        let comes_in_time = self.will.kind != Kind::Will(NEVER);
-        if let Some(will) = device.left_will.filter(|_| bears && comes_in_time) {
-            log.note(Event::Taken(will));
+    pub(crate) fn record_due_will(&mut self, device: &Device, log: &mut Log) {
+        let has_will = self.progress == Progress::Armed && device.is_connected();
+        let is_due_in_round = self.will.kind != Kind::Will(NEVER);
+        if let Some(will) = device.last_will.filter(|_| has_will && is_due_in_round) {
+            log.record(Event::Acknowledged(will));
         }
     }
 }
