@@ -1,7 +1,6 @@
-//! Memory of dormant sessions: bytes that are allocated, as the program asked for them.
+//! Memory of dormant sessions: requested bytes, without allocator overhead.
 //!
-//! Clients with stored sessions come and lose their connections; what two shards then hold more than
-//! before is printed. `perf gate` divides it by their number.
+//! Creates offline persistent sessions on two shards and prints the heap growth, which `perf gate` divides by their number.
 //!
 //! ```sh
 //! cargo run --release -p shard-engine --example dormant_bytes -- --subscribed --sessions 100000
@@ -9,7 +8,7 @@
 //!
 //! | option | |
 //! | --- | --- |
-//! | `--sessions N` | how many |
+//! | `--sessions N` | the number of sessions |
 //! | `--subscribed` | each with an exact filter of its own, which costs both shards |
 
 #![allow(
@@ -18,11 +17,11 @@
     reason = "a program, not a library"
 )]
 
-#[path = "publish_cost/lane.rs"]
-mod lane;
+#[path = "publish_cost/bench.rs"]
+mod bench;
 
 use allocation_counter::measure;
-use lane::{Lane, LaneSettings};
+use bench::{Bench, BenchSettings};
 use wire_message::Qos;
 use wire_mqtt::Version;
 
@@ -40,11 +39,11 @@ fn main() {
             _ => {}
         }
     }
-    let mut lane = Lane::new(LaneSettings {
+    let mut bench = Bench::new(BenchSettings {
         stored: true,
         qos: Qos::AtLeastOnce,
-        ..LaneSettings::new(Version::V5, 2)
+        ..BenchSettings::new(Version::V5, 2)
     });
-    let held = measure(|| lane.leave_dormant(sessions, subscribes));
+    let held = measure(|| bench.create_offline_sessions(sessions, subscribes));
     println!("{} bytes", held.bytes_current);
 }

@@ -1,11 +1,10 @@
-//! How long one inquiry of an operator keeps a shard, and how long it takes to look at everybody.
+//! How long one page of an admin query blocks a shard, and how long a full scan takes.
 //!
 //! ```sh
 //! cargo bench -p shard-engine --bench inquiry_time -- --sessions 1000000
 //! ```
 //!
-//! Everything is asked several times. A part that takes long each time is the engine's doing; one that does only once, and
-//! had the processor for less than that, waited for something else on this machine.
+//! Each scan is repeated, to distinguish pages that are always slow from scheduling noise.
 
 #![allow(
     missing_docs,
@@ -14,12 +13,12 @@
     reason = "a program that measures time, not a library"
 )]
 
-#[path = "publish_cost/lane.rs"]
-mod lane;
+#[path = "publish_cost/bench.rs"]
+mod bench;
 
 use std::time::{Duration, Instant};
 
-use lane::{Lane, LaneSettings};
+use bench::{Bench, BenchSettings};
 use nix::time::{ClockId, clock_gettime};
 use shard_engine::{
     AdminQuery, AdminReply, ClientFilter, ControlInput, ControlOutput, ControlRequestId, Input,
@@ -28,14 +27,14 @@ use shard_engine::{
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-/// That of the broker: others tidy up when they feel like it, which shows as one long part.
+/// The broker's allocator. Others defer their cleanup, which appears as one slow page.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How often everything is asked.
+/// Repetitions of each scan.
 const ROUNDS: usize = 5;
 
-/// What a part took.
+/// The time spent on one page.
 #[derive(Clone, Copy)]
 struct Cost {
     wall: Duration,
@@ -46,70 +45,71 @@ fn main() {
     let mut arguments = std::env::args().skip_while(|argument| argument != "--sessions");
     let sessions = arguments.nth(1).and_then(|number| number.parse().ok());
     let sessions = sessions.unwrap_or(1_000_000);
-    let mut lane = Lane::new(LaneSettings {
+    let mut bench = Bench::new(BenchSettings {
         stored: true,
         qos: Qos::AtLeastOnce,
-        ..LaneSettings::new(Version::V5, 1)
+        ..BenchSettings::new(Version::V5, 1)
     });
     let all = ClientFilter::default;
     let named = ClientFilter {
         client_part: Some("nobody has this".into()),
         ..all()
     };
-    lane.leave_dormant(sessions, false);
-    report(&mut lane, "list, clients away", &all());
-    report(&mut lane, "search by client id, clients away", &named);
-    drop(lane);
-    let mut lane = Lane::new(LaneSettings::new(Version::V5, 1));
-    lane.gather_crowd(sessions);
+    bench.create_offline_sessions(sessions, false);
+    report(&mut bench, "list, offline clients", &all());
+    report(&mut bench, "search by client id, offline clients", &named);
+    drop(bench);
+    let mut bench = Bench::new(BenchSettings::new(Version::V5, 1));
+    bench.connect_idle(sessions);
     let elsewhere = ClientFilter {
         address: Some([192, 0, 2, 1].into()),
         ..all()
     };
-    report(&mut lane, "list, clients there", &all());
-    report(&mut lane, "search by client id, clients there", &named);
-    report(&mut lane, "search by address, clients there", &elsewhere);
+    report(&mut bench, "list, connected clients", &all());
+    report(&mut bench, "search by client id, connected clients", &named);
+    report(
+        &mut bench,
+        "search by address, connected clients",
+        &elsewhere,
+    );
 }
 
-/// Asks for everybody who fits, in parts, several times, and says what that took.
-fn report(lane: &mut Lane, what: &str, filter: &ClientFilter) {
-    let rounds: Vec<Vec<Cost>> = (0..ROUNDS).map(|_| ask_all(lane, filter)).collect();
+/// Scans all matching clients several times, and prints the timings.
+fn report(bench: &mut Bench, what: &str, filter: &ClientFilter) {
+    let rounds: Vec<Vec<Cost>> = (0..ROUNDS).map(|_| scan(bench, filter)).collect();
     let sums = rounds
         .iter()
-        .map(|parts| parts.iter().map(|part| part.wall).sum());
+        .map(|pages| pages.iter().map(|page| page.wall).sum());
     let sum: Duration = sums.min().unwrap_or_default();
-    let parts = rounds[0].len();
+    let pages = rounds[0].len();
     let longest = |cost: fn(&Cost) -> Duration| rounds.iter().flatten().map(cost).max();
-    let each_time = (0..parts).map(|part| {
-        let costs = rounds.iter().filter_map(|round| round.get(part));
+    let each_time = (0..pages).map(|page| {
+        let costs = rounds.iter().filter_map(|round| round.get(page));
         costs.map(|cost| cost.cpu).min().unwrap_or_default()
     });
     println!(
-        "{what}: {sum:.1?} in {parts} parts; the longest had the processor for {:.0?} each time, {:.0?} once, and took {:.0?}",
+        "{what}: {sum:.1?} in {pages} pages; slowest page: {:.0?} CPU in every round, {:.0?} CPU at most, {:.0?} wall time",
         each_time.max().unwrap_or_default(),
         longest(|cost| cost.cpu).unwrap_or_default(),
         longest(|cost| cost.wall).unwrap_or_default(),
     );
 }
 
-fn ask_all(lane: &mut Lane, filter: &ClientFilter) -> Vec<Cost> {
+fn scan(bench: &mut Bench, filter: &ClientFilter) -> Vec<Cost> {
     let (mut costs, mut from) = (Vec::new(), Some(ListCursor::default()));
-    while let Some(place) = from {
+    while let Some(cursor) = from {
         let wanted = PageRequest {
-            from: place,
+            from: cursor,
             skip: 0,
             rows_max: usize::MAX,
             filter: filter.clone(),
         };
-        let inquiry = AdminQuery::Clients(wanted);
-        let question = ControlRequestId(1);
-        let input = ControlInput::Query {
-            id: question,
-            query: inquiry,
-        };
+        let query = AdminQuery::Clients(wanted);
+        let id = ControlRequestId(1);
+        let input = ControlInput::Query { id, query };
         let mut out = Outputs::default();
         let (start, cpu_start) = (Instant::now(), cpu());
-        let (engine, now) = lane.engine();
+        let (engine, now) = bench.engine();
         engine.handle_input(Input::Control(Box::new(input)), now, &mut out);
         costs.push(Cost {
             cpu: cpu().saturating_sub(cpu_start),
@@ -120,22 +120,22 @@ fn ask_all(lane: &mut Lane, filter: &ClientFilter) -> Vec<Cost> {
     costs
 }
 
-/// Time that this thread has had of the processor.
+/// The CPU time of this thread.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID);
     time.expect("every thread has this clock").into()
 }
 
-/// Where the list goes on.
+/// The cursor of the next page.
 fn next(output: Output) -> Option<ListCursor> {
     let Output::Control(output) = output else {
         return None;
     };
-    let ControlOutput::Reply { reply: finding, .. } = *output else {
+    let ControlOutput::Reply { reply, .. } = *output else {
         return None;
     };
-    let AdminReply::Clients(part) = finding else {
+    let AdminReply::Clients(page) = reply else {
         return None;
     };
-    part.next
+    page.next
 }

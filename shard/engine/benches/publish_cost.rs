@@ -1,9 +1,7 @@
-//! What a publish costs from the bytes that came to the bytes that go.
+//! The cost of a publish, from the received bytes to the sent bytes.
 //!
-//! Runs a given number of messages and prints nothing but the number of deliveries: made to be
-//! counted from outside, once with few and once with many messages, as `perf gate` does; what it
-//! counts stands in perf/src/gate/catalogue.rs. It leaves the clients' part out: only what happens
-//! inside of functions with names that begin with `counted_` is in its count.
+//! Publishes messages and prints the number of deliveries. `perf gate` counts the instructions inside the functions named
+//! `counted_*` in a short and a long run; its scenarios are in perf/src/gate/catalogue.rs.
 //!
 //! ```sh
 //! cargo run --release -p shard-engine --example engine_cost -- --messages 20000 --version 5 --shards 1
@@ -12,24 +10,24 @@
 //! | option | default | |
 //! | --- | --- | --- |
 //! | `--messages N` | 20000 | messages published |
-//! | `--connects N` | 0 | not messages, but clients that come and go; prints those greeted |
+//! | `--connects N` | 0 | connects and disconnects instead of messages; prints the CONNACK count |
 //! | `--version 4\|5` | 5 | MQTT 3.1.1 or 5.0 |
 //! | `--shards 1\|2` | 1 | 2: publishers on one shard, subscribers on the other |
 //! | `--spread N` | | N shards, with clients on all of them; also prints ring entries and wakes |
-//! | `--far 1` | | publishers on one node, subscribers on another, with a link between them |
+//! | `--is_cluster 1` | | publishers on one node, subscribers on another, with a link between them |
 //! | `--compressed 1` | | the same, and what goes over the link is compressed |
 //! | `--qos 0\|1\|2` | 0 | of publishes and subscriptions, with all acknowledgements |
 //! | `--publishers N` | 1 | several: each with its topic, below one wildcard filter (fan-in) |
 //! | `--subscribers N` | 1 | of one filter (fan-out) |
 //! | `--topics KIND` | | `pairs`: a subscriber for each publisher; `new`: the same, never twice the same topic; `scattered`: new topics for one subscriber after the other |
 //! | `--kind KIND` | | of messages: `expiry` (the general path), `alias`, `property`, `retained`, `shared` |
-//! | `--batch N` | 1 | packets of a publisher that come at once |
+//! | `--batch N` | 1 | packets per read |
 //! | `--stored 0\|1` | 0 | 1: sessions outlive connections, in a store that takes no time |
-//! | `--remembered 0\|1` | 0 | 1: others have said who may publish, and that is remembered |
+//! | `--has_cached_acl 0\|1` | 0 | 1: an external ACL with cached decisions |
 //! | `--rules N` | 0 | rules that read a field of each message, which is JSON then, and let none pass |
 //! | `--other-rules N` | 0 | rules for other topics |
 //! | `--plugin 1\|2` | 0 | a plugin that reads and passes messages: 1 these, 2 those of other topics |
-//! | `--plant 1\|2` | 0 | waste for each message: 1 an allocation, 2 a loop; the gate must notice |
+//! | `--plant 1\|2` | 0 | injected overhead per message: 1 an allocation, 2 a loop; the gate must notice |
 
 #![allow(
     missing_docs,
@@ -37,20 +35,20 @@
     reason = "a program, not a library"
 )]
 
-#[path = "publish_cost/lane.rs"]
-mod lane;
+#[path = "publish_cost/bench.rs"]
+mod bench;
 
 use std::hint::black_box;
 
-use lane::{Kind, Lane, LaneSettings, Topics};
+use bench::{Bench, BenchSettings, Kind, Topics};
 use wire_message::Qos;
 use wire_mqtt::Version;
 
 const USAGE: &str = "a value follows each option; see the head of the bench";
 
 fn main() {
-    let (mut messages, mut connects, mut planted) = (20_000, 0, 0);
-    let mut settings = LaneSettings::new(Version::V5, 1);
+    let (mut messages, mut connects, mut overhead) = (20_000, 0, 0);
+    let mut settings = BenchSettings::new(Version::V5, 1);
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
         let word = arguments.next().expect(USAGE);
@@ -66,14 +64,14 @@ fn main() {
         match (name.as_str(), value) {
             ("--messages", _) => messages = value,
             ("--connects", _) => connects = value,
-            ("--plant", _) => planted = value,
+            ("--plant", _) => overhead = value,
             ("--version", 5) => settings.version = Version::V5,
             ("--version", _) => settings.version = Version::V311,
             ("--shards", _) => settings.shards = value,
             ("--spread", _) => (settings.is_spread, settings.shards) = (true, value),
-            ("--far", 1) => (settings.far, settings.shards) = (true, 2),
+            ("--far", 1) => (settings.is_cluster, settings.shards) = (true, 2),
             ("--compressed", 1) => {
-                (settings.far, settings.shards, settings.compressed) = (true, 2, true);
+                (settings.is_cluster, settings.shards, settings.compressed) = (true, 2, true);
             }
             ("--qos", 0) => settings.qos = Qos::AtMostOnce,
             ("--qos", 1) => settings.qos = Qos::AtLeastOnce,
@@ -81,7 +79,7 @@ fn main() {
             ("--publishers", _) => settings.publishers = value.max(1),
             ("--subscribers", _) => settings.subscribers = value.max(1),
             ("--stored", _) => settings.stored = value == 1,
-            ("--remembered", _) => settings.remembered = value == 1,
+            ("--remembered", _) => settings.has_cached_acl = value == 1,
             ("--rules", _) => settings.rules = value,
             ("--other-rules", _) => settings.other_rules = value,
             ("--plugin", 1) => settings.hooked = Some("site/plant7/#"),
@@ -90,35 +88,35 @@ fn main() {
             _ => unreachable!("{USAGE}"),
         }
     }
-    let mut lane = Lane::new(settings);
+    let mut bench = Bench::new(settings);
     if connects > 0 {
-        let before = lane.greeted();
-        lane.come_and_go(connects);
-        println!("{} greeted", lane.greeted() - before);
+        let before = bench.connacks();
+        bench.churn(connects);
+        println!("{} greeted", bench.connacks() - before);
         return;
     }
-    lane.run(settings.warm_up());
-    let (before, (entries, wakes)) = (lane.delivered(), lane.crossings());
-    match planted {
-        0 => lane.run(messages),
+    bench.run(settings.warm_up());
+    let (before, (entries, wakes)) = (bench.delivered(), bench.crossings());
+    match overhead {
+        0 => bench.run(messages),
         _ => (0..messages).for_each(|_| {
-            counted_waste(planted);
-            lane.run(1);
+            counted_waste(overhead);
+            bench.run(1);
         }),
     }
-    println!("{} messages", lane.delivered());
+    println!("{} messages", bench.delivered());
     if settings.is_spread {
-        let (all_entries, all_wakes) = lane.crossings();
-        println!("delivered {}", lane.delivered() - before);
+        let (all_entries, all_wakes) = bench.crossings();
+        println!("delivered {}", bench.delivered() - before);
         println!("entries {}", all_entries - entries);
         println!("wakes {}", all_wakes - wakes);
     }
 }
 
-/// What a worse broker would do for each message.
+/// Injects overhead per message, to test the gate.
 #[inline(never)]
-fn counted_waste(planted: usize) {
-    match planted {
+fn counted_waste(overhead: usize) {
+    match overhead {
         1 => drop(black_box(Box::new(black_box(0_u64)))),
         _ => (0..100_u64).for_each(|number| _ = black_box(number)),
     }

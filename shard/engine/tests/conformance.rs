@@ -1,4 +1,4 @@
-//! Statements of the standards that only a whole shard can obey, on an engine with real packets.
+//! Statements of the MQTT specifications that need a whole engine to test.
 
 mod acknowledge;
 mod connect;

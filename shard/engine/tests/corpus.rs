@@ -1,4 +1,4 @@
-//! The corpus of the fuzz target `connection`, played again, and a thousand scripts of chance.
+//! Replays the corpus of the fuzz target `connection`, and random scripts.
 #![allow(clippy::disallowed_methods, reason = "the corpus is files")]
 
 #[path = "corpus/play.rs"]
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 #[test]
-fn the_corpus_is_harmless() {
+fn the_corpus_violates_no_invariant() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus/connection");
     let mut files: Vec<_> = fs::read_dir(&folder)
         .expect("the corpus lies beside the target")
@@ -23,7 +23,7 @@ fn the_corpus_is_harmless() {
 }
 
 #[test]
-fn scripts_of_chance_are_harmless() {
+fn random_scripts_violate_no_invariant() {
     let mut state = 1_u64;
     for _ in 0..1_000 {
         let script: Vec<u8> = (0..300)

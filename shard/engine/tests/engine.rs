@@ -1,48 +1,48 @@
-//! Whole engines, driven by hand: packets in, packets out.
+//! Tests of whole engines without a store.
 
 /// Whether the brokers of the tests have a store.
 const STORED: bool = false;
 
+mod access_counters;
+mod acl;
+mod acl_cache;
+mod acl_recheck;
 mod addresses;
+mod admin_queries;
+mod admin_subscriptions;
 mod batches;
+mod bursts;
 mod clients;
 mod connecting;
+mod delivery_rates;
 mod denials;
-mod dividing;
-mod editions;
-mod exchanges;
+mod diagnostics;
+mod enhanced_auth;
 mod extensions;
 mod fast_path;
 mod flapping;
 mod grants;
-mod greedy;
-mod grounds;
 mod group_backlog;
 mod harness;
 mod hooks;
-mod inheriting;
-mod inquiries;
 mod limits;
 mod listeners;
 mod long_work;
 mod members;
 mod mounts;
+mod multi_stream;
 mod overlapping;
 mod overloads;
-mod paces;
+mod packet_trace;
+mod parking;
 mod publishing;
 mod rates;
 mod real_clients;
-mod reviewing;
-mod rights;
+mod resume_acl;
 mod rule_chains;
 mod rules;
-mod runs;
 mod sessions;
-mod stopping;
+mod shutdown;
 mod subscribing;
-mod troubles;
-mod waiting;
-mod watching;
+mod unread_responses;
 mod window;
-mod wishes;

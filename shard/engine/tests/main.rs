@@ -8,6 +8,6 @@ mod allocations;
 mod conformance;
 mod corpus;
 mod engine;
-// With a path, its modules are the files beside it: the same that `engine` has.
+// The path makes it share the module files of `engine`.
 #[path = "engine/with_store.rs"]
 mod engine_stored;

@@ -1,4 +1,4 @@
-//! The link from one node to another, as drivers keep it, without sockets and seals.
+//! A link between two nodes, without sockets or encryption.
 
 use cluster_link::link::{Hello, Receiver};
 use cluster_link::{NodeId, Peer};
@@ -9,16 +9,16 @@ use wire_message::ShardId;
 
 use super::NOW;
 
-/// How each of two nodes knows the other.
+/// The peer number of the other node.
 pub(crate) const OTHER: Peer = Peer(0);
 
-/// Bytes that the receiver takes before it is done with some.
+/// The flow control window, in bytes.
 const WINDOW: u64 = 8 << 20;
 
 /// Bytes that are written at once.
 const WRITE_BYTES: usize = 64 << 10;
 
-/// Both ends of a link, and memory for what is on its way.
+/// Both ends of a link, and the bytes in transit.
 pub(crate) struct Link {
     outbound: OutboundLink,
     receiver: Receiver,
@@ -41,7 +41,7 @@ impl Link {
             shard: ShardId(0),
             shards: 1,
         };
-        let partner = PeerIncarnation {
+        let incarnation = PeerIncarnation {
             peer: OTHER,
             run: 1,
             shards: 1,
@@ -55,7 +55,7 @@ impl Link {
         let hello = Hello::read(&handshake).expect("it is sound");
         let (hello, _) = hello.expect("it is whole");
         let mut receiver = Receiver::new(&hello, WINDOW);
-        let inbound = to.open_inbound_link(partner, &hello, out);
+        let inbound = to.open_inbound_link(incarnation, &hello, out);
         receiver.connect(&hello, &mut answer).expect("they agree");
         outbound.handle_bytes(&answer).expect("they agree");
         Self {
@@ -68,15 +68,13 @@ impl Link {
     }
 }
 
-// See the end of `lane.rs`.
-
-/// Takes what an engine has pushed.
+/// Passes a ring entry to the link.
 #[inline(never)]
 pub(crate) fn counted_push(engine: &mut Engine, link: &mut Link, entry: RingMessage) {
     engine.push_to_node(&mut link.outbound, entry, NOW);
 }
 
-/// Carries what there is to the other node; false if there is nothing.
+/// Transfers pending bytes to the other node, and returns whether there were any.
 #[inline(never)]
 pub(crate) fn counted_carry(link: &mut Link, to: &mut Engine, out: &mut Outputs) -> bool {
     link.outbound.write(WRITE_BYTES, &mut link.bytes);
@@ -94,7 +92,7 @@ pub(crate) fn counted_carry(link: &mut Link, to: &mut Engine, out: &mut Outputs)
     true
 }
 
-/// Tells an engine how far the other one is, and how much room there is.
+/// Returns acknowledgements and flow control credit to the sender.
 #[inline(never)]
 pub(crate) fn counted_progress(link: &mut Link, from: &mut Engine, to: &Engine, out: &mut Outputs) {
     let done = to.settled_frames(link.inbound);

@@ -1,4 +1,4 @@
-//! A plugin for a lane.
+//! The benchmark's plugin.
 
 use std::sync::Arc;
 

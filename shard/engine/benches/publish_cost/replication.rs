@@ -13,7 +13,7 @@ use store_memory::{Disk, FaultPlan, MemoryStore};
 use store_model::{UnixMillis, WallClock};
 use wire_message::ShardId;
 
-use super::{Lane, NOW, SEED};
+use super::{Bench, NOW, SEED};
 
 const PARTITIONS: u16 = 2;
 
@@ -48,7 +48,7 @@ pub(crate) fn join(node: usize, engine: &mut Engine, out: &mut Outputs) -> Memor
     opened.expect("the disk is empty").0
 }
 
-impl Lane {
+impl Bench {
     /// Gives both nodes the map, and waits until they have loaded their partitions.
     pub(super) fn lead_partitions(&mut self) {
         let founders = [0, 1].map(|node| Registration {

@@ -1,17 +1,17 @@
-//! Rules for a lane, and a payload that they can read.
+//! The benchmark's rules, and a payload for them.
 
 use std::sync::Arc;
 
 use shard_engine::{RuleCounters, RuleEntry, RuleMode, RuleOptions, RuleSet};
 use shard_rules::Rule;
 
-use super::{LaneSettings, plugins};
+use super::{BenchSettings, plugins};
 
 /// 256 bytes of JSON, with `temp` in the middle and below the rules' threshold.
 pub(super) const PAYLOAD: &[u8; 256] = br#"{"device":"plant7-line3-press-0042","ts":1766000000123,"firmware":"4.12.7","status":"running--","humidity":48.2,"temp":36.5,"pressure":1013.25,"battery":87,"location":{"lat":48.137154,"lon":11.576124},"errors":[],"rssi":-67,"sequence":1234567,"mode":"eco"}"#;
 
-/// The rules and the plugin of a lane.
-pub(super) fn rule_set(settings: &LaneSettings) -> Arc<RuleSet> {
+/// The configured rules and plugin.
+pub(super) fn rule_set(settings: &BenchSettings) -> Arc<RuleSet> {
     let (selecting, others) = (settings.rules, settings.other_rules);
     let entry = |number: usize| {
         let from = if number < selecting {

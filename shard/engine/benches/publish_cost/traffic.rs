@@ -1,4 +1,4 @@
-//! Who subscribes to what, and what is published.
+//! Subscriptions and publishes.
 
 #![allow(dead_code, reason = "not every program has every kind of traffic")]
 
@@ -8,14 +8,14 @@ use std::num::NonZeroU16;
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{Packet, PacketId, Publish, UserProperties};
 
-use super::{Lane, LaneSettings, SEED, rules};
+use super::{Bench, BenchSettings, SEED, rules};
 
 const PAYLOAD: [u8; 256] = [b'x'; 256];
 
-/// Where a packet's topic begins: behind its first byte, two of its length, and two of the topic's.
+/// The offset of the topic: one byte of flags, two of packet length and two of topic length.
 const TOPIC_AT: usize = 5;
 
-/// Where a topic of a pair has the pair's number.
+/// The offset of the pair's number.
 const PAIR_AT: usize = TOPIC_AT + "site/plant7/line".len();
 
 /// The topics of messages.
@@ -46,7 +46,7 @@ impl Topics {
     }
 }
 
-/// What messages have beside topic and payload.
+/// The feature that messages use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Plain,
@@ -54,7 +54,7 @@ pub(crate) enum Kind {
     Expiry,
     Property,
     Retained,
-    /// Nothing, but subscribers share them.
+    /// Plain messages to a shared subscription.
     Shared,
 }
 
@@ -71,7 +71,7 @@ impl Kind {
     }
 }
 
-impl LaneSettings {
+impl BenchSettings {
     /// Messages after which caches are in their steady state.
     pub(crate) fn warm_up(&self) -> usize {
         let filled = if self.topics.are_new() {
@@ -86,9 +86,9 @@ impl LaneSettings {
 /// The size of the route cache with new topics: small, so that it is full after few messages.
 const ROUTES_CACHED: usize = 1_024;
 
-impl Lane {
+impl Bench {
     /// The size of each route cache, if not the default.
-    pub(super) const fn routes_cached(settings: &LaneSettings) -> Option<usize> {
+    pub(super) const fn routes_cached(settings: &BenchSettings) -> Option<usize> {
         if settings.topics.are_new() {
             Some(ROUTES_CACHED)
         } else {
@@ -124,7 +124,7 @@ impl Lane {
         }
     }
 
-    /// A client's shard: by chance if clients are spread.
+    /// A client's shard, which is pseudorandom if clients are spread.
     fn shard_of(&self, name: &str, otherwise: usize) -> usize {
         let chance = usize::from(SEED.hash(name.as_bytes()).to_le_bytes()[7]);
         if self.settings.is_spread {
@@ -178,7 +178,7 @@ impl Lane {
         self.publishers.push((client, packet));
     }
 
-    /// Has a publisher send a batch.
+    /// Sends one batch.
     pub(super) fn publish(&mut self, publisher: usize) {
         let settings = self.settings;
         let (client, packet) = &self.publishers[publisher];

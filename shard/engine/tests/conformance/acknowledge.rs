@@ -1,4 +1,4 @@
-//! Exchanges of QoS 1 and 2 as they look from outside.
+//! QoS 1 and 2 exchanges.
 
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ fn v5_4_3_3_13_the_exchange_of_an_expired_message_is_completed() {
     assert_eq!(decode(&answer, Version::V5), Packet::Pubcomp(ack(7)));
 }
 
-/// A QoS 1 and a QoS 2 message are under way when the client unsubscribes.
+/// A QoS 1 and a QoS 2 message are in flight when the client unsubscribes.
 fn deliveries_begun_before_unsubscribe_are_completed(version: Version) {
     let (mut shard, subscriber, publisher) = pair(version);
     shard.send(

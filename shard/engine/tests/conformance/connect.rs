@@ -1,4 +1,4 @@
-//! What follows a CONNECT, accepted or refused.
+//! Accepted and refused connections.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use wire_mqtt::{Connect, Packet, PacketType, ReasonCode, Version, Will, WillProp
 
 use super::shard::{Peer, Shard, decode, kind, kinds, publish, publish_in};
 
-/// Sends a CONNECT that is refused with a PUBLISH right behind it, as a client may.
-fn refused_with_more_behind(connect: &Connect<'_>) -> (Shard, Peer, Peer) {
+/// Sends a CONNECT that is refused, with further packets in the same read.
+fn refused_with_pipelined_packets(connect: &Connect<'_>) -> (Shard, Peer, Peer) {
     let mut shard = Shard::new(Settings::default());
     let watcher = shard.connect(&Connect::new(Version::V5, "watcher"));
     shard.subscribe(watcher, "#", Qos::AtMostOnce);
@@ -31,7 +31,7 @@ fn refused_with_more_behind(connect: &Connect<'_>) -> (Shard, Peer, Peer) {
 fn v5_3_1_4_6_nothing_behind_a_refused_connect_is_processed() {
     let mut connect = Connect::new(Version::V5, "refused");
     connect.properties.authentication_method = Some("unheard of");
-    let (mut shard, peer, watcher) = refused_with_more_behind(&connect);
+    let (mut shard, peer, watcher) = refused_with_pipelined_packets(&connect);
     let answer = shard.packet(peer);
     assert!(matches!(
         decode(&answer, Version::V5),
@@ -45,7 +45,7 @@ fn v5_3_1_4_6_nothing_behind_a_refused_connect_is_processed() {
 fn v311_3_1_4_5_nothing_behind_a_refused_connect_is_processed() {
     let mut connect = Connect::new(Version::V311, "");
     connect.clean_start = false;
-    let (mut shard, peer, watcher) = refused_with_more_behind(&connect);
+    let (mut shard, peer, watcher) = refused_with_pipelined_packets(&connect);
     assert_eq!(shard.packet(peer), [0x20, 2, 0, 2]);
     assert!(shard.is_closed(peer));
     assert!(shard.packets(watcher).is_empty());
@@ -102,7 +102,7 @@ fn v5_4_12_0_6_no_authentication_without_a_method() {
 }
 
 /// The last packet of a connection that the shard ends, which must be a DISCONNECT.
-fn farewell(shard: &mut Shard, peer: Peer) -> Vec<u8> {
+fn last_disconnect(shard: &mut Shard, peer: Peer) -> Vec<u8> {
     assert!(shard.is_closed(peer));
     let last = shard.packets(peer).pop();
     let last = last.expect("5.0 clients are told why");
@@ -116,21 +116,21 @@ fn v5_3_14_2_2_the_servers_disconnect_changes_no_session_expiry() {
     let mut connect = Connect::new(Version::V5, "client");
     connect.properties.session_expiry_interval_s = Some(60);
     connect.keep_alive_s = 10;
-    let mut farewells = Vec::new();
+    let mut disconnects = Vec::new();
     let taken_over = shard.connect(&connect);
     let second = shard.connect(&connect);
-    farewells.push(farewell(&mut shard, taken_over));
+    disconnects.push(last_disconnect(&mut shard, taken_over));
     shard.advance(Duration::from_secs(16));
-    farewells.push(farewell(&mut shard, second));
+    disconnects.push(last_disconnect(&mut shard, second));
     let faulty = shard.connect(&connect);
     shard.send_bytes(faulty, &[0, 0]);
-    farewells.push(farewell(&mut shard, faulty));
+    disconnects.push(last_disconnect(&mut shard, faulty));
     let expected = [
         ReasonCode::SessionTakenOver,
         ReasonCode::KeepAliveTimeout,
         ReasonCode::MalformedPacket,
     ];
-    for (packet, expected) in farewells.iter().zip(expected) {
+    for (packet, expected) in disconnects.iter().zip(expected) {
         assert!(matches!(
             decode(packet, Version::V5),
             Packet::Disconnect(disconnect) if disconnect.reason == expected
@@ -156,8 +156,8 @@ fn v311_3_1_2_12_without_a_will_none_is_published() {
         retain: false,
         properties: WillProperties::default(),
     });
-    let willing = shard.connect(&connect);
-    shard.lose(willing);
+    let with_will = shard.connect(&connect);
+    shard.lose(with_will);
     let packet = shard.packet(watcher);
     assert_eq!(publish_in(&packet, Version::V311).payload, b"gone");
 }

@@ -1,4 +1,4 @@
-//! Shared subscriptions: quality of service and deliveries cut off.
+//! Shared subscriptions: granted QoS and interrupted deliveries.
 
 use shard_engine::Settings;
 use wire_message::Qos;

@@ -13,7 +13,7 @@ fn without_wildcards_and_groups() -> Settings {
     settings
 }
 
-/// Subscribes to filters that are refused for all sorts of reasons, and to two that are not.
+/// The SUBACK codes for four unacceptable filters between two valid ones.
 fn codes(version: Version) -> Vec<ReasonCode> {
     let mut shard = Shard::new(without_wildcards_and_groups());
     let peer = shard.connect(&Connect::new(version, "c"));

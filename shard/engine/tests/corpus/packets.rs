@@ -1,4 +1,4 @@
-//! Packets of clients, mostly sound, from a few names, so that clients meet.
+//! Mostly valid client packets. They use few IDs and topics, so that clients interact.
 
 use super::script::Script;
 
@@ -34,11 +34,11 @@ const FILTERS: [&str; 16] = [
     "",
 ];
 
-/// A CONNECT and the version it names.
+/// A CONNECT of a random version.
 pub(crate) fn connect(script: &mut Script<'_>) -> Vec<u8> {
     let (choice, id) = (script.byte(), CLIENTS[script.below(CLIENTS.len())]);
     let level = [3, 4, 5, 5][usize::from(choice & 3)];
-    let is_five = level == 5;
+    let is_v5 = level == 5;
     let (clean, will) = (choice & 4 != 0, choice & 8 != 0);
     let mut body = Vec::new();
     text(&mut body, if level == 3 { "MQIsdp" } else { "MQTT" });
@@ -50,7 +50,7 @@ pub(crate) fn connect(script: &mut Script<'_>) -> Vec<u8> {
         };
     body.extend([level, flags]);
     body.extend((script.short() & 0x0f).to_be_bytes());
-    if is_five {
+    if is_v5 {
         let mut properties = vec![0x11];
         properties.extend(u32::from(script.byte()).to_be_bytes());
         if choice & 0x40 != 0 {
@@ -63,7 +63,7 @@ pub(crate) fn connect(script: &mut Script<'_>) -> Vec<u8> {
     }
     text(&mut body, id);
     if will {
-        if is_five {
+        if is_v5 {
             block(&mut body, &[0x18, 0, 0, 0, script.byte() & 7]);
         }
         text(&mut body, TOPICS[script.below(5)]);
@@ -73,24 +73,24 @@ pub(crate) fn connect(script: &mut Script<'_>) -> Vec<u8> {
 }
 
 /// Any packet after CONNECT, for 5.0 or an older version.
-pub(crate) fn any(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
+pub(crate) fn any(script: &mut Script<'_>, is_v5: bool) -> Vec<u8> {
     match script.below(12) {
-        0..=3 => publish(script, is_five),
-        4 | 5 => subscribe(script, is_five),
-        6 => unsubscribe(script, is_five),
+        0..=3 => publish(script, is_v5),
+        4 | 5 => subscribe(script, is_v5),
+        6 => unsubscribe(script, is_v5),
         7 => acknowledge(0x40, script),
         8 => acknowledge(0x50, script),
         9 => acknowledge(0x62, script),
         10 => acknowledge(0x70, script),
         _ => match script.below(4) {
-            0 => disconnect(script, is_five),
+            0 => disconnect(script, is_v5),
             1 => vec![0xf0, 0],
             _ => vec![0xc0, 0],
         },
     }
 }
 
-fn publish(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
+fn publish(script: &mut Script<'_>, is_v5: bool) -> Vec<u8> {
     let choice = script.byte();
     let qos = [0, 1, 2, 1][usize::from(choice & 3)];
     let dup = if qos > 0 { choice & 8 } else { 0 };
@@ -99,7 +99,7 @@ fn publish(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
     if qos > 0 {
         body.extend((u16::from(script.byte()) % 12).to_be_bytes());
     }
-    if is_five {
+    if is_v5 {
         let mut properties = Vec::new();
         if choice & 0x10 != 0 {
             properties.extend([0x23, 0, script.byte() % 4]);
@@ -112,7 +112,7 @@ fn publish(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
         }
         block(&mut body, &properties);
     }
-    // From time to time so large that receivers share it.
+    // Sometimes large enough for receivers to share the payload.
     let size = if choice & 0x80 != 0 {
         usize::from(script.byte()) * 40
     } else {
@@ -122,10 +122,10 @@ fn publish(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
     packet(0x30 | dup | qos << 1 | choice >> 2 & 1, &body)
 }
 
-fn subscribe(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
+fn subscribe(script: &mut Script<'_>, is_v5: bool) -> Vec<u8> {
     let choice = script.byte();
     let mut body = vec![0, choice & 0x0f];
-    if is_five {
+    if is_v5 {
         let properties = [0x0b, script.byte()];
         block(
             &mut body,
@@ -135,15 +135,15 @@ fn subscribe(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
     for _ in 0..=choice >> 5 & 3 {
         text(&mut body, FILTERS[script.below(FILTERS.len())]);
         let options = script.byte();
-        body.push(if is_five { options & 0x3f } else { options & 3 });
+        body.push(if is_v5 { options & 0x3f } else { options & 3 });
     }
     packet(0x82, &body)
 }
 
-fn unsubscribe(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
+fn unsubscribe(script: &mut Script<'_>, is_v5: bool) -> Vec<u8> {
     let choice = script.byte();
     let mut body = vec![0, choice & 0x0f];
-    if is_five {
+    if is_v5 {
         body.push(0);
     }
     for _ in 0..=choice >> 5 & 3 {
@@ -161,10 +161,10 @@ fn acknowledge(first: u8, script: &mut Script<'_>) -> Vec<u8> {
     }
 }
 
-fn disconnect(script: &mut Script<'_>, is_five: bool) -> Vec<u8> {
+fn disconnect(script: &mut Script<'_>, is_v5: bool) -> Vec<u8> {
     match script.below(3) {
-        0 if is_five => packet(0xe0, &[0x04, 0]),
-        1 if is_five => packet(0xe0, &[0, 5, 0x11, 0, 0, 0, script.byte()]),
+        0 if is_v5 => packet(0xe0, &[0x04, 0]),
+        1 if is_v5 => packet(0xe0, &[0, 5, 0x11, 0, 0, 0, script.byte()]),
         _ => vec![0xe0, 0],
     }
 }

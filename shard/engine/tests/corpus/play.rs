@@ -1,7 +1,7 @@
-//! Plays a script of bytes on one or two engines: what arrives, what is acknowledged, what gets lost, how
-//! time passes. Whatever the script, the engines must keep their word to the driver.
+//! Interprets bytes as a script of packets, connection losses and elapsed time for one or two engines, and checks the
+//! driver contract.
 //!
-//! Shared by the fuzz target `connection` and by the test that replays its corpus.
+//! The fuzz target `connection` and the test of its corpus share this code.
 
 mod packets;
 mod script;
@@ -11,7 +11,7 @@ mod world;
 use script::Script;
 use world::World;
 
-/// Plays `bytes` to their end, then lets everybody go.
+/// Runs the script, and then closes all connections.
 ///
 /// # Panics
 ///

@@ -1,6 +1,6 @@
 //! Reading choices from bytes.
 
-/// What is left of the script; after its end everything is 0.
+/// The rest of the script. Reads past its end return 0.
 pub(crate) struct Script<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Script<'a> {
@@ -18,7 +18,7 @@ impl<'a> Script<'a> {
         *first
     }
 
-    /// One of `count` things.
+    /// A number below `count`.
     pub(crate) fn below(&mut self, count: usize) -> usize {
         usize::from(self.byte()) % count
     }

@@ -2,9 +2,9 @@
 //!
 //! - no more is consumed than there was, and more is wanted than is left;
 //! - no output names a connection that is closed, handed over or was never there;
-//! - a connection that is gone is said to be gone by an output, and the other way round;
+//! - `Next::Gone` comes with a close or a handover;
 //! - what is sent is whole packets that a client of that version can read;
-//! - rings hold what they may hold;
+//! - rings stay within their capacity;
 //! - no session's invariant is broken.
 
 use core::net::SocketAddr;
@@ -21,7 +21,7 @@ use wire_mqtt::{Frame, Packet, Side, Version, connect_version, frame};
 
 use super::world::{RING_ENTRIES, Rings};
 
-/// What the driver holds for a connection.
+/// The driver's state of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Connection {
     /// Read and not consumed.
@@ -30,9 +30,9 @@ pub(crate) struct Connection {
     is_paused: bool,
     /// Whether the engine asked to be fed again.
     is_due: bool,
-    /// What its CONNECT names, once there is one.
+    /// The version in its CONNECT, once that is complete.
     pub(crate) version: Option<Version>,
-    /// Bytes to it that the engine was not told about.
+    /// Bytes whose send has not completed.
     unsent: u32,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Shard {
     engine: Engine,
     outputs: Outputs,
     pub(crate) connections: BTreeMap<ConnectionKey, Connection>,
-    rooms: Vec<usize>,
+    free_slots: Vec<usize>,
 }
 
 impl Shard {
@@ -53,7 +53,7 @@ impl Shard {
         settings: &Arc<Settings>,
         epochs: &Arc<Epochs>,
     ) -> Self {
-        let place = ShardInfo {
+        let info = ShardInfo {
             shard: id,
             shards,
             seed: Seed(7),
@@ -64,10 +64,10 @@ impl Shard {
         };
         Self {
             id,
-            engine: Engine::new(Arc::clone(settings), place, Instant::ZERO),
+            engine: Engine::new(Arc::clone(settings), info, Instant::ZERO),
             outputs: Outputs::default(),
             connections: BTreeMap::new(),
-            rooms: vec![0; shards],
+            free_slots: vec![0; shards],
         }
     }
 
@@ -83,8 +83,8 @@ impl Shard {
         Some(key)
     }
 
-    /// A connection comes from another shard.
-    pub(crate) fn adopt(
+    /// Accepts a connection from another shard.
+    pub(crate) fn accept_handover(
         &mut self,
         handover: &Handover,
         mut connection: Connection,
@@ -103,7 +103,7 @@ impl Shard {
         assert!(previous.is_none(), "{key:?} was given out twice");
     }
 
-    /// Bytes arrive, and as many of them are read as the engine takes now.
+    /// Appends received bytes, and feeds the engine unless the connection is paused.
     pub(crate) fn feed(
         &mut self,
         key: ConnectionKey,
@@ -163,7 +163,7 @@ impl Shard {
         }
     }
 
-    /// The kernel took some of what was to be sent.
+    /// Completes a share of the pending sends.
     pub(crate) fn sent(&mut self, key: ConnectionKey, share: u8, now: Instant, rings: &mut Rings) {
         let Some(connection) = self.connections.get_mut(&key) else {
             return;
@@ -183,25 +183,23 @@ impl Shard {
         }
     }
 
-    /// Anything else happens.
     pub(crate) fn input(&mut self, input: Input, now: Instant, rings: &mut Rings) {
         self.engine.handle_input(input, now, &mut self.outputs);
         self.perform(rings);
     }
 
-    /// Time has passed.
     pub(crate) fn run_timers(&mut self, now: Instant, rings: &mut Rings) {
         self.engine.handle_timeout(now, &mut self.outputs);
         self.perform(rings);
     }
 
-    /// Tells the engine how much room there is in its rings, and feeds whoever may go on.
+    /// Reports free ring slots, and feeds the resumed connections.
     pub(crate) fn settle(&mut self, now: Instant, rings: &mut Rings) {
-        for index in 0..self.rooms.len() {
+        for index in 0..self.free_slots.len() {
             let to = ShardId(u8::try_from(index).expect("two shards"));
             let slots = RING_ENTRIES - rings.entries(self.id, to);
-            if to != self.id && slots > self.rooms[index] {
-                self.rooms[index] = slots;
+            if to != self.id && slots > self.free_slots[index] {
+                self.free_slots[index] = slots;
                 self.input(Input::Room { to, slots }, now, rings);
             }
         }
@@ -216,7 +214,6 @@ impl Shard {
         }
     }
 
-    /// When the engine wants to be called.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.engine.next_timeout()
     }
@@ -228,8 +225,8 @@ impl Shard {
             match output {
                 Output::Answer { to, answer } => rings.answer(self.id, to, answer),
                 Output::Close { connection, .. } => {
-                    let gone = self.void(connection);
-                    readable(&gone, &packets.remove(&connection).unwrap_or_default());
+                    let gone = self.remove(connection);
+                    assert_decodable(&gone, &packets.remove(&connection).unwrap_or_default());
                 }
                 Output::Control(_) => {}
                 Output::HandOver {
@@ -241,16 +238,16 @@ impl Shard {
                         !packets.contains_key(&connection),
                         "sent before it was handed over"
                     );
-                    let gone = self.void(connection);
+                    let gone = self.remove(connection);
                     rings.hand_over(self.id, to, *handover, gone);
-                    self.rooms[to.index()] = self.rooms[to.index()].saturating_sub(1);
+                    self.free_slots[to.index()] = self.free_slots[to.index()].saturating_sub(1);
                 }
                 Output::Push { to, entry } => {
                     rings.push(self.id, to, entry);
-                    self.rooms[to.index()] = self.rooms[to.index()].saturating_sub(1);
+                    self.free_slots[to.index()] = self.free_slots[to.index()].saturating_sub(1);
                 }
                 Output::Resume { connection } => {
-                    let connection = self.named(connection);
+                    let connection = self.connection_mut(connection);
                     (connection.is_due, connection.is_paused) = (true, false);
                 }
                 Output::Send {
@@ -277,7 +274,7 @@ impl Shard {
             }
         }
         for (key, bytes) in packets {
-            readable(self.named(key), &bytes);
+            assert_decodable(self.connection_mut(key), &bytes);
         }
         outputs.clear();
         self.outputs = outputs;
@@ -294,24 +291,24 @@ impl Shard {
         bytes: &[u8],
         packets: &mut BTreeMap<ConnectionKey, Vec<u8>>,
     ) {
-        self.named(key).unsent += u32::try_from(bytes.len()).expect("packets are small");
+        self.connection_mut(key).unsent += u32::try_from(bytes.len()).expect("packets are small");
         packets.entry(key).or_default().extend_from_slice(bytes);
     }
 
-    fn named(&mut self, key: ConnectionKey) -> &mut Connection {
+    fn connection_mut(&mut self, key: ConnectionKey) -> &mut Connection {
         self.connections
             .get_mut(&key)
-            .expect("no output names a void key")
+            .expect("outputs refer to open connections")
     }
 
-    fn void(&mut self, key: ConnectionKey) -> Connection {
+    fn remove(&mut self, key: ConnectionKey) -> Connection {
         self.connections
             .remove(&key)
-            .expect("no output names a void key")
+            .expect("outputs refer to open connections")
     }
 }
 
-/// The version that the CONNECT at the front names.
+/// The version of the leading CONNECT.
 fn named_version(rest: &[u8]) -> Option<Version> {
     match frame(rest, 1 << 20) {
         Ok(Frame::Whole { size }) => connect_version(&rest[..size as usize]),
@@ -319,9 +316,9 @@ fn named_version(rest: &[u8]) -> Option<Version> {
     }
 }
 
-/// What is sent to a client is whole packets, and the client can read them.
-fn readable(connection: &Connection, mut bytes: &[u8]) {
-    // A client of an unheard-of version is answered in one that it may know.
+/// Asserts that the bytes are whole, valid packets.
+fn assert_decodable(connection: &Connection, mut bytes: &[u8]) {
+    // An unknown version is refused in either encoding.
     let versions = connection
         .version
         .map_or(vec![Version::V5, Version::V311], |version| vec![version]);

@@ -16,12 +16,12 @@ use super::packets;
 use super::script::Script;
 use super::shard::{Connection, Shard};
 
-/// Small, so that scripts reach its end.
+/// Small, so that scripts fill the ring.
 pub(crate) const RING_ENTRIES: usize = RING_RESERVE + 16;
 
 type Slot = (RingMessage, Option<Connection>);
 
-/// The rings between all shards, and how full they may be.
+/// The rings between all shards.
 #[derive(Default)]
 pub(crate) struct Rings {
     entries: BTreeMap<(ShardId, ShardId), VecDeque<Slot>>,
@@ -29,12 +29,10 @@ pub(crate) struct Rings {
 }
 
 impl Rings {
-    /// How many entries wait.
     pub(crate) fn entries(&self, from: ShardId, to: ShardId) -> usize {
         self.entries.get(&(from, to)).map_or(0, VecDeque::len)
     }
 
-    /// An entry without a connection.
     pub(crate) fn push(&mut self, from: ShardId, to: ShardId, entry: RingMessage) {
         self.put(from, to, (entry, None));
     }
@@ -44,13 +42,13 @@ impl Rings {
         &mut self,
         from: ShardId,
         to: ShardId,
-        adoption: Handover,
+        handover: Handover,
         gone: Connection,
     ) {
         self.put(
             from,
             to,
-            (RingMessage::Handover(Box::new(adoption)), Some(gone)),
+            (RingMessage::Handover(Box::new(handover)), Some(gone)),
         );
     }
 
@@ -65,7 +63,6 @@ impl Rings {
         );
     }
 
-    /// An answer.
     pub(crate) fn answer(&mut self, from: ShardId, to: ShardId, answer: RingReply) {
         assert_ne!(from, to, "an answer to itself");
         let ring = self.answers.entry((from, to)).or_default();
@@ -78,7 +75,7 @@ impl Rings {
     }
 }
 
-/// Everything.
+/// The shards, their rings and the clock.
 pub(crate) struct World {
     shards: Vec<Shard>,
     rings: Rings,
@@ -86,7 +83,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Shards as `choice` says, nobody connected.
+    /// Creates shards whose number and settings `choice` selects.
     pub(crate) fn new(choice: u8) -> Self {
         let count = 1 + usize::from(choice & 1);
         let settings = Arc::new(settings(choice));
@@ -104,7 +101,7 @@ impl World {
         world
     }
 
-    /// One thing happens.
+    /// Runs one step of the script.
     pub(crate) fn step(&mut self, script: &mut Script<'_>) {
         match script.below(16) {
             0 | 1 => self.connect(script, true),
@@ -113,11 +110,11 @@ impl World {
             9 => self.raw(script),
             10 => {
                 let share = script.byte();
-                self.one(script, |shard, key, now, rings| {
+                self.with_connection(script, |shard, key, now, rings| {
                     shard.sent(key, share, now, rings);
                 });
             }
-            11 => self.one(script, Shard::lose),
+            11 => self.with_connection(script, Shard::lose),
             12 => self.pass(script),
             13 | 14 => self.deliver(script.below(8)),
             _ => self.control(script),
@@ -142,8 +139,8 @@ impl World {
         }
     }
 
-    /// Does something with one of the connections, if there are any.
-    fn one(
+    /// Applies `act` to a connection that the script selects, if there is any.
+    fn with_connection(
         &mut self,
         script: &mut Script<'_>,
         act: impl FnOnce(&mut Shard, ConnectionKey, Instant, &mut Rings),
@@ -168,7 +165,7 @@ impl World {
     fn packet(&mut self, script: &mut Script<'_>) {
         let mut bytes = Vec::new();
         let mut older = Vec::new();
-        // The same choices for both, because the version is known only with the connection.
+        // Encode for both versions, since the connection is selected later.
         let mut copy = Script(script.0);
         for _ in 0..=script.below(3) {
             bytes.extend(packets::any(script, true));
@@ -176,16 +173,16 @@ impl World {
         for _ in 0..=copy.below(3) {
             older.extend(packets::any(&mut copy, false));
         }
-        self.one(script, |shard, key, now, rings| {
-            let is_five = shard.connections[&key].version == Some(wire_mqtt::Version::V5);
-            shard.feed(key, if is_five { &bytes } else { &older }, now, rings);
+        self.with_connection(script, |shard, key, now, rings| {
+            let is_v5 = shard.connections[&key].version == Some(wire_mqtt::Version::V5);
+            shard.feed(key, if is_v5 { &bytes } else { &older }, now, rings);
         });
     }
 
     fn raw(&mut self, script: &mut Script<'_>) {
         let size = script.below(64);
         let bytes = script.bytes(size).to_vec();
-        self.one(script, |shard, key, now, rings| {
+        self.with_connection(script, |shard, key, now, rings| {
             shard.feed(key, &bytes, now, rings);
         });
     }
@@ -216,8 +213,8 @@ impl World {
                     let ring = self.rings.entries.entry((from, shard.id)).or_default();
                     match ring.pop_front() {
                         None => break,
-                        Some((RingMessage::Handover(adoption), Some(connection))) => {
-                            shard.adopt(&adoption, connection, self.now, &mut self.rings);
+                        Some((RingMessage::Handover(handover), Some(connection))) => {
+                            shard.accept_handover(&handover, connection, self.now, &mut self.rings);
                         }
                         Some((entry, _)) => {
                             shard.input(Input::Entry { from, entry }, self.now, &mut self.rings);
@@ -248,7 +245,7 @@ impl World {
             && self.rings.answers.values().all(VecDeque::is_empty)
     }
 
-    /// Every ring is emptied, everybody goes, and all timers run out.
+    /// Drains the rings, closes all connections and fires the remaining timers.
     pub(crate) fn end(mut self) {
         for round in 0.. {
             assert!(round < 100_000, "the shards do not come to rest");
@@ -263,7 +260,7 @@ impl World {
             }
             if self.is_quiet() {
                 self.lose_all();
-                // Whoever waits for something waits for time.
+                // Any connection that is still parked waits for a timer.
                 self.now = self.now + Duration::from_secs(20);
                 self.run_timers();
             }

@@ -1,4 +1,4 @@
-//! Clients whose addresses change while they are connected, and rules about addresses.
+//! Connection migration and address-based access rules.
 
 use core::net::IpAddr;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use wire_mqtt::{Connect, Packet, ReasonCode, Version};
 use super::clients::{EXTERNAL_ACL, acl_answer, settings_with_access};
 use super::harness::Broker;
 
-const HOME: &str = "127.0.0.1:4001";
-const ABROAD: &str = "10.0.0.1:4000";
+const LOOPBACK: &str = "127.0.0.1:4001";
+const REMOTE: &str = "10.0.0.1:4000";
 const BANNED: &str = "10.0.0.66:4000";
 
-/// Nobody comes from [`BANNED`], and `home` is for clients on the same machine.
+/// Bans [`BANNED`], and restricts `home` to loopback clients.
 #[derive(Debug)]
-struct Fenced;
+struct AddressPolicy;
 
-impl AclRules for Fenced {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
+impl AclRules for AddressPolicy {
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
         let (AclAction::Publish { topic, .. } | AclAction::Subscribe { filter: topic, .. }) =
-            intent;
-        if topic.starts_with("home") && !who.address.is_loopback() {
+            action;
+        if topic.starts_with("home") && !principal.address.is_loopback() {
             Permission::Deny
         } else {
             Permission::Allow
@@ -34,19 +34,19 @@ impl AclRules for Fenced {
     }
 }
 
-impl Access for Fenced {
+impl Access for AddressPolicy {
     fn authenticate(
         &self,
-        who: &Principal<'_>,
-        _proof: CredentialKind,
+        principal: &Principal<'_>,
+        _credential: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
-        let refused = self.disconnect_reason(who, now);
+        let refused = self.disconnect_reason(principal, now);
         refused.map_or(AuthDecision::Accept, AuthDecision::Refuse)
     }
 
-    fn disconnect_reason(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
-        let is_banned = who.address == IpAddr::from([10, 0, 0, 66]);
+    fn disconnect_reason(&self, principal: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+        let is_banned = principal.address == IpAddr::from([10, 0, 0, 66]);
         is_banned.then_some(ReasonCode::Banned)
     }
 
@@ -60,27 +60,27 @@ fn broker(access: impl Access + 'static) -> Broker {
 }
 
 #[test]
-fn whoever_moves_to_a_banned_address_is_told_to_go() {
-    let mut broker = broker(Fenced);
+fn migration_to_a_banned_address_disconnects() {
+    let mut broker = broker(AddressPolicy);
     let client = broker.client(Version::V5, "c");
-    broker.relocate(client, ABROAD);
+    broker.migrate(client, REMOTE);
     assert!(!broker.is_closed(client));
-    broker.relocate(client, BANNED);
-    let told = broker.take(client).concat();
+    broker.migrate(client, BANNED);
+    let response = broker.take(client).concat();
     assert!(
-        told.contains("AdministrativeAction") && broker.is_closed(client),
-        "{told}"
+        response.contains("AdministrativeAction") && broker.is_closed(client),
+        "{response}"
     );
 }
 
 #[test]
-fn subscriptions_end_that_the_new_address_does_not_allow() {
-    let mut broker = broker(Fenced);
+fn migration_revokes_subscriptions_that_the_new_address_may_not_have() {
+    let mut broker = broker(AddressPolicy);
     let client = broker.subscriber("c", "home/door", Qos::AtMostOnce);
     broker.subscribe(client, "street", Qos::AtMostOnce);
-    broker.relocate(client, HOME);
+    broker.migrate(client, LOOPBACK);
     assert_eq!(broker.engines[0].gauges().subscriptions, 2);
-    broker.relocate(client, ABROAD);
+    broker.migrate(client, REMOTE);
     assert_eq!(broker.engines[0].gauges().subscriptions, 1);
     let other = broker.client(Version::V5, "d");
     broker.publish(other, "home/door", "open", Qos::AtMostOnce);
@@ -90,36 +90,36 @@ fn subscriptions_end_that_the_new_address_does_not_allow() {
     assert!(!broker.is_closed(client));
 }
 
-/// Its browser connects for it, and is here.
+/// The browser is local, but the page that uses it is not.
 #[test]
-fn a_page_from_elsewhere_is_not_on_this_machine() {
-    let mut broker = broker(Fenced);
-    for (is_foreign, told) in [(false, "NoMatchingSubscribers"), (true, "NotAuthorized")] {
+fn a_foreign_origin_does_not_count_as_loopback() {
+    let mut broker = broker(AddressPolicy);
+    for (is_foreign, response) in [(false, "NoMatchingSubscribers"), (true, "NotAuthorized")] {
         let client = broker.open(0);
-        let introduction = TransportInfo {
+        let transport_info = TransportInfo {
             is_foreign,
             ..TransportInfo::default()
         };
-        broker.introduce(client, introduction);
+        broker.set_transport_info(client, transport_info);
         broker.send(client, &Packet::Connect(Connect::new(Version::V5, "c")));
         broker.take(client);
         broker.publish(client, "home/door", "open", Qos::AtLeastOnce);
         let answer = broker.take(client).concat();
-        assert!(answer.contains(told), "{answer}");
+        assert!(answer.contains(response), "{answer}");
     }
     assert_eq!(broker.denials[0].principal.peer.to_string(), "0.0.0.0:4000");
 }
 
 #[test]
-fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
+fn a_cached_acl_decision_applies_to_one_address() {
     let mut broker = broker(EXTERNAL_ACL);
     let client = broker.client(Version::V5, "c");
-    // The address that was asked about, if anybody was.
+    // Returns the address in the authorization request, if there is one.
     let publish = |broker: &mut Broker| {
         broker.publish(client, "t", "x", Qos::AtLeastOnce);
         let Some(ControlOutput::Authorize {
             connection,
-            principal: asker,
+            principal: requester,
             ..
         }) = broker.control.pop()
         else {
@@ -127,12 +127,12 @@ fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
         };
         let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_secs(10));
         broker.control_input(0, answer);
-        Some(asker.peer.ip().to_string())
+        Some(requester.peer.ip().to_string())
     };
     assert_eq!(publish(&mut broker).as_deref(), Some("127.0.0.1"));
-    broker.relocate(client, HOME);
+    broker.migrate(client, LOOPBACK);
     assert_eq!(publish(&mut broker), None);
-    broker.relocate(client, ABROAD);
+    broker.migrate(client, REMOTE);
     assert_eq!(publish(&mut broker).as_deref(), Some("10.0.0.1"));
     assert_eq!(publish(&mut broker), None);
 }

@@ -6,10 +6,10 @@ use shard_engine::{AdminQuery, AdminReply, Settings};
 use wire_message::Qos;
 use wire_mqtt::{FilterRequest, Packet, Publish, ReasonCode, UserProperties, Version};
 
+use super::acl::denying;
+use super::admin_queries::admin_query;
 use super::clients::{id, subscribe_packet, topic};
 use super::harness::{Broker, Client};
-use super::inquiries::inquire;
-use super::rights::forbidding;
 
 impl Broker {
     /// A new client whose home is `shard`.
@@ -52,7 +52,7 @@ fn topics(count: usize, name: impl Fn(usize) -> String) -> Vec<String> {
     (0..count).map(name).collect()
 }
 
-/// What a subscriber to all of `topics` gets of a burst.
+/// The messages that a burst to `topics` delivers.
 fn numbered(topics: &[String]) -> Vec<(String, String)> {
     (1..)
         .zip(topics)
@@ -106,7 +106,8 @@ fn one_off_topics_without_a_subscriber_count_as_dropped_on_whichever_shard() {
             broker.count(|it| it.messages_dropped_no_subscribers) - before,
             30
         );
-        let AdminReply::Drops(_, samples) = inquire(&mut broker, shard, AdminQuery::Drops) else {
+        let AdminReply::Drops(_, samples) = admin_query(&mut broker, shard, AdminQuery::Drops)
+        else {
             unreachable!("drops were asked for")
         };
         assert_eq!(samples.len(), 1, "{samples:?}");
@@ -160,7 +161,7 @@ fn properties_reach_clients_of_both_versions_and_overlapping_filters_give_one_co
         assert_eq!(values, ["even", "odd", "odd", "even", "even", "odd"]);
         assert_eq!(broker.messages(old), numbered(&names));
         assert_eq!(broker.messages(both).len(), if overlaps { 6 } else { 0 });
-        broker.lose(both);
+        broker.drop_connection(both);
     }
 }
 
@@ -267,7 +268,7 @@ fn retained_publishes_beyond_the_limit_are_refused_one_by_one() {
 
 #[test]
 fn a_denied_publish_among_retained_ones_is_not_stored() {
-    let mut broker = Broker::with(forbidding(&["a/secret"]), 2);
+    let mut broker = Broker::with(denying(&["a/secret"]), 2);
     let publisher = broker.client(Version::V5, "p");
     let names = ["a/1", "a/2", "a/secret", "a/3", "a/4"].map(String::from);
     broker.burst(publisher, &names, |_, publish| {

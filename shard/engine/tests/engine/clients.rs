@@ -1,4 +1,4 @@
-//! Shorthands for what clients send.
+//! Shared set-up and client actions.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,23 +17,21 @@ use wire_mqtt::{
 
 use super::harness::{Broker, Client};
 
-/// A packet id.
 pub(crate) fn id(value: u16) -> PacketId {
     PacketId::new(value).expect("a test's packet id is not zero")
 }
 
-/// A topic.
 pub(crate) fn topic(text: &str) -> TopicRef<'_> {
     TopicRef::new(text).expect("a test's topic is valid")
 }
 
-/// The control plane decides what clients may do.
+/// The control plane authorizes.
 pub(crate) const EXTERNAL_ACL: ExternalAccess = ExternalAccess {
     connecting: false,
     acting: true,
 };
 
-/// The control plane decides who may connect.
+/// The control plane authenticates.
 pub(crate) const EXTERNAL_AUTHENTICATION: ExternalAccess = ExternalAccess {
     connecting: true,
     acting: false,
@@ -67,13 +65,13 @@ pub(crate) fn mounted_at(mountpoint: &str) -> ListenerSettings {
 pub(crate) const fn acl_answer(
     connection: ConnectionKey,
     verdicts: Vec<Permission>,
-    lasts: Duration,
+    ttl: Duration,
 ) -> ControlInput {
     ControlInput::Authorized {
         connection,
         trigger: AclTrigger::Packet,
         verdicts,
-        ttl: lasts,
+        ttl,
     }
 }
 
@@ -89,7 +87,7 @@ pub(crate) fn subscribe_packet<'a>(
     }
 }
 
-/// A PUBLISH that is acknowledged.
+/// A QoS 1 or 2 PUBLISH.
 pub(crate) fn publish_packet<'a>(
     to: &'a str,
     payload: &'a [u8],
@@ -120,7 +118,7 @@ pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
     messages.into_iter().map(|(_, payload)| payload).collect()
 }
 
-/// The packet identifiers of the deliveries that a client has got since it last looked.
+/// The packet IDs of the deliveries since the last call.
 pub(crate) fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
     let mut ids = Vec::new();
     broker.take_publishes(client, |it| {
@@ -143,7 +141,7 @@ impl Broker {
     }
 
     /// Gives the first shard an input of the control plane, and lets everything settle.
-    pub(crate) fn tell_first(&mut self, input: ControlInput) {
+    pub(crate) fn control_and_settle(&mut self, input: ControlInput) {
         self.control_input(0, input);
         self.settle();
     }
@@ -153,7 +151,7 @@ impl Broker {
         self.subscribe_with(client, &[FilterRequest::new(filter, qos)], None)
     }
 
-    /// Subscribes and returns the codes of SUBACK; other packets stay out of sight.
+    /// Subscribes and returns the SUBACK codes. Other received packets are discarded.
     pub(crate) fn subscribe_with(
         &mut self,
         client: Client,
@@ -240,7 +238,7 @@ impl Broker {
     }
 }
 
-pub(crate) fn lasting(client: &str) -> Connect<'_> {
+pub(crate) fn persistent_v5(client: &str) -> Connect<'_> {
     let mut connect = Connect {
         clean_start: false,
         ..Connect::new(Version::V5, client)

@@ -26,7 +26,7 @@ fn v5_3_1_0_1_the_first_packet_is_connect() {
     assert!(broker.is_closed(client));
 }
 
-/// Its first byte is that of a PUBACK, and its second a length that never comes.
+/// "GE" looks like the header of an incomplete PUBACK.
 #[test]
 fn v5_3_1_0_1_another_protocol_is_not_waited_for() {
     let mut broker = Broker::new();
@@ -50,17 +50,17 @@ fn a_second_connect_is_a_protocol_error_whatever_else_is_wrong_with_it() {
     let client = broker.client(Version::V5, "c");
     let unknown_level = b"\x10\x0e\0\x04MQTT\x09\x02\0\0\0\0\x01c";
     broker.send_bytes(client, unknown_level);
-    let told = broker.take(client);
-    assert!(told[0].contains("ProtocolError"), "{told:?}");
+    let response = broker.take(client);
+    assert!(response[0].contains("ProtocolError"), "{response:?}");
 }
 
 #[test]
 fn a_connection_without_connect_is_closed_in_time() {
     let mut broker = Broker::new();
     let client = broker.open(0);
-    broker.pass(Duration::from_secs(14));
+    broker.advance(Duration::from_secs(14));
     assert!(!broker.is_closed(client));
-    broker.pass(Duration::from_secs(2));
+    broker.advance(Duration::from_secs(2));
     assert!(broker.is_closed(client));
 }
 
@@ -73,11 +73,11 @@ fn v5_3_1_2_22_silence_for_one_and_a_half_keep_alives_disconnects() {
     });
     broker.take(client);
     for _ in 0..3 {
-        broker.pass(Duration::from_secs(14));
+        broker.advance(Duration::from_secs(14));
         broker.send(client, &Packet::Pingreq);
         assert_eq!(broker.take(client), ["Pingresp"]);
     }
-    broker.pass(Duration::from_secs(16));
+    broker.advance(Duration::from_secs(16));
     assert!(broker.take(client)[0].contains("KeepAliveTimeout"));
     assert!(broker.is_closed(client));
 }

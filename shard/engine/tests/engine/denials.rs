@@ -1,4 +1,4 @@
-//! What operators are told of what clients may not.
+//! Reports of denied actions.
 
 use std::time::Duration;
 
@@ -11,24 +11,24 @@ use shard_engine::{
 use wire_message::{Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
+use super::acl::{change, denying};
 use super::clients::{mounted_at, plain_will, settings_with_listener};
 use super::harness::Broker;
 use super::overloads;
-use super::rights::{change, forbidding};
 
-/// Who, what and why not, in words.
-fn told(broker: &mut Broker) -> Vec<String> {
+/// Takes the reported denials, as text.
+fn reported(broker: &mut Broker) -> Vec<String> {
     let denials = broker.denials.drain(..);
-    let told = denials.map(|denial| {
-        let (verb, wish) = match denial.action {
+    let reported = denials.map(|denial| {
+        let (verb, request) = match denial.action {
             DeniedAction::Connect => ("connect", None),
-            DeniedAction::Keep(wish) => ("keep", Some(wish)),
+            DeniedAction::Keep(request) => ("keep", Some(request)),
             DeniedAction::Stay => ("stay", None),
-            DeniedAction::Will(wish) => ("will", Some(wish)),
-            DeniedAction::Request(wish) => ("do", Some(wish)),
+            DeniedAction::Will(request) => ("will", Some(request)),
+            DeniedAction::Request(request) => ("do", Some(request)),
         };
         let Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) =
-            wish
+            request
         else {
             return format!(
                 "{} {verb} {:?}",
@@ -37,20 +37,23 @@ fn told(broker: &mut Broker) -> Vec<String> {
         };
         format!("{} {verb} {topic}", denial.principal.client)
     });
-    told.collect()
+    reported.collect()
 }
 
 #[test]
-fn every_denial_is_told_and_nothing_else() {
-    let mut broker = Broker::with(forbidding(&["no"]), 2);
+fn only_denied_actions_are_reported() {
+    let mut broker = Broker::with(denying(&["no"]), 2);
     let client = broker.client(Version::V5, "c");
     broker.publish(client, "yes", "x", Qos::AtLeastOnce);
     broker.subscribe(client, "yes", Qos::AtMostOnce);
-    assert_eq!(told(&mut broker), [""; 0]);
+    assert_eq!(reported(&mut broker), [""; 0]);
     broker.publish(client, "no/1", "x", Qos::AtLeastOnce);
     broker.publish(client, "no/2", "x", Qos::AtMostOnce);
     broker.subscribe(client, "no/#", Qos::AtMostOnce);
-    assert_eq!(told(&mut broker), ["c do no/1", "c do no/2", "c do no/#"]);
+    assert_eq!(
+        reported(&mut broker),
+        ["c do no/1", "c do no/2", "c do no/#"]
+    );
     let will = plain_will("no/will", b"x", Qos::AtMostOnce);
     broker.connect(&Connect {
         will: Some(will),
@@ -58,15 +61,15 @@ fn every_denial_is_told_and_nothing_else() {
     });
     broker.connect(&Connect::new(Version::V5, "mallory"));
     assert_eq!(
-        told(&mut broker),
+        reported(&mut broker),
         ["d will no/will", "mallory connect Access"]
     );
     change(&mut broker, &["yes"]);
-    assert_eq!(told(&mut broker), ["c keep yes"]);
+    assert_eq!(reported(&mut broker), ["c keep yes"]);
 }
 
 #[test]
-fn what_nobody_may_is_told_of_like_what_rules_deny() {
+fn reserved_and_invalid_topics_are_reported() {
     let rule = |source: &str, destination: &str| RewriteRule {
         action: RewriteAction::Publish,
         source: TopicFilter::try_from(source).expect("valid"),
@@ -83,23 +86,23 @@ fn what_nobody_may_is_told_of_like_what_rules_deny() {
     for topic in topics {
         broker.publish(client, topic, "x", Qos::AtMostOnce);
     }
-    assert_eq!(told(&mut broker), topics.map(|it| format!("c do {it}")));
+    assert_eq!(reported(&mut broker), topics.map(|it| format!("c do {it}")));
     for name in ["$SYS/x", "a", "b"] {
         let will = plain_will(name, b"x", Qos::AtMostOnce);
         broker.connect(&Connect {
             will: Some(will),
             ..Connect::new(Version::V5, "d")
         });
-        assert_eq!(told(&mut broker), [format!("d will {name}")]);
+        assert_eq!(reported(&mut broker), [format!("d will {name}")]);
     }
     let mut connect = Connect::new(Version::V5, "e");
     connect.properties.authentication_method = Some("M");
     broker.connect(&connect);
-    assert_eq!(told(&mut broker), ["e connect Method"]);
+    assert_eq!(reported(&mut broker), ["e connect Method"]);
 }
 
 #[test]
-fn a_client_without_a_place_is_told_of() {
+fn an_invalid_placeholder_value_is_reported() {
     let mounted = mounted_at("${username}/");
     let mut broker = Broker::with(settings_with_listener(mounted), 1);
     broker.connect(&Connect {
@@ -107,27 +110,27 @@ fn a_client_without_a_place_is_told_of() {
         ..Connect::new(Version::V5, "c")
     });
     assert_eq!(
-        told(&mut broker),
+        reported(&mut broker),
         [format!("c connect {:?}", DenyReason::Placeholder)]
     );
 }
 
 #[test]
-fn limits_are_told_of_like_rules() {
+fn refusals_by_limits_are_reported() {
     let mut settings = overloads::settings(Settings::default());
     settings.mqtt.subscriptions_max = 1;
     let mut broker = Broker::with(settings, 1);
     let client = broker.subscriber("c", "a", Qos::AtMostOnce);
-    assert_eq!(told(&mut broker), [""; 0]);
+    assert_eq!(reported(&mut broker), [""; 0]);
     broker.subscribe(client, "b", Qos::AtMostOnce);
-    assert_eq!(told(&mut broker), ["c do b"]);
+    assert_eq!(reported(&mut broker), ["c do b"]);
     overloads::turn(&mut broker, 0, Duration::from_secs(1));
     broker.connect(&Connect::new(Version::V5, "d"));
-    assert_eq!(told(&mut broker), ["d connect Load"]);
+    assert_eq!(reported(&mut broker), ["d connect Load"]);
 }
 
 #[test]
-fn a_connection_that_its_listener_refuses_is_told_of() {
+fn refusals_by_a_listener_are_reported() {
     let listener = ListenerSettings {
         connections_max: 1,
         ..ListenerSettings::default()
@@ -142,7 +145,7 @@ fn a_connection_that_its_listener_refuses_is_told_of() {
         engine.report_refused(ListenerId(0), peer, Refused::Stopping, now, out);
     });
     let denials = broker.denials.iter();
-    let told = denials.map(|it| {
+    let reported = denials.map(|it| {
         (
             it.deny_reason,
             it.reason,
@@ -152,27 +155,27 @@ fn a_connection_that_its_listener_refuses_is_told_of() {
     });
     let because = |reason| (DenyReason::Listener, reason, peer, "tcp:default");
     let expected = [ReasonCode::QuotaExceeded, ReasonCode::NotAuthorized].map(because);
-    assert!(told.eq(expected), "{:?}", broker.denials);
-    // A flood costs no more than a number.
+    assert!(reported.eq(expected), "{:?}", broker.denials);
+    // Denials beyond the rate limit are only counted.
     for _ in 0..10_000 {
         broker.call(0, |engine, now, out| {
             engine.report_refused(ListenerId(0), peer, Refused::Rate, now, out);
         });
     }
     assert_eq!(broker.denials.len() as u64, DENIALS_PER_S_MAX);
-    broker.pass(Duration::from_millis(1100));
-    assert_eq!(broker.denials_untold, 10_002 - DENIALS_PER_S_MAX);
+    broker.advance(Duration::from_millis(1100));
+    assert_eq!(broker.denials_suppressed, 10_002 - DENIALS_PER_S_MAX);
 }
 
 #[test]
-fn of_very_many_only_the_number_is_told() {
-    let mut broker = Broker::with(forbidding(&["no"]), 1);
+fn reports_are_rate_limited() {
+    let mut broker = Broker::with(denying(&["no"]), 1);
     let client = broker.client(Version::V5, "c");
     for _ in 0..DENIALS_PER_S_MAX + 30 {
         broker.publish(client, "no", "x", Qos::AtMostOnce);
     }
-    assert_eq!(told(&mut broker).len() as u64, DENIALS_PER_S_MAX);
-    assert_eq!(broker.denials_untold, 0);
-    broker.pass(Duration::from_millis(1100));
-    assert_eq!(broker.denials_untold, 30);
+    assert_eq!(reported(&mut broker).len() as u64, DENIALS_PER_S_MAX);
+    assert_eq!(broker.denials_suppressed, 0);
+    broker.advance(Duration::from_millis(1100));
+    assert_eq!(broker.denials_suppressed, 30);
 }

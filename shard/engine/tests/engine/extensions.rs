@@ -1,5 +1,4 @@
-//! What MQTT does not name: delayed publishes, rewriting, mount points, automatic subscriptions,
-//! events.
+//! Extensions to MQTT: delayed publishes, topic rewrite, mount points, auto-subscribe and `$SYS` events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use super::clients::{settings_with_listener, topic};
 use super::harness::{Broker, SEED};
 
 #[test]
-fn a_delayed_message_is_published_when_its_time_has_come() {
+fn a_delayed_message_is_published_when_due() {
     let mut broker = Broker::with(Settings::default(), 2);
     let subscriber = broker.subscriber("s", "t/#", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
@@ -34,12 +33,12 @@ fn a_delayed_message_is_published_when_its_time_has_come() {
         broker.messages(subscriber),
         [("t/c".to_owned(), "now".to_owned())]
     );
-    broker.pass(Duration::from_secs(4));
+    broker.advance(Duration::from_secs(4));
     assert_eq!(
         broker.messages(subscriber),
         [("t/b".to_owned(), "absolute".to_owned())]
     );
-    broker.pass(Duration::from_secs(2));
+    broker.advance(Duration::from_secs(2));
     assert_eq!(
         broker.messages(subscriber),
         [("t/a".to_owned(), "later".to_owned())]
@@ -74,7 +73,7 @@ fn a_malformed_or_superfluous_delayed_message_is_refused() {
 }
 
 #[test]
-fn clients_of_a_mounted_listener_live_below_their_mount_point() {
+fn mount_points_isolate_clients() {
     let mountpoint = "tenant/${clientid}/".into();
     let listener = ListenerSettings {
         mountpoint,
@@ -147,7 +146,7 @@ fn every_client_gets_the_automatic_subscriptions() {
 }
 
 #[test]
-fn comings_and_goings_are_told_below_sys() {
+fn client_events_are_published_below_sys() {
     let events = EventSettings {
         subscribed: true,
         unsubscribed: true,
@@ -162,8 +161,8 @@ fn comings_and_goings_are_told_below_sys() {
     );
     let watcher = broker.subscriber("w", "$SYS/brokers/+/clients/c/#", Qos::AtMostOnce);
     let client = broker.subscriber("c", "t", Qos::AtMostOnce);
-    broker.lose(client);
-    broker.pass(Duration::from_secs(1));
+    broker.drop_connection(client);
+    broker.advance(Duration::from_secs(1));
     let topics: Vec<_> = broker
         .messages(watcher)
         .into_iter()
@@ -175,7 +174,7 @@ fn comings_and_goings_are_told_below_sys() {
 }
 
 #[test]
-fn a_client_does_not_speak_for_the_broker() {
+fn a_client_cannot_publish_to_sys() {
     let rule = RewriteRule {
         action: RewriteAction::Publish,
         source: TopicFilter::try_from("in/#").expect("valid"),
@@ -189,7 +188,7 @@ fn a_client_does_not_speak_for_the_broker() {
     let mut broker = Broker::with(settings, 1);
     let watcher = broker.subscriber("w", "$SYS/#", Qos::AtMostOnce);
     let client = broker.client(Version::V5, "c");
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     broker.messages(watcher);
     for topic in ["$SYS/brokers", "in/$SYS/brokers"] {
         broker.publish(client, topic, "forged", Qos::AtLeastOnce);
@@ -199,10 +198,10 @@ fn a_client_does_not_speak_for_the_broker() {
 }
 
 #[test]
-fn events_that_nobody_watches_are_no_loss() {
+fn events_without_subscribers_are_not_counted_as_drops() {
     let mut broker = Broker::new();
     let client = broker.client(Version::V5, "c");
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     let counters = broker.engines[0].counters();
     assert_eq!(
         (counters.messages_publish, counters.messages_dropped),
@@ -213,7 +212,7 @@ fn events_that_nobody_watches_are_no_loss() {
 }
 
 #[test]
-fn what_the_broker_publishes_beyond_its_backlog_is_dropped_and_counted() {
+fn internal_publishes_beyond_the_queue_limit_are_dropped_and_counted() {
     let mut broker = Broker::with(Settings::default(), 2);
     let mut names = (0..).map(|number| format!("t{number}"));
     let is_remote = |name: &String| TopicKey::new(topic(name), SEED).owner(2).index() == 1;
@@ -231,7 +230,7 @@ fn what_the_broker_publishes_beyond_its_backlog_is_dropped_and_counted() {
         publisher: PublisherId(1),
     };
     let message = Arc::new(message.to_message());
-    // The other shard has no time to say who wants them.
+    // The route query stays unanswered during this call.
     broker.call(0, |engine, now, out| {
         for _ in 0..BACKLOG_MAX + 3 {
             let publish = ControlInput::Publish(Arc::clone(&message));
@@ -245,7 +244,7 @@ fn what_the_broker_publishes_beyond_its_backlog_is_dropped_and_counted() {
 }
 
 #[test]
-fn events_of_every_shard_are_told_while_somebody_anywhere_watches() {
+fn all_shards_publish_events_only_while_they_have_a_subscriber() {
     let mut broker = Broker::with(Settings::default(), 2);
     let watcher = broker.client(Version::V5, "w");
     let published = |broker: &Broker| -> Vec<u64> {
@@ -268,13 +267,13 @@ fn events_of_every_shard_are_told_while_somebody_anywhere_watches() {
     }
     assert_eq!(broker.messages(watcher).len(), 8);
     assert!(published(&broker).iter().all(|count| *count > 0));
-    let told = published(&broker);
-    broker.lose(watcher);
+    let before = published(&broker);
+    broker.drop_connection(watcher);
     for number in 0..8 {
         broker.client(Version::V5, &format!("after{number}"));
     }
-    // The watcher was there when its own end was told, no longer.
-    let more: u64 = published(&broker).iter().sum::<u64>() - told.iter().sum::<u64>();
+    // Only the subscriber's own disconnect is still published.
+    let more: u64 = published(&broker).iter().sum::<u64>() - before.iter().sum::<u64>();
     assert_eq!(more, 1);
 }
 
@@ -295,7 +294,7 @@ fn a_sticky_group_stays_with_its_member_until_that_goes() {
         .iter()
         .position(|count| *count == 9)
         .expect("one got all")];
-    broker.lose(stuck);
+    broker.drop_connection(stuck);
     for _ in 0..9 {
         broker.publish(publisher, "t", "x", Qos::AtMostOnce);
     }

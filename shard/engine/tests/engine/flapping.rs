@@ -1,4 +1,4 @@
-//! Clients that come and go.
+//! Flapping detection.
 
 use std::time::Duration;
 
@@ -9,15 +9,15 @@ use wire_mqtt::{Connect, Packet, Version};
 
 use super::harness::{Broker, Client};
 
-fn watchful() -> Broker {
+fn broker_with_detection() -> Broker {
     let settings = Settings {
-        mqtt: watching(3),
+        mqtt: detecting(3),
         ..Settings::default()
     };
     Broker::with(settings, 2)
 }
 
-fn watching(disconnects_max: u32) -> MqttSettings {
+fn detecting(disconnects_max: u32) -> MqttSettings {
     MqttSettings {
         flapping: Some(FlappingSettings {
             disconnects_max,
@@ -28,54 +28,57 @@ fn watching(disconnects_max: u32) -> MqttSettings {
     }
 }
 
-/// What a client is told that wants to connect.
-fn come(broker: &mut Broker, name: &str) -> (Client, String) {
+/// Connects, and returns the client and its CONNACK.
+fn try_connect(broker: &mut Broker, name: &str) -> (Client, String) {
     let client = broker.connect(&Connect::new(Version::V5, name));
     let connack = broker.take(client).remove(0);
     (client, connack)
 }
 
 #[test]
-fn who_comes_and_goes_too_often_stays_outside_for_a_while() {
-    let mut broker = watchful();
+fn a_flapping_client_is_banned_temporarily() {
+    let mut broker = broker_with_detection();
     for round in 0..2 {
         for _ in 0..3 {
-            let (client, connack) = come(&mut broker, "c");
+            let (client, connack) = try_connect(&mut broker, "c");
             assert!(connack.contains("Success"), "{round}: {connack}");
-            broker.lose(client);
+            broker.drop_connection(client);
         }
-        let (client, connack) = come(&mut broker, "c");
+        let (client, connack) = try_connect(&mut broker, "c");
         assert!(
             connack.contains("Banned") && broker.is_closed(client),
             "{connack}"
         );
-        assert!(come(&mut broker, "d").1.contains("Success"), "she has not");
-        // To have tried does not make it longer.
-        broker.pass(Duration::from_secs(299));
-        assert!(come(&mut broker, "c").1.contains("Banned"));
-        broker.pass(Duration::from_secs(1));
+        assert!(
+            try_connect(&mut broker, "d").1.contains("Success"),
+            "another client is not banned"
+        );
+        // Refused attempts do not extend the ban.
+        broker.advance(Duration::from_secs(299));
+        assert!(try_connect(&mut broker, "c").1.contains("Banned"));
+        broker.advance(Duration::from_secs(1));
     }
     assert_eq!(broker.count(|it| it.client_flapping), 2);
     assert_eq!(broker.count(|it| it.client_flapping_refused), 4);
 }
 
 #[test]
-fn who_comes_and_goes_now_and_then_may() {
-    let mut broker = watchful();
+fn infrequent_disconnects_cause_no_ban() {
+    let mut broker = broker_with_detection();
     for _ in 0..20 {
-        let (client, connack) = come(&mut broker, "c");
+        let (client, connack) = try_connect(&mut broker, "c");
         assert!(connack.contains("Success"), "{connack}");
-        broker.pass(Duration::from_secs(31));
-        broker.lose(client);
+        broker.advance(Duration::from_secs(31));
+        broker.drop_connection(client);
     }
 }
 
 #[test]
-fn a_zone_has_a_patience_of_its_own() {
+fn each_zone_has_its_own_threshold() {
     for (common, own, expected) in [
-        (watching(3), watching(5), 5),
-        (MqttSettings::default(), watching(2), 2),
-        (watching(3), MqttSettings::default(), 9),
+        (detecting(3), detecting(5), 5),
+        (MqttSettings::default(), detecting(2), 2),
+        (detecting(3), MqttSettings::default(), 9),
     ] {
         let listener = ListenerSettings {
             zone: Zone(1),
@@ -89,25 +92,25 @@ fn a_zone_has_a_patience_of_its_own() {
             ..Settings::default()
         };
         let mut broker = Broker::with(settings, 2);
-        let mut came = 0;
+        let mut accepted = 0;
         for _ in 0..9 {
-            let (client, connack) = come(&mut broker, "c");
+            let (client, connack) = try_connect(&mut broker, "c");
             if connack.contains("Success") {
-                came += 1;
-                broker.lose(client);
+                accepted += 1;
+                broker.drop_connection(client);
             }
         }
-        assert_eq!(came, expected);
+        assert_eq!(accepted, expected);
     }
 }
 
 #[test]
-fn of_two_that_have_one_client_id_one_stays() {
-    let mut broker = watchful();
+fn a_takeover_loop_ends_with_one_client_connected() {
+    let mut broker = broker_with_detection();
     let mut last = None;
     let mut refused = 0;
     for _ in 0..10 {
-        let (client, connack) = come(&mut broker, "c");
+        let (client, connack) = try_connect(&mut broker, "c");
         if connack.contains("Success") {
             last = Some(client);
         } else {
@@ -118,27 +121,27 @@ fn of_two_that_have_one_client_id_one_stays() {
     assert!(!broker.is_closed(last) && refused == 6, "{refused}");
 }
 
-/// Any user may come with any client id.
+/// Any user can connect with any client ID.
 #[test]
-fn nobody_keeps_the_client_of_another_user_outside() {
-    let mut broker = watchful();
-    let mut come = |name: &str| {
+fn one_user_cannot_get_another_banned() {
+    let mut broker = broker_with_detection();
+    let mut try_connect = |name: &str| {
         let client = broker.open(0);
-        let introduction = TransportInfo {
+        let transport_info = TransportInfo {
             username: Some(name.into()),
             ..TransportInfo::default()
         };
-        broker.introduce(client, introduction);
+        broker.set_transport_info(client, transport_info);
         broker.send(client, &Packet::Connect(Connect::new(Version::V5, "c")));
         let connack = broker.take(client).remove(0);
         (client, connack.contains("Success"))
     };
     for round in 0..20 {
-        assert!(come("alice").1, "{round}");
-        assert!(come("mallory").1, "{round}");
+        assert!(try_connect("alice").1, "{round}");
+        assert!(try_connect("mallory").1, "{round}");
     }
-    // Both are here for the last time, and he takes the connection from himself.
-    let refused = (0..10).filter(|_| !come("mallory").1).count();
+    // Only takeovers by the same user count.
+    let refused = (0..10).filter(|_| !try_connect("mallory").1).count();
     assert_eq!(refused, 7);
-    assert!(come("alice").1);
+    assert!(try_connect("alice").1);
 }

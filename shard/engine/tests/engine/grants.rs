@@ -1,4 +1,4 @@
-//! Who comes in with what the control side has said about a password, and for how long.
+//! Grants from external authentication: identity, attributes, tenant limits and expiry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use store_model::UnixMillis;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
+use super::acl::{change, denying};
+use super::admin_queries::clients;
 use super::clients::{mounted_at, payloads, topic};
 use super::harness::{Broker, Client};
-use super::inquiries::clients;
-use super::rights::{change, forbidding};
 
-/// Says to the control side's oldest question that the client may connect.
-pub(crate) fn answer(broker: &mut Broker, grant: Grant) {
+/// Accepts the pending authentication request.
+pub(crate) fn accept_authentication(broker: &mut Broker, grant: Grant) {
     let Some(ControlOutput::Authenticate { connection, .. }) = broker.control.pop() else {
-        unreachable!("the control side is asked");
+        unreachable!("expected a request to the control plane");
     };
-    broker.tell_first(ControlInput::Authenticated {
+    broker.control_and_settle(ControlInput::Authenticated {
         connection,
         verdict: Ok(grant),
     });
@@ -40,26 +40,25 @@ pub(crate) fn with_password(client: &str) -> Connect<'_> {
 }
 
 #[test]
-fn who_is_banned_while_his_password_is_checked_does_not_come_in() {
-    let mut broker = Broker::with(forbidding(&[]), 1);
+fn a_ban_during_authentication_refuses_the_client() {
+    let mut broker = Broker::with(denying(&[]), 1);
     let client = broker.connect(&with_password("mallory"));
     change(&mut broker, &["x"]);
-    answer(&mut broker, Grant::default());
+    accept_authentication(&mut broker, Grant::default());
     assert!(broker.take(client)[0].contains("Banned") && broker.is_closed(client));
 }
 
 #[test]
-fn who_waits_for_an_answer_to_his_password_is_not_late() {
-    let mut broker = Broker::with(forbidding(&["x"]), 1);
+fn the_connect_timeout_excludes_authentication() {
+    let mut broker = Broker::with(denying(&["x"]), 1);
     let silent = broker.open(0);
     let client = broker.connect(&with_password("c"));
-    broker.pass(Duration::from_mins(1));
+    broker.advance(Duration::from_mins(1));
     assert!(broker.is_closed(silent) && !broker.is_closed(client));
-    answer(&mut broker, Grant::default());
+    accept_authentication(&mut broker, Grant::default());
     assert!(broker.take(client)[0].contains("Success"));
 }
 
-/// A client id that begins so and whose session lives on that shard.
 fn id_at(broker: &Broker, shard: usize, word: &str) -> String {
     let ids = (0..).map(|number| format!("{word}-{number}"));
     let mut there = ids.filter(|id| broker.home(id) == shard);
@@ -68,53 +67,53 @@ fn id_at(broker: &Broker, shard: usize, word: &str) -> String {
 
 #[test]
 fn a_grant_can_give_the_client_another_id() {
-    let mut broker = Broker::with(forbidding(&["x"]), 3);
-    let asked = id_at(&broker, 0, "asked");
+    let mut broker = Broker::with(denying(&["x"]), 3);
+    let original = id_at(&broker, 0, "asked");
     for shard in 0..3 {
-        let given = id_at(&broker, shard, "given");
-        let before = broker.client(Version::V5, &given);
-        let client = broker.connect(&with_password(&asked));
+        let assigned = id_at(&broker, shard, "given");
+        let before = broker.client(Version::V5, &assigned);
+        let client = broker.connect(&with_password(&original));
         let grant = Grant {
-            client_id: Some(given.into()),
+            client_id: Some(assigned.into()),
             superuser: true,
             ..Grant::default()
         };
-        answer(&mut broker, grant);
+        accept_authentication(&mut broker, grant);
         assert!(broker.control.is_empty(), "nobody is asked again");
         let connack = broker.take(client).remove(0);
         assert!(connack.contains("Success"), "{connack}");
         assert!(broker.is_closed(before), "it has the session of that id");
-        // What came with the id came along.
+        // The rest of the grant survives the handover.
         broker.publish(client, "x", "m", Qos::AtLeastOnce);
         assert!(!broker.take(client)[0].contains("NotAuthorized"));
     }
 }
 
 #[test]
-fn another_id_is_no_way_around_a_ban() {
-    let mut broker = Broker::with(forbidding(&["x"]), 3);
-    let asked = id_at(&broker, 0, "asked");
-    let client = broker.connect(&with_password(&asked));
-    let called = |id: &str| Grant {
+fn an_assigned_client_id_bypasses_no_ban() {
+    let mut broker = Broker::with(denying(&["x"]), 3);
+    let original = id_at(&broker, 0, "asked");
+    let client = broker.connect(&with_password(&original));
+    let with_id = |id: &str| Grant {
         client_id: Some(id.into()),
         ..Grant::default()
     };
-    answer(&mut broker, called("mallory"));
+    accept_authentication(&mut broker, with_id("mallory"));
     assert!(broker.take(client)[0].contains("Banned") && broker.is_closed(client));
-    // Banned while he waits, and called otherwise then.
-    let mut broker = Broker::with(forbidding(&[]), 1);
+    // The original ID is banned during authentication.
+    let mut broker = Broker::with(denying(&[]), 1);
     let client = broker.connect(&with_password("mallory"));
     change(&mut broker, &["x"]);
-    answer(&mut broker, called("c"));
+    accept_authentication(&mut broker, with_id("c"));
     assert!(broker.take(client)[0].contains("Banned") && broker.is_closed(client));
 }
 
 #[test]
-fn a_grant_can_name_the_client() {
+fn a_grant_can_set_the_user_name() {
     let mounted = mounted_at("${username}/");
     let settings = Settings {
         listeners: vec![mounted],
-        ..forbidding(&["x"])
+        ..denying(&["x"])
     };
     for (name, outcome) in [
         ("alice", "Success"),
@@ -128,7 +127,7 @@ fn a_grant_can_name_the_client() {
             username: Some(name.into()),
             ..Grant::default()
         };
-        answer(&mut broker, grant);
+        accept_authentication(&mut broker, grant);
         let connack = broker.take(client).remove(0);
         assert!(connack.contains(outcome), "{name}: {connack}");
         if outcome == "Success" {
@@ -146,7 +145,7 @@ fn a_grant_can_name_the_client() {
             };
             let message = ControlInput::Publish(Arc::new(message.to_message()));
             broker.control_input(0, message);
-            broker.pass(Duration::from_millis(1));
+            broker.advance(Duration::from_millis(1));
             assert_eq!(payloads(&mut broker, client), ["x"], "{name}");
         }
     }
@@ -163,7 +162,7 @@ fn automatic(filter: &str) -> AutoSubscription {
 }
 
 #[test]
-fn a_name_that_could_be_proved_and_is_not_has_no_place() {
+fn an_unauthenticated_user_name_cannot_fill_a_placeholder() {
     let mounted = mounted_at("${username}/");
     let settings = |connecting| Settings {
         access: Arc::new(ExternalAccess {
@@ -172,7 +171,7 @@ fn a_name_that_could_be_proved_and_is_not_has_no_place() {
         }),
         ..Settings::default()
     };
-    let places = |connecting| {
+    let with_placeholders = |connecting| {
         let mounted = Settings {
             listeners: vec![mounted.clone()],
             ..settings(connecting)
@@ -183,12 +182,12 @@ fn a_name_that_could_be_proved_and_is_not_has_no_place() {
         };
         [mounted, subscribed]
     };
-    for (username, is_user, comes_in) in [
+    for (username, is_user, is_accepted) in [
         (Some("alice"), true, true),
         (Some("alice"), false, false),
         (None, false, true),
     ] {
-        for settings in places(true) {
+        for settings in with_placeholders(true) {
             let mut broker = Broker::with(settings, 1);
             let client = broker.connect(&Connect {
                 username,
@@ -198,13 +197,13 @@ fn a_name_that_could_be_proved_and_is_not_has_no_place() {
                 is_user,
                 ..Grant::default()
             };
-            answer(&mut broker, grant);
+            accept_authentication(&mut broker, grant);
             let connack = broker.take(client).remove(0);
-            assert_eq!(connack.contains("Success"), comes_in, "{connack}");
+            assert_eq!(connack.contains("Success"), is_accepted, "{connack}");
         }
     }
-    // Where nobody can prove anything, all are who they say they are.
-    for settings in places(false) {
+    // Without authentication, user names are trusted.
+    for settings in with_placeholders(false) {
         let mut broker = Broker::with(settings, 1);
         let client = broker.connect(&Connect {
             username: Some("alice"),
@@ -215,7 +214,7 @@ fn a_name_that_could_be_proved_and_is_not_has_no_place() {
 }
 
 #[test]
-fn no_name_leads_out_of_its_place() {
+fn a_placeholder_value_cannot_escape_its_namespace() {
     let mounted = |mountpoint: &str| Settings {
         listeners: vec![mounted_at(mountpoint)],
         ..Settings::default()
@@ -237,7 +236,7 @@ fn no_name_leads_out_of_its_place() {
         listeners: mounted("all/").listeners,
         ..subscribed("${clientid}/#")
     };
-    for (settings, name, comes_in) in [
+    for (settings, name, is_accepted) in [
         (mounted("${clientid}/"), "a", true),
         (mounted("${clientid}/"), "a/b", false),
         (mounted("${clientid}/"), "+", false),
@@ -261,7 +260,7 @@ fn no_name_leads_out_of_its_place() {
         let connack = broker.take(client).remove(0);
         assert_eq!(
             !connack.contains("NotAuthorized"),
-            comes_in,
+            is_accepted,
             "{name}: {connack}"
         );
     }
@@ -276,11 +275,11 @@ fn attributes(pairs: &[(&str, &str)]) -> ClientAttributes {
 }
 
 #[test]
-fn an_attribute_says_where_a_client_is() {
+fn an_attribute_can_fill_the_mount_point() {
     let mounted = mounted_at("of/${client_attrs.tenant}/");
     let settings = Settings {
         listeners: vec![mounted],
-        ..forbidding(&["x"])
+        ..denying(&["x"])
     };
     for (known, mount) in [
         (&[("tenant", "acme"), ("b", "c")][..], Some("of/acme/")),
@@ -294,7 +293,7 @@ fn an_attribute_says_where_a_client_is() {
             attributes: attributes(known),
             ..Grant::default()
         };
-        answer(&mut broker, grant);
+        accept_authentication(&mut broker, grant);
         let connack = broker.take(client).remove(0);
         assert_eq!(
             connack.contains("Success"),
@@ -317,12 +316,12 @@ fn members<const COUNT: usize>(
 ) -> [Client; COUNT] {
     names.map(|id| {
         let client = broker.connect(&with_password(id));
-        let seat = tenant.admit(Instant::ZERO).expect("there is room");
+        let permit = tenant.admit(Instant::ZERO).expect("there is room");
         let grant = Grant {
-            tenant: Some(Arc::new(seat)),
+            tenant: Some(Arc::new(permit)),
             ..Grant::default()
         };
-        answer(broker, grant);
+        accept_authentication(broker, grant);
         broker.take(client);
         client
     })
@@ -334,7 +333,7 @@ fn clients_of_a_tenant_share_the_number_of_their_subscriptions() {
         subscriptions_max: 3,
         ..TenantSettings::default()
     }));
-    let mut broker = Broker::with(forbidding(&["x"]), 1);
+    let mut broker = Broker::with(denying(&["x"]), 1);
     let [one, other] = members(&mut broker, &tenant, ["a", "b"]);
     let (granted, full) = (ReasonCode::GrantedQos1, ReasonCode::QuotaExceeded);
     let subscribe = |broker: &mut Broker, client, filters: &[&str]| {
@@ -345,12 +344,12 @@ fn clients_of_a_tenant_share_the_number_of_their_subscriptions() {
     assert_eq!(subscribe(&mut broker, one, &["1", "2"]), [granted; 2]);
     assert_eq!(subscribe(&mut broker, other, &["3", "4"]), [granted, full]);
     assert_eq!(subscribe(&mut broker, one, &["1", "4"]), [granted, full]);
-    // One that ends by a rule makes room, and so does a client that goes.
+    // A revocation and a disconnect each free a slot.
     change(&mut broker, &["2"]);
     assert_eq!(subscribe(&mut broker, other, &["4", "5"]), [granted, full]);
-    broker.lose(one);
+    broker.drop_connection(one);
     broker.settle();
-    // What was denied is told with all that is known of the client.
+    // Denials hold the client's grant, and with it the tenant permit.
     broker.denials.clear();
     assert_eq!(subscribe(&mut broker, other, &["5", "6"]), [granted, full]);
 }
@@ -361,7 +360,7 @@ fn clients_of_a_tenant_share_its_rate() {
         messages_rate: Some(Rate::per_second(1, 1)),
         ..TenantSettings::default()
     }));
-    let mut broker = Broker::with(forbidding(&["x"]), 1);
+    let mut broker = Broker::with(denying(&["x"]), 1);
     let members = members(&mut broker, &tenant, ["a", "b", "c"]);
     assert_eq!(tenant.connections(), 3);
     for client in members {
@@ -369,18 +368,18 @@ fn clients_of_a_tenant_share_its_rate() {
     }
     let acknowledged = |broker: &mut Broker| members.map(|client| broker.take(client).len());
     assert_eq!(acknowledged(&mut broker), [1, 0, 0]);
-    broker.pass(Duration::from_millis(1100));
+    broker.advance(Duration::from_millis(1100));
     assert_eq!(acknowledged(&mut broker), [0, 1, 0]);
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     assert_eq!(acknowledged(&mut broker), [0, 0, 1]);
     for client in members {
-        broker.lose(client);
+        broker.drop_connection(client);
     }
     broker.settle();
     assert_eq!(tenant.connections(), 0);
 }
 
-/// Of a zone, and beside it of a tenant.
+/// One client also has a tenant, whose limits apply too.
 #[test]
 fn clients_of_a_zone_share_its_limits() {
     let limits = |connections_max, subscriptions_max| {
@@ -402,15 +401,15 @@ fn clients_of_a_zone_share_its_limits() {
     let settings = Settings {
         listeners: vec![listener],
         zones: vec![mqtt],
-        ..forbidding(&["x"])
+        ..denying(&["x"])
     };
     let mut broker = Broker::with(settings, 1);
     let [member] = members(&mut broker, &tenant, ["a"]);
     let client = broker.client(Version::V5, "b");
     let refused = broker.connect(&Connect::new(Version::V5, "c"));
     assert!(broker.take(refused)[0].contains("QuotaExceeded") && broker.is_closed(refused));
-    let told = broker.denials.pop();
-    assert!(told.is_some_and(|denial| denial.deny_reason == DenyReason::Limit));
+    let reported = broker.denials.pop();
+    assert!(reported.is_some_and(|denial| denial.deny_reason == DenyReason::Limit));
     let (granted, full) = (ReasonCode::GrantedQos1, ReasonCode::QuotaExceeded);
     for (client, filter, expected) in [
         (member, "1", granted),
@@ -425,29 +424,29 @@ fn clients_of_a_zone_share_its_limits() {
             "{filter}"
         );
     }
-    // Those who are told of it have what belongs to the client.
+    // Denials hold the client's permits.
     broker.denials.clear();
-    // Whoever comes back takes his own place.
+    // A takeover reuses the slot.
     broker.client(Version::V5, "b");
     assert_eq!((zone.connections(), tenant.connections()), (2, 1));
-    broker.lose(member);
+    broker.drop_connection(member);
     assert_eq!((zone.connections(), tenant.connections()), (1, 0));
 }
 
 #[test]
-fn a_grant_holds_for_its_client_and_its_time() {
-    let mut broker = Broker::with(forbidding(&["no"]), 1);
+fn an_expired_grant_disconnects() {
+    let mut broker = Broker::with(denying(&["no"]), 1);
     let mut connect = Connect::new(Version::V5, "c");
     connect.password = Some(b"token");
     let client = broker.connect(&connect);
-    // The clock of the tests: a thousand seconds after its zero it is now.
+    // The test clock starts at 1,000 seconds.
     let grant = Grant {
         is_user: true,
         superuser: true,
         expires_at: Some(UnixMillis(1_700_000_000_000 + 1_060_000)),
         ..Grant::default()
     };
-    answer(&mut broker, grant);
+    accept_authentication(&mut broker, grant);
     broker.publish(client, "no", "x", Qos::AtLeastOnce);
     assert!(
         broker
@@ -455,12 +454,12 @@ fn a_grant_holds_for_its_client_and_its_time() {
             .iter()
             .all(|packet| !packet.contains("NotAuthorized"))
     );
-    broker.pass(Duration::from_secs(59));
+    broker.advance(Duration::from_secs(59));
     assert!(!broker.is_closed(client));
-    broker.pass(Duration::from_secs(2));
+    broker.advance(Duration::from_secs(2));
     assert!(broker.take(client)[0].contains("MaximumConnectTime"));
     assert!(broker.is_closed(client));
-    let told = broker.denials.iter().map(|denial| denial.deny_reason);
-    assert!(told.eq([DenyReason::Expiry]), "{:?}", broker.denials);
+    let reported = broker.denials.iter().map(|denial| denial.deny_reason);
+    assert!(reported.eq([DenyReason::Expiry]), "{:?}", broker.denials);
     assert_eq!(broker.engines[0].counters().client_grant_expired, 1);
 }

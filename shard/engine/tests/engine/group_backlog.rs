@@ -1,4 +1,4 @@
-//! A member of a shared subscription that connects gets what waits for the absent members.
+//! A connecting member of a shared subscription gets the backlog of the offline members.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn with_backlog(shards: usize, count: usize) -> Broker {
         let client = broker.connect(&member(name));
         broker.subscribe(client, GROUP, Qos::AtLeastOnce);
         broker.subscribe(client, name, Qos::AtLeastOnce);
-        broker.lose(client);
+        broker.drop_connection(client);
     }
     let source = broker.client(Version::V5, "source");
     broker.publish(source, "second", "private", Qos::AtLeastOnce);
@@ -38,7 +38,7 @@ fn with_backlog(shards: usize, count: usize) -> Broker {
 fn drain(broker: &mut Broker, client: Client) -> Vec<String> {
     let mut payloads = Vec::new();
     loop {
-        broker.pass(Duration::from_millis(200));
+        broker.advance(Duration::from_millis(200));
         let mut ids = Vec::new();
         broker.take_publishes(client, |publish| {
             ids.extend(publish.packet_id);
@@ -59,7 +59,7 @@ fn numbers(count: usize) -> Vec<String> {
 }
 
 #[test]
-fn a_member_that_returns_gets_all_that_waits_for_the_group() {
+fn a_returning_member_gets_the_whole_backlog() {
     for shards in [1, 3] {
         let mut broker = with_backlog(shards, 900);
         let first = broker.connect(&member("first"));
@@ -72,13 +72,13 @@ fn a_member_that_returns_gets_all_that_waits_for_the_group() {
 }
 
 #[test]
-fn a_new_member_gets_it_only_as_fast_as_it_acknowledges() {
+fn the_backlog_moves_only_as_fast_as_it_is_acknowledged() {
     let mut broker = with_backlog(2, 900);
     let mut connect = Connect::new(Version::V5, "new");
     connect.properties.receive_maximum = NonZeroU16::new(10);
     let new = broker.connect(&connect);
     broker.subscribe(new, GROUP, Qos::AtLeastOnce);
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     assert!((1..=300).contains(&broker.count(|it| it.delivery_redispatched)));
     assert_eq!(drain(&mut broker, new), numbers(900));
 }
@@ -90,22 +90,22 @@ fn an_unacknowledged_qos_2_delivery_stays_with_its_member() {
     for client in [first, second] {
         broker.subscribe(client, GROUP, Qos::ExactlyOnce);
     }
-    broker.lose(first);
+    broker.drop_connection(first);
     let source = broker.client(Version::V5, "source");
     broker.publish(source, "jobs", "sent", Qos::ExactlyOnce);
-    broker.lose(second);
+    broker.drop_connection(second);
     // Whichever member this one waits for, the first gets it.
     let source = broker.client(Version::V5, "source");
     broker.publish(source, "jobs", "unsent", Qos::ExactlyOnce);
     let first = broker.connect(&member("first"));
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     assert_eq!(broker.take_payloads(first), ["unsent"]);
     let second = broker.connect(&member("second"));
     assert_eq!(broker.take_payloads(second), ["sent"]);
 }
 
 #[test]
-fn it_also_gets_what_waited_before_a_restart() {
+fn the_backlog_moves_after_a_restart_too() {
     let mut broker = with_backlog(2, 30);
     if let Some(store) = broker.store.take() {
         broker = Broker::stored(Settings::default(), 3, store.crash());

@@ -1,4 +1,4 @@
-//! A broker of several engines with rings that deliver at once, and clients that send packets.
+//! A test broker: engines connected by rings without delay, and their clients.
 
 mod perform;
 
@@ -19,22 +19,20 @@ use wire_mqtt::{Connect, Frame, Packet, Publish, Side, Version, frame};
 /// The seed of every test's broker.
 pub(crate) const SEED: Seed = Seed(7);
 
-/// Its clock.
+/// The wall clock of every test's broker.
 pub(crate) const CLOCK: WallClock = WallClock::new(UnixMillis(1_700_000_000_000));
 
-/// Engines, rings and the far ends of connections.
+/// Engines, rings and client connections.
 pub(crate) struct Broker {
     /// The engines, by shard.
     pub(crate) engines: Vec<Engine>,
-    /// What was told to the control side.
+    /// Outputs for the control plane, except for denials.
     pub(crate) control: Vec<ControlOutput>,
-    /// What it was told of denials.
     pub(crate) denials: Vec<Denial>,
-    /// Those that it was told only the number of.
-    pub(crate) denials_untold: u64,
-    /// The time.
+    /// Denials that were only counted.
+    pub(crate) denials_suppressed: u64,
     pub(crate) now: Instant,
-    wires: BTreeMap<(usize, ConnectionKey), usize>,
+    connections: BTreeMap<(usize, ConnectionKey), usize>,
     peers: Vec<Peer>,
     rings: VecDeque<(ShardId, Item)>,
     out: Outputs,
@@ -44,21 +42,21 @@ pub(crate) struct Broker {
     pub(crate) raw_batches: usize,
     /// The number of sends to clients.
     pub(crate) sends: usize,
-    /// What the outputs being performed have sent.
+    /// Send completions for the current outputs.
     sent: Vec<(ConnectionKey, u32)>,
     pub(crate) store: Option<MemoryStore>,
-    /// Whether the store does nothing for now.
-    pub(crate) store_rests: bool,
-    /// Entries for other nodes: from which shard, and to which node by its number.
-    pub(crate) posted: Vec<(usize, usize, RingMessage)>,
+    /// Whether the store is stalled.
+    pub(crate) is_store_stalled: bool,
+    /// Entries for other nodes, with their source shard and peer number.
+    pub(crate) remote_entries: Vec<(usize, usize, RingMessage)>,
 }
 
-/// What brokers are called that are nodes of a cluster.
+/// The node name that makes a test broker a cluster node.
 pub(crate) const NODE: &str = "a node";
 
-/// What is on its way to a shard.
+/// An item in transit to a shard.
 enum Item {
-    Adopt(Handover, usize),
+    Handover(Handover, usize),
     Input(Input),
 }
 
@@ -66,10 +64,10 @@ fn shard_id(index: usize) -> ShardId {
     ShardId(u8::try_from(index).expect("few shards"))
 }
 
-/// The far end of a connection.
+/// The client side of a connection.
 #[derive(Default)]
 struct Peer {
-    place: Option<(usize, ConnectionKey)>,
+    location: Option<(usize, ConnectionKey)>,
     unread: Vec<u8>,
     received: Vec<u8>,
     paused: bool,
@@ -77,7 +75,7 @@ struct Peer {
     version: Option<Version>,
 }
 
-/// Names a client's connection in a test.
+/// The handle of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Client(usize);
 
@@ -95,7 +93,7 @@ impl Broker {
         Self::on(settings, shards, SEED, None)
     }
 
-    /// Several shards whose sessions are stored, on a disk that may have some.
+    /// A broker with a store, recovered from `disk`.
     pub(crate) fn stored(settings: Settings, shards: usize, disk: Disk) -> Self {
         Self::boot(settings, shards, disk, |_| {})
     }
@@ -135,7 +133,7 @@ impl Broker {
 
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "other answers are to other questions"
+        reason = "recovery makes no other reads"
     )]
     fn restore(&mut self, answer: StoreAnswer) {
         let (now, shards) = (self.now, self.engines.len());
@@ -143,8 +141,8 @@ impl Broker {
             StoreAnswer::Sessions(chunk) => {
                 for session in chunk.sessions {
                     let home = ClientId::home(session.client.as_str(), shards, SEED);
-                    let told = self.engines[home.index()].restore_session(&session, now);
-                    for (to, restored) in told {
+                    let remote = self.engines[home.index()].restore_session(&session, now);
+                    for (to, restored) in remote {
                         self.engines[to.index()].restore_for(home, &restored);
                     }
                 }
@@ -173,7 +171,7 @@ impl Broker {
         let (settings, epochs) = (Arc::new(settings), Arc::new(epochs));
         let now = Instant::from_secs(1_000);
         let engine = |shard: usize| {
-            let place = ShardInfo {
+            let info = ShardInfo {
                 shard: shard_id(shard),
                 shards,
                 seed,
@@ -182,15 +180,15 @@ impl Broker {
                 store,
                 rng_seed: shard as u64,
             };
-            Engine::new(Arc::clone(&settings), place, now)
+            Engine::new(Arc::clone(&settings), info, now)
         };
         let mut broker = Self {
             engines: (0..shards).map(engine).collect(),
             control: Vec::new(),
             denials: Vec::new(),
-            denials_untold: 0,
+            denials_suppressed: 0,
             now,
-            wires: BTreeMap::new(),
+            connections: BTreeMap::new(),
             peers: Vec::new(),
             rings: VecDeque::new(),
             out: Outputs::default(),
@@ -199,26 +197,26 @@ impl Broker {
             sends: 0,
             sent: Vec::new(),
             store: None,
-            store_rests: false,
-            posted: Vec::new(),
+            is_store_stalled: false,
+            remote_entries: Vec::new(),
         };
         broker.set_room(4096);
         broker
     }
 
-    /// The counters of all shards.
+    /// The counters of each shard.
     pub(crate) fn counters(&self) -> Vec<Counters> {
         let engines = self.engines.iter();
         engines.map(|engine| engine.counters().clone()).collect()
     }
 
-    /// A counter of all shards.
+    /// The sum of a counter over the shards.
     pub(crate) fn count(&self, counter: impl Fn(&Counters) -> u64) -> u64 {
         let engines = self.engines.iter();
         engines.map(|engine| counter(engine.counters())).sum()
     }
 
-    /// A gauge of all shards.
+    /// The sum of a gauge over the shards.
     pub(crate) fn gauge(&self, gauge: impl Fn(Gauges) -> u64) -> u64 {
         self.engines.iter().map(Engine::gauges).map(gauge).sum()
     }
@@ -235,7 +233,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Calls an engine, and does what follows.
+    /// Calls an engine and performs its outputs.
     pub(crate) fn call<T>(
         &mut self,
         shard: usize,
@@ -246,13 +244,13 @@ impl Broker {
         result
     }
 
-    /// Tells an engine what happened.
+    /// Gives an engine an input and performs its outputs.
     pub(crate) fn input(&mut self, shard: usize, input: Input) {
         self.engines[shard].handle_input(input, self.now, &mut self.out);
         self.perform(shard);
     }
 
-    /// A connection that some shard accepts.
+    /// Opens a connection on a shard.
     pub(crate) fn open(&mut self, shard: usize) -> Client {
         self.open_from(shard, "127.0.0.1:4000")
     }
@@ -262,11 +260,11 @@ impl Broker {
         let accepted = self.engines[shard].accepted(ListenerId(0), address, self.now);
         let key = accepted.expect("the test's listener accepts");
         self.peers.push(Peer {
-            place: Some((shard, key)),
+            location: Some((shard, key)),
             ..Peer::default()
         });
         let client = self.peers.len() - 1;
-        self.wires.insert((shard, key), client);
+        self.connections.insert((shard, key), client);
         Client(client)
     }
 
@@ -278,12 +276,12 @@ impl Broker {
             .map(|_| ())
     }
 
-    /// A connection whose CONNECT is sent; CONNACK is the first packet received.
+    /// Opens a connection and sends CONNECT.
     pub(crate) fn connect(&mut self, connect: &Connect<'_>) -> Client {
         self.connect_from("127.0.0.1:4000", connect)
     }
 
-    /// The same from elsewhere.
+    /// Like [`Self::connect`], from another address.
     pub(crate) fn connect_from(&mut self, address: &str, connect: &Connect<'_>) -> Client {
         let client = self.open_from(0, address);
         self.peers[client.0].version = Some(connect.version);
@@ -291,7 +289,7 @@ impl Broker {
         client
     }
 
-    /// A connected client of this name, whose CONNACK was taken.
+    /// Connects a client and discards its CONNACK.
     pub(crate) fn client(&mut self, version: Version, id: &str) -> Client {
         let client = self.connect(&Connect::new(version, id));
         let packets = self.take(client);
@@ -309,7 +307,7 @@ impl Broker {
         self.send_at_once(&[(client, packet)]);
     }
 
-    /// Sends packets of several clients, and only then lets everything happen that follows.
+    /// Sends all packets before any ring entry is delivered.
     pub(crate) fn send_at_once(&mut self, packets: &[(Client, &Packet<'_>)]) {
         for (client, packet) in packets {
             let peer = &mut self.peers[client.0];
@@ -321,39 +319,38 @@ impl Broker {
         self.settle();
     }
 
-    /// Sends bytes, and lets everything happen that follows.
+    /// Sends bytes in one read, and settles.
     pub(crate) fn send_bytes(&mut self, client: Client, bytes: &[u8]) {
         self.peers[client.0].unread.extend_from_slice(bytes);
         self.read(client.0);
         self.settle();
     }
 
-    /// The client's transport is lost.
-    pub(crate) fn lose(&mut self, client: Client) {
+    /// Closes a connection without DISCONNECT.
+    pub(crate) fn drop_connection(&mut self, client: Client) {
         let peer = &mut self.peers[client.0];
         peer.closed = true;
-        if let Some((shard, connection)) = peer.place.take() {
+        if let Some((shard, connection)) = peer.location.take() {
             self.input(shard, Input::Closed { connection });
         }
         self.settle();
     }
 
-    /// Its transport has found out who the client is.
-    pub(crate) fn introduce(&mut self, client: Client, introduction: TransportInfo) {
-        let (shard, connection) = self.peers[client.0].place.expect("it is connected");
-        self.engines[shard].set_transport_info(connection, introduction);
+    pub(crate) fn set_transport_info(&mut self, client: Client, transport_info: TransportInfo) {
+        let (shard, connection) = self.peers[client.0].location.expect("it is connected");
+        self.engines[shard].set_transport_info(connection, transport_info);
     }
 
-    /// The client goes on from another address.
-    pub(crate) fn relocate(&mut self, client: Client, address: &str) {
-        let (shard, connection) = self.peers[client.0].place.expect("it is connected");
+    /// Changes the address of a connected client.
+    pub(crate) fn migrate(&mut self, client: Client, address: &str) {
+        let (shard, connection) = self.peers[client.0].location.expect("it is connected");
         let peer = address.parse().expect("valid");
         self.input(shard, Input::Moved { connection, peer });
         self.settle();
     }
 
-    /// Time passes; what is due happens.
-    pub(crate) fn pass(&mut self, time: Duration) {
+    /// Advances the time and fires the due timers.
+    pub(crate) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
             let due = self.engines.iter().filter_map(Engine::next_timeout).min();
@@ -370,9 +367,9 @@ impl Broker {
         self.now = end;
     }
 
-    /// The shard that a client is on, and what it is called there.
-    pub(crate) fn place_of(&self, client: Client) -> (usize, ConnectionKey) {
-        self.peers[client.0].place.expect("it is connected")
+    /// A connection's shard and key.
+    pub(crate) fn location_of(&self, client: Client) -> (usize, ConnectionKey) {
+        self.peers[client.0].location.expect("it is connected")
     }
 
     /// Whether the broker closed the connection.
@@ -380,7 +377,7 @@ impl Broker {
         self.peers[client.0].closed
     }
 
-    /// Whether the driver is not to read the connection.
+    /// Whether reading from the connection is paused.
     pub(crate) fn is_paused(&self, client: Client) -> bool {
         self.peers[client.0].paused
     }
@@ -408,17 +405,17 @@ impl Broker {
         messages
     }
 
-    /// Gives each PUBLISH received since the last call to `look`, and drops other packets.
-    pub(crate) fn take_publishes(&mut self, client: Client, mut look: impl FnMut(&Publish<'_>)) {
+    /// Gives each PUBLISH received since the last call to `visit`, and drops other packets.
+    pub(crate) fn take_publishes(&mut self, client: Client, mut visit: impl FnMut(&Publish<'_>)) {
         self.take_with(client, |packet| {
             if let Packet::Publish(publish) = packet {
-                look(publish);
+                visit(publish);
             }
         });
     }
 
-    /// Gives each packet received since the last call to `look`.
-    pub(crate) fn take_with(&mut self, client: Client, mut look: impl FnMut(&Packet<'_>)) {
+    /// Gives each packet received since the last call to `visit`.
+    pub(crate) fn take_with(&mut self, client: Client, mut visit: impl FnMut(&Packet<'_>)) {
         let peer = &mut self.peers[client.0];
         let version = peer.version.unwrap_or(Version::V5);
         let bytes = std::mem::take(&mut peer.received);
@@ -426,23 +423,23 @@ impl Broker {
         while let Frame::Whole { size } = frame(rest, u32::MAX).expect("the broker sends packets") {
             let (packet, more) = rest.split_at(size as usize);
             let packet = Packet::decode(packet, version, Side::Client);
-            look(&packet.expect("the broker sends valid packets"));
+            visit(&packet.expect("the broker sends valid packets"));
             rest = more;
         }
         assert!(rest.is_empty(), "the broker sends whole packets");
     }
 
-    /// Looks at the packets received without taking them.
-    pub(crate) fn peek(&mut self, client: Client, look: impl FnMut(&Packet<'_>)) {
+    /// Like [`Self::take_with`], but keeps the packets.
+    pub(crate) fn peek(&mut self, client: Client, visit: impl FnMut(&Packet<'_>)) {
         let received = self.peers[client.0].received.clone();
-        self.take_with(client, look);
+        self.take_with(client, visit);
         self.peers[client.0].received = received;
     }
 
     fn read(&mut self, client: usize) {
         loop {
             let peer = &mut self.peers[client];
-            let Some((shard, key)) = peer.place else {
+            let Some((shard, key)) = peer.location else {
                 return;
             };
             if peer.paused {
@@ -460,7 +457,7 @@ impl Broker {
         }
     }
 
-    /// Lets everything happen that is on its way between shards.
+    /// Runs until the rings and the store are idle.
     pub(crate) fn settle(&mut self) {
         loop {
             self.settle_rings();
@@ -475,15 +472,15 @@ impl Broker {
         }
     }
 
-    /// Lets the store work again, and everything settle.
+    /// Ends a stall of the store, and settles.
     pub(crate) fn resume_store(&mut self) {
-        self.store_rests = false;
+        self.is_store_stalled = false;
         self.settle();
     }
 
-    /// Lets the store do what it has to; whether it told anybody anything.
+    /// Runs the store, and returns whether it had any event.
     fn settle_store(&mut self) -> bool {
-        let Some(store) = self.store.as_mut().filter(|_| !self.store_rests) else {
+        let Some(store) = self.store.as_mut().filter(|_| !self.is_store_stalled) else {
             return false;
         };
         while store.step() {}
@@ -502,10 +499,10 @@ impl Broker {
         while let Some((to, item)) = self.rings.pop_front() {
             let to = to.index();
             match item {
-                Item::Adopt(handover, client) => {
+                Item::Handover(handover, client) => {
                     let key = self.engines[to].accept_handover(&handover, self.now);
-                    self.peers[client].place = Some((to, key));
-                    self.wires.insert((to, key), client);
+                    self.peers[client].location = Some((to, key));
+                    self.connections.insert((to, key), client);
                     self.read(client);
                 }
                 Item::Input(input) => self.input(to, input),

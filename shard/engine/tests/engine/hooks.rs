@@ -23,7 +23,7 @@ fn interest(filter: &str) -> HookInterest {
     }
 }
 
-/// See the guest for what it does with which payload.
+/// `guest.wat` selects its behaviour by the payload.
 fn plugin(interest: HookInterest, mark: &str) -> Arc<Plugin> {
     let settings = PluginSettings {
         name: "guest".to_owned(),
@@ -38,7 +38,7 @@ fn plugin(interest: HookInterest, mark: &str) -> Arc<Plugin> {
     Arc::new(Plugin::start(&module.expect("it is valid"), settings, 3).expect("it starts"))
 }
 
-/// A hook whose verdicts come from the control side, as those of ExHook servers do.
+/// A hook whose verdicts come from the control plane, as those of ExHook servers do.
 #[derive(Debug)]
 struct Remote(HookInterest);
 
@@ -102,7 +102,7 @@ fn hooks_run_once_and_in_order_whatever_path_the_topic_took_before() {
 }
 
 #[test]
-fn a_publisher_is_told_what_hooks_have_made_of_its_message() {
+fn puback_reports_the_outcome_of_hooks() {
     let mut broker = Broker::new();
     install(&mut broker, vec![plugin(interest("#"), "")]);
     let reader = subscriber(&mut broker, "reader", "#");
@@ -147,7 +147,7 @@ fn an_mqtt_3_publisher_gets_no_acknowledgement_when_a_hook_fails() {
             install(&mut broker, vec![plugin(interest("t"), ""), remote]);
             let reader = subscriber(&mut broker, "reader", "#");
             let publisher = broker.client(Version::V311, "p");
-            let (shard, connection) = broker.place_of(publisher);
+            let (shard, connection) = broker.location_of(publisher);
             broker.publish(publisher, "t", payload, qos);
             if let Some(verdict) = later {
                 broker.control_input(
@@ -227,9 +227,9 @@ fn an_mqtt_3_publisher_gets_no_acknowledgement_when_authorization_is_undecided()
     ] {
         let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
         let publisher = broker.client(version, "p");
-        let (_, connection) = broker.place_of(publisher);
+        let (_, connection) = broker.location_of(publisher);
         broker.publish(publisher, "t", "x", qos);
-        broker.tell_first(acl_answer(connection, vec![verdict], Duration::ZERO));
+        broker.control_and_settle(acl_answer(connection, vec![verdict], Duration::ZERO));
         let acknowledgements = acks(&mut broker, publisher).len();
         let outcome = (acknowledgements, broker.is_closed(publisher));
         assert_eq!(outcome, expected, "{version:?} {qos:?} {verdict:?}");
@@ -237,7 +237,7 @@ fn an_mqtt_3_publisher_gets_no_acknowledgement_when_authorization_is_undecided()
 }
 
 #[test]
-fn a_delay_does_not_lead_around_a_hook() {
+fn a_delayed_publish_does_not_bypass_hooks() {
     let mut broker = Broker::new();
     install(&mut broker, vec![plugin(interest("t"), "")]);
     let reader = subscriber(&mut broker, "reader", "#");
@@ -246,7 +246,7 @@ fn a_delay_does_not_lead_around_a_hook() {
         broker.publish(publisher, "$delayed/2/t", payload, Qos::AtMostOnce);
     }
     assert_eq!(broker.messages(reader), []);
-    broker.pass(Duration::from_secs(3));
+    broker.advance(Duration::from_secs(3));
     assert_eq!(
         broker.messages(reader),
         [("moved".to_owned(), "Move".to_owned())]
@@ -285,11 +285,11 @@ fn a_parked_packet_keeps_its_verdict_and_holds_up_only_its_own_connection() {
         broker.publish(waiting, "u", "y", Qos::AtMostOnce);
         broker.publish(other, "u", "x", Qos::AtMostOnce);
         assert!(broker.is_paused(waiting));
-        let is_question = |said: &&ControlOutput| matches!(said, ControlOutput::Hook { .. });
-        assert_eq!(broker.control.iter().filter(is_question).count(), 1);
+        let is_request = |output: &&ControlOutput| matches!(output, ControlOutput::Hook { .. });
+        assert_eq!(broker.control.iter().filter(is_request).count(), 1);
         // Also when the hooks are gone by then.
         install(&mut broker, Vec::new());
-        let (shard, connection) = broker.place_of(waiting);
+        let (shard, connection) = broker.location_of(waiting);
         let answer = ControlInput::Hooked {
             connection,
             verdict,

@@ -1,4 +1,4 @@
-//! Limits, each with its reason code, each advertised where 5.0 has a field for it.
+//! Protocol limits, their reason codes, and their CONNACK properties.
 
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
@@ -22,7 +22,7 @@ fn qos2(number: u16) -> Packet<'static> {
 }
 
 #[test]
-fn connack_tells_what_is_not_as_the_standard_presumes() {
+fn connack_advertises_non_default_limits() {
     let mut broker = with(|settings| {
         let connect = &mut settings.mqtt.connect;
         connect.qos_max = Qos::AtLeastOnce;
@@ -75,19 +75,19 @@ fn a_client_above_the_receive_maximum_is_disconnected_with_0x93() {
 }
 
 #[test]
-fn a_packet_above_the_limit_gets_0x95_and_hurts_nobody_else() {
+fn an_oversized_packet_disconnects_only_its_sender_with_0x95() {
     let mut broker = with(|settings| settings.mqtt.connect.packet_bytes_max = 100);
     let (bad, good) = (
         broker.client(Version::V5, "bad"),
         broker.client(Version::V5, "good"),
     );
     broker.publish(bad, "t", &"x".repeat(200), Qos::AtMostOnce);
-    let farewell = broker.take(bad).remove(0);
-    assert!(farewell.contains("PacketTooLarge"));
-    // For people too, in words.
+    let disconnect = broker.take(bad).remove(0);
+    assert!(disconnect.contains("PacketTooLarge"));
+    // The reason string states the limit.
     assert!(
-        farewell.contains("exceeds the limit of 100 bytes"),
-        "{farewell}"
+        disconnect.contains("exceeds the limit of 100 bytes"),
+        "{disconnect}"
     );
     assert!(broker.is_closed(bad));
     broker.send(good, &Packet::Pingreq);
@@ -103,8 +103,8 @@ fn a_client_with_several_streams_has_the_limits_of_its_zone() {
         settings.listeners[0].zone = Zone(1);
     });
     let client = broker.client(Version::V5, "c");
-    let division = broker.divide(client).expect("it is connected");
-    let limits = (division.topic_alias_max, division.packet_bytes_max);
+    let stream_info = broker.enable_multi_stream(client).expect("it is connected");
+    let limits = (stream_info.topic_alias_max, stream_info.packet_bytes_max);
     assert_eq!(limits, (3, 100));
 }
 
@@ -130,17 +130,17 @@ fn v5_3_1_2_24_a_client_gets_no_packet_larger_than_it_accepts() {
 
 #[test]
 fn v5_3_1_2_24_a_client_that_accepts_no_connack_as_large_as_its_own_does_not_come_in() {
-    for (size_max, told) in [(20, 1), (4, 0)] {
+    for (size_max, count) in [(20, 1), (4, 0)] {
         let mut broker = Broker::new();
-        // The id that it is given takes more.
+        // The assigned client ID makes CONNACK too large.
         let mut connect = Connect::new(Version::V5, "");
         connect.properties.maximum_packet_size = NonZeroU32::new(size_max);
         let client = broker.connect(&connect);
         let packets = broker.take(client);
         assert!(broker.is_closed(client));
-        assert_eq!(packets.len(), told, "{packets:?}");
-        let is_why = |packet: &String| packet.contains("PacketTooLarge");
-        assert!(packets.iter().all(is_why), "{packets:?}");
+        assert_eq!(packets.len(), count, "{packets:?}");
+        let has_reason = |packet: &String| packet.contains("PacketTooLarge");
+        assert!(packets.iter().all(has_reason), "{packets:?}");
         assert_eq!(broker.engines[0].gauges().sessions, 0);
     }
 }
@@ -179,7 +179,7 @@ fn v5_3_1_2_24_an_alias_makes_no_packet_larger_than_its_client_accepts() {
 }
 
 #[test]
-fn a_mount_point_does_not_count_in_what_its_client_accepts() {
+fn the_mount_point_does_not_count_in_the_packet_size() {
     let mut broker = with(|settings| settings.listeners[0].mountpoint = "tenant/".into());
     let mut connect = Connect::new(Version::V5, "s");
     connect.properties.maximum_packet_size = NonZeroU32::new(64);
@@ -228,7 +228,7 @@ fn a_full_queue_drops_by_its_policy_and_counts() {
         connect.properties.session_expiry_interval_s = Some(60);
         let subscriber = broker.connect(&connect);
         broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         let publisher = broker.client(Version::V5, "p");
         broker.publish_numbers(publisher, "t", 0..8, Qos::AtLeastOnce);
         assert_eq!(broker.engines[0].counters().delivery_dropped_queue_full, 5);
@@ -261,7 +261,7 @@ fn v5_3_3_1_5_a_message_too_large_to_be_retained_is_refused_and_the_older_one_st
 }
 
 #[test]
-fn retained_messages_go_when_they_have_expired_however_many_they_are() {
+fn the_sweep_removes_all_expired_retained_messages() {
     let mut broker = Broker::new();
     let publisher = broker.client(Version::V5, "p");
     for number in 0..2_500 {
@@ -272,8 +272,8 @@ fn retained_messages_go_when_they_have_expired_however_many_they_are() {
         broker.send(publisher, &Packet::Publish(publish));
     }
     assert_eq!(broker.engines[0].gauges().retained, 2_500);
-    // Two looks, a minute apart.
-    broker.pass(Duration::from_secs(130));
+    // Two sweeps, a minute apart.
+    broker.advance(Duration::from_secs(130));
     assert_eq!(broker.engines[0].gauges().retained, 0);
 }
 
@@ -292,7 +292,7 @@ fn an_unknown_or_too_high_topic_alias_is_an_error() {
 }
 
 #[test]
-fn what_connack_said_does_not_exist_is_refused() {
+fn disabled_features_are_refused() {
     let mut broker = with(|settings| {
         settings.mqtt.connect.retain_available = false;
         settings.mqtt.connect.qos_max = Qos::AtLeastOnce;
@@ -348,7 +348,7 @@ fn topics_and_filters_keep_to_their_limits() {
 }
 
 #[test]
-fn a_listener_takes_as_many_connections_as_it_may() {
+fn a_listener_enforces_its_connection_limit() {
     let listener = ListenerSettings {
         connections_max: 2,
         ..ListenerSettings::default()
@@ -357,7 +357,7 @@ fn a_listener_takes_as_many_connections_as_it_may() {
     let first = broker.open(0);
     broker.open(0);
     assert_eq!(broker.try_open(), Err(Refused::Connections));
-    broker.lose(first);
+    broker.drop_connection(first);
     assert_eq!(broker.try_open(), Ok(()));
 }
 
@@ -369,7 +369,7 @@ fn an_expired_message_is_not_delivered_and_a_live_one_shows_its_age() {
     connect.properties.session_expiry_interval_s = Some(60);
     let subscriber = broker.connect(&connect);
     broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     let publisher = broker.client(Version::V5, "p");
     for (payload, expiry) in [(&b"short"[..], 2), (b"long", 10)] {
         let mut publish = Publish::new(topic("t"), payload);
@@ -378,7 +378,7 @@ fn an_expired_message_is_not_delivered_and_a_live_one_shows_its_age() {
         publish.properties.expiry_interval_s = Some(expiry);
         broker.send(publisher, &Packet::Publish(publish));
     }
-    broker.pass(Duration::from_secs(3));
+    broker.advance(Duration::from_secs(3));
     let subscriber = broker.connect(&connect);
     let mut got = Vec::new();
     broker.take_publishes(subscriber, |publish| {

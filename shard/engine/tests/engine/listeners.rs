@@ -1,4 +1,4 @@
-//! Listeners: who is let in, on all shards together, and what becomes of clients when one changes or goes.
+//! Listener limits across shards, and reconfiguring or stopping a listener.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn stop(broker: &mut Broker, listener: ListenerId) {
     for engine in &mut broker.engines {
         engine.stop_listening(listener, now);
     }
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
 }
 
 fn connack(broker: &mut Broker, version: Version) -> ReasonCode {
@@ -49,20 +49,20 @@ fn the_limit_on_connections_holds_for_all_shards_together() {
         connections_max: 3,
         ..ListenerSettings::default()
     };
-    let door = listener.limiter.clone();
+    let limiter = listener.limiter.clone();
     let mut broker = with(listener, 3);
     let clients: Vec<_> = (0..3).map(|shard| broker.open(shard)).collect();
     assert_eq!(broker.try_open(), Err(Refused::Connections));
-    broker.lose(clients[2]);
+    broker.drop_connection(clients[2]);
     assert_eq!(broker.try_open(), Ok(()));
     assert_eq!(broker.try_open(), Err(Refused::Connections));
-    assert_eq!(door.connections(), 3);
+    assert_eq!(limiter.connections(), 3);
 }
 
 #[test]
 fn a_connection_that_moves_to_its_home_is_counted_once() {
     let listener = ListenerSettings::default();
-    let door = listener.limiter.clone();
+    let limiter = listener.limiter.clone();
     let mut broker = with(listener, 3);
     let ids: Vec<_> = (0..20).map(|number| format!("client-{number}")).collect();
     let clients: Vec<_> = ids
@@ -70,11 +70,11 @@ fn a_connection_that_moves_to_its_home_is_counted_once() {
         .map(|id| broker.client(Version::V5, id))
         .collect();
     assert!(ids.iter().any(|id| broker.home(id) != 0));
-    assert_eq!(door.connections(), 20);
+    assert_eq!(limiter.connections(), 20);
     for client in clients {
-        broker.lose(client);
+        broker.drop_connection(client);
     }
-    assert_eq!(door.connections(), 0);
+    assert_eq!(limiter.connections(), 0);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn the_rate_of_connections_holds_for_all_shards_together() {
         broker.open(shard);
     }
     assert_eq!(broker.try_open(), Err(Refused::Rate));
-    broker.pass(Duration::from_millis(500));
+    broker.advance(Duration::from_millis(500));
     assert_eq!(broker.try_open(), Ok(()));
     assert_eq!(broker.try_open(), Err(Refused::Rate));
 }
@@ -134,7 +134,7 @@ fn a_changed_listener_keeps_its_clients_and_counts_them() {
 }
 
 #[test]
-fn clients_of_a_stopped_listener_stay_or_go_and_others_stay() {
+fn stopping_a_listener_disconnects_only_its_clients_if_configured() {
     let mut listener = ListenerSettings::default();
     let mut broker = with(listener.clone(), 2);
     let before: Vec<_> = (0..600)
@@ -153,12 +153,12 @@ fn clients_of_a_stopped_listener_stay_or_go_and_others_stay() {
     stop(&mut broker, FIRST);
     for client in before {
         assert!(broker.is_closed(client));
-        let told = broker.take(client).concat();
-        assert!(told.contains("AdministrativeAction"), "{told}");
+        let response = broker.take(client).concat();
+        assert!(response.contains("AdministrativeAction"), "{response}");
     }
     assert!(other.is_ok());
     assert_eq!(second.limiter.connections(), 1);
-    // Whoever has not said CONNECT yet is told when it does.
+    // A connection without CONNECT is refused when it sends one.
     assert!(!broker.is_closed(silent));
     let refused = connack(&mut broker, Version::V5);
     assert_eq!(refused, ReasonCode::ServerUnavailable);
@@ -185,19 +185,19 @@ fn clients_have_the_limits_of_their_listener_s_zone() {
     let mut connect = Connect::new(Version::V5, "away");
     connect.clean_start = false;
     connect.properties.session_expiry_interval_s = Some(60);
-    let away = broker.connect(&connect);
-    assert!(broker.take(away).concat().contains("AtMostOnce"));
+    let offline = broker.connect(&connect);
+    assert!(broker.take(offline).concat().contains("AtMostOnce"));
     assert_eq!(
-        broker.subscribe(away, "t", Qos::AtLeastOnce),
+        broker.subscribe(offline, "t", Qos::AtLeastOnce),
         [ReasonCode::Success]
     );
-    broker.lose(away);
+    broker.drop_connection(offline);
     let sender = broker.client(Version::V5, "sender");
     for _ in 0..5 {
         broker.send(sender, &Packet::Publish(Publish::new(topic("t"), b"x")));
     }
-    let away = broker.connect(&connect);
-    assert_eq!(broker.messages(away).len(), 2);
+    let offline = broker.connect(&connect);
+    assert_eq!(broker.messages(offline).len(), 2);
     let large = [0; 200];
     broker.send(sender, &Packet::Publish(Publish::new(topic("t"), &large)));
     assert!(broker.take(sender).concat().contains("PacketTooLarge"));

@@ -1,4 +1,4 @@
-//! Work that one client can make long is done in slices.
+//! Long operations yield between turns.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn a_search_over_many_retained_topics_takes_several_turns() {
         let mut found = broker.take_payloads(dashboard);
         assert!(!found.iter().any(|it| it == "devices/z/alarm"));
         assert_eq!(broker.retained_on("devices/1/state"), ["x"]);
-        broker.pass(Duration::from_secs(1));
+        broker.advance(Duration::from_secs(1));
         found.extend(broker.take_payloads(dashboard));
         found.sort();
         assert_eq!(found, ["devices/!/alarm", "devices/z/alarm"]);
@@ -49,7 +49,7 @@ fn a_subscribe_with_many_groups_takes_several_turns() {
     broker.send_subscribe(client, &filters);
     assert_eq!(subscriptions(&broker), FILTERS_PER_TURN_MAX);
     assert!(broker.take(client).is_empty());
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     assert!(broker.take(client)[0].starts_with("Suback"));
     broker.publish(client, "t", "x", Qos::AtMostOnce);
     assert_eq!(broker.messages(client).len(), count);
@@ -57,7 +57,7 @@ fn a_subscribe_with_many_groups_takes_several_turns() {
     let leaver = broker.client(Version::V5, "c");
     broker.send_subscribe(leaver, &filters);
     broker.client(Version::V5, "c");
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     assert_eq!(subscriptions(&broker), 0);
 }
 

@@ -1,4 +1,4 @@
-//! Members of shared subscriptions that go while messages are on their way.
+//! Members of shared subscriptions that disconnect with messages in flight.
 
 use core::num::NonZeroU16;
 
@@ -7,18 +7,18 @@ use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, ConnectProperties, PacketId, Version};
 
-use super::clients::{lasting, packet_ids};
+use super::clients::{packet_ids, persistent_v5};
 use super::harness::Broker;
 
 #[test]
-fn what_a_group_did_not_acknowledge_goes_to_nobody_else() {
+fn a_redispatch_does_not_reach_plain_subscribers() {
     let mut broker = Broker::new();
     let other = broker.subscriber("other", "t", Qos::AtLeastOnce);
     let member = broker.subscriber("member", "$share/g/t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "publisher");
     broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
     assert_eq!(broker.messages(member).len(), 1);
-    broker.lose(member);
+    broker.drop_connection(member);
     assert_eq!(broker.messages(other).len(), 1);
 }
 
@@ -48,19 +48,19 @@ fn a_full_member_may_lose_its_session_while_others_are_served() {
 }
 
 #[test]
-fn a_group_s_only_member_gets_again_what_it_has_not_acknowledged() {
+fn the_only_member_gets_its_unacknowledged_messages_again() {
     for shards in [1, 2, 3] {
         let mut broker = Broker::with(Settings::default(), shards);
-        let mut lasting = Connect::new(Version::V5, "member");
-        lasting.clean_start = false;
-        lasting.properties.session_expiry_interval_s = Some(60);
-        let member = broker.connect(&lasting);
+        let mut connect = Connect::new(Version::V5, "member");
+        connect.clean_start = false;
+        connect.properties.session_expiry_interval_s = Some(60);
+        let member = broker.connect(&connect);
         broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "publisher");
         broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
-        broker.lose(member);
+        broker.drop_connection(member);
         broker.publish(publisher, "t", "2", Qos::AtLeastOnce);
-        let member = broker.connect(&lasting);
+        let member = broker.connect(&connect);
         let mut received = Vec::new();
         broker.take_publishes(member, |publish| {
             let id = publish.packet_id.map(PacketId::value);
@@ -71,11 +71,11 @@ fn a_group_s_only_member_gets_again_what_it_has_not_acknowledged() {
             (b"2".to_vec(), false, Some(2)),
         ];
         assert_eq!(received, expected, "{shards}");
-        // Another one that is there has it instead.
+        // With another member online, the messages are redispatched.
         let other = broker.subscriber("other", "$share/g/t", Qos::AtLeastOnce);
-        broker.lose(member);
+        broker.drop_connection(member);
         assert_eq!(broker.messages(other).len(), 2, "{shards}");
-        let member = broker.connect(&lasting);
+        let member = broker.connect(&connect);
         assert!(broker.messages(member).is_empty(), "{shards}");
     }
 }
@@ -83,13 +83,13 @@ fn a_group_s_only_member_gets_again_what_it_has_not_acknowledged() {
 #[test]
 fn a_cached_route_queues_for_the_last_member_after_it_disconnects() {
     let mut broker = Broker::new();
-    let member = broker.connect(&lasting("member"));
+    let member = broker.connect(&persistent_v5("member"));
     broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "publisher");
     broker.publish(publisher, "t", "caches the route", Qos::AtLeastOnce);
     let ids = packet_ids(&mut broker, member);
     broker.puback(member, ids[0]);
-    broker.lose(member);
+    broker.drop_connection(member);
     broker.publish(publisher, "t", "queued", Qos::AtLeastOnce);
     assert_eq!(broker.gauge(|gauges| gauges.queued_messages), 1);
 }

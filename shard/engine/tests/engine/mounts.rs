@@ -1,12 +1,12 @@
-//! Rules that see the mount points of clients.
+//! ACL rules and mount points.
 
 use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
+use super::acl::{denying, with_will};
 use super::clients::mounted_at;
 use super::harness::Broker;
-use super::rights::{forbidding, with_will};
 
 #[test]
 fn rules_can_see_mount_points() {
@@ -15,7 +15,7 @@ fn rules_can_see_mount_points() {
         let settings = Settings {
             listeners: vec![mounted.clone()],
             acl_sees_mountpoint,
-            ..forbidding(&["of/c/no", "yes"])
+            ..denying(&["of/c/no", "yes"])
         };
         let mut broker = Broker::with(settings, 1);
         let client = broker.client(Version::V5, "c");

@@ -10,7 +10,7 @@ use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
 use super::clients::{publish_packet, topic};
 use super::harness::{Broker, Client};
-use super::real_clients::troubles;
+use super::real_clients::diagnostics;
 
 /// It matches all filters of [`subscribe_overlapping`].
 const TOPIC: &str = "a/a/a/a/a/a/a/a/a/a";
@@ -83,7 +83,7 @@ fn wildcard_and_shared_subscriptions_are_limited_and_others_are_not() {
     ] {
         assert_eq!(is_granted(&mut broker, filter), expected, "{filter}");
     }
-    let limits: Vec<_> = troubles(&mut broker, "c")
+    let limits: Vec<_> = diagnostics(&mut broker, "c")
         .iter()
         .map(|it| it.limit)
         .collect();
@@ -100,7 +100,7 @@ fn a_connection_yields_when_its_messages_have_matched_many_filters() {
     let subscriber = broker.client(Version::V5, "s");
     subscribe_overlapping(&mut broker, subscriber, Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
-    let ((shard, key), bytes) = (broker.place_of(publisher), burst(Qos::AtMostOnce));
+    let ((shard, key), bytes) = (broker.location_of(publisher), burst(Qos::AtMostOnce));
     let first = broker.call(shard, |engine, now, out| {
         engine.received(key, &bytes, now, out)
     });
@@ -129,7 +129,7 @@ fn a_ring_entry_yields_and_the_next_one_does_not_overtake_it() {
             broker.publish(publisher, TOPIC, "last", Qos::AtMostOnce);
             expected.push("last".to_owned());
         }
-        broker.pass(Duration::from_millis(1));
+        broker.advance(Duration::from_millis(1));
         payloads.extend(broker.take_payloads(subscriber));
         assert_eq!(payloads, expected);
     }
@@ -151,7 +151,7 @@ fn publishes_for_a_stored_session_are_acknowledged_only_after_the_rest_of_their_
     let mut payloads = broker.take_payloads(subscriber);
     let acknowledged = broker.take(publisher).len();
     assert!(acknowledged <= payloads.len() && payloads.len() < MESSAGES);
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     payloads.extend(broker.take_payloads(subscriber));
     assert_eq!(payloads, numbers());
     assert_eq!(acknowledged + broker.take(publisher).len(), MESSAGES);

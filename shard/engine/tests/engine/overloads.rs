@@ -1,4 +1,4 @@
-//! Shards that can't keep up.
+//! Overload protection.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use shard_engine::{Grant, ListenerId, OverloadSettings, Settings};
 use wire_mqtt::{Connect, ConnectProperties, Packet, ReasonCode, Version};
 
-use super::grants::{answer, with_password};
+use super::acl::denying;
+use super::grants::{accept_authentication, with_password};
 use super::harness::{Broker, Client};
-use super::rights::forbidding;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -22,27 +22,27 @@ pub(crate) fn settings(others: Settings) -> Settings {
     }
 }
 
-/// Turns of the shard's loop that take so long, until the shard makes something of it.
+/// Records turns of this length until the overload state changes.
 pub(crate) fn turn(broker: &mut Broker, shard: usize, busy: Duration) {
     let engine = &mut broker.engines[shard];
     let changed = (0..1000).find(|_| engine.record_turn(busy, Duration::ZERO));
     assert!(changed.is_some_and(|turns| turns > 1), "{changed:?}");
 }
 
-/// What a client is told that wants to connect: the code, and when to try again.
-fn come(broker: &mut Broker, connect: &Connect<'_>) -> (Client, ReasonCode, Option<u64>) {
+/// Connects, and returns the client, the reason code and the `retry-after` value.
+fn try_connect(broker: &mut Broker, connect: &Connect<'_>) -> (Client, ReasonCode, Option<u64>) {
     let client = broker.connect(connect);
-    let mut told = Vec::new();
+    let mut response = Vec::new();
     broker.take_with(client, |packet| {
         if let Packet::Connack(connack) = packet {
-            let mut advice = connack.properties.user_properties.iter();
-            let after = advice.find(|(name, _)| *name == "retry-after");
+            let mut properties = connack.properties.user_properties.iter();
+            let after = properties.find(|(name, _)| *name == "retry-after");
             let after = after.map(|(_, text)| text.parse().expect("it is a number"));
-            told.push((connack.reason, after));
+            response.push((connack.reason, after));
         }
     });
-    assert_eq!(told.len(), 1, "{told:?}");
-    (client, told[0].0, told[0].1)
+    assert_eq!(response.len(), 1, "{response:?}");
+    (client, response[0].0, response[0].1)
 }
 
 #[test]
@@ -57,26 +57,26 @@ fn an_overloaded_shard_takes_no_new_clients_and_serves_those_that_it_has() {
     let present = broker.client(Version::V5, busy);
     turn(&mut broker, 0, SECOND);
     assert!(broker.engines[0].is_overloaded() && !broker.engines[0].has_room(ListenerId(0)));
-    // Also not in the place of the one that is there.
+    // A takeover is refused too.
     let mut waits = Vec::new();
     for _ in 0..20 {
-        let (client, reason, after) = come(&mut broker, &Connect::new(Version::V5, busy));
+        let (client, reason, after) = try_connect(&mut broker, &Connect::new(Version::V5, busy));
         assert!(reason == ReasonCode::ServerBusy && broker.is_closed(client));
-        waits.push(after.expect("it is told when to come again"));
+        waits.push(after.expect("a retry hint"));
     }
     assert!(waits.iter().all(|after| (5..30).contains(after)));
     assert!(waits.iter().any(|after| *after != waits[0]), "{waits:?}");
-    let (client, reason, after) = come(&mut broker, &Connect::new(Version::V311, busy));
+    let (client, reason, after) = try_connect(&mut broker, &Connect::new(Version::V311, busy));
     assert_eq!((reason.v3_return_code(), after), (3, None));
     assert!(broker.is_closed(client));
     assert_eq!(broker.engines[0].counters().client_overload_refused, 21);
     broker.send(present, &Packet::Pingreq);
     assert_eq!(broker.take(present), ["Pingresp"]);
-    // Whoever lives on the other shard only passes by.
-    let (_, reason, _) = come(&mut broker, &Connect::new(Version::V5, idle));
+    // A handover to another shard is not affected.
+    let (_, reason, _) = try_connect(&mut broker, &Connect::new(Version::V5, idle));
     assert_eq!(reason, ReasonCode::Success);
     turn(&mut broker, 0, SECOND / 100);
-    let (_, reason, _) = come(&mut broker, &Connect::new(Version::V5, busy));
+    let (_, reason, _) = try_connect(&mut broker, &Connect::new(Version::V5, busy));
     assert_eq!(reason, ReasonCode::Success);
 }
 
@@ -91,20 +91,23 @@ fn v5_3_2_2_20_advice_that_does_not_fit_is_left_out() {
         },
         ..Connect::new(Version::V5, "c")
     };
-    for (size, is_told) in [(100, true), (20, false)] {
-        let (_, reason, after) = come(&mut broker, &connect(size));
-        assert_eq!((reason, after.is_some()), (ReasonCode::ServerBusy, is_told));
+    for (size, has_hint) in [(100, true), (20, false)] {
+        let (_, reason, after) = try_connect(&mut broker, &connect(size));
+        assert_eq!(
+            (reason, after.is_some()),
+            (ReasonCode::ServerBusy, has_hint)
+        );
     }
 }
 
 #[test]
-fn a_client_whose_password_is_being_checked_comes_in() {
-    let mut broker = Broker::with(settings(forbidding(&[])), 1);
+fn a_client_that_is_already_authenticating_is_accepted() {
+    let mut broker = Broker::with(settings(denying(&[])), 1);
     let client = broker.connect(&with_password("c"));
     turn(&mut broker, 0, SECOND);
-    answer(&mut broker, Grant::default());
+    accept_authentication(&mut broker, Grant::default());
     assert!(broker.take(client)[0].contains("Success"));
-    // The next one is not even asked about.
-    let (_, reason, _) = come(&mut broker, &with_password("d"));
+    // The next client is refused before authentication.
+    let (_, reason, _) = try_connect(&mut broker, &with_password("d"));
     assert!(reason == ReasonCode::ServerBusy && broker.control.is_empty());
 }

@@ -54,7 +54,7 @@ fn v5_4_3_3_10_a_repeated_qos_2_publish_is_delivered_once() {
 }
 
 #[test]
-fn a_publisher_learns_that_nobody_listens() {
+fn puback_reports_no_matching_subscribers() {
     let mut broker = Broker::with(shard_engine::Settings::default(), 2);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
@@ -95,7 +95,7 @@ fn retained_messages_reach_later_subscribers_by_exact_and_wildcard_filters() {
         for (client, filter, expected) in [(exact, "r/7", 1), (wildcard, "r/+", 300)] {
             let requests = [FilterRequest::new(filter, Qos::AtMostOnce)];
             broker.send(client, &Packet::Subscribe(subscribe_packet(1, &requests)));
-            broker.pass(std::time::Duration::from_secs(1));
+            broker.advance(std::time::Duration::from_secs(1));
             assert_eq!(
                 broker.messages(client).len(),
                 expected,
@@ -117,7 +117,7 @@ fn an_empty_retained_message_clears_the_topic() {
 }
 
 #[test]
-fn topic_aliases_stand_for_topics() {
+fn topic_aliases_are_resolved() {
     let mut broker = Broker::new();
     let subscriber = broker.subscriber("s", "long/topic", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
@@ -137,7 +137,7 @@ fn topic_aliases_stand_for_topics() {
 }
 
 #[test]
-fn an_alias_that_comes_with_a_repeated_message_stands_for_its_topic() {
+fn a_duplicate_publish_sets_its_alias() {
     let mut broker = Broker::new();
     let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
     let mut connect = Connect::new(Version::V5, "p");
@@ -145,8 +145,8 @@ fn an_alias_that_comes_with_a_repeated_message_stands_for_its_topic() {
     connect.properties.session_expiry_interval_s = Some(60);
     let publisher = broker.connect(&connect);
     broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
-    broker.lose(publisher);
-    // Aliases end with the connection, so the client gives them anew with the first message that it sends.
+    broker.drop_connection(publisher);
+    // Aliases end with the connection, so the retransmission sets it again.
     let publisher = broker.connect(&connect);
     let mut publish = Publish {
         dup: true,

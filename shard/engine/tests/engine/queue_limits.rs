@@ -59,7 +59,7 @@ fn last_reason(broker: &mut Broker, client: Client) -> Option<ReasonCode> {
     reason
 }
 
-/// Publishes numbers until one is not acknowledged with success; how many were.
+/// Publishes until a message is not accepted, and returns how many were.
 fn fill(broker: &mut Broker, client: Client) -> u32 {
     let mut is_taken = |number: &u32| {
         send(broker, client, "t/a", &number.to_string()) == Some(ReasonCode::Success)
@@ -80,7 +80,7 @@ fn set_pressure(broker: &mut Broker, pressure: MemoryPressure) {
 fn by_default_an_offline_session_keeps_thousands_of_messages() {
     let mut broker = broker_with(1, |_| {});
     let client = subscriber(&mut broker, persistent(Version::V5, "s"));
-    broker.lose(client);
+    broker.drop_connection(client);
     let publisher = publisher(&mut broker);
     for number in numbers(0..2_500) {
         assert_eq!(
@@ -127,13 +127,13 @@ fn a_session_that_is_not_stored_pauses_its_publishers_and_misses_nothing() {
         let other = broker.client(Version::V5, "other");
         let elsewhere = send(&mut broker, other, "u", "x");
         assert_eq!(elsewhere, Some(ReasonCode::NoMatchingSubscribers));
-        broker.pass(Duration::from_secs(4));
+        broker.advance(Duration::from_secs(4));
         assert_eq!(drain(&mut broker, client), numbers(0..taken + 1));
         assert_eq!(
             last_reason(&mut broker, publisher),
             Some(ReasonCode::Success)
         );
-        broker.pass(Duration::from_secs(4));
+        broker.advance(Duration::from_secs(4));
         assert!(!broker.is_closed(client));
         assert_eq!(broker.count(|it| it.delivery_dropped), 0);
     }
@@ -146,9 +146,9 @@ fn a_slow_consumer_is_disconnected_and_its_publishers_go_on() {
         let client = subscriber(&mut broker, Connect::new(Version::V5, "s"));
         let publisher = publisher(&mut broker);
         let taken = fill(&mut broker, publisher);
-        broker.pass(Duration::from_millis(4_900));
+        broker.advance(Duration::from_millis(4_900));
         assert!(broker.is_paused(publisher) && !broker.is_closed(client));
-        broker.pass(Duration::from_millis(200));
+        broker.advance(Duration::from_millis(200));
         assert_eq!(
             last_reason(&mut broker, client),
             Some(ReasonCode::QuotaExceeded)
@@ -181,10 +181,10 @@ fn a_full_queue_can_refuse_publishers_until_it_has_drained() {
             (queue.messages_max, queue.overflow) = (10, Overflow::RefusePublisher);
         });
         let client = subscriber(&mut broker, persistent(Version::V5, "s"));
-        broker.lose(client);
+        broker.drop_connection(client);
         let publisher = publisher(&mut broker);
         assert_eq!(fill(&mut broker, publisher), 10);
-        broker.pass(Duration::from_secs(20));
+        broker.advance(Duration::from_secs(20));
         let refused = Some(ReasonCode::QuotaExceeded);
         assert_eq!(send(&mut broker, publisher, "t/b", "x"), refused);
         let old = broker.client(Version::V311, "old");
@@ -205,7 +205,7 @@ fn drop_oldest_keeps_the_newest_of_a_burst_that_outruns_the_disk() {
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce] {
         let mut broker = broker_with(1, |queue| queue.messages_max = 100);
         let client = subscriber(&mut broker, persistent(Version::V5, "s"));
-        broker.lose(client);
+        broker.drop_connection(client);
         let publisher = publisher(&mut broker);
         let numbered = numbers(0..900);
         let packet = |number| {
@@ -226,10 +226,10 @@ fn drop_oldest_keeps_the_newest_of_a_burst_that_outruns_the_disk() {
 }
 
 #[test]
-fn on_the_disk_qos_0_goes_first_and_evicts_no_other() {
+fn a_stored_queue_evicts_qos_0_first() {
     let mut broker = broker_with(1, |queue| queue.bytes_max = 5_000);
     let client = subscriber(&mut broker, persistent(Version::V5, "s"));
-    broker.lose(client);
+    broker.drop_connection(client);
     let publisher = publisher(&mut broker);
     for number in numbers(0..20) {
         broker.publish(publisher, "t/a", &number, Qos::AtLeastOnce);
@@ -248,7 +248,7 @@ fn on_the_disk_qos_0_goes_first_and_evicts_no_other() {
 }
 
 #[test]
-fn under_memory_pressure_what_would_grow_is_refused() {
+fn memory_pressure_refuses_new_state() {
     let mut broker = broker_with(2, |_| {});
     let client = subscriber(&mut broker, Connect::new(Version::V5, "s"));
     let publisher = publisher(&mut broker);
@@ -282,7 +282,7 @@ fn under_memory_pressure_what_would_grow_is_refused() {
 }
 
 #[test]
-fn under_memory_pressure_the_client_that_holds_most_goes_first() {
+fn memory_pressure_disconnects_the_largest_session_first() {
     let mut broker = broker_with(1, |_| {});
     let large = subscriber(&mut broker, Connect::new(Version::V5, "s"));
     let mut connect = Connect::new(Version::V5, "small");
@@ -295,7 +295,7 @@ fn under_memory_pressure_the_client_that_holds_most_goes_first() {
     }
     set_pressure(&mut broker, MemoryPressure::High);
     for _ in 0..10 {
-        broker.pass(Duration::from_secs(1));
+        broker.advance(Duration::from_secs(1));
     }
     assert_eq!(
         last_reason(&mut broker, large),
@@ -304,7 +304,7 @@ fn under_memory_pressure_the_client_that_holds_most_goes_first() {
     assert!(!broker.is_closed(small) && !broker.is_closed(publisher));
     set_pressure(&mut broker, MemoryPressure::Critical);
     for _ in 0..3 {
-        broker.pass(Duration::from_secs(1));
+        broker.advance(Duration::from_secs(1));
     }
     assert!(broker.is_closed(small) && !broker.is_closed(publisher));
 }

@@ -16,24 +16,24 @@ use wire_mqtt::{
 use super::clients::{id, publish_packet, subscribe_packet, topic};
 use super::harness::{Broker, Client};
 
-pub(crate) fn troubles(broker: &mut Broker, client: &str) -> Vec<Diagnostic> {
+pub(crate) fn diagnostics(broker: &mut Broker, client: &str) -> Vec<Diagnostic> {
     let home = broker.home(client);
-    let question = ControlRequestId(1);
-    let inquiry = AdminQuery::Diagnostics(client.into());
+    let request_id = ControlRequestId(1);
+    let query = AdminQuery::Diagnostics(client.into());
     let input = ControlInput::Query {
-        id: question,
-        query: inquiry,
+        id: request_id,
+        query,
     };
     broker.control_input(home, input);
     let found = broker.control.pop();
     let Some(ControlOutput::Reply {
-        reply: AdminReply::Diagnostics(troubles),
+        reply: AdminReply::Diagnostics(diagnostics),
         ..
     }) = found
     else {
-        unreachable!("an inquiry is answered at once: {found:?}")
+        unreachable!("a query is answered immediately: {found:?}")
     };
-    troubles
+    diagnostics
 }
 
 pub(crate) fn with_will<'a>(connect: &Connect<'a>, name: &'a str, retain: bool) -> Connect<'a> {
@@ -60,7 +60,7 @@ pub(crate) fn retained<'a>(name: &'a str, payload: &'a str) -> Packet<'a> {
 }
 
 impl Broker {
-    /// Sends SUBSCRIBE and leaves what comes back to be taken.
+    /// Sends SUBSCRIBE without consuming the response.
     pub(crate) fn send_subscribe(&mut self, client: Client, filters: &[&str]) {
         let requests = filters
             .iter()
@@ -82,10 +82,10 @@ impl Broker {
         self.take_payloads(client)
     }
 
-    /// The causes with a limit that are noted for a client.
+    /// The client's diagnostics that name a limit.
     fn limits_of(&mut self, client: &str) -> Vec<(Cause, &'static str)> {
-        let troubles = troubles(self, client).into_iter();
-        troubles
+        let diagnostics = diagnostics(self, client).into_iter();
+        diagnostics
             .filter_map(|it| Some((it.cause, it.limit?)))
             .collect()
     }
@@ -149,7 +149,7 @@ fn a_bridge_gets_in_with_its_will_and_gets_retain_but_no_echo() {
             got.push((publish.payload.to_vec(), publish.retain));
         });
         assert_eq!(got, [(b"foreign".to_vec(), true)]);
-        broker.lose(bridge);
+        broker.drop_connection(bridge);
         assert_eq!(broker.messages(other), [], "the will is ignored");
     }
 }
@@ -212,7 +212,7 @@ fn a_will_that_cannot_be_retained_is_delivered_and_leaves_no_older_value() {
     let device = broker.connect(&with_will(&Connect::new(Version::V5, "device"), "t", true));
     let watcher = broker.subscriber("watcher", "t", Qos::AtMostOnce);
     broker.retain(device, "t", "online");
-    broker.lose(device);
+    broker.drop_connection(device);
     assert_eq!(broker.take_payloads(watcher), ["online", "offline"]);
     assert!(broker.retained_on("t").is_empty());
 }
@@ -232,7 +232,7 @@ fn a_delay_beyond_the_maximum_is_refused() {
     let mut broker = Broker::new();
     let client = broker.subscriber("c", "t", Qos::AtMostOnce);
     broker.publish(client, "$delayed/42949671/t", "x", Qos::AtLeastOnce);
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     let answers = broker.take(client);
     assert!(
         answers.len() == 1 && answers[0].contains("TopicNameInvalid"),
@@ -328,12 +328,12 @@ fn bytes_that_keep_arriving_count_for_keep_alive() {
     let mut broker = Broker::new();
     let client = with_keep_alive(&mut broker, "c", 2);
     for part in large_publish().chunks(50) {
-        broker.pass(Duration::from_secs(2));
+        broker.advance(Duration::from_secs(2));
         broker.send_bytes(client, part);
     }
     assert_eq!(broker.count(|it| it.messages_qos0_received), 1);
     assert!(!broker.is_closed(client));
-    broker.pass(Duration::from_secs(4));
+    broker.advance(Duration::from_secs(4));
     assert!(broker.is_closed(client));
 }
 
@@ -347,10 +347,10 @@ fn a_packet_without_progress_ends_its_connection_whatever_the_keep_alive() {
     broker.send_bytes(done, &bytes);
     broker.send_bytes(stalled, &bytes[..500]);
     broker.send_bytes(done, &bytes[..500]);
-    broker.pass(Duration::from_secs(14));
+    broker.advance(Duration::from_secs(14));
     broker.send_bytes(done, &bytes[500..]);
     assert!(!broker.is_closed(stalled));
-    broker.pass(Duration::from_mins(1));
+    broker.advance(Duration::from_mins(1));
     assert!(broker.is_closed(stalled) && !broker.is_closed(done));
     assert!(
         broker.limits_of("stalled")[0]
@@ -360,16 +360,16 @@ fn a_packet_without_progress_ends_its_connection_whatever_the_keep_alive() {
 }
 
 #[test]
-fn after_a_pause_clients_are_heard_before_they_are_judged_silent() {
+fn keep_alive_has_a_grace_period_after_a_process_pause() {
     let mut broker = Broker::new();
     let [alive, silent] = ["alive", "silent"].map(|it| with_keep_alive(&mut broker, it, 10));
     let pause = Duration::from_mins(1);
     broker.now = broker.now + pause;
     broker.call(0, |engine, now, _| engine.paused(pause, now));
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     broker.send(alive, &Packet::Pingreq);
     assert!(!broker.is_closed(silent));
-    broker.pass(Duration::from_secs(10));
+    broker.advance(Duration::from_secs(10));
     assert!(broker.is_closed(silent) && !broker.is_closed(alive));
 }
 

@@ -14,9 +14,9 @@ use store_memory::Disk;
 use wire_message::{Qos, TopicName};
 use wire_mqtt::{ReasonCode, Version};
 
+use super::admin_queries::admin_query;
 use super::clients::payloads;
 use super::harness::Broker;
-use super::inquiries::inquire;
 use super::rules::{acks, buffer, install, republish, rule, subscriber};
 
 /// A rule that writes `clean` to a buffer that is full, and that buffer.
@@ -32,7 +32,7 @@ fn blocked() -> (RuleEntry, BufferTarget) {
 
 fn pass_seconds(broker: &mut Broker, seconds: u8) {
     for _ in 0..seconds {
-        broker.pass(Duration::from_millis(1100));
+        broker.advance(Duration::from_millis(1100));
     }
 }
 
@@ -70,7 +70,7 @@ fn a_full_buffer_refuses_a_message_of_the_api() {
         retain: false,
         expiry_s: None,
     });
-    let reply = inquire(&mut broker, 0, AdminQuery::Publish(requests.into()));
+    let reply = admin_query(&mut broker, 0, AdminQuery::Publish(requests.into()));
     assert_eq!(reply, AdminReply::BufferFull(1, "a".into()));
     assert_eq!((target.level.entries(), target.level.dropped()), (0, 0));
 }
@@ -112,12 +112,12 @@ fn a_delayed_republish_keeps_its_rule_and_its_depth_and_is_removed_from_the_stor
     let own = step("own", r#"SELECT * FROM "own""#, "$delayed/1/own");
     let there = step("there", r#"SELECT * FROM "there""#, "$delayed/1/back");
     let back = step("back", r#"SELECT * FROM "back""#, "$delayed/1/there");
-    let who = rule(
+    let author = rule(
         "who",
         r#"SELECT * FROM "own""#,
         [republish("out", "${clientid}", "0")],
     );
-    install(&mut broker, &[&own, &there, &back, &who]);
+    install(&mut broker, &[&own, &there, &back, &author]);
     let publisher = broker.client(Version::V5, "p");
     for topic in ["own", "there"] {
         broker.publish(publisher, topic, "x", Qos::AtLeastOnce);
@@ -169,8 +169,8 @@ fn deferred_rules_share_the_budget_of_their_root() {
     let mut worker = RuleRunner::new(0, [0; 32]);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "a", "x", Qos::AtLeastOnce);
-    while let Some(said) = broker.control.pop() {
-        if let ControlOutput::Rule(RuleReport::Append(entry)) = said {
+    while let Some(output) = broker.control.pop() {
+        if let ControlOutput::Rule(RuleReport::Append(entry)) = output {
             let (lineage, columns) = Lineage::split(&entry.output).expect("a shard wrote it");
             let (number, mut effects) = (u32::from(&*entry.rule == "b"), RuleEffects::default());
             let event = Event::Recorded { columns };

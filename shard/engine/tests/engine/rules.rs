@@ -15,9 +15,9 @@ use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
 use wire_mqtt::{Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, lasting, payloads, topic};
+use super::acl::{denying, with_will};
+use super::clients::{id, payloads, persistent_v5, topic};
 use super::harness::{Broker, Client};
-use super::rights::{forbidding, with_will};
 
 pub(crate) fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -> RuleEntry {
     RuleEntry {
@@ -133,8 +133,9 @@ fn a_rule_sees_each_message_once_whatever_path_its_topic_took_before() {
         ] {
             assert_eq!(hot.counters.total(count), 2, "{count:?}");
         }
-        let is_error =
-            |said: &&ControlOutput| matches!(said, ControlOutput::Rule(RuleReport::Error { .. }));
+        let is_error = |output: &&ControlOutput| {
+            matches!(output, ControlOutput::Rule(RuleReport::Error { .. }))
+        };
         assert_eq!(broker.control.iter().filter(is_error).count(), 2);
         install(&mut broker, &[]);
         assert_eq!(publish(&mut broker), []);
@@ -155,8 +156,8 @@ fn wills_retained_and_delayed_messages_reach_rules_with_their_client() {
     broker.retain(client, "t/retained", "x");
     broker.publish(client, "$delayed/5/t/delayed", "x", Qos::AtMostOnce);
     assert_eq!(payloads(&mut broker, out), ["c t/retained"]);
-    broker.pass(Duration::from_secs(6));
-    broker.lose(client);
+    broker.advance(Duration::from_secs(6));
+    broker.drop_connection(client);
     assert_eq!(payloads(&mut broker, out), ["c t/delayed", "c t/will"]);
 }
 
@@ -245,18 +246,18 @@ fn an_acknowledgement_waits_until_the_outputs_are_durable() {
             &mut broker,
             &[&rule("r", r#"SELECT payload FROM "t""#, [action])],
         );
-        let away = broker.connect(&lasting("away"));
-        broker.subscribe(away, "out", Qos::AtLeastOnce);
-        broker.lose(away);
+        let offline = broker.connect(&persistent_v5("away"));
+        broker.subscribe(offline, "out", Qos::AtLeastOnce);
+        broker.drop_connection(offline);
         let publisher = broker.client(Version::V5, "p");
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
         assert_eq!(acks(&mut broker, publisher), []);
         broker.resume_store();
         assert_eq!(acks(&mut broker, publisher).len(), 1);
         let disk = broker.store.take().expect("there is one").crash();
         let mut broker = Broker::stored(Settings::default(), shards, disk);
-        let back = broker.connect(&lasting("away"));
+        let back = broker.connect(&persistent_v5("away"));
         let found = (stored_entries(&broker), payloads(&mut broker, back).len());
         assert_eq!(found, if is_buffered { (1, 0) } else { (0, 1) });
     }
@@ -270,11 +271,11 @@ fn a_repeated_qos_2_message_is_seen_again_only_after_a_restart() {
         ..Settings::default()
     };
     let mut broker = Broker::stored(settings(), 1, Disk::new());
-    let away = broker.connect(&lasting("away"));
-    broker.subscribe(away, "t", Qos::ExactlyOnce);
-    broker.lose(away);
+    let offline = broker.connect(&persistent_v5("away"));
+    broker.subscribe(offline, "t", Qos::ExactlyOnce);
+    broker.drop_connection(offline);
     let send = |broker: &mut Broker, dup| {
-        let publisher = broker.connect(&lasting("p"));
+        let publisher = broker.connect(&persistent_v5("p"));
         let publish = Publish {
             qos: Qos::ExactlyOnce,
             packet_id: Some(id(1)),
@@ -289,7 +290,7 @@ fn a_repeated_qos_2_message_is_seen_again_only_after_a_restart() {
     let disk = broker.store.take().expect("there is one").crash();
     let mut broker = Broker::stored(settings(), 1, disk);
     assert_eq!(send(&mut broker, true), 2);
-    let back = broker.connect(&lasting("away"));
+    let back = broker.connect(&persistent_v5("away"));
     assert_eq!(payloads(&mut broker, back), ["x"]);
 }
 
@@ -320,8 +321,8 @@ fn a_full_buffer_refuses_only_what_would_go_into_it() {
 }
 
 #[test]
-fn the_life_of_a_client_raises_its_events_in_order() {
-    let mut broker = Broker::with(forbidding(&["secret"]), 1);
+fn client_events_are_raised_in_order() {
+    let mut broker = Broker::with(denying(&["secret"]), 1);
     let out = subscriber(&mut broker, "out", "out", Qos::AtMostOnce);
     let sql = r#"SELECT event, coalesce([result, reason, reason_code, from_clientid, topic, '-']) AS detail
                  FROM "$events/#" WHERE clientid = 'c'"#;
@@ -373,8 +374,8 @@ fn a_replaced_connection_ends_no_later_than_the_new_one_begins() {
         &[&rule("r", sql, [republish("out", "${at}", "0")])],
     );
     let new = broker.open(0);
-    broker.pass(Duration::from_secs(1));
-    broker.send(new, &Packet::Connect(lasting("c")));
+    broker.advance(Duration::from_secs(1));
+    broker.send(new, &Packet::Connect(persistent_v5("c")));
     let times = payloads(&mut broker, out);
     assert!(times.len() == 2 && times[0] == times[1], "{times:?}");
 }
@@ -416,9 +417,9 @@ fn a_delivery_that_a_full_queue_drops_raises_an_event() {
     settings.listeners[0].durability = shard_engine::Durability::Memory;
     let mut broker = Broker::with(settings, 1);
     let out = subscriber(&mut broker, "out", "out", Qos::AtMostOnce);
-    let away = broker.connect(&lasting("away"));
-    broker.subscribe(away, "t", Qos::AtLeastOnce);
-    broker.lose(away);
+    let offline = broker.connect(&persistent_v5("away"));
+    broker.subscribe(offline, "t", Qos::AtLeastOnce);
+    broker.drop_connection(offline);
     let action = republish("out", "${clientid} ${payload} ${reason}", "0");
     install(
         &mut broker,

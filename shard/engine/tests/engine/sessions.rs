@@ -16,7 +16,6 @@ fn resuming(broker: &mut Broker, id: &str, expiry_s: u32) -> (Client, bool) {
     connect.properties.session_expiry_interval_s = Some(expiry_s);
     let client = broker.connect(&connect);
     let mut present = None;
-    // Only CONNACK is looked at; what follows stays for the test.
     broker.peek(client, |packet| {
         if let Packet::Connack(connack) = packet {
             present = Some(connack.session_present);
@@ -32,7 +31,7 @@ fn a_dormant_session_collects_messages_until_it_is_resumed() {
         let (subscriber, present) = resuming(&mut broker, "s", 60);
         assert!(!present);
         broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         let publisher = broker.client(Version::V5, "p");
         broker.publish_numbers(publisher, "t", 0..100, Qos::AtLeastOnce);
         let (subscriber, present) = resuming(&mut broker, "s", 60);
@@ -57,15 +56,15 @@ fn a_dormant_session_collects_messages_until_it_is_resumed() {
 }
 
 #[test]
-fn a_long_queue_of_unacknowledgeable_messages_goes_out_whole() {
+fn a_long_qos_0_queue_is_delivered_completely() {
     let mut broker = Broker::new();
     let (subscriber, _) = resuming(&mut broker, "s", 60);
     broker.subscribe(subscriber, "t", Qos::AtMostOnce);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     let publisher = broker.client(Version::V5, "p");
     broker.publish_numbers(publisher, "t", 0..900, Qos::AtMostOnce);
     let (subscriber, _) = resuming(&mut broker, "s", 60);
-    // As fast as the client takes them: no timer is needed.
+    // Send completions drive the queue, without a timer.
     broker.settle();
     assert_eq!(broker.messages(subscriber).len(), 900);
 }
@@ -74,12 +73,12 @@ fn a_long_queue_of_unacknowledgeable_messages_goes_out_whole() {
 fn v5_3_1_2_23_a_session_ends_when_its_expiry_has_passed() {
     let mut broker = Broker::new();
     let (client, _) = resuming(&mut broker, "s", 10);
-    broker.lose(client);
-    broker.pass(Duration::from_secs(9));
+    broker.drop_connection(client);
+    broker.advance(Duration::from_secs(9));
     let (client, present) = resuming(&mut broker, "s", 10);
     assert!(present);
-    broker.lose(client);
-    broker.pass(Duration::from_secs(12));
+    broker.drop_connection(client);
+    broker.advance(Duration::from_secs(12));
     assert_eq!(broker.engines[0].gauges().sessions, 0);
     assert!(!resuming(&mut broker, "s", 10).1);
 }
@@ -94,7 +93,7 @@ fn v5_4_4_0_1_unacknowledged_messages_are_sent_again_in_order_with_dup() {
         broker.publish(publisher, "t", payload, Qos::AtLeastOnce);
     }
     broker.take(subscriber);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     let (subscriber, _) = resuming(&mut broker, "s", 60);
     let mut again = Vec::new();
     broker.take_publishes(subscriber, |publish| {
@@ -107,7 +106,7 @@ fn v5_4_4_0_1_unacknowledged_messages_are_sent_again_in_order_with_dup() {
 }
 
 #[test]
-fn an_old_client_gets_again_what_it_does_not_acknowledge_in_time() {
+fn only_mqtt_3_deliveries_are_retried_on_a_timer() {
     for (version, expected) in [(Version::V311, "2"), (Version::V5, "")] {
         let mut settings = shard_engine::Settings::default();
         settings.mqtt.retry_interval = Some(Duration::from_secs(10));
@@ -115,23 +114,23 @@ fn an_old_client_gets_again_what_it_does_not_acknowledge_in_time() {
         let subscriber = broker.client(version, "s");
         broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
-        broker.pass(Duration::from_secs(7));
+        broker.advance(Duration::from_secs(7));
         for payload in ["1", "2"] {
             broker.publish(publisher, "t", payload, Qos::AtLeastOnce);
         }
         assert_eq!(broker.messages(subscriber).len(), 2);
         broker.puback(subscriber, 1);
-        broker.pass(Duration::from_secs(9));
+        broker.advance(Duration::from_secs(9));
         assert!(broker.take(subscriber).is_empty(), "it has time");
         for _ in 0..3 {
-            broker.pass(Duration::from_secs(2));
+            broker.advance(Duration::from_secs(2));
             let mut again = String::new();
             broker.take_publishes(subscriber, |publish| {
                 assert!(publish.dup);
                 again += std::str::from_utf8(publish.payload).expect("it is a number");
             });
             assert_eq!(again, expected, "{version:?}");
-            broker.pass(Duration::from_secs(8));
+            broker.advance(Duration::from_secs(8));
             assert!(broker.take(subscriber).is_empty(), "{version:?}");
         }
     }
@@ -143,17 +142,17 @@ fn a_qos_2_message_comes_once_however_long_its_publisher_was_away() {
     let subscriber = broker.subscriber("s", "t", Qos::AtMostOnce);
     let (publisher, _) = resuming(&mut broker, "p", 7_200);
     broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
-    broker.lose(publisher);
-    broker.pass(Duration::from_hours(1));
+    broker.drop_connection(publisher);
+    broker.advance(Duration::from_hours(1));
     let (publisher, _) = resuming(&mut broker, "p", 7_200);
     broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
     assert_eq!(broker.messages(subscriber).len(), 1);
-    // From then on its PUBREL is awaited as long as any.
-    let given_up = |broker: &Broker| broker.count(|it| it.messages_dropped_await_pubrel_timeout);
-    broker.pass(Duration::from_mins(4));
-    assert_eq!(given_up(&broker), 0);
-    broker.pass(Duration::from_mins(2));
-    assert_eq!(given_up(&broker), 1);
+    // The PUBREL timeout restarts with the connection.
+    let timeouts = |broker: &Broker| broker.count(|it| it.messages_dropped_await_pubrel_timeout);
+    broker.advance(Duration::from_mins(4));
+    assert_eq!(timeouts(&broker), 0);
+    broker.advance(Duration::from_mins(2));
+    assert_eq!(timeouts(&broker), 1);
 }
 
 fn with_will(id: &str, delay_s: u32, expiry_s: u32) -> Connect<'_> {
@@ -179,18 +178,18 @@ fn a_will_is_published_when_its_delay_or_the_session_is_over() {
         let mut broker = Broker::with(shard_engine::Settings::default(), 2);
         let watcher = broker.subscriber("w", "will", Qos::AtMostOnce);
         let client = broker.connect(&with_will("c", delay_s, expiry_s));
-        broker.lose(client);
+        broker.drop_connection(client);
         if due_s > 0 {
-            broker.pass(Duration::from_millis(due_s * 1_000 - 100));
+            broker.advance(Duration::from_millis(due_s * 1_000 - 100));
             assert!(broker.messages(watcher).is_empty(), "{delay_s} {expiry_s}");
         }
-        broker.pass(Duration::from_secs(1));
+        broker.advance(Duration::from_secs(1));
         assert_eq!(broker.messages(watcher).len(), 1, "{delay_s} {expiry_s}");
     }
 }
 
 #[test]
-fn a_will_lives_no_longer_than_any_message_may() {
+fn the_message_expiry_limit_applies_to_wills() {
     for (own, expected) in [(None, 30), (Some(90), 30), (Some(20), 20)] {
         let mut settings = shard_engine::Settings::default();
         settings.mqtt.message_expiry_max_s = Some(30);
@@ -201,12 +200,12 @@ fn a_will_lives_no_longer_than_any_message_may() {
             will.properties.expiry_interval_s = own;
         }
         let client = broker.connect(&connect);
-        broker.lose(client);
-        let mut lives = Vec::new();
+        broker.drop_connection(client);
+        let mut expiries = Vec::new();
         broker.take_publishes(watcher, |publish| {
-            lives.push(publish.properties.expiry_interval_s);
+            expiries.push(publish.properties.expiry_interval_s);
         });
-        assert_eq!(lives, [Some(expected)], "{own:?}");
+        assert_eq!(expiries, [Some(expected)], "{own:?}");
     }
 }
 
@@ -215,10 +214,10 @@ fn v5_3_1_3_9_a_client_that_comes_back_in_time_takes_its_will_back() {
     let mut broker = Broker::new();
     let watcher = broker.subscriber("w", "will", Qos::AtMostOnce);
     let client = broker.connect(&with_will("c", 10, 60));
-    broker.lose(client);
-    broker.pass(Duration::from_secs(5));
+    broker.drop_connection(client);
+    broker.advance(Duration::from_secs(5));
     resuming(&mut broker, "c", 60);
-    broker.pass(Duration::from_secs(20));
+    broker.advance(Duration::from_secs(20));
     assert!(broker.messages(watcher).is_empty());
 }
 
@@ -232,13 +231,13 @@ fn v5_3_1_2_10_a_client_that_says_goodbye_takes_its_will_back() {
         let watcher = broker.subscriber("w", "will", Qos::AtMostOnce);
         let client = broker.connect(&with_will("c", 0, 60));
         broker.send(client, &Packet::Disconnect(Disconnect::new(reason)));
-        broker.pass(Duration::from_secs(1));
+        broker.advance(Duration::from_secs(1));
         assert_eq!(broker.messages(watcher).len(), wills);
     }
 }
 
 #[test]
-fn everything_is_given_back_when_all_sessions_have_ended() {
+fn ended_sessions_leak_nothing() {
     let mut broker = Broker::with(shard_engine::Settings::default(), 3);
     let mut clients = Vec::new();
     for number in 0..20 {
@@ -249,7 +248,7 @@ fn everything_is_given_back_when_all_sessions_have_ended() {
         clients.push(client);
     }
     for client in clients {
-        broker.lose(client);
+        broker.drop_connection(client);
     }
     for engine in &broker.engines {
         let gauges = engine.gauges();

@@ -1,4 +1,4 @@
-//! What outlasts the process, and what waits for the disk.
+//! Recovery after a crash.
 
 use shard_engine::Settings;
 use store_memory::Disk;
@@ -16,7 +16,7 @@ impl Broker {
         connect: &Connect<'_>,
         meanwhile: impl FnOnce(&mut Self),
     ) -> Client {
-        self.store_rests = true;
+        self.is_store_stalled = true;
         let client = self.connect(connect);
         meanwhile(self);
         self.resume_store();
@@ -33,10 +33,10 @@ impl Broker {
     /// Leaves a stored session with one subscription and no connection.
     pub(crate) fn offline_subscriber(&mut self, id: &str, filter: &str, qos: Qos) {
         let client = self.persistent_subscriber(id, filter, qos);
-        self.lose(client);
+        self.drop_connection(client);
     }
 
-    /// The power goes; what is left of the disk.
+    /// Simulates a power loss and returns the disk.
     pub(crate) fn crash(&mut self) -> Disk {
         self.store.take().expect("there is a store").crash()
     }
@@ -51,7 +51,7 @@ pub(crate) fn stored(shards: usize) -> Broker {
     Broker::stored(Settings::default(), shards, Disk::new())
 }
 
-/// The same disk under a new process.
+/// Crashes and recovers with this number of shards.
 pub(crate) fn restarted(mut broker: Broker, shards: usize) -> Broker {
     Broker::stored(Settings::default(), shards, broker.crash())
 }
@@ -67,7 +67,7 @@ pub(crate) fn persistent(version: Version, id: &str) -> Connect<'_> {
     connect
 }
 
-/// Connects and gives whether a session was there.
+/// Connects, and returns the client with the Session Present flag.
 pub(crate) fn resume(broker: &mut Broker, id: &str) -> (Client, bool) {
     let client = broker.connect(&persistent(Version::V5, id));
     let mut present = None;
@@ -86,7 +86,7 @@ fn a_session_its_subscriptions_and_its_queue_outlast_a_crash() {
         let (subscriber, present) = resume(&mut broker, "s");
         assert!(!present);
         broker.subscribe(subscriber, "t/+", Qos::AtLeastOnce);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         let publisher = broker.client(Version::V5, "p");
         broker.publish_numbers(publisher, "t/1", 0..5, Qos::AtLeastOnce);
         let mut broker = restarted(broker, after);
@@ -146,18 +146,18 @@ fn a_qos_2_message_is_delivered_once_over_a_crash() {
 }
 
 #[test]
-fn a_session_that_was_thrown_away_does_not_come_back() {
+fn a_discarded_session_is_not_recovered() {
     let mut broker = stored(1);
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let again = broker.client(Version::V5, "s");
-    broker.lose(again);
+    broker.drop_connection(again);
     let mut broker = restarted(broker, 1);
     let (_, present) = resume(&mut broker, "s");
     assert!(!present);
 }
 
 #[test]
-fn a_subscription_that_was_ended_does_not_come_back() {
+fn a_removed_subscription_is_not_recovered() {
     let mut broker = stored(2);
     let subscriber = broker.persistent_subscriber("s", "gone", Qos::AtLeastOnce);
     broker.subscribe(subscriber, "$share/g/kept", Qos::AtLeastOnce);
@@ -172,7 +172,7 @@ fn a_subscription_that_was_ended_does_not_come_back() {
 }
 
 #[test]
-fn an_exclusive_subscription_that_was_ended_does_not_come_back() {
+fn a_removed_exclusive_subscription_is_not_recovered() {
     let mut settings = Settings::default();
     settings.mqtt.exclusive_available = true;
     for filters in [&["$exclusive/t"][..], &["t", "$exclusive/t"]] {
@@ -218,14 +218,14 @@ fn retained_and_delayed_messages_and_wills_outlast_a_crash() {
     let now = payloads(&mut broker, client);
     assert_eq!(now, Vec::<String>::new(), "taken with SUBACK");
     broker.subscribe(client, "r/#", Qos::AtLeastOnce);
-    broker.pass(std::time::Duration::from_secs(31));
+    broker.advance(std::time::Duration::from_secs(31));
     assert_eq!(payloads(&mut broker, client), ["gone"]);
-    broker.pass(std::time::Duration::from_secs(31));
+    broker.advance(std::time::Duration::from_secs(31));
     assert_eq!(payloads(&mut broker, client), ["late"]);
 }
 
 #[test]
-fn the_will_of_a_client_that_took_its_own_place_outlasts_a_crash() {
+fn the_will_of_a_takeover_survives_a_crash() {
     for shards in [1, 2] {
         let mut broker = stored(shards);
         for payload in [b"old", b"new"] {
@@ -235,13 +235,13 @@ fn the_will_of_a_client_that_took_its_own_place_outlasts_a_crash() {
         }
         let mut broker = restarted(broker, shards);
         let client = broker.subscriber("c", "w", Qos::AtLeastOnce);
-        broker.pass(std::time::Duration::from_secs(1));
+        broker.advance(std::time::Duration::from_secs(1));
         assert_eq!(payloads(&mut broker, client), ["new"], "{shards}");
     }
 }
 
 #[test]
-fn members_of_shared_subscriptions_come_and_go_after_a_crash() {
+fn a_recovered_group_member_can_resume_and_end_its_session() {
     for (before, after) in [(1, 1), (3, 2)] {
         let mut broker = stored(before);
         broker.offline_subscriber("m", "$share/g/t", Qos::AtLeastOnce);
@@ -257,7 +257,7 @@ fn members_of_shared_subscriptions_come_and_go_after_a_crash() {
 }
 
 #[test]
-fn a_session_whose_time_was_over_does_not_come_back() {
+fn an_expired_session_is_not_recovered() {
     let mut broker = stored(1);
     // [v5 3.1.2-23]: it was to end with this connection.
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
@@ -270,7 +270,7 @@ fn a_session_whose_time_was_over_does_not_come_back() {
 }
 
 #[test]
-fn a_qos_2_message_for_later_is_kept_once_over_a_crash() {
+fn a_delayed_qos_2_message_is_deduplicated_across_a_crash() {
     let mut broker = stored(1);
     broker.persistent_subscriber("s", "d", Qos::ExactlyOnce);
     let (publisher, _) = resume(&mut broker, "p");
@@ -284,7 +284,7 @@ fn a_qos_2_message_for_later_is_kept_once_over_a_crash() {
     broker.send(publisher, &Packet::Publish(again));
     broker.pubrel(publisher, 9);
     let (subscriber, _) = resume(&mut broker, "s");
-    broker.pass(std::time::Duration::from_secs(20));
+    broker.advance(std::time::Duration::from_secs(20));
     assert_eq!(payloads(&mut broker, subscriber), ["late"]);
 }
 
@@ -293,16 +293,16 @@ fn no_pubrel_follows_a_shared_delivery_that_went_to_another_member() {
     let mut broker = stored(1);
     let member = broker.persistent_subscriber("m", "$share/g/t", Qos::AtLeastOnce);
     broker.subscribe(member, "own", Qos::AtLeastOnce);
-    broker.lose(member);
+    broker.drop_connection(member);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
-    // It waited, so its packet id has a record of its own.
+    // A message that was queued gets a separate in-flight record.
     let (member, _) = resume(&mut broker, "m");
     assert_eq!(payloads(&mut broker, member), ["1"]);
     let other = broker.subscriber("o", "$share/g/t", Qos::AtLeastOnce);
-    broker.lose(member);
+    broker.drop_connection(member);
     assert_eq!(payloads(&mut broker, other), ["1"]);
-    // With something that waits its session is read.
+    // A queued message forces the session to be loaded.
     broker.publish(publisher, "own", "2", Qos::AtLeastOnce);
     let (member, _) = resume(&mut broker, "m");
     let packets = broker.take(member);
@@ -311,7 +311,7 @@ fn no_pubrel_follows_a_shared_delivery_that_went_to_another_member() {
 }
 
 #[test]
-fn a_member_that_was_taken_over_and_did_not_come_back_gets_no_turn() {
+fn a_member_is_offline_after_an_aborted_takeover() {
     for shards in [1, 3] {
         let mut broker = stored(shards);
         let member = broker.persistent_subscriber("m", "$share/g/t", Qos::AtLeastOnce);
@@ -319,10 +319,10 @@ fn a_member_that_was_taken_over_and_did_not_come_back_gets_no_turn() {
         broker.publish(publisher, "t", "in flight", Qos::AtLeastOnce);
         let other = broker.subscriber("o", "$share/g/t", Qos::AtLeastOnce);
         // Its session is being read when the new connection is lost too.
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         let again = broker.connect(&persistent(Version::V5, "m"));
         assert!(broker.is_closed(member) && broker.take(again).is_empty());
-        broker.lose(again);
+        broker.drop_connection(again);
         broker.resume_store();
         payloads(&mut broker, other);
         broker.publish_numbers(publisher, "t", 0..4, Qos::AtLeastOnce);
@@ -331,7 +331,7 @@ fn a_member_that_was_taken_over_and_did_not_come_back_gets_no_turn() {
 }
 
 #[test]
-fn a_message_that_is_written_for_sessions_is_counted_once_however_many_there_are() {
+fn a_persisted_message_counts_once_for_all_sessions() {
     let mut broker = stored(1);
     for name in ["one", "two"] {
         broker.offline_subscriber(name, "t", Qos::AtLeastOnce);
@@ -345,14 +345,14 @@ fn a_message_that_is_written_for_sessions_is_counted_once_however_many_there_are
 }
 
 #[test]
-fn times_are_written_and_read_by_the_wall_clock_of_the_moment() {
+fn stored_times_use_the_current_wall_clock() {
     let mut broker = stored(1);
     let client = broker.persistent_subscriber("s", "d", Qos::AtMostOnce);
     let (leaving, _) = resume(&mut broker, "l");
     // The machine has slept for an hour.
     let clock = WallClock::ahead_by(CLOCK.ahead_ms() + 3_600_000);
     broker.engines[0].set_clock(clock);
-    broker.lose(leaving);
+    broker.drop_connection(leaving);
     let image = broker.store.as_ref().expect("there is a store").image();
     let (after, until) = (None, None);
     let sessions = Reader::new(image, clock).answer(&Read::Sessions { after, until });
@@ -363,6 +363,6 @@ fn times_are_written_and_read_by_the_wall_clock_of_the_moment() {
     assert_eq!(left, Some(clock.at(broker.now)));
     let due_s = clock.at(broker.now).0 / 1_000 + 60;
     broker.publish(client, &format!("$delayed/{due_s}/d"), "x", Qos::AtMostOnce);
-    broker.pass(std::time::Duration::from_secs(61));
+    broker.advance(std::time::Duration::from_secs(61));
     assert_eq!(payloads(&mut broker, client), ["x"]);
 }

@@ -1,4 +1,4 @@
-//! What waits for stored sessions: on the disk, in memory, in flight.
+//! The queues and in-flight messages of persistent sessions.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
@@ -28,7 +28,7 @@ pub(crate) fn drain(broker: &mut Broker, client: Client) -> Vec<String> {
     }
 }
 
-/// Takes those that are there and acknowledges them.
+/// Takes and acknowledges the deliveries received so far.
 fn take_some(broker: &mut Broker, client: Client) -> Vec<String> {
     let (mut some, mut ids) = (Vec::new(), Vec::new());
     broker.take_publishes(client, |publish| {
@@ -71,14 +71,14 @@ fn a_long_queue_is_read_page_by_page_and_in_order_while_more_comes() {
 }
 
 #[test]
-fn what_is_in_flight_is_sent_again_under_its_packet_ids_before_the_rest() {
+fn inflight_messages_are_resent_first_with_their_packet_ids() {
     for crash in [false, true] {
         let mut broker = stored(1);
         let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
         broker.publish_numbers(publisher, "t", 0..4, Qos::AtLeastOnce);
         broker.puback(subscriber, 2);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         broker.publish(publisher, "t", "4", Qos::AtLeastOnce);
         if crash {
             broker = restarted(broker, 1);
@@ -104,7 +104,7 @@ fn what_is_in_flight_is_sent_again_under_its_packet_ids_before_the_rest() {
 }
 
 #[test]
-fn packet_ids_go_on_elsewhere_after_each_start_from_the_same_state() {
+fn packet_ids_continue_at_a_random_offset_after_a_restart() {
     let mut broker = stored(1);
     broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
@@ -113,7 +113,7 @@ fn packet_ids_go_on_elsewhere_after_each_start_from_the_same_state() {
     let next_id = |draws: usize| {
         let mut broker = Broker::stored(Settings::default(), 1, disk.clone());
         for _ in 0..draws {
-            // An id by chance, which is the same in all brokers of these tests.
+            // Assigning a client ID advances the random number generator.
             broker.client(Version::V5, "");
         }
         let (subscriber, _) = resume(&mut broker, "s");
@@ -133,7 +133,7 @@ fn packet_ids_go_on_elsewhere_after_each_start_from_the_same_state() {
 }
 
 #[test]
-fn the_oldest_of_a_dormant_queue_that_is_full_are_dropped() {
+fn a_full_offline_queue_drops_its_oldest() {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 10;
     let mut broker = Broker::stored(settings, 1, Disk::new());
@@ -146,19 +146,19 @@ fn the_oldest_of_a_dormant_queue_that_is_full_are_dropped() {
 }
 
 #[test]
-fn the_oldest_of_a_full_queue_of_an_earlier_run_are_dropped_but_for_those_in_flight() {
+fn a_full_recovered_queue_drops_its_oldest_but_keeps_inflight_messages() {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 10;
     let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
     let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish_numbers(publisher, "t", 0..2, Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     broker.publish_numbers(publisher, "t", 2..12, Qos::AtLeastOnce);
     let mut broker = Broker::stored(settings, 2, broker.crash());
     let publisher = broker.client(Version::V5, "p");
-    // Of the first it is not known yet that they are too many.
-    broker.store_rests = true;
+    // These arrive before the queue has been measured.
+    broker.is_store_stalled = true;
     broker.publish_numbers(publisher, "t", 12..15, Qos::AtLeastOnce);
     broker.resume_store();
     assert_eq!(broker.queued(), 10);
@@ -170,7 +170,7 @@ fn the_oldest_of_a_full_queue_of_an_earlier_run_are_dropped_but_for_those_in_fli
 }
 
 #[test]
-fn the_latest_message_is_kept_where_an_earlier_run_had_room_for_many_more() {
+fn a_lowered_limit_keeps_the_newest_messages() {
     let mut settings = Settings::default();
     let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
@@ -186,7 +186,7 @@ fn the_latest_message_is_kept_where_an_earlier_run_had_room_for_many_more() {
 }
 
 #[test]
-fn what_is_in_flight_leaves_the_queue_its_room() {
+fn inflight_messages_do_not_count_in_the_queue_limit() {
     for crash in [false, true] {
         let mut settings = Settings::default();
         settings.mqtt.queue.messages_max = 5;
@@ -194,7 +194,7 @@ fn what_is_in_flight_leaves_the_queue_its_room() {
         let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
         broker.publish_numbers(publisher, "t", 0..8, Qos::AtLeastOnce);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         broker.publish_numbers(publisher, "t", 8..13, Qos::AtLeastOnce);
         if crash {
             broker = Broker::stored(settings, 1, broker.crash());
@@ -215,11 +215,11 @@ fn a_queue_far_above_its_bound_is_shortened_once_the_disk_can_be_read() {
     let publish = |broker: &mut Broker, letter: &str| {
         broker.publish(publisher, "t", &letter.repeat(4_000), Qos::AtLeastOnce);
     };
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     for _ in 0..12 {
         publish(&mut broker, "a");
     }
-    // It was asked which are the oldest.
+    // Fail the read of the oldest entries.
     let unreadable = Event::Answer(RequestId(0), Answer::Unreadable);
     broker.input(0, Input::Store(unreadable));
     broker.resume_store();
@@ -233,7 +233,7 @@ fn a_queue_far_above_its_bound_is_shortened_once_the_disk_can_be_read() {
 }
 
 #[test]
-fn an_urgent_message_is_not_passed_over_that_comes_just_before_its_client() {
+fn a_priority_message_during_session_load_goes_first() {
     let mut settings = Settings::default();
     let urgent = topic("t/urgent");
     settings.mqtt.queue.priorities = Priorities::new(vec![(urgent.to_owned(), 9)], 0);
@@ -241,7 +241,7 @@ fn an_urgent_message_is_not_passed_over_that_comes_just_before_its_client() {
     broker.offline_subscriber("s", "t/+", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish_numbers(publisher, "t/1", 0..3, Qos::AtLeastOnce);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     let subscriber = broker.connect(&persistent(Version::V5, "s"));
     let store = broker.store.as_mut().expect("there is a store");
     while store.step() {}
@@ -257,7 +257,7 @@ fn an_urgent_message_is_not_passed_over_that_comes_just_before_its_client() {
         publisher: PublisherId(0),
     };
     let message = ControlInput::Publish(Arc::new(message.to_message()));
-    // Its queue is read, and its CONNECT comes again only after this.
+    // The message arrives after the queue is loaded and before CONNECT is retried.
     broker.call(0, |engine, now, out| {
         for event in read {
             engine.handle_input(Input::Store(event), now, out);
@@ -269,7 +269,7 @@ fn an_urgent_message_is_not_passed_over_that_comes_just_before_its_client() {
     assert_eq!(received, ["urgent", "0", "1", "2"]);
 }
 
-/// Settings with which messages on `t/urgent` go first, and a client that takes ten at a time.
+/// Settings that prioritize `t/urgent`, and a CONNECT with a Receive Maximum of 10.
 fn with_priorities() -> (Settings, Connect<'static>) {
     let mut settings = large_queues();
     let urgent = topic("t/urgent").to_owned();
@@ -279,20 +279,20 @@ fn with_priorities() -> (Settings, Connect<'static>) {
     (settings, connect)
 }
 
-/// A broker with a client that has left with a message in flight, for which 1,500 came that are more urgent.
+/// An offline session with one message in flight and 1,500 queued at a higher priority.
 fn left_in_flight(settings: Settings, connect: &Connect<'_>) -> Broker {
     let mut broker = Broker::stored(settings, 1, Disk::new());
     let subscriber = broker.connect(connect);
     broker.subscribe(subscriber, "t/+", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t/1", "sent", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     broker.publish_numbers(publisher, "t/urgent", 0..1_500, Qos::AtLeastOnce);
     broker
 }
 
 #[test]
-fn what_is_in_flight_behind_a_long_queue_is_found_without_reading_that() {
+fn inflight_messages_are_loaded_without_scanning_the_queue() {
     let (settings, connect) = with_priorities();
     let mut broker = left_in_flight(settings, &connect);
     let answers = |broker: &Broker| broker.store.as_ref().map_or(0, |it| it.stats().answers);
@@ -304,7 +304,7 @@ fn what_is_in_flight_behind_a_long_queue_is_found_without_reading_that() {
     assert_eq!(broker.queued(), 0);
 }
 
-/// What is in flight is not lost, and protects nothing that stands before it.
+/// The in-flight message is kept, and does not prevent the eviction of others.
 #[test]
 fn a_queue_is_bounded_though_the_least_urgent_entry_is_in_flight() {
     let (mut settings, connect) = with_priorities();
@@ -317,19 +317,19 @@ fn a_queue_is_bounded_though_the_least_urgent_entry_is_in_flight() {
 }
 
 #[test]
-fn an_urgent_message_is_not_left_behind_that_comes_while_the_disk_can_not_be_read() {
+fn a_priority_message_during_a_read_failure_is_not_skipped() {
     let (settings, connect) = with_priorities();
     let mut broker = Broker::stored(settings, 1, Disk::new());
     let subscriber = broker.connect(&connect);
     broker.subscribe(subscriber, "t/+", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     let publisher = broker.client(Version::V5, "p");
     broker.publish_numbers(publisher, "t/1", 0..400, Qos::AtLeastOnce);
     let subscriber = broker.connect(&connect);
     let mut received = Vec::new();
     for round in 0..20 {
-        // The next page is asked for when the first comes to its end.
-        broker.store_rests = round > 16;
+        // Stall the store before the second page is requested.
+        broker.is_store_stalled = round > 16;
         received.extend(take_some(&mut broker, subscriber));
     }
     broker.publish(publisher, "t/urgent", "urgent", Qos::AtLeastOnce);
@@ -343,7 +343,7 @@ fn an_urgent_message_is_not_left_behind_that_comes_while_the_disk_can_not_be_rea
         store.change_plan(plan);
         broker.resume_store();
     }
-    broker.pass(Duration::from_secs(2));
+    broker.advance(Duration::from_secs(2));
     received.extend(drain(&mut broker, subscriber));
     let place = received.iter().position(|payload| payload == "urgent");
     let place = place.expect("it comes");
@@ -353,15 +353,15 @@ fn an_urgent_message_is_not_left_behind_that_comes_while_the_disk_can_not_be_rea
 }
 
 #[test]
-fn qualities_of_service_keep_their_order_among_each_other() {
+fn order_holds_across_qos_levels() {
     let mut broker = stored(1);
     let subscriber = broker.persistent_subscriber("s", "t", Qos::ExactlyOnce);
     let publisher = broker.client(Version::V5, "p");
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     broker.publish(publisher, "t", "0", Qos::ExactlyOnce);
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
     let (subscriber, _) = resume(&mut broker, "s");
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     broker.pubrel(publisher, 9);
     broker.publish(publisher, "t", "2", Qos::ExactlyOnce);
     broker.publish(publisher, "t", "3", Qos::AtLeastOnce);
@@ -370,13 +370,13 @@ fn qualities_of_service_keep_their_order_among_each_other() {
 }
 
 #[test]
-fn the_oldest_are_dropped_though_many_come_while_they_are_looked_for() {
+fn eviction_catches_up_with_a_burst() {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 10;
     let mut broker = Broker::stored(settings, 1, Disk::new());
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     broker.publish_numbers(publisher, "t", 0..30, Qos::AtLeastOnce);
     broker.resume_store();
     let (subscriber, _) = resume(&mut broker, "s");
@@ -395,7 +395,7 @@ fn retained_messages_in_flight_are_not_lost_with_the_connection() {
         broker.send(publisher, &Packet::Publish(kept));
         let subscriber = broker.persistent_subscriber("s", "r", Qos::ExactlyOnce);
         broker.settle();
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         if crash {
             broker = restarted(broker, 2);
         }
@@ -407,7 +407,7 @@ fn retained_messages_in_flight_are_not_lost_with_the_connection() {
 }
 
 #[test]
-fn retained_messages_go_on_where_the_subscriber_was_cut_off() {
+fn retained_replay_resumes_after_a_disconnect() {
     for crash in [false, true] {
         let mut broker = stored(2);
         let publisher = broker.client(Version::V5, "p");
@@ -429,14 +429,14 @@ fn retained_messages_go_on_where_the_subscriber_was_cut_off() {
         let subscriber = broker.connect(&narrow);
         broker.subscribe(subscriber, "r/#", Qos::AtLeastOnce);
         // It acknowledges nothing, so its window is full.
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         if crash {
             broker = restarted(broker, 3);
         }
         let subscriber = broker.connect(&narrow);
         let seen: BTreeSet<String> = drain(&mut broker, subscriber).into_iter().collect();
         assert_eq!(seen.len(), 200, "{crash}");
-        // Then nothing is owed any more.
+        // The finished replay does not start again.
         broker = restarted(broker, 1);
         let subscriber = broker.connect(&narrow);
         assert_eq!(drain(&mut broker, subscriber), Vec::<String>::new());
@@ -444,13 +444,13 @@ fn retained_messages_go_on_where_the_subscriber_was_cut_off() {
 }
 
 #[test]
-fn what_is_in_flight_is_not_read_again_with_what_comes_later() {
+fn inflight_messages_are_not_loaded_twice() {
     let mut broker = stored(1);
     let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish_numbers(publisher, "t", 0..3, Qos::AtLeastOnce);
-    broker.lose(subscriber);
-    // Loaded, with all in flight, while more comes before the client is there.
+    broker.drop_connection(subscriber);
+    // A message arrives while a session with only in-flight messages is loading.
     let late = broker.connect_while(&persistent(Version::V5, "s"), |broker| {
         broker.publish(publisher, "t", "3", Qos::AtLeastOnce);
     });
@@ -458,7 +458,7 @@ fn what_is_in_flight_is_not_read_again_with_what_comes_later() {
 }
 
 #[test]
-fn a_stored_message_of_qos_0_leaves_when_it_can_not_come_again() {
+fn a_stored_qos_0_message_is_not_repeated_after_a_crash() {
     let mut broker = stored(1);
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
@@ -477,7 +477,7 @@ fn a_dormant_queue_keeps_its_bound_in_bytes() {
     let mut broker = Broker::stored(settings, 1, Disk::new());
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     for number in 0..8_u8 {
         let payload = char::from(b'0' + number).to_string().repeat(4_000);
         broker.publish(publisher, "t", &payload, Qos::AtLeastOnce);

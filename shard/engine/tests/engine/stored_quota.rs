@@ -1,4 +1,4 @@
-//! What waits on the disk for clients that are away, in all sessions together.
+//! The disk quota for the queues of all offline sessions.
 
 use core::num::NonZeroU16;
 
@@ -14,24 +14,24 @@ use super::stored::{persistent, resume};
 use super::stored_queue::{drain, numbers};
 
 impl Broker {
-    /// Bytes that wait for absent clients, on all shards.
+    /// The quota in use, over all shards.
     fn waiting_bytes(&self) -> u64 {
         self.gauge(|it| it.waiting_bytes)
     }
 
-    fn dropped_for_all(&self) -> u64 {
+    fn quota_drops(&self) -> u64 {
         let counters = self.engines.iter().map(shard_engine::Engine::counters);
         counters
             .map(|counters| counters.delivery_dropped_waiting_full)
             .sum()
     }
 
-    /// Persistent sessions subscribed to `t`, whose clients are away.
-    fn leave_subscribed(&mut self, names: &[String]) {
+    /// Creates offline sessions that subscribe to `t`.
+    fn offline_subscribers(&mut self, names: &[String]) {
         for name in names {
             let (subscriber, _) = resume(self, name);
             self.subscribe(subscriber, "t", Qos::AtLeastOnce);
-            self.lose(subscriber);
+            self.drop_connection(subscriber);
         }
     }
 }
@@ -48,22 +48,22 @@ fn names(count: usize) -> Vec<String> {
 }
 
 #[test]
-fn at_the_bound_new_messages_for_absent_clients_are_dropped_until_there_is_room() {
+fn messages_beyond_the_quota_are_dropped() {
     let mut broker = Broker::stored(bounded(10_000), 1, Disk::new());
-    broker.leave_subscribed(&names(1));
+    broker.offline_subscribers(&names(1));
     let publisher = broker.client(Version::V5, "p");
     let present = broker.subscriber("present", "t", Qos::AtLeastOnce);
     for letter in ["a", "b", "c", "d"] {
         broker.publish(publisher, "t", &letter.repeat(4_000), Qos::AtLeastOnce);
     }
-    assert_eq!((broker.queued(), broker.dropped_for_all()), (2, 2));
+    assert_eq!((broker.queued(), broker.quota_drops()), (2, 2));
     assert!((8_000..10_000).contains(&broker.waiting_bytes()));
     assert_eq!(payloads(&mut broker, present).len(), 4);
     let (subscriber, _) = resume(&mut broker, "s0");
     assert_eq!(payloads(&mut broker, subscriber).len(), 2);
     assert_eq!(broker.waiting_bytes(), 0);
-    broker.lose(subscriber);
-    // In flight and not acknowledged, they wait again.
+    broker.drop_connection(subscriber);
+    // Unacknowledged messages count again.
     assert!((8_000..10_000).contains(&broker.waiting_bytes()));
     let connect = Connect::new(Version::V5, "s0");
     broker.connect(&connect);
@@ -71,28 +71,28 @@ fn at_the_bound_new_messages_for_absent_clients_are_dropped_until_there_is_room(
 }
 
 #[test]
-fn a_message_that_many_wait_for_counts_once() {
+fn a_shared_message_counts_once() {
     let mut broker = Broker::stored(bounded(20_000), 1, Disk::new());
     let names = names(50);
-    broker.leave_subscribed(&names);
+    broker.offline_subscribers(&names);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", &"x".repeat(8_000), Qos::AtLeastOnce);
-    assert_eq!((broker.queued(), broker.dropped_for_all()), (50, 0));
+    assert_eq!((broker.queued(), broker.quota_drops()), (50, 0));
     assert!((11_000..13_000).contains(&broker.waiting_bytes()));
     for name in &names {
         let (subscriber, _) = resume(&mut broker, name);
         assert_eq!(payloads(&mut broker, subscriber).len(), 1);
         broker.puback(subscriber, 1);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
     }
     assert_eq!(broker.waiting_bytes(), 0);
 }
 
 #[test]
-fn what_an_earlier_run_left_counts_before_anybody_comes() {
+fn recovered_queues_count_before_their_clients_resume() {
     for shards in [1, 2] {
         let mut broker = Broker::stored(bounded(20_000), 1, Disk::new());
-        broker.leave_subscribed(&names(40));
+        broker.offline_subscribers(&names(40));
         let publisher = broker.client(Version::V5, "p");
         broker.publish(publisher, "t", &"x".repeat(8_000), Qos::AtLeastOnce);
         let before = broker.waiting_bytes();
@@ -102,12 +102,12 @@ fn what_an_earlier_run_left_counts_before_anybody_comes() {
         assert!(after.abs_diff(before) < before / 4, "{before} {after}");
         let publisher = broker.client(Version::V5, "p");
         broker.publish(publisher, "t", &"x".repeat(20_000), Qos::AtLeastOnce);
-        assert_eq!(broker.dropped_for_all(), 40);
+        assert_eq!(broker.quota_drops(), 40);
     }
 }
 
 #[test]
-fn what_is_in_flight_counts_once_however_often_its_client_comes() {
+fn inflight_messages_count_once_across_reconnects() {
     let mut settings = Settings::default();
     settings.mqtt.queue.bytes_max = 700_000;
     let mut broker = Broker::stored(settings, 1, Disk::new());
@@ -115,9 +115,9 @@ fn what_is_in_flight_counts_once_however_often_its_client_comes() {
     narrow.properties.receive_maximum = NonZeroU16::new(100);
     let subscriber = broker.connect(&narrow);
     broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     let publisher = broker.client(Version::V5, "p");
-    // More than is read at once.
+    // More than one page.
     for _ in 0..500 {
         broker.publish(publisher, "t", &"x".repeat(1_000), Qos::AtLeastOnce);
     }
@@ -125,7 +125,7 @@ fn what_is_in_flight_counts_once_however_often_its_client_comes() {
     for _ in 0..10 {
         let subscriber = broker.connect(&narrow);
         assert_eq!(payloads(&mut broker, subscriber).len(), 100);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
     }
     let after = broker.waiting_bytes();
     assert!(after.abs_diff(before) < before / 10, "{before} {after}");
@@ -137,13 +137,13 @@ fn what_is_in_flight_counts_once_however_often_its_client_comes() {
 fn a_restart_leaves_a_queue_as_long_as_its_zone_allows() {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 10;
-    let mut patient = settings.mqtt.clone();
-    patient.queue.messages_max = u32::MAX;
-    settings.zones = vec![patient];
+    let mut unlimited = settings.mqtt.clone();
+    unlimited.queue.messages_max = u32::MAX;
+    settings.zones = vec![unlimited];
     let listener = &mut settings.listeners[0];
     (listener.zone, listener.zone_name) = (Zone(1), "field".into());
     let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
-    broker.leave_subscribed(&names(1));
+    broker.offline_subscribers(&names(1));
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..50 {
         broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
@@ -160,7 +160,7 @@ fn a_restart_leaves_a_queue_as_large_as_it_was() {
     settings.mqtt.queue.bytes_max = 5_000;
     let queued = [false, true].map(|restart| {
         let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
-        broker.leave_subscribed(&names(1));
+        broker.offline_subscribers(&names(1));
         let mut publisher = broker.client(Version::V5, "p");
         for _ in 0..100 {
             broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
@@ -176,25 +176,25 @@ fn a_restart_leaves_a_queue_as_large_as_it_was() {
 }
 
 #[test]
-fn who_comes_back_after_a_start_does_not_wait_until_all_queues_are_measured() {
+fn resuming_does_not_wait_until_all_queues_are_measured() {
     let mut broker = Broker::stored(Settings::default(), 1, Disk::new());
-    broker.leave_subscribed(&names(100));
+    broker.offline_subscribers(&names(100));
     let mut broker = Broker::stored(Settings::default(), 1, broker.crash());
     let publisher = broker.client(Version::V5, "p");
-    broker.store_rests = true;
-    // Of none of them it is known how much waits.
+    broker.is_store_stalled = true;
+    // No queue has been measured yet.
     broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
     broker.connect(&persistent(Version::V5, "s0"));
     let store = broker.store.as_mut().expect("there is a store");
     while store.step() {}
-    let mut told = core::iter::from_fn(|| store.poll(ShardId(0)));
+    let mut events = core::iter::from_fn(|| store.poll(ShardId(0)));
     let is_loaded = |event| matches!(event, Event::Answer(_, Answer::Flights(_)));
-    assert!(told.any(is_loaded));
+    assert!(events.any(is_loaded));
 }
 
-/// The disk answers late, and not always, so that questions for the same entries may be under way together.
+/// Slow and failing reads make requests for the same entries overlap.
 #[test]
-fn what_a_full_queue_loses_others_keep_however_late_the_disk_answers() {
+fn eviction_keeps_the_messages_of_other_sessions_despite_read_faults() {
     for pattern in 0..64_usize {
         let mut settings = Settings::default();
         settings.mqtt.queue.messages_max = 10;
@@ -207,15 +207,15 @@ fn what_a_full_queue_loses_others_keep_however_late_the_disk_answers() {
         let mut broker = Broker::stored(settings, 1, broker.crash());
         let publisher = broker.client(Version::V5, "p");
         let calm = FaultPlan::calm(pattern as u64);
-        let troubled = FaultPlan {
+        let faulty = FaultPlan {
             unreadable: 400,
             delay_steps_max: 20,
             ..calm
         };
         let store = broker.store.as_mut().expect("there is a store");
-        store.change_plan(troubled);
+        store.change_plan(faulty);
         for burst in [1 + pattern % 4, 1 + pattern / 4 % 4, 1 + pattern / 16, 3, 9] {
-            broker.store_rests = true;
+            broker.is_store_stalled = true;
             for _ in 0..burst {
                 broker.publish(publisher, "t/more", "more", Qos::AtLeastOnce);
             }

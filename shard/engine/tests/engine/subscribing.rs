@@ -34,7 +34,7 @@ fn v5_3_8_4_6_every_filter_gets_its_own_code() {
 }
 
 #[test]
-fn shared_messages_go_round_the_members_of_all_shards() {
+fn round_robin_covers_the_members_of_all_shards() {
     for shards in [1, 3] {
         let mut broker = Broker::with(Settings::default(), shards);
         let members: Vec<_> = (0..6)
@@ -53,7 +53,7 @@ fn shared_messages_go_round_the_members_of_all_shards() {
 }
 
 #[test]
-fn what_a_member_did_not_acknowledge_goes_to_another_when_it_leaves() {
+fn unacknowledged_messages_of_a_leaving_member_are_redispatched() {
     for shards in [1, 3] {
         let mut broker = Broker::with(Settings::default(), shards);
         let stays = broker.client(Version::V5, "stays");
@@ -63,8 +63,8 @@ fn what_a_member_did_not_acknowledge_goes_to_another_when_it_leaves() {
         }
         let publisher = broker.client(Version::V5, "p");
         broker.publish_numbers(publisher, "t", 0..10, Qos::AtLeastOnce);
-        broker.lose(leaves);
-        broker.pass(Duration::from_secs(1));
+        broker.drop_connection(leaves);
+        broker.advance(Duration::from_secs(1));
         let mut seen = BTreeMap::new();
         for (_, payload) in broker.messages(stays) {
             *seen.entry(payload).or_insert(0) += 1;
@@ -91,7 +91,7 @@ fn an_exclusive_topic_has_one_subscriber_at_a_time() {
     );
     let refused = broker.subscribe(second, "$exclusive/t", Qos::AtLeastOnce);
     assert_eq!(refused, [ReasonCode::QuotaExceeded]);
-    broker.lose(first);
+    broker.drop_connection(first);
     assert_eq!(
         broker.subscribe(second, "$exclusive/t", Qos::AtLeastOnce),
         granted
@@ -99,7 +99,7 @@ fn an_exclusive_topic_has_one_subscriber_at_a_time() {
 }
 
 #[test]
-fn who_takes_an_exclusive_topic_like_any_other_leaves_the_right_to_it_to_others() {
+fn a_plain_subscription_releases_the_exclusive_claim() {
     let mut settings = Settings::default();
     settings.mqtt.exclusive_available = true;
     let mut broker = Broker::with(settings, 3);

@@ -15,7 +15,7 @@ pub(crate) fn device(retain: bool) -> Connect<'static> {
     with_will(&Connect::new(Version::V5, "device"), "state", retain)
 }
 
-/// Has everything synced that was written so far.
+/// Forces a sync of all earlier writes.
 fn sync(broker: &mut Broker) {
     let client = broker.client(Version::V5, "sync");
     broker.send(client, &retained("sync", "x"));
@@ -24,7 +24,7 @@ fn sync(broker: &mut Broker) {
 fn crashed(mut broker: Broker) -> Broker {
     sync(&mut broker);
     let mut broker = restarted(broker, 2);
-    broker.pass(SECOND);
+    broker.advance(SECOND);
     broker
 }
 
@@ -48,14 +48,14 @@ fn a_retained_will_of_a_clean_session_is_published_once_after_a_crash() {
 
 #[test]
 fn a_will_that_was_withdrawn_or_published_does_not_come_after_a_crash() {
-    for says_goodbye in [true, false] {
+    for is_graceful in [true, false] {
         let mut broker = stored(2);
         let client = broker.connect(&device(true));
-        if says_goodbye {
-            let goodbye = Disconnect::new(ReasonCode::Success);
-            broker.send(client, &Packet::Disconnect(goodbye));
+        if is_graceful {
+            let disconnect = Disconnect::new(ReasonCode::Success);
+            broker.send(client, &Packet::Disconnect(disconnect));
         } else {
-            broker.lose(client);
+            broker.drop_connection(client);
         }
         let other = broker.client(Version::V5, "other");
         broker.send(other, &retained("state", "later"));
@@ -66,7 +66,7 @@ fn a_will_that_was_withdrawn_or_published_does_not_come_after_a_crash() {
 #[test]
 fn a_recovered_will_expires_from_its_publication() {
     let mut broker = stored(2);
-    broker.pass(Duration::from_hours(1));
+    broker.advance(Duration::from_hours(1));
     let mut connect = device(true);
     if let Some(will) = &mut connect.will {
         will.properties.expiry_interval_s = Some(10);
@@ -74,14 +74,14 @@ fn a_recovered_will_expires_from_its_publication() {
     broker.connect(&connect);
     let mut broker = crashed(broker);
     assert_eq!(broker.retained_on("state"), ["offline"]);
-    broker.pass(10 * SECOND);
+    broker.advance(10 * SECOND);
     assert!(broker.retained_on("state").is_empty());
 }
 
 #[test]
 fn connack_does_not_wait_for_the_write_of_a_will() {
     let mut broker = stored(1);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     broker.connect(&device(false));
     assert_eq!(broker.count(|it| it.store_operations), 0);
     let client = broker.connect(&device(true));
@@ -107,6 +107,6 @@ fn a_will_that_is_stuck_holds_the_next_connection_for_a_bounded_time() {
     broker.send(client, &Packet::Connect(device(false)));
     broker.send(client, &Packet::Pingreq);
     assert_eq!(broker.take(client).len(), 1, "only CONNACK");
-    broker.pass(Duration::from_mins(1));
+    broker.advance(Duration::from_mins(1));
     assert_eq!(broker.take(client), ["Pingresp"]);
 }

@@ -1,50 +1,50 @@
-//! The same tests as without a store, with one: it must not show. And those that are about it.
+//! The engine tests again with a store, and the tests of persistence.
 
 /// Whether the brokers of the tests have a store.
 const STORED: bool = true;
 
+mod access_counters;
+mod acl;
+mod acl_cache;
+mod acl_recheck;
 mod addresses;
+mod admin_queries;
+mod admin_subscriptions;
 mod batches;
+mod bursts;
 mod clients;
 mod cluster;
 mod connecting;
-mod delays;
+mod delivery_rates;
 mod denials;
-mod dividing;
-mod editions;
-mod exchanges;
+mod diagnostics;
+mod durability;
+mod enhanced_auth;
 mod extensions;
 mod fast_path;
 mod flapping;
 mod grants;
-mod greedy;
-mod grounds;
 mod group_backlog;
 mod harness;
-mod inheriting;
-mod inquiries;
+mod latency;
 mod limits;
 mod members;
 mod mounts;
+mod multi_stream;
 mod overlapping;
 mod overloads;
-mod paces;
+mod packet_trace;
+mod parking;
 mod publishing;
 mod queue_limits;
 mod rates;
 mod real_clients;
-mod reviewing;
-mod rights;
+mod resume_acl;
 mod rules;
-mod runs;
 mod sessions;
 mod stored;
-mod stored_promises;
 mod stored_queue;
 mod stored_quota;
 mod subscribing;
-mod troubles;
-mod waiting;
-mod watching;
+mod unread_responses;
 mod wills;
-mod wishes;

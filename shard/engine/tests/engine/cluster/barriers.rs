@@ -32,14 +32,14 @@ fn nodes(shards: &[usize]) -> Nodes {
 }
 
 #[test]
-fn suback_comes_when_other_nodes_know_the_filter_and_what_they_retain_is_here() {
+fn suback_waits_for_remote_interest_and_retained_messages() {
     for shards in [[1, 1, 1], [2, 3, 1]] {
         let mut nodes = nodes(&shards);
-        // Nodes that have just started would fetch it by themselves.
-        nodes.pass(Duration::from_millis(100));
+        // Let the initial retained synchronization finish.
+        nodes.advance(Duration::from_millis(100));
         let publisher = nodes.connect(0, &Connect::new(Version::V5, "p")).0;
         let client = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
-        // No more time passes, so other nodes have not been told of it.
+        // No time passes, so this is not replicated yet.
         nodes.brokers[0].retain(publisher, "kept/x", "old");
         nodes.settle();
         let requests = ["kept/x", "live/+", "+/any"];
@@ -62,21 +62,21 @@ fn suback_comes_when_other_nodes_know_the_filter_and_what_they_retain_is_here() 
 }
 
 #[test]
-fn suback_does_not_wait_for_ever() {
+fn the_wait_for_other_nodes_times_out() {
     let mut nodes = nodes(&[1, 2]);
     let client = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
     let requests = [FilterRequest::new("t", Qos::AtMostOnce)];
     nodes.brokers[1].send(client, &subscribe(&requests));
-    // The other node stands still.
-    nodes.brokers[1].pass(Duration::from_millis(500));
+    // The other node is stalled.
+    nodes.brokers[1].advance(Duration::from_millis(500));
     assert!(!nodes.is_subscribed(1, client));
-    nodes.brokers[1].pass(Duration::from_millis(1_500));
+    nodes.brokers[1].advance(Duration::from_millis(1_500));
     assert!(nodes.is_subscribed(1, client));
 }
 
 #[test]
-fn a_client_says_for_itself_whether_suback_waits_for_other_nodes() {
-    for (by_default, said, waits) in [
+fn a_user_property_overrides_whether_suback_waits() {
+    for (by_default, value, waits) in [
         (false, "cluster", true),
         (true, "node", false),
         (true, "nonsense", true),
@@ -91,9 +91,9 @@ fn a_client_says_for_itself_whether_suback_waits_for_other_nodes() {
         let Packet::Subscribe(mut packet) = subscribe(&requests) else {
             unreachable!("it is one");
         };
-        let pairs = [("subscribe-wait", said)];
+        let pairs = [("subscribe-wait", value)];
         packet.properties.user_properties = UserProperties::new(&pairs);
         nodes.brokers[1].send(client, &Packet::Subscribe(packet));
-        assert_eq!(nodes.is_subscribed(1, client), !waits, "{said}");
+        assert_eq!(nodes.is_subscribed(1, client), !waits, "{value}");
     }
 }

@@ -22,17 +22,16 @@ use crate::engine_stored::harness::{Broker, NODE, SEED};
 
 const NOW: Instant = Instant::from_secs(1_000);
 const CLOCK: WallClock = WallClock::new(UnixMillis(1_700_000_000_000));
-/// The number under which each of the two knows the other.
+/// The peer number of the other node.
 const OTHER: Peer = Peer(0);
-/// A CONNECT of 3.1.1 by `c`, and what is subscribed and published.
+/// MQTT 3.1.1 packets of the client `c`.
 const CONNECT: &[u8] = b"\x10\x0d\x00\x04MQTT\x04\x02\x00\x00\x00\x01c";
 const SUBSCRIBE: &[u8] = b"\x82\x08\x00\x01\x00\x03a/+\x01";
 const UNSUBSCRIBE: &[u8] = b"\xa2\x07\x00\x02\x00\x03a/+";
 const PUBLISH: &[u8] = b"\x30\x06\x00\x03a/bx";
 const PUBLISH_QOS1: &[u8] = b"\x32\x08\x00\x03a/b\x00\x07y";
 
-/// The other one as shards know it.
-const PARTNER: PeerIncarnation = PeerIncarnation {
+const INCARNATION: PeerIncarnation = PeerIncarnation {
     peer: OTHER,
     run: 1,
     shards: 1,
@@ -45,7 +44,7 @@ struct Node {
     received: Vec<u8>,
     /// Frames for the other node.
     frames: Vec<Vec<u8>>,
-    /// Frames that came from there.
+    /// The number of frames received.
     arrived: u64,
     inbound: Option<InboundLinkKey>,
 }
@@ -117,26 +116,26 @@ impl Node {
         self.out.clear();
     }
 
-    /// Takes what the other node has sent.
+    /// Receives frames from the other node.
     fn take(&mut self, frames: Vec<Vec<u8>>) {
         let inbound = *self.inbound.get_or_insert_with(|| {
             let hello = cluster_link::link::Hello {
                 node: cluster_link::NodeId([2; 16]),
-                run: PARTNER.run,
+                run: INCARNATION.run,
                 shard: 0,
-                shards: PARTNER.shards,
+                shards: INCARNATION.shards,
                 first: 1,
                 versions: (1, 1),
             };
             self.engine
-                .open_inbound_link(PARTNER, &hello, &mut self.out)
+                .open_inbound_link(INCARNATION, &hello, &mut self.out)
         });
         for frame in frames {
             self.arrived += 1;
             let taken =
                 self.engine
                     .frame_arrived(inbound, self.arrived, &frame, NOW, &mut self.out);
-            taken.expect("the other node makes sense");
+            taken.expect("a valid frame");
         }
         self.engine.handle_timeout(NOW, &mut self.out);
         self.engine.end_turn(NOW, &mut self.out);
@@ -145,7 +144,7 @@ impl Node {
     }
 }
 
-/// Lets both take what the other has for it, until there is nothing left.
+/// Exchanges frames until both nodes are idle.
 fn exchange(one: &mut Node, other: &mut Node) {
     for _ in 0..20 {
         other.take(core::mem::take(&mut one.frames));
@@ -158,7 +157,7 @@ fn exchange(one: &mut Node, other: &mut Node) {
 }
 
 #[test]
-fn a_message_goes_to_a_node_that_wants_it_and_to_no_other() {
+fn a_message_goes_only_to_interested_nodes() {
     let (mut one, mut other) = (Node::new(), Node::new());
     exchange(&mut one, &mut other);
     one.send(PUBLISH);
@@ -178,7 +177,7 @@ fn a_message_goes_to_a_node_that_wants_it_and_to_no_other() {
 }
 
 #[test]
-fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
+fn remote_publishes_are_delivered_immediately_unless_earlier_ones_are_queued() {
     let (mut one, mut other) = (Node::new(), Node::new());
     other.send(SUBSCRIBE);
     exchange(&mut one, &mut other);
@@ -187,8 +186,8 @@ fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
     exchange(&mut one, &mut other);
     other.received.clear();
     // One with the RETAIN flag takes the general path.
-    let strange = b"\x31\x06\x00\x03a/cx";
-    for packet in [PUBLISH, strange, PUBLISH] {
+    let retained = b"\x31\x06\x00\x03a/cx";
+    for packet in [PUBLISH, retained, PUBLISH] {
         one.send(packet);
     }
     let inbound = other.inbound.expect("it is open");
@@ -198,7 +197,7 @@ fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
         let taken = other
             .engine
             .frame_arrived(inbound, number, &frame, NOW, out);
-        taken.expect("it makes sense");
+        taken.expect("a valid frame");
         other.perform();
         assert_eq!(other.received, PUBLISH, "frame {number}");
     }
@@ -209,13 +208,13 @@ fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
 }
 
 #[test]
-fn what_is_not_known_of_a_node_is_sent_there() {
+fn a_node_with_unknown_interest_gets_all_messages() {
     let (mut one, mut other) = (Node::new(), Node::new());
     one.take(Vec::new());
-    let asked = core::mem::take(&mut one.frames);
+    let request = core::mem::take(&mut one.frames);
     one.send(PUBLISH);
     assert_eq!(one.frames.len(), 1, "it may want anything");
-    one.frames.splice(0..0, asked);
+    one.frames.splice(0..0, request);
     exchange(&mut one, &mut other);
     assert_eq!(other.engine.counters().messages_nodes_unwanted, 1);
 }
@@ -239,7 +238,7 @@ fn a_slow_node_loses_qos_0_and_holds_back_the_rest() {
     );
 }
 
-/// A SUBSCRIBE to so many topics of their own.
+/// A SUBSCRIBE with one topic per number.
 fn subscribe(numbers: Range<usize>) -> Vec<u8> {
     let mut packet = vec![0, 1];
     for number in numbers {
@@ -255,7 +254,7 @@ fn subscribe(numbers: Range<usize>) -> Vec<u8> {
 }
 
 #[test]
-fn a_node_that_joins_is_told_of_many_filters_a_few_in_each_turn() {
+fn interest_repair_scans_a_bounded_number_of_filters_per_turn() {
     const TURNS: usize = 6;
     let (mut one, mut other) = (Node::new(), Node::new());
     let filters = TURNS * SCANNED_FILTERS_MAX;
@@ -275,7 +274,7 @@ fn a_node_that_joins_is_told_of_many_filters_a_few_in_each_turn() {
         // Add filters on both sides of the scan cursor.
         one.send(&subscribe(filters + turns * 64..filters + (turns + 1) * 64));
     }
-    // They are counted first, and then looked for.
+    // One scan counts the filters, and a second collects them.
     assert!((TURNS..3 * TURNS).contains(&turns), "{turns} turns");
     exchange(&mut one, &mut other);
     other.send(b"\x30\x0c\x00\x08g/000000zz");
@@ -290,14 +289,14 @@ fn a_node_that_joins_is_told_of_many_filters_a_few_in_each_turn() {
 }
 
 #[test]
-fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
+fn entries_for_a_new_node_wait_until_the_shard_knows_it() {
     let settings = Settings {
         node: NODE.into(),
         ..Settings::default()
     };
     let mut broker = Broker::with(settings, 2);
     // The other shard knows the node already, and names it in routes and RPCs.
-    broker.call(0, |engine, _, out| engine.register_node(PARTNER, out));
+    broker.call(0, |engine, _, out| engine.register_node(INCARNATION, out));
     let mut names = (0..100).map(|number| format!("c{number}"));
     let name = names.find(|name| broker.home(name) == 1);
     let client = broker.client(Version::V5, &name.expect("some live there"));
@@ -320,20 +319,20 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
         engine.handle_input(Input::Room { to, slots: 4096 }, now, out);
     });
     broker.settle();
-    let posted = broker.posted.iter();
-    let are_rpcs = posted.map(|(_, _, entry)| matches!(entry, RingMessage::Rpc(_)));
+    let remote_entries = broker.remote_entries.iter();
+    let are_rpcs = remote_entries.map(|(_, _, entry)| matches!(entry, RingMessage::Rpc(_)));
     assert_eq!(are_rpcs.collect::<Vec<_>>(), [true, false]);
 }
 
 #[test]
-fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
+fn a_late_interest_update_does_not_restore_a_forgotten_node() {
     let mut node = Node::new();
     let unknown = |node: &Node| node.engine.gauges().nodes_unknown;
-    node.engine.register_node(PARTNER, &mut node.out);
+    node.engine.register_node(INCARNATION, &mut node.out);
     assert_eq!(unknown(&node), 1);
     node.engine.forget(OTHER);
     let update = Box::new(InterestUpdate {
-        incarnation: PARTNER,
+        incarnation: INCARNATION,
         shard: ShardId(0),
         content: Content::Delta(Delta::default()),
     });
@@ -341,12 +340,12 @@ fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
     let input = Input::Entry { from, entry };
     node.engine.handle_input(input, NOW, &mut node.out);
     assert_eq!(unknown(&node), 0);
-    node.engine.register_node(PARTNER, &mut node.out);
+    node.engine.register_node(INCARNATION, &mut node.out);
     assert_eq!(unknown(&node), 1, "it has connected again");
 }
 
 #[test]
-fn a_removal_that_is_about_to_be_forgotten_elsewhere_is_not_taken_over() {
+fn an_expiring_tombstone_is_not_replicated() {
     let frame = |rpc: Rpc| {
         let mut frame = Vec::new();
         Payload::Rpc(ShardId(0), Cow::Owned(rpc)).write(&mut frame);
@@ -364,18 +363,18 @@ fn a_removal_that_is_about_to_be_forgotten_elsewhere_is_not_taken_over() {
             time: 1,
             mark: 1,
         };
-        let told = Rpc::Replicas(Replicas {
+        let replicas = Rpc::Replicas(Replicas {
             number: 0,
             replicas: vec![removed],
             after: None,
         });
         // Empty digests request all entries.
-        let asked = Rpc::Digests(Digests {
+        let request = Rpc::Digests(Digests {
             number: 7,
             group: None,
             digests: Vec::new(),
         });
-        node.take(vec![frame(told), frame(asked)]);
+        node.take(vec![frame(replicas), frame(request)]);
         let differs = node.frames.iter().any(|frame| match Payload::read(frame) {
             Ok(Some(Payload::Rpc(_, rpc))) => {
                 matches!(&*rpc, Rpc::Differing(differing) if !differing.parts.is_empty())

@@ -9,9 +9,9 @@ use wire_mqtt::{Connect, Packet, Publish, Version};
 
 use super::nodes::Nodes;
 use crate::engine_stored::clients::{id, publish_packet, topic};
+use crate::engine_stored::diagnostics::slow_clients;
 use crate::engine_stored::harness::Client;
 use crate::engine_stored::overlapping::{burst, numbers, subscribe_overlapping};
-use crate::engine_stored::troubles::slow_clients;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,15 +24,15 @@ fn with_pair(filter: &str) -> (Nodes, Client, Client) {
     // The first message fills both route caches.
     assert!(nodes.publish(0, publisher, "t", "first"));
     assert_eq!(nodes.receive(1, client), ["first"]);
-    nodes.pass(2 * SECOND);
+    nodes.advance(2 * SECOND);
     (nodes, publisher, client)
 }
 
 impl Nodes {
     /// Sends publishes in one read. Each payload is its QoS.
-    fn publish_together(&mut self, publisher: Client, qualities: &[Qos]) {
+    fn publish_together(&mut self, publisher: Client, qos_levels: &[Qos]) {
         let mut bytes = Vec::new();
-        for (number, qos) in (1..).zip(qualities) {
+        for (number, qos) in (1..).zip(qos_levels) {
             let payload = [b'0' + qos.bits()];
             let publish = Publish {
                 qos: *qos,
@@ -53,7 +53,7 @@ fn frames_in_flight_are_resent_on_the_next_connection() {
     nodes.publish_together(publisher, &[Qos::AtMostOnce]);
     nodes.settle();
     nodes.lose_connection(0, 1);
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     assert_eq!(nodes.receive(1, client), ["0"]);
 }
 
@@ -70,7 +70,7 @@ fn qos_0_in_flight_to_an_unreachable_node_is_dropped_and_counted_once() {
         nodes.cut(0, 1, is_cut);
         nodes.settle();
     }
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     assert_eq!(nodes.receive(1, client), ["1"]);
     assert_eq!(nodes.brokers[0].count(|it| it.messages_nodes_dropped), 2);
 }
@@ -85,9 +85,9 @@ fn only_awaited_frames_are_acknowledged_immediately() {
         let (mut nodes, publisher, _) = with_pair(filter);
         nodes.publish_together(publisher, &[qos]);
         nodes.settle();
-        let is_told = nodes.unsettled_bytes(0, 1) == 0;
-        assert_eq!(is_told, is_awaited, "{filter} {qos:?}");
-        nodes.pass(SECOND / 10);
+        let is_acknowledged = nodes.unsettled_bytes(0, 1) == 0;
+        assert_eq!(is_acknowledged, is_awaited, "{filter} {qos:?}");
+        nodes.advance(SECOND / 10);
         assert_eq!(nodes.unsettled_bytes(0, 1), 0);
     }
 }
@@ -104,7 +104,7 @@ fn lazy_acknowledgements_are_bounded_by_bytes() {
 }
 
 #[test]
-fn a_link_that_is_cut_for_a_while_doubles_nothing() {
+fn a_temporary_partition_causes_no_duplicates() {
     for steps in 0..12 {
         let mut nodes = Nodes::new(&[1, 1]);
         let (publisher, _) = nodes.connect_clean(0, "p");
@@ -117,9 +117,9 @@ fn a_link_that_is_cut_for_a_while_doubles_nothing() {
             }
         }
         nodes.cut(0, 1, true);
-        nodes.pass(Duration::from_secs(1));
+        nodes.advance(Duration::from_secs(1));
         nodes.cut(0, 1, false);
-        nodes.pass(Duration::from_secs(1));
+        nodes.advance(Duration::from_secs(1));
         let mut got = Vec::new();
         nodes.brokers[1].take_publishes(client, |publish| {
             got.push(String::from_utf8_lossy(publish.payload).into_owned());
@@ -129,7 +129,7 @@ fn a_link_that_is_cut_for_a_while_doubles_nothing() {
 }
 
 #[test]
-fn what_expires_on_its_way_to_a_node_that_is_away_does_not_come() {
+fn a_message_expires_while_queued_for_an_unreachable_node() {
     let mut nodes = Nodes::new(&[1, 1]);
     let (publisher, _) = nodes.connect_clean(0, "p");
     let (client, _) = nodes.connect_clean(1, "s");
@@ -142,16 +142,16 @@ fn what_expires_on_its_way_to_a_node_that_is_away_does_not_come() {
     // Only the first frame arrives before the cut.
     assert!(nodes.step(0));
     nodes.cut(0, 1, true);
-    nodes.pass(Duration::from_secs(3));
+    nodes.advance(Duration::from_secs(3));
     nodes.cut(0, 1, false);
-    nodes.pass(Duration::from_secs(1));
+    nodes.advance(Duration::from_secs(1));
     assert_eq!(nodes.receive(1, client), ["a", "long"]);
 }
 
 #[test]
 fn an_exiting_node_that_accepts_a_connection_blocks_no_publisher() {
     let mut nodes = Nodes::new(&[1, 1]);
-    let [near, far] = [(0, "near"), (1, "far")].map(|(node, name)| {
+    let [local, remote] = [(0, "near"), (1, "far")].map(|(node, name)| {
         let (client, _) = nodes.connect_clean(node, name);
         nodes.subscribe(node, client, "t", Qos::AtLeastOnce);
         client
@@ -159,14 +159,14 @@ fn an_exiting_node_that_accepts_a_connection_blocks_no_publisher() {
     let (publisher, _) = nodes.connect_clean(0, "p");
     nodes.cut(0, 1, true);
     assert!(nodes.publish(0, publisher, "t", "1"));
-    nodes.connect_in_vain(1, true);
+    nodes.set_unanswered_connection(1, true);
     assert!(nodes.publish(0, publisher, "t", "2"));
-    nodes.connect_in_vain(1, false);
+    nodes.set_unanswered_connection(1, false);
     assert!(nodes.publish(0, publisher, "t", "3"));
-    assert_eq!(nodes.receive(0, near), ["1", "2", "3"]);
+    assert_eq!(nodes.receive(0, local), ["1", "2", "3"]);
     nodes.cut(0, 1, false);
-    nodes.pass(Duration::from_secs(1));
-    assert_eq!(nodes.receive(1, far), ["1", "2", "3"]);
+    nodes.advance(Duration::from_secs(1));
+    assert_eq!(nodes.receive(1, remote), ["1", "2", "3"]);
 }
 
 #[test]
@@ -174,10 +174,10 @@ fn a_frame_of_another_node_that_yields_is_delivered_whole_and_in_order() {
     let mut nodes = Nodes::new(&[1, 1]);
     let subscriber = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
     subscribe_overlapping(&mut nodes.brokers[1], subscriber, Qos::AtMostOnce);
-    nodes.pass(Duration::from_secs(1));
+    nodes.advance(Duration::from_secs(1));
     let publisher = nodes.publisher(0);
     nodes.brokers[0].send_bytes(publisher, &burst(Qos::AtMostOnce));
-    nodes.pass(Duration::from_secs(1));
+    nodes.advance(Duration::from_secs(1));
     assert_eq!(nodes.brokers[1].take_payloads(subscriber), numbers());
 }
 
@@ -188,11 +188,11 @@ fn delivery_latency_counts_from_the_arrival_on_this_node() {
     nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
     let (publisher, _) = nodes.connect_clean(1, "p");
     // The first node's clock is ahead.
-    nodes.brokers[0].pass(Duration::from_mins(1));
+    nodes.brokers[0].advance(Duration::from_mins(1));
     assert!(nodes.publish(1, publisher, "t", "x"));
     let second = Duration::from_secs(1);
     assert!(slow_clients(&mut nodes.brokers[0], second).is_empty());
-    nodes.brokers[0].pass(second);
+    nodes.brokers[0].advance(second);
     assert_eq!(slow_clients(&mut nodes.brokers[0], second), ["slow"]);
 }
 
@@ -202,7 +202,7 @@ fn publishes_of_one_read_share_a_frame_and_are_acknowledged() {
         let (mut nodes, publisher, client) = with_pair("t");
         nodes.publish_together(publisher, &[qos; 8]);
         assert!(matches!(
-            nodes.brokers[0].posted[..],
+            nodes.brokers[0].remote_entries[..],
             [(_, _, RingMessage::Packets(_))]
         ));
         nodes.settle();
@@ -219,6 +219,6 @@ fn a_restarted_node_does_not_get_qos_0_again() {
     assert_eq!(nodes.receive(1, client), ["0", "1"]);
     assert!(nodes.unsettled_bytes(0, 1) > 0);
     nodes.restart(1);
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     assert_eq!(nodes.brokers[1].count(|it| it.messages_nodes_received), 1);
 }

@@ -1,4 +1,4 @@
-//! Several brokers as nodes of a cluster, with links that deliver when the test says so.
+//! A test cluster whose links deliver frames on demand.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,30 +18,28 @@ use crate::engine_stored::harness::{Broker, NODE};
 
 /// Brokers and the links between their shards.
 pub(crate) struct Nodes {
-    /// By their index.
     pub(crate) brokers: Vec<Broker>,
     runs: Vec<u64>,
     partitions: Partitions,
-    /// 0: a node takes no clients.
+    /// A node with weight 0 accepts no clients.
     pub(crate) weights: Vec<u16>,
-    /// From a shard of a node to a node.
+    /// Keyed by source node, source shard and destination node.
     links: BTreeMap<(usize, usize, usize), Link>,
-    /// Pairs of nodes that don't reach each other, the lower one first.
+    /// Partitioned pairs of nodes, the lower index first.
     cut: BTreeSet<(usize, usize)>,
-    /// Links from a node to another that are not made again.
-    pub(crate) mute: BTreeSet<(usize, usize)>,
+    /// Directed links that do not reconnect.
+    pub(crate) blocked_links: BTreeSet<(usize, usize)>,
     /// Pairs of a node and a peer that its gossip reports as down, regardless of links.
-    pub(crate) unheard: BTreeSet<(usize, usize)>,
-    /// Links from a shard of a node to a node on which a frame comes only every 20 ms.
+    pub(crate) reported_down: BTreeSet<(usize, usize)>,
+    /// Links that deliver one frame every 20 ms.
     pub(crate) slow: BTreeSet<(usize, usize, usize)>,
 }
 
-/// The link from a shard to a node: both ends, and what is on its way.
+/// Both ends of the link from a shard to a node.
 struct Link {
     outbound: OutboundLink,
     receiver: Option<Receiver>,
-    /// Frames on their way.
-    wire: VecDeque<Vec<u8>>,
+    in_transit: VecDeque<Vec<u8>>,
     /// The last frame that the receiver has settled.
     settled: u64,
     is_open: bool,
@@ -51,15 +49,15 @@ struct Link {
 const WINDOW: u64 = 1 << 20;
 
 impl Nodes {
-    /// Nodes with so many shards each, which all know each other.
+    /// A formed cluster with these shard counts.
     pub(crate) fn new(shards: &[usize]) -> Self {
         Self::with(shards, |_, _| {})
     }
 
-    /// The same, each with settings of its own.
+    /// Like [`Self::new`], with per-node settings.
     pub(crate) fn with(shards: &[usize], change: fn(usize, &mut Settings)) -> Self {
         let mut nodes = Self::starting(shards, change);
-        nodes.pass(Duration::from_millis(300));
+        nodes.advance(Duration::from_millis(300));
         nodes
     }
 
@@ -78,35 +76,36 @@ impl Nodes {
             weights: vec![100; shards.len()],
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
-            mute: BTreeSet::new(),
-            unheard: BTreeSet::new(),
+            blocked_links: BTreeSet::new(),
+            reported_down: BTreeSet::new(),
             slow: BTreeSet::new(),
         };
-        nodes.meet();
+        nodes.update_members();
         nodes
     }
 
-    /// Tells all nodes who is there, as the gossip would.
-    pub(crate) fn meet(&mut self) {
+    /// Gives all nodes the member set, as gossip would.
+    pub(crate) fn update_members(&mut self) {
         for here in 0..self.brokers.len() {
-            let voter = |node: usize| MemberInfo {
+            let info = |node: usize| MemberInfo {
                 node: NodeId([u8::try_from(node + 1).expect("few nodes"); 16]),
                 run: self.runs[node],
                 weight: self.weights[node],
             };
             let others = (0..self.brokers.len()).filter(|there| *there != here);
-            let is_up = |there| !self.is_cut(here, there) && !self.unheard.contains(&(here, there));
-            let others: Vec<_> = others.map(|there| (voter(there), is_up(there))).collect();
-            let members = Arc::new(MemberSet::new(voter(here), &others));
+            let is_up =
+                |there| !self.is_cut(here, there) && !self.reported_down.contains(&(here, there));
+            let others: Vec<_> = others.map(|there| (info(there), is_up(there))).collect();
+            let members = Arc::new(MemberSet::new(info(here), &others));
             for shard in 0..self.brokers[here].engines.len() {
                 let members = Arc::clone(&members);
                 for there in (0..self.brokers.len()).filter(|there| *there != here) {
-                    let partner = self.partner(here, there);
+                    let incarnation = self.incarnation(here, there);
                     let is_cut = self.is_cut(here, there);
                     self.brokers[here].call(shard, |engine, _, out| {
-                        engine.expect_node(partner.peer);
+                        engine.expect_node(incarnation.peer);
                         if !is_cut {
-                            engine.register_node(partner, out);
+                            engine.register_node(incarnation, out);
                         }
                     });
                 }
@@ -118,7 +117,7 @@ impl Nodes {
         self.settle();
     }
 
-    /// Two nodes lose sight of each other, or see each other again.
+    /// Starts or heals a partition between two nodes.
     pub(crate) fn cut(&mut self, one: usize, other: usize, is_cut: bool) {
         let pair = (one.min(other), one.max(other));
         if is_cut {
@@ -136,10 +135,10 @@ impl Nodes {
                 });
             }
         }
-        self.meet();
+        self.update_members();
         if !is_cut {
             for (here, there) in [(one, other), (other, one)] {
-                let peer = self.partner(here, there).peer;
+                let peer = self.incarnation(here, there).peer;
                 for shard in 0..self.brokers[here].engines.len() {
                     self.brokers[here].call(shard, |engine, _, out| engine.reconnected(peer, out));
                 }
@@ -147,7 +146,7 @@ impl Nodes {
         }
     }
 
-    /// The links from one node to another lose their connections, and the gossip knows nothing of it.
+    /// Closes the links in one direction, unnoticed by gossip.
     pub(crate) fn lose_connection(&mut self, from: usize, to: usize) {
         let now = self.now();
         let links = self.links.iter_mut();
@@ -156,11 +155,11 @@ impl Nodes {
         }
     }
 
-    /// Links to a node that is cut off get a connection on which nothing is ever answered; or lose it.
-    pub(crate) fn connect_in_vain(&mut self, there: usize, stands: bool) {
+    /// Opens or closes connections to a partitioned node, whose handshake is never answered.
+    pub(crate) fn set_unanswered_connection(&mut self, there: usize, is_connected: bool) {
         let now = self.now();
         for (_, link) in self.links.iter_mut().filter(|((.., to), _)| *to == there) {
-            if stands {
+            if is_connected {
                 link.outbound.connect(&mut Vec::new());
             } else {
                 link.close(now);
@@ -174,25 +173,25 @@ impl Nodes {
         self.links[&(here, 0, there)].outbound.bytes()
     }
 
-    /// A node loses its power, and starts again with what is on its disk.
+    /// Restarts a node after a power loss.
     pub(crate) fn restart(&mut self, node: usize) {
         // Claim numbers are based on wall time, so a restart must take some.
         for broker in &mut self.brokers {
             broker.now = broker.now + Duration::from_millis(100);
         }
-        self.start_again(node);
+        self.restart_isolated(node);
         for other in (0..self.brokers.len()).filter(|other| *other != node) {
             // It remembers its peers, but not their interest.
-            let peer = self.partner(node, other).peer;
+            let peer = self.incarnation(node, other).peer;
             for shard in 0..self.brokers[node].engines.len() {
                 self.brokers[node].call(shard, |engine, _, _| engine.recall_node(peer));
             }
         }
-        self.meet();
+        self.update_members();
     }
 
-    /// The same, but no node knows of others yet.
-    pub(crate) fn start_again(&mut self, node_index: usize) {
+    /// Restarts a node without announcing the members.
+    pub(crate) fn restart_isolated(&mut self, node_index: usize) {
         let shards = self.brokers[node_index].engines.len();
         let store = self.brokers[node_index].store.take();
         let disk = store.expect("there is a store").crash();
@@ -236,8 +235,8 @@ impl Nodes {
         self.cut.contains(&(one.min(other), one.max(other)))
     }
 
-    /// `there` as `here` knows it.
-    fn partner(&self, here: usize, there: usize) -> PeerIncarnation {
+    /// The identity of `there` on the node `here`.
+    fn incarnation(&self, here: usize, there: usize) -> PeerIncarnation {
         let number = if there < here { there } else { there - 1 };
         PeerIncarnation {
             peer: Peer(u8::try_from(number).expect("few nodes")),
@@ -246,7 +245,7 @@ impl Nodes {
         }
     }
 
-    /// Lets everything happen that is on its way.
+    /// Runs until nothing is in transit.
     pub(crate) fn settle(&mut self) {
         // Commits take a few rounds without frames.
         let mut idle = 0;
@@ -255,14 +254,15 @@ impl Nodes {
         }
     }
 
-    /// Delivers one frame, of the link that `choice` falls on; false if there is none.
+    /// Delivers one frame of the link that `choice` selects. Returns whether anything was transferred.
     pub(crate) fn step(&mut self, choice: usize) -> bool {
         let has_replicated = self
             .partitions
             .exchange(&mut self.brokers, &self.runs, &self.cut);
         self.collect();
         let links = self.links.iter();
-        let ready = links.filter(|(key, link)| !link.wire.is_empty() && !self.slow.contains(key));
+        let ready =
+            links.filter(|(key, link)| !link.in_transit.is_empty() && !self.slow.contains(key));
         let ready: Vec<_> = ready.map(|(key, _)| *key).collect();
         let next = ready.get(choice % ready.len().max(1)).copied();
         next.is_some_and(|link| self.deliver(link)) || has_replicated
@@ -272,7 +272,7 @@ impl Nodes {
     fn deliver(&mut self, (from, shard, to): (usize, usize, usize)) -> bool {
         let key = self.inbound(from, shard, to);
         let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
-        let Some(frame) = link.wire.pop_front() else {
+        let Some(frame) = link.in_transit.pop_front() else {
             return false;
         };
         let mut taken = Vec::new();
@@ -285,7 +285,7 @@ impl Nodes {
         self.brokers[to].call(shard % shards, |engine, now, out| {
             for (number, content) in taken {
                 let taken = engine.frame_arrived(key, number, &content, now, out);
-                taken.expect("the other node makes sense");
+                taken.expect("a valid frame");
             }
             engine.handle_timeout(now, out);
         });
@@ -293,18 +293,18 @@ impl Nodes {
         true
     }
 
-    /// How a node knows a link that comes to it.
+    /// The receiver's key for a link.
     fn inbound(&self, from: usize, shard: usize, to: usize) -> InboundLinkKey {
         InboundLinkKey {
-            peer: self.partner(to, from).peer,
+            peer: self.incarnation(to, from).peer,
             shard: ShardId(u8::try_from(shard).expect("few shards")),
         }
     }
 
-    /// The link to a node, made if there is none.
+    /// Returns a link, and creates it on first use.
     fn link(&mut self, from: usize, shard: usize, to: usize) -> &mut Link {
         let (now, run) = (self.now(), self.runs[from]);
-        let peer = self.partner(from, to).peer;
+        let peer = self.incarnation(from, to).peer;
         let shards = self.brokers[from].engines.len();
         let origin = Origin {
             node: NodeId([u8::try_from(from + 1).expect("few nodes"); 16]),
@@ -315,7 +315,7 @@ impl Nodes {
         self.links.entry((from, shard, to)).or_insert_with(|| Link {
             outbound: OutboundLink::new(origin, peer, now),
             receiver: None,
-            wire: VecDeque::new(),
+            in_transit: VecDeque::new(),
             settled: 0,
             is_open: false,
         })
@@ -325,7 +325,7 @@ impl Nodes {
     fn collect(&mut self) {
         let nodes = self.brokers.len();
         for from in 0..nodes {
-            for (shard, number, entry) in core::mem::take(&mut self.brokers[from].posted) {
+            for (shard, number, entry) in core::mem::take(&mut self.brokers[from].remote_entries) {
                 let to = if number < from { number } else { number + 1 };
                 self.link(from, shard, to);
                 let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
@@ -344,22 +344,22 @@ impl Nodes {
         }
     }
 
-    /// What both ends of a link do in a turn.
+    /// Runs one turn of both ends of a link.
     fn serve(&mut self, from: usize, shard: usize, to: usize) {
-        let (key, partner) = (self.inbound(from, shard, to), self.partner(to, from));
+        let (key, incarnation) = (self.inbound(from, shard, to), self.incarnation(to, from));
         let receiver = shard % self.brokers[to].engines.len();
-        let is_cut = self.is_cut(from, to) || self.mute.contains(&(from, to));
+        let is_cut = self.is_cut(from, to) || self.blocked_links.contains(&(from, to));
         let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
         if !link.is_open && !is_cut {
             let (mut handshake, mut answer) = (Vec::new(), Vec::new());
             link.outbound.connect(&mut handshake);
-            let hello = Hello::read(&handshake).expect("it is sound");
-            let (hello, _) = hello.expect("it is whole");
+            let hello = Hello::read(&handshake).expect("a valid handshake");
+            let (hello, _) = hello.expect("a complete handshake");
             if link.receiver.is_none() {
                 link.receiver = Some(Receiver::new(&hello, WINDOW));
                 link.settled = hello.first - 1;
                 self.brokers[to].call(receiver, |engine, _, out| {
-                    engine.open_inbound_link(partner, &hello, out);
+                    engine.open_inbound_link(incarnation, &hello, out);
                 });
             } else {
                 self.brokers[to].call(receiver, |engine, _, out| {
@@ -367,8 +367,12 @@ impl Nodes {
                 });
             }
             let receiver = link.receiver.as_mut().expect("it was just made");
-            receiver.connect(&hello, &mut answer).expect("they agree");
-            link.outbound.handle_bytes(&answer).expect("they agree");
+            receiver
+                .connect(&hello, &mut answer)
+                .expect("a valid link message");
+            link.outbound
+                .handle_bytes(&answer)
+                .expect("a valid link message");
             link.is_open = true;
         }
         if let Some(ends) = link.receiver.as_mut().filter(|_| link.is_open) {
@@ -379,7 +383,9 @@ impl Nodes {
             }
             let mut answer = Vec::new();
             ends.write(&mut answer);
-            link.outbound.handle_bytes(&answer).expect("they agree");
+            link.outbound
+                .handle_bytes(&answer)
+                .expect("a valid link message");
         }
         self.brokers[from].call(shard, |engine, now, out| {
             engine.serve_node(&mut link.outbound, now, out);
@@ -392,16 +398,16 @@ impl Nodes {
             if frame.is_empty() {
                 return;
             }
-            link.wire.push_back(frame);
+            link.in_transit.push_back(frame);
         }
     }
 
-    /// Time passes everywhere.
-    pub(crate) fn pass(&mut self, time: Duration) {
+    /// Advances the time on all nodes.
+    pub(crate) fn advance(&mut self, time: Duration) {
         let end = self.now() + time;
         while self.now() < end {
             for broker in &mut self.brokers {
-                broker.pass(Duration::from_millis(20));
+                broker.advance(Duration::from_millis(20));
             }
             for link in self.slow.clone() {
                 self.deliver(link);
@@ -416,15 +422,15 @@ impl Nodes {
 }
 
 impl Link {
-    /// The connection is lost, with all that was on its way.
+    /// Closes the connection and drops the frames in transit.
     fn close(&mut self, now: Instant) {
-        self.wire.clear();
+        self.in_transit.clear();
         self.outbound.disconnect(now);
         self.is_open = false;
     }
 }
 
-/// A broker that is a node.
+/// A broker configured as a cluster node.
 fn node(settings: Settings, shards: usize, disk: Disk, member: Member) -> Broker {
     let settings = Settings {
         node: NODE.into(),

@@ -1,4 +1,4 @@
-//! Subscribers of a node that has not got all retained messages yet.
+//! Subscriptions on a node that is still synchronizing retained messages.
 
 use std::time::Duration;
 
@@ -12,15 +12,14 @@ use crate::engine_stored::harness::Client;
 
 const MESSAGES: u64 = 3_000;
 
-/// The node that has them, and the one that has just started.
+/// The node with the messages, and the new node.
 const OLD: usize = 0;
 const NEW: usize = 1;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Nodes that don't see each other yet, and a client of the new one. The old one's answers will come slowly, so that it
-/// takes the new one ten seconds to catch up.
-fn apart(shards: &[usize], payload: &str) -> (Nodes, Client) {
+/// Partitioned nodes and a client of the new one. Slow links make its synchronization take ten seconds.
+fn partitioned(shards: &[usize], payload: &str) -> (Nodes, Client) {
     let mut nodes = Nodes::starting(shards, |_, _| {});
     for one in 0..shards.len() {
         (0..one).for_each(|other| nodes.cut(one, other, true));
@@ -34,16 +33,16 @@ fn apart(shards: &[usize], payload: &str) -> (Nodes, Client) {
     }
     assert_eq!(nodes.count_retained(OLD), MESSAGES);
     let client = nodes.connect(NEW, &Connect::new(Version::V5, "reader")).0;
-    // Nobody is told what is new by now.
-    nodes.pass(SECOND);
+    // Let push replication give up.
+    nodes.advance(SECOND);
     for shard in 0..shards[OLD] {
         nodes.slow.insert((OLD, shard, NEW));
     }
     (nodes, client)
 }
 
-/// What a subscription brings within some time, by topic.
-fn brought(
+/// Subscribes and returns the messages received within `time`, sorted by topic.
+fn subscribe_and_wait(
     nodes: &mut Nodes,
     client: Client,
     filter: &str,
@@ -51,21 +50,24 @@ fn brought(
 ) -> Vec<(String, String)> {
     let requests = [FilterRequest::new(filter, Qos::AtMostOnce)];
     nodes.brokers[NEW].send(client, &subscribe(&requests));
-    nodes.pass(time);
+    nodes.advance(time);
     let mut messages = nodes.brokers[NEW].messages(client);
     messages.sort();
     messages
 }
 
 #[test]
-fn a_subscriber_gets_what_has_not_come_yet() {
+fn a_subscription_fetches_messages_that_are_not_replicated_yet() {
     for shards in [[1, 1], [2, 3], [3, 1]] {
-        let (mut nodes, client) = apart(&shards, "x");
+        let (mut nodes, client) = partitioned(&shards, "x");
         nodes.cut(OLD, NEW, false);
-        let one = brought(&mut nodes, client, "t/2/2997", SECOND);
+        let one = subscribe_and_wait(&mut nodes, client, "t/2/2997", SECOND);
         assert_eq!(one, [("t/2/2997".into(), "x".into())], "{shards:?}");
-        assert_eq!(brought(&mut nodes, client, "t/2/none", SECOND), []);
-        let many = brought(&mut nodes, client, "+/3/#", 4 * SECOND);
+        assert_eq!(
+            subscribe_and_wait(&mut nodes, client, "t/2/none", SECOND),
+            []
+        );
+        let many = subscribe_and_wait(&mut nodes, client, "+/3/#", 4 * SECOND);
         let wanted = (3..MESSAGES).step_by(5);
         let wanted = wanted.map(|number| (format!("t/3/{number:04}"), "x".to_owned()));
         assert_eq!(many, wanted.collect::<Vec<_>>(), "{shards:?}");
@@ -75,44 +77,50 @@ fn a_subscriber_gets_what_has_not_come_yet() {
 
 #[test]
 fn large_messages_come_in_several_pages() {
-    let (mut nodes, client) = apart(&[1, 1], &"x".repeat(1_200));
+    let (mut nodes, client) = partitioned(&[1, 1], &"x".repeat(1_200));
     nodes.cut(OLD, NEW, false);
-    assert_eq!(brought(&mut nodes, client, "t/4/+", 2 * SECOND).len(), 600);
+    assert_eq!(
+        subscribe_and_wait(&mut nodes, client, "t/4/+", 2 * SECOND).len(),
+        600
+    );
     assert!(nodes.count_retained(NEW) < MESSAGES, "it has not caught up");
 }
 
 #[test]
-fn what_was_written_here_later_holds() {
-    let (mut nodes, client) = apart(&[1, 2], "old");
+fn later_local_writes_win_over_fetched_values() {
+    let (mut nodes, client) = partitioned(&[1, 2], "old");
     let publisher = nodes.publisher(NEW);
     nodes.brokers[NEW].retain(publisher, "t/0/0000", "new");
     nodes.brokers[NEW].retain(publisher, "t/0/0005", "");
-    // The old node has not heard of that when it answers.
-    nodes.pass(SECOND);
+    // The old node replies without knowing these writes.
+    nodes.advance(SECOND);
     nodes.cut(OLD, NEW, false);
-    let got = brought(&mut nodes, client, "t/0/+", 2 * SECOND);
+    let got = subscribe_and_wait(&mut nodes, client, "t/0/+", 2 * SECOND);
     assert_eq!(got.len(), 599);
     assert_eq!(got[0], ("t/0/0000".into(), "new".into()));
     assert_eq!(got[1], ("t/0/0010".into(), "old".into()));
 }
 
 #[test]
-fn a_node_that_is_catching_up_itself_is_not_the_last_to_be_asked() {
-    let (mut nodes, client) = apart(&[1, 1, 1], "x");
+fn a_lookup_continues_past_a_node_that_is_synchronizing() {
+    let (mut nodes, client) = partitioned(&[1, 1, 1], "x");
     nodes.slow.extend([(OLD, 0, 2), (2, 0, NEW)]);
     nodes.cut(OLD, 2, false);
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     assert!((1..MESSAGES / 2).contains(&nodes.count_retained(2)));
-    // The one that is met first is asked first.
+    // Nodes are queried in the order in which they were discovered.
     nodes.cut(2, NEW, false);
-    nodes.pass(SECOND / 10);
+    nodes.advance(SECOND / 10);
     nodes.cut(OLD, NEW, false);
-    assert_eq!(brought(&mut nodes, client, "t/1/+", 2 * SECOND).len(), 600);
+    assert_eq!(
+        subscribe_and_wait(&mut nodes, client, "t/1/+", 2 * SECOND).len(),
+        600
+    );
 }
 
 #[test]
-fn more_filters_than_are_fetched_at_once_wait_for_their_turn() {
-    let (mut nodes, _) = apart(&[1, 1], "x");
+fn lookups_beyond_the_limit_are_queued() {
+    let (mut nodes, _) = partitioned(&[1, 1], "x");
     let clients: Vec<Client> = (0..2 * LOOKUPS_MAX)
         .map(|number| {
             nodes
@@ -125,7 +133,7 @@ fn more_filters_than_are_fetched_at_once_wait_for_their_turn() {
         let filter = format!("t/{}/{number:04}", number % 5);
         nodes.brokers[NEW].subscribe(*client, &filter, Qos::AtMostOnce);
     }
-    nodes.pass(5 * SECOND);
+    nodes.advance(5 * SECOND);
     for client in clients {
         assert_eq!(nodes.brokers[NEW].messages(client).len(), 1);
     }
@@ -133,27 +141,27 @@ fn more_filters_than_are_fetched_at_once_wait_for_their_turn() {
 }
 
 #[test]
-fn a_node_that_does_not_answer_is_not_waited_for_long() {
-    let (mut nodes, client) = apart(&[2, 1], "x");
+fn a_lookup_times_out() {
+    let (mut nodes, client) = partitioned(&[2, 1], "x");
     let publisher = nodes.publisher(NEW);
     nodes.brokers[NEW].retain(publisher, "t/here", "y");
-    nodes.mute.insert((OLD, NEW));
+    nodes.blocked_links.insert((OLD, NEW));
     nodes.cut(OLD, NEW, false);
-    assert_eq!(brought(&mut nodes, client, "t/#", SECOND), []);
-    nodes.pass(2 * SECOND);
+    assert_eq!(subscribe_and_wait(&mut nodes, client, "t/#", SECOND), []);
+    nodes.advance(2 * SECOND);
     let got = nodes.brokers[NEW].messages(client);
     assert_eq!(got, [("t/here".into(), "y".into())]);
 }
 
 #[test]
-fn a_node_that_has_caught_up_waits_for_nobody() {
-    let (mut nodes, client) = apart(&[1, 1], "x");
+fn a_synchronized_node_makes_no_lookup() {
+    let (mut nodes, client) = partitioned(&[1, 1], "x");
     nodes.slow.clear();
     nodes.cut(OLD, NEW, false);
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     nodes.cut(OLD, NEW, true);
-    nodes.mute.insert((OLD, NEW));
+    nodes.blocked_links.insert((OLD, NEW));
     nodes.cut(OLD, NEW, false);
-    let at_once = brought(&mut nodes, client, "t/0/0000", Duration::from_millis(20));
+    let at_once = subscribe_and_wait(&mut nodes, client, "t/0/0000", Duration::from_millis(20));
     assert_eq!(at_once.len(), 1);
 }

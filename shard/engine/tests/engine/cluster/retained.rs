@@ -1,4 +1,4 @@
-//! Retained messages are on all nodes of a cluster.
+//! Replication of retained messages.
 
 use std::time::Duration;
 
@@ -18,26 +18,26 @@ impl Nodes {
         self.connect(node, &Connect::new(Version::V5, &name)).0
     }
 
-    /// Publishes a retained message, and gives other nodes the time to hear of it.
+    /// Publishes a retained message and waits for its replication.
     fn retain(&mut self, node: usize, client: Client, topic: &str, payload: &str) {
         self.brokers[node].retain(client, topic, payload);
-        self.pass(Duration::from_millis(60));
+        self.advance(Duration::from_millis(60));
     }
 
-    /// What a new subscriber gets on a node, by topic.
+    /// The retained messages of a node, sorted by topic.
     fn retained(&mut self, node: usize) -> Vec<(String, String)> {
         let name = format!("reader{node}");
         let client = self.connect(node, &Connect::new(Version::V5, &name)).0;
         self.brokers[node].send(client, &subscribe(ALL));
-        self.pass(Duration::from_millis(200));
+        self.advance(Duration::from_millis(200));
         let mut messages = self.brokers[node].messages(client);
         messages.sort();
-        self.brokers[node].lose(client);
+        self.brokers[node].drop_connection(client);
         self.settle();
         messages
     }
 
-    fn all_retain(&mut self, wanted: &[(&str, &str)]) {
+    fn assert_all_retain(&mut self, wanted: &[(&str, &str)]) {
         let own = |(topic, payload): &(&str, &str)| ((*topic).to_owned(), (*payload).to_owned());
         let wanted: Vec<(String, String)> = wanted.iter().map(own).collect();
         for node in 0..self.brokers.len() {
@@ -50,13 +50,13 @@ impl Nodes {
     }
 
     /// Runs one round of anti-entropy.
-    fn compare(&mut self) {
+    fn run_anti_entropy(&mut self) {
         for node in 0..self.brokers.len() {
             for shard in 0..self.brokers[node].engines.len() {
                 self.brokers[node].call(shard, |engine, _, out| engine.compare_interest(out));
             }
         }
-        self.pass(Duration::from_secs(1));
+        self.advance(Duration::from_secs(1));
     }
 }
 
@@ -69,25 +69,25 @@ fn the_last_writer_wins_on_all_nodes() {
             nodes.retain(node, *client, "t", &format!("{node}"));
             nodes.retain(node, *client, &format!("own/{node}"), "x");
         }
-        nodes.all_retain(&[("own/0", "x"), ("own/1", "x"), ("own/2", "x"), ("t", "2")]);
+        nodes.assert_all_retain(&[("own/0", "x"), ("own/1", "x"), ("own/2", "x"), ("t", "2")]);
         nodes.retain(0, clients[0], "t", "");
         nodes.retain(1, clients[1], "own/2", "");
-        nodes.all_retain(&[("own/0", "x"), ("own/1", "x")]);
+        nodes.assert_all_retain(&[("own/0", "x"), ("own/1", "x")]);
     }
 }
 
 #[test]
-fn writers_that_do_not_know_of_each_other_end_with_one_message() {
+fn concurrent_writes_converge() {
     let mut nodes = Nodes::new(&[1, 2, 1]);
     let clients: Vec<Client> = (0..3).map(|node| nodes.publisher(node)).collect();
     for round in 0..20 {
         for (node, client) in clients.iter().enumerate() {
-            // All at the same moment.
+            // The timestamps are equal.
             let topic = format!("t/{round:02}");
             nodes.brokers[node].retain(*client, &topic, &format!("{node}"));
         }
     }
-    nodes.pass(Duration::from_millis(100));
+    nodes.advance(Duration::from_millis(100));
     let first = nodes.retained(0);
     assert_eq!(first.len(), 20);
     assert_eq!(
@@ -97,7 +97,7 @@ fn writers_that_do_not_know_of_each_other_end_with_one_message() {
 }
 
 #[test]
-fn nodes_that_did_not_see_each_other_agree_afterwards() {
+fn nodes_converge_after_a_partition() {
     let mut nodes = Nodes::new(&[1, 2]);
     let (one, other) = (nodes.publisher(0), nodes.publisher(1));
     for topic in ["changed", "kept", "removed"] {
@@ -110,10 +110,10 @@ fn nodes_that_did_not_see_each_other_agree_afterwards() {
     for number in 0..300 {
         nodes.brokers[1].retain(other, &format!("many/{number:03}"), "x");
     }
-    nodes.pass(Duration::from_millis(100));
+    nodes.advance(Duration::from_millis(100));
     assert_eq!((nodes.count_retained(0), nodes.count_retained(1)), (2, 303));
     nodes.cut(0, 1, false);
-    nodes.pass(Duration::from_secs(1));
+    nodes.advance(Duration::from_secs(1));
     let (here, there) = (nodes.retained(0), nodes.retained(1));
     assert_eq!(here, there);
     assert_eq!(here.len(), 302);
@@ -121,8 +121,8 @@ fn nodes_that_did_not_see_each_other_agree_afterwards() {
 }
 
 #[test]
-fn a_node_that_can_answer_only_later_is_asked_again() {
-    // Also by one that has had no link from it since its start.
+fn anti_entropy_retries_an_unanswered_request() {
+    // A restarted node has never had a link from its peer.
     for is_restarted in [false, true] {
         let mut nodes = Nodes::new(&[1, 2]);
         let publisher = nodes.publisher(1);
@@ -131,44 +131,44 @@ fn a_node_that_can_answer_only_later_is_asked_again() {
         if is_restarted {
             nodes.restart(0);
         }
-        nodes.mute.insert((1, 0));
+        nodes.blocked_links.insert((1, 0));
         nodes.cut(0, 1, false);
-        nodes.pass(Duration::from_secs(4));
+        nodes.advance(Duration::from_secs(4));
         assert_eq!(nodes.count_retained(0), 0, "its answer is on the way");
-        nodes.mute.clear();
-        nodes.pass(Duration::from_secs(1));
+        nodes.blocked_links.clear();
+        nodes.advance(Duration::from_secs(1));
         assert_eq!(nodes.count_retained(0), 1, "{is_restarted}");
     }
 }
 
 #[test]
-fn a_node_with_a_link_is_told_what_is_new_before_the_gossip_knows_it_to_be_back() {
+fn writes_are_pushed_before_gossip_reports_the_peer_as_up() {
     let mut nodes = Nodes::new(&[2, 1]);
     let publisher = nodes.publisher(0);
     nodes.cut(0, 1, true);
-    nodes.unheard.insert((0, 1));
+    nodes.reported_down.insert((0, 1));
     nodes.cut(0, 1, false);
-    nodes.pass(Duration::from_secs(1));
+    nodes.advance(Duration::from_secs(1));
     nodes.retain(0, publisher, "t", "x");
     assert_eq!(nodes.count_retained(1), 1);
 }
 
 #[test]
-fn what_only_some_have_heard_of_a_node_that_is_down_all_have_soon() {
+fn partly_replicated_writes_of_a_failed_node_converge() {
     let mut nodes = Nodes::new(&[1, 2, 1]);
     let publisher = nodes.publisher(0);
-    nodes.mute.insert((0, 2));
+    nodes.blocked_links.insert((0, 2));
     nodes.lose_connection(0, 2);
     nodes.retain(0, publisher, "t", "x");
     assert_eq!([1, 2].map(|node| nodes.count_retained(node)), [1, 0]);
     nodes.cut(0, 1, true);
     nodes.cut(0, 2, true);
-    nodes.pass(Duration::from_millis(200));
+    nodes.advance(Duration::from_millis(200));
     assert_eq!(nodes.count_retained(2), 1);
 }
 
 #[test]
-fn a_node_that_was_never_there_gets_everything_in_pieces() {
+fn a_new_node_synchronizes_in_chunks() {
     const MESSAGES: u64 = 3_000;
     let mut nodes = Nodes::new(&[1, 2, 3]);
     nodes.cut(0, 2, true);
@@ -177,26 +177,26 @@ fn a_node_that_was_never_there_gets_everything_in_pieces() {
     for number in 0..MESSAGES {
         nodes.brokers[0].retain(publisher, &format!("t/{number}"), "x");
     }
-    nodes.pass(Duration::from_millis(200));
+    nodes.advance(Duration::from_millis(200));
     assert_eq!(
         (nodes.count_retained(1), nodes.count_retained(2)),
         (MESSAGES, 0)
     );
     nodes.cut(1, 2, false);
-    nodes.pass(Duration::from_secs(3));
+    nodes.advance(Duration::from_secs(3));
     assert_eq!(nodes.count_retained(2), MESSAGES);
     nodes.cut(0, 2, false);
-    let heard = |nodes: &Nodes| {
+    let replicated = |nodes: &Nodes| {
         let engines = nodes.brokers[2].engines.iter();
-        let heard = engines.map(|engine| engine.counters().messages_retained_nodes);
-        heard.sum::<u64>()
+        let replicated = engines.map(|engine| engine.counters().messages_retained_nodes);
+        replicated.sum::<u64>()
     };
-    nodes.pass(Duration::from_secs(3));
-    assert_eq!(heard(&nodes), MESSAGES, "nothing is taken twice");
+    nodes.advance(Duration::from_secs(3));
+    assert_eq!(replicated(&nodes), MESSAGES, "nothing is taken twice");
 }
 
 #[test]
-fn a_node_that_does_not_answer_is_asked_again_when_it_is_back_and_others_at_once() {
+fn an_unreachable_node_does_not_block_anti_entropy() {
     let mut nodes = Nodes::new(&[1, 1, 1]);
     let publisher = nodes.publisher(0);
     nodes.cut(0, 2, true);
@@ -204,15 +204,15 @@ fn a_node_that_does_not_answer_is_asked_again_when_it_is_back_and_others_at_once
     nodes.retain(0, publisher, "t", "x");
     for back in [0, 1] {
         nodes.brokers[2].call(0, |engine, _, out| engine.compare_interest(out));
-        nodes.pass(Duration::from_millis(60));
+        nodes.advance(Duration::from_millis(60));
         assert_eq!(nodes.count_retained(2), 0, "nobody answers");
         nodes.cut(back, 2, false);
-        nodes.pass(Duration::from_millis(2_500));
+        nodes.advance(Duration::from_millis(2_500));
         assert_eq!(nodes.count_retained(2), 1);
         nodes.cut(back, 2, true);
         nodes.retain(0, publisher, "t", "");
         nodes.cut(back, 2, false);
-        nodes.pass(Duration::from_millis(2_500));
+        nodes.advance(Duration::from_millis(2_500));
         assert_eq!(nodes.count_retained(2), 0);
         nodes.cut(back, 2, true);
         nodes.retain(0, publisher, "t", "x");
@@ -220,7 +220,7 @@ fn a_node_that_does_not_answer_is_asked_again_when_it_is_back_and_others_at_once
 }
 
 #[test]
-fn what_was_removed_is_remembered_over_a_restart() {
+fn tombstones_survive_a_restart() {
     let mut nodes = Nodes::new(&[1, 1]);
     let one = nodes.publisher(0);
     nodes.retain(0, one, "t", "x");
@@ -230,9 +230,9 @@ fn what_was_removed_is_remembered_over_a_restart() {
     nodes.restart(0);
     assert_eq!((nodes.count_retained(0), nodes.count_retained(1)), (1, 2));
     nodes.cut(0, 1, false);
-    nodes.pass(Duration::from_secs(1));
-    nodes.all_retain(&[("u", "x")]);
-    // What came from another node is on the disk as well.
+    nodes.advance(Duration::from_secs(1));
+    nodes.assert_all_retain(&[("u", "x")]);
+    // Replicated messages are persisted too.
     nodes.restart(1);
     assert_eq!(nodes.count_retained(1), 1);
 }
@@ -248,15 +248,15 @@ fn an_expired_message_is_gone_everywhere_and_brings_back_no_older_one() {
     publish.retain = true;
     publish.properties.expiry_interval_s = Some(10);
     nodes.brokers[0].send(publisher, &Packet::Publish(publish));
-    nodes.pass(Duration::from_millis(60));
+    nodes.advance(Duration::from_millis(60));
     assert_eq!(nodes.retained(1), [("t".into(), "short".into())]);
     assert_eq!(nodes.retained(2), [("t".into(), "older".into())]);
-    // Past the next look for expired ones.
-    nodes.pass(Duration::from_secs(130));
+    // Wait for the next expiry sweep.
+    nodes.advance(Duration::from_secs(130));
     nodes.cut(0, 2, false);
     nodes.cut(1, 2, false);
-    nodes.pass(Duration::from_secs(1));
-    nodes.all_retain(&[]);
+    nodes.advance(Duration::from_secs(1));
+    nodes.assert_all_retain(&[]);
     assert_eq!(nodes.count_retained(2), 0);
 }
 
@@ -275,7 +275,7 @@ fn each_node_keeps_its_own_limits() {
     for topic in ["b", "c", "d", "e"] {
         nodes.retain(0, publisher, topic, "x");
     }
-    nodes.compare();
+    nodes.run_anti_entropy();
     assert_eq!((nodes.count_retained(0), nodes.count_retained(1)), (5, 2));
     let counters = nodes.brokers[1].engines[0].counters();
     let refused = (
@@ -283,9 +283,9 @@ fn each_node_keeps_its_own_limits() {
         counters.messages_retained_dropped_full,
     );
     assert_eq!(refused, (1, 2), "and none is sent again at once");
-    // What the small node does not keep is not lost for others.
+    // One node's limits do not affect the others.
     assert_eq!(nodes.retained(0).len(), 5);
-    // What it refuses changes nothing anywhere.
+    // A refused publish is not replicated.
     let small = nodes.publisher(1);
     nodes.retain(1, small, "a", "far too large");
     assert_eq!(nodes.count_retained(0), 5);
@@ -306,13 +306,13 @@ fn a_subscriber_never_ends_with_an_older_message_than_the_last_one_it_got() {
     for number in 0..200 {
         retain(&mut nodes, &format!("t/{number:03}"), b"old");
     }
-    nodes.pass(Duration::from_millis(100));
+    nodes.advance(Duration::from_millis(100));
     let mut connect = Connect::new(Version::V5, "slow");
     connect.properties.receive_maximum = core::num::NonZeroU16::new(10);
     let client = nodes.connect(1, &connect).0;
     nodes.brokers[1].send(client, &subscribe(ALL));
     nodes.settle();
-    // The other node's message is here before its owner hears that it is retained.
+    // The live message arrives before its retained replica.
     retain(&mut nodes, "t/190", b"new");
     let got = nodes.receive(1, client);
     assert_eq!(got.len(), 200);
@@ -320,7 +320,7 @@ fn a_subscriber_never_ends_with_an_older_message_than_the_last_one_it_got() {
 }
 
 #[test]
-fn all_shards_learn_what_was_retained_when_a_node_can_answer_again() {
+fn all_shards_synchronize_when_a_link_recovers() {
     let mut nodes = Nodes::new(&[1, 2]);
     let publisher = nodes.publisher(0);
     nodes.cut(0, 1, true);
@@ -328,11 +328,11 @@ fn all_shards_learn_what_was_retained_when_a_node_can_answer_again() {
     for (topic, payload) in all {
         nodes.retain(0, publisher, topic, payload);
     }
-    // The first node hears what it is asked, and its answers are lost.
-    nodes.mute.insert((0, 1));
+    // The first node gets the requests, but its replies are lost.
+    nodes.blocked_links.insert((0, 1));
     nodes.cut(0, 1, false);
-    nodes.pass(Duration::from_millis(100));
-    nodes.mute.clear();
-    nodes.pass(Duration::from_millis(400));
-    nodes.all_retain(&all);
+    nodes.advance(Duration::from_millis(100));
+    nodes.blocked_links.clear();
+    nodes.advance(Duration::from_millis(400));
+    nodes.assert_all_retain(&all);
 }

@@ -7,7 +7,7 @@ use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
 
 use super::barriers::subscribe;
 use super::nodes::Nodes;
-use crate::engine_stored::clients::lasting;
+use crate::engine_stored::clients::persistent_v5;
 use crate::engine_stored::harness::{Broker, Client};
 use crate::engine_stored::real_clients::retained;
 use crate::engine_stored::wills::device;
@@ -15,14 +15,14 @@ use crate::engine_stored::wills::device;
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Nodes {
-    /// A client connects to a node; whether its session was there.
+    /// Connects a client, and returns it with the Session Present flag.
     pub(crate) fn connect(&mut self, node: usize, connect: &Connect<'_>) -> (Client, bool) {
         let client = self.brokers[node].connect(connect);
         self.settle();
         let present = (0..250).find_map(|_| {
             let present = is_present(&mut self.brokers[node], client);
             if present.is_none() {
-                self.pass(Duration::from_millis(20));
+                self.advance(Duration::from_millis(20));
             }
             present
         });
@@ -34,7 +34,7 @@ impl Nodes {
     }
 
     pub(crate) fn resume(&mut self, node: usize, client: &str) -> (Client, bool) {
-        self.connect(node, &lasting(client))
+        self.connect(node, &persistent_v5(client))
     }
 
     pub(crate) fn subscribe(&mut self, node: usize, client: Client, filter: &str, qos: Qos) {
@@ -47,7 +47,7 @@ impl Nodes {
         );
     }
 
-    /// Publishes, and gives whether it was acknowledged.
+    /// Publishes, and returns whether a PUBACK arrived.
     pub(crate) fn publish(
         &mut self,
         node: usize,
@@ -61,7 +61,7 @@ impl Nodes {
         packets.iter().any(|packet| packet.starts_with("Puback"))
     }
 
-    /// What a client has got, acknowledged as it comes.
+    /// Receives and acknowledges all pending messages.
     pub(crate) fn receive(&mut self, node: usize, client: Client) -> Vec<String> {
         let mut payloads = Vec::new();
         loop {
@@ -104,12 +104,12 @@ fn a_client_has_one_connection_in_the_cluster() {
             let (first, _) = nodes.connect(0, &Connect::new(Version::V5, name));
             let (second, present) = nodes.connect(1, &Connect::new(Version::V5, name));
             assert!(!present);
-            let told = nodes.brokers[0].take(first);
-            let last = told.last().expect("it is told to go");
-            assert!(last.contains("SessionTakenOver"), "{told:?}");
+            let response = nodes.brokers[0].take(first);
+            let last = response.last().expect("a DISCONNECT");
+            assert!(last.contains("SessionTakenOver"), "{response:?}");
             assert!(nodes.brokers[0].is_closed(first) && !nodes.brokers[1].is_closed(second));
             assert_eq!((nodes.sessions(0), nodes.sessions(1)), (0, 1));
-            nodes.brokers[1].lose(second);
+            nodes.brokers[1].drop_connection(second);
             nodes.settle();
         }
     }
@@ -123,10 +123,10 @@ fn a_session_is_resumed_through_any_node_and_after_a_failover() {
     nodes.subscribe(1, first, "t", Qos::AtLeastOnce);
     let (second, is_present) = nodes.resume(2, &name);
     assert!(is_present && nodes.brokers[1].is_closed(first));
-    nodes.brokers[2].lose(second);
+    nodes.brokers[2].drop_connection(second);
     assert!(nodes.publish(2, publisher, "t", "queued"));
     nodes.fail(0);
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     let (third, is_present) = nodes.resume(1, &name);
     assert!(is_present);
     assert_eq!(nodes.receive(1, third), ["queued"]);
@@ -148,23 +148,23 @@ fn clean_start_discards_the_session_on_another_node() {
 }
 
 #[test]
-fn what_is_published_before_a_node_knows_of_others_reaches_them() {
+fn a_publish_waits_until_the_node_knows_its_peers() {
     for shards in [[1, 1], [2, 3]] {
         let mut nodes = Nodes::new(&shards);
         let (client, _) = nodes.connect_clean(1, "s");
         nodes.subscribe(1, client, "t/+", Qos::AtLeastOnce);
         let (publisher, _) = nodes.connect_clean(0, "p");
         assert!(nodes.publish(0, publisher, "$delayed/1/t/x", "delayed"));
-        nodes.start_again(0);
+        nodes.restart_isolated(0);
         let connect = Connect::new(Version::V5, "q");
         let early = nodes.brokers[0].connect(&connect);
         nodes.brokers[0].publish(early, "t/x", "early", Qos::AtLeastOnce);
         for broker in &mut nodes.brokers {
-            broker.pass(Duration::from_secs(2));
+            broker.advance(Duration::from_secs(2));
         }
         assert!(nodes.brokers[0].take(early).is_empty(), "it waits");
-        nodes.meet();
-        nodes.pass(Duration::from_secs(1));
+        nodes.update_members();
+        nodes.advance(Duration::from_secs(1));
         let mut got = nodes.receive(1, client);
         got.sort();
         assert_eq!(got, ["delayed", "early"]);
@@ -172,7 +172,7 @@ fn what_is_published_before_a_node_knows_of_others_reaches_them() {
 }
 
 #[test]
-fn in_a_cluster_any_will_comes_when_its_node_is_back() {
+fn a_will_is_published_after_its_node_restarts() {
     let mut nodes = Nodes::new(&[2, 2]);
     let (watcher, _) = nodes.connect_clean(1, "watcher");
     nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
@@ -180,7 +180,7 @@ fn in_a_cluster_any_will_comes_when_its_node_is_back() {
     let publisher = nodes.publisher(0);
     nodes.brokers[0].send(publisher, &retained("sync", "x"));
     nodes.restart(0);
-    nodes.pass(3 * SECOND);
+    nodes.advance(3 * SECOND);
     assert_eq!(nodes.receive(1, watcher), ["offline"]);
 }
 
@@ -190,21 +190,21 @@ fn a_recovered_will_does_not_replace_what_its_client_retained_elsewhere() {
         let mut nodes = Nodes::new(&[2, 2]);
         let (client, _) = nodes.connect(0, &device(true));
         nodes.brokers[0].send(client, &retained("state", "online"));
-        nodes.pass(SECOND);
+        nodes.advance(SECOND);
         nodes.cut(0, 1, true);
-        nodes.pass(SECOND);
+        nodes.advance(SECOND);
         if is_back {
             let (client, _) = nodes.connect(1, &device(true));
             nodes.brokers[1].send(client, &retained("state", "online again"));
         }
-        nodes.start_again(0);
+        nodes.restart_isolated(0);
         nodes.cut(0, 1, false);
-        nodes.meet();
-        nodes.pass(5 * SECOND);
+        nodes.update_members();
+        nodes.advance(5 * SECOND);
         for node in 0..2 {
             let (late, _) = nodes.connect_clean(node, &format!("late{node}"));
             nodes.brokers[node].send_subscribe(late, &["state"]);
-            nodes.pass(SECOND);
+            nodes.advance(SECOND);
             assert_eq!(nodes.brokers[node].take_payloads(late), [expected]);
         }
     }
@@ -218,10 +218,10 @@ fn a_will_precedes_what_its_client_sends_to_another_node() {
     nodes.connect(0, &device(true));
     let client = nodes.brokers[1].connect(&device(true));
     nodes.brokers[1].send(client, &retained("state", "online"));
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     assert_eq!(nodes.receive(1, watcher), ["offline", "online"]);
     let (late, _) = nodes.connect_clean(0, "late");
     nodes.brokers[0].send_subscribe(late, &["state"]);
-    nodes.pass(SECOND);
+    nodes.advance(SECOND);
     assert_eq!(nodes.brokers[0].take_payloads(late), ["online"]);
 }

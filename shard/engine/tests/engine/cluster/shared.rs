@@ -27,7 +27,7 @@ impl Nodes {
 }
 
 #[test]
-fn each_member_gets_the_same_however_many_its_node_has() {
+fn round_robin_is_even_across_nodes() {
     let mut nodes = Nodes::new(&[1, 2]);
     let publishers = [
         nodes.connect_clean(0, "p0").0,
@@ -44,16 +44,16 @@ fn each_member_gets_the_same_however_many_its_node_has() {
 }
 
 #[test]
-fn members_that_are_away_get_nothing_while_one_is_there_on_another_node() {
+fn offline_members_are_skipped_while_any_member_is_online() {
     let mut nodes = Nodes::new(&[1, 1]);
     let (publisher, _) = nodes.connect_clean(0, "p");
-    let (away, _) = nodes.resume(1, &nodes.led_by(1, "away"));
-    nodes.subscribe(1, away, GROUP, Qos::AtLeastOnce);
-    let (_, there) = nodes.member(0, "there");
-    nodes.brokers[1].lose(away);
+    let (offline, _) = nodes.resume(1, &nodes.led_by(1, "away"));
+    nodes.subscribe(1, offline, GROUP, Qos::AtLeastOnce);
+    let (_, online) = nodes.member(0, "there");
+    nodes.brokers[1].drop_connection(offline);
     nodes.settle();
     nodes.publish_many(0, publisher, 10);
-    assert_eq!(nodes.receive(0, there).len(), 10);
+    assert_eq!(nodes.receive(0, online).len(), 10);
 }
 
 #[test]
@@ -85,9 +85,9 @@ fn local_members_are_those_of_the_same_node() {
     let mut nodes = Nodes::with(&[4, 1], |_, settings: &mut Settings| {
         settings.shared.strategy = Strategy::Local;
     });
-    let (near, _) = nodes.connect_clean(0, "near");
-    let (far, _) = nodes.connect_clean(1, "far");
-    for (node, member) in [(0, near), (1, far)] {
+    let (local, _) = nodes.connect_clean(0, "near");
+    let (remote, _) = nodes.connect_clean(1, "far");
+    for (node, member) in [(0, local), (1, remote)] {
         nodes.subscribe(node, member, "$share/g/t", Qos::AtLeastOnce);
     }
     for number in 0..8 {
@@ -95,7 +95,10 @@ fn local_members_are_those_of_the_same_node() {
         assert!(nodes.publish(0, publisher, "t", "x"));
     }
     assert_eq!(
-        [nodes.receive(0, near).len(), nodes.receive(1, far).len()],
+        [
+            nodes.receive(0, local).len(),
+            nodes.receive(1, remote).len()
+        ],
         [8, 0]
     );
 }
@@ -110,7 +113,7 @@ fn unconfirmed_and_later_messages_of_a_failed_node_go_to_another_member() {
     nodes.publish_many(0, publisher, 10);
     assert_eq!(nodes.receive(2, other).len(), 5);
     nodes.fail(1);
-    nodes.pass(Duration::from_secs(1));
+    nodes.advance(Duration::from_secs(1));
     assert_eq!(nodes.receive(2, other).len(), 5);
     nodes.publish_many(0, publisher, 10);
     assert_eq!(nodes.receive(2, other).len(), 10);

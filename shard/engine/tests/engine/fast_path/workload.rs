@@ -157,7 +157,7 @@ impl Workload {
             return self.subscribe(index);
         }
         match self.rng.below(100) {
-            0..3 => self.pair.apply(|broker| broker.lose(client)),
+            0..3 => self.pair.apply(|broker| broker.drop_connection(client)),
             3..9 => {
                 let filter = self.filter();
                 self.pair.apply(|broker| broker.unsubscribe(client, filter));
@@ -165,7 +165,7 @@ impl Workload {
             9..17 => self.subscribe(index),
             17..25 => {
                 let time = Duration::from_millis(self.rng.pick(&[1, 400, 1_000, 2_700]));
-                self.pair.apply(|broker| broker.pass(time));
+                self.pair.apply(|broker| broker.advance(time));
             }
             _ => self.send_burst(index),
         }

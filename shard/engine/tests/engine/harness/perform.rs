@@ -19,7 +19,7 @@ impl Broker {
         }
         out.bytes.clear();
         self.out = out;
-        // As a driver does, only after all outputs: more of a backlog may follow.
+        // Like a driver, report completions after all outputs, because they can cause more.
         for (connection, bytes) in std::mem::take(&mut self.sent) {
             let input = Input::Sent { connection, bytes };
             self.engines[shard].handle_input(input, self.now, &mut self.out);
@@ -60,32 +60,33 @@ impl Broker {
                 self.rings.push_back((to, Item::Input(input)));
             }
             Output::Close { connection, .. } => {
-                let client = self.wires.remove(&(shard, connection));
+                let client = self.connections.remove(&(shard, connection));
                 let client = client.expect("an open connection");
                 self.peers[client].closed = true;
-                self.peers[client].place = None;
+                self.peers[client].location = None;
             }
-            Output::Control(output) => self.tell(*output),
+            Output::Control(output) => self.record_control(*output),
             Output::HandOver {
                 connection,
                 to,
                 handover,
             } => {
-                let client = self.wires.remove(&(shard, connection));
+                let client = self.connections.remove(&(shard, connection));
                 let client = client.expect("an open connection");
-                self.peers[client].place = None;
-                self.rings.push_back((to, Item::Adopt(*handover, client)));
+                self.peers[client].location = None;
+                self.rings
+                    .push_back((to, Item::Handover(*handover, client)));
             }
             Output::Push { to, entry } if to.index() >= self.engines.len() => {
                 let node = to.index() - self.engines.len();
-                self.posted.push((shard, node, entry));
+                self.remote_entries.push((shard, node, entry));
             }
             Output::Push { to, entry } => {
                 self.raw_batches += usize::from(matches!(entry, RingMessage::Packets(_)));
                 let input = Input::Entry { from, entry };
                 self.rings.push_back((to, Item::Input(input)));
             }
-            Output::Resume { connection } => resumed.push(self.wires[&(shard, connection)]),
+            Output::Resume { connection } => resumed.push(self.connections[&(shard, connection)]),
             Output::Send {
                 connection,
                 range,
@@ -107,19 +108,19 @@ impl Broker {
         }
     }
 
-    /// The control side is told something. Tests look at denials apart.
-    fn tell(&mut self, output: ControlOutput) {
+    /// Records an output for the control plane.
+    fn record_control(&mut self, output: ControlOutput) {
         if let ControlOutput::Denied(denial) = output {
             self.denials.push(*denial);
-        } else if let ControlOutput::DeniedMore(untold) = output {
-            self.denials_untold += untold;
+        } else if let ControlOutput::DeniedMore(count) = output {
+            self.denials_suppressed += count;
         } else if !matches!(output, ControlOutput::Replaced(_)) {
             self.control.push(output);
         }
     }
 
     fn sent(&mut self, shard: usize, connection: ConnectionKey, bytes: &[u8]) {
-        let client = self.wires[&(shard, connection)];
+        let client = self.connections[&(shard, connection)];
         self.peers[client].received.extend_from_slice(bytes);
         let bytes = u32::try_from(bytes.len()).expect("short");
         self.sent.push((connection, bytes));

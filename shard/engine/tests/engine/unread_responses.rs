@@ -1,4 +1,4 @@
-//! A client that asks and does not take the answers.
+//! Backpressure on a client that does not read its responses.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::harness::SEED;
 const NOW: Instant = Instant::from_secs(1_000);
 const UNSENT_MAX: u32 = 1_000;
 const PACKET_MAX: u32 = 1_024;
-/// A CONNECT of 3.1.1 by `c`.
+/// An MQTT 3.1.1 CONNECT of the client `c`.
 const CONNECT: &[u8] = b"\x10\x0d\x00\x04MQTT\x04\x02\x00\x00\x00\x01c";
 
 fn connected() -> (Engine, ConnectionKey, Outputs) {
@@ -39,13 +39,13 @@ fn connected() -> (Engine, ConnectionKey, Outputs) {
     (engine, key, out)
 }
 
-/// Bytes that the driver was given for the client since the start.
+/// The total bytes sent to the client.
 fn sent(engine: &Engine) -> u32 {
     u32::try_from(engine.counters().bytes_sent).expect("a test's answers are few")
 }
 
 #[test]
-fn answers_that_are_not_taken_stop_the_reading() {
+fn unread_responses_pause_the_connection() {
     let (mut engine, key, mut out) = connected();
     let pings = [0xc0, 0].repeat(50);
     let mut next = Next::Again;
@@ -63,7 +63,7 @@ fn answers_that_are_not_taken_stop_the_reading() {
         connection: key,
         bytes,
     };
-    // Some of it is not enough, or each byte would bring a turn.
+    // Hysteresis: draining a part does not resume the connection.
     engine.handle_input(input(1_000), NOW, &mut out);
     assert!(out.is_empty());
     engine.handle_input(input(unsent - 1_000), NOW, &mut out);

@@ -1,4 +1,4 @@
-//! What operators ask and want.
+//! Admin queries.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -18,28 +18,28 @@ use wire_mqtt::{Connect, ConnectProperties, FilterRequest, Packet, ReasonCode, V
 use super::clients::{plain_will, subscribe_packet};
 use super::harness::Broker;
 
-pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: AdminQuery) -> AdminReply {
-    let question = ControlRequestId(7);
+pub(crate) fn admin_query(broker: &mut Broker, shard: usize, query: AdminQuery) -> AdminReply {
+    let request_id = ControlRequestId(7);
     let input = ControlInput::Query {
-        id: question,
-        query: inquiry,
+        id: request_id,
+        query,
     };
     broker.control_input(shard, input);
     let found = broker.control.pop();
     broker.settle();
     let Some(ControlOutput::Reply {
         id: ControlRequestId(7),
-        reply: finding,
+        reply,
     }) = found
     else {
-        unreachable!("an inquiry is answered at once: {found:?}")
+        unreachable!("a query is answered immediately: {found:?}")
     };
-    finding
+    reply
 }
 
-/// All clients that fit, and into how many parts they came.
+/// All matching clients, and the number of pages.
 pub(crate) fn clients(broker: &mut Broker, filter: &ClientFilter) -> (Vec<ClientView>, usize) {
-    let (mut all, mut parts, mut from) = (Vec::new(), 0, ListCursor::default());
+    let (mut all, mut pages, mut from) = (Vec::new(), 0, ListCursor::default());
     loop {
         let wanted = PageRequest {
             from,
@@ -47,14 +47,14 @@ pub(crate) fn clients(broker: &mut Broker, filter: &ClientFilter) -> (Vec<Client
             rows_max: usize::MAX,
             filter: filter.clone(),
         };
-        let AdminReply::Clients(part) = inquire(broker, 0, AdminQuery::Clients(wanted)) else {
+        let AdminReply::Clients(page) = admin_query(broker, 0, AdminQuery::Clients(wanted)) else {
             unreachable!("clients were asked for")
         };
-        assert!(part.rows.len() <= ADMIN_ROWS_MAX);
-        all.extend(part.rows);
-        parts += 1;
-        let Some(next) = part.next else {
-            return (all, parts);
+        assert!(page.rows.len() <= ADMIN_ROWS_MAX);
+        all.extend(page.rows);
+        pages += 1;
+        let Some(next) = page.next else {
+            return (all, pages);
         };
         assert!(next > from, "a list goes on");
         from = next;
@@ -73,13 +73,13 @@ fn subscriptions(
     };
     let mut all = Vec::new();
     loop {
-        let inquiry = AdminQuery::Subscriptions(wanted.clone());
-        let AdminReply::Subscriptions(part) = inquire(broker, 0, inquiry) else {
+        let query = AdminQuery::Subscriptions(wanted.clone());
+        let AdminReply::Subscriptions(page) = admin_query(broker, 0, query) else {
             unreachable!("subscriptions were asked for")
         };
-        assert!(part.rows.len() <= rows_max);
-        all.extend(part.rows);
-        let Some(next) = part.next else { return all };
+        assert!(page.rows.len() <= rows_max);
+        all.extend(page.rows);
+        let Some(next) = page.next else { return all };
         wanted.from = next;
     }
 }
@@ -92,19 +92,19 @@ fn names(clients: &[ClientView]) -> Vec<&str> {
 }
 
 #[test]
-fn a_long_list_comes_in_parts_and_names_everybody_once() {
+fn a_paged_list_has_each_client_once() {
     let mut broker = Broker::new();
     let count = ADMIN_WORK_MAX + ADMIN_ROWS_MAX;
     for number in 0..count {
         broker.client(Version::V311, &format!("c{number}"));
     }
-    let (all, parts) = clients(&mut broker, &ClientFilter::default());
-    assert_eq!((all.len(), parts), (count, count.div_ceil(ADMIN_ROWS_MAX)));
+    let (all, pages) = clients(&mut broker, &ClientFilter::default());
+    assert_eq!((all.len(), pages), (count, count.div_ceil(ADMIN_ROWS_MAX)));
     let mut distinct = names(&all);
     distinct.sort_unstable();
     distinct.dedup();
     assert_eq!(distinct.len(), count);
-    // Who finds nobody has looked at so many all the same, and not at all of them at once.
+    // A scan without matches is paged too.
     let nobody = ClientFilter {
         client_part: Some("nobody".into()),
         ..ClientFilter::default()
@@ -112,7 +112,7 @@ fn a_long_list_comes_in_parts_and_names_everybody_once() {
     assert_eq!(clients(&mut broker, &nobody), (Vec::new(), 2));
 }
 
-/// What is set in a filter, and who is found then.
+/// A change to the filter, and the clients that then match.
 type Case = (fn(&mut ClientFilter), &'static str);
 
 fn address(text: &str) -> Option<IpAddr> {
@@ -120,7 +120,7 @@ fn address(text: &str) -> Option<IpAddr> {
 }
 
 #[test]
-fn clients_are_found_by_what_is_known_of_them() {
+fn clients_are_filtered_by_each_field() {
     let mut broker = Broker::new();
     let connect = |version, id, username| Connect {
         username,
@@ -128,11 +128,11 @@ fn clients_are_found_by_what_is_known_of_them() {
     };
     broker.connect(&connect(Version::V5, "car-1", Some("alice")));
     broker.connect(&connect(Version::V311, "car-2", Some("malice")));
-    let away = broker.connect(&Connect {
+    let offline = broker.connect(&Connect {
         clean_start: false,
         ..connect(Version::V311, "bike", None)
     });
-    broker.lose(away);
+    broker.drop_connection(offline);
     let cases: [Case; 14] = [
         (|it| it.client = Some("car-2".into()), "car-2"),
         (|it| it.client = Some("car".into()), ""),
@@ -164,7 +164,7 @@ fn clients_are_found_by_what_is_known_of_them() {
 }
 
 #[test]
-fn a_client_is_shown_as_it_is() {
+fn a_client_view_reflects_the_session() {
     let mut broker = Broker::new();
     let client = broker.connect(&Connect {
         username: Some("alice"),
@@ -187,8 +187,8 @@ fn a_client_is_shown_as_it_is() {
     assert_eq!((view.subscriptions, view.inflight, view.queued), (1, 1, 0));
     assert_eq!((view.expiry_s, view.is_stored), (7_200, super::STORED));
     let since = connection.since;
-    broker.pass(Duration::from_secs(5));
-    broker.lose(client);
+    broker.advance(Duration::from_secs(5));
+    broker.drop_connection(client);
     let sender = broker.client(Version::V5, "sender");
     broker.publish(sender, "a/b", "y", Qos::AtLeastOnce);
     let wanted = ClientFilter {
@@ -203,7 +203,7 @@ fn a_client_is_shown_as_it_is() {
 }
 
 #[test]
-fn what_is_passed_over_is_counted() {
+fn skipped_rows_are_counted() {
     let mut broker = Broker::new();
     for id in ["a", "b", "c"] {
         broker.client(Version::V5, id);
@@ -213,25 +213,25 @@ fn what_is_passed_over_is_counted() {
         rows_max: 1,
         ..PageRequest::default()
     };
-    let AdminReply::Clients(part) = inquire(&mut broker, 0, AdminQuery::Clients(wanted)) else {
+    let AdminReply::Clients(page) = admin_query(&mut broker, 0, AdminQuery::Clients(wanted)) else {
         unreachable!("clients were asked for")
     };
-    assert_eq!((names(&part.rows), part.skipped), (vec!["b"], 1));
-    let next = part.next.expect("one is left");
+    assert_eq!((names(&page.rows), page.skipped), (vec!["b"], 1));
+    let next = page.next.expect("one is left");
     let wanted = PageRequest {
         from: next,
         skip: 5,
         rows_max: 1,
         filter: ClientFilter::default(),
     };
-    let AdminReply::Clients(part) = inquire(&mut broker, 0, AdminQuery::Clients(wanted)) else {
+    let AdminReply::Clients(page) = admin_query(&mut broker, 0, AdminQuery::Clients(wanted)) else {
         unreachable!("clients were asked for")
     };
-    assert_eq!((part.rows.len(), part.skipped, part.next), (0, 1, None));
+    assert_eq!((page.rows.len(), page.skipped, page.next), (0, 1, None));
 }
 
 #[test]
-fn subscriptions_are_listed_with_their_options_also_in_the_middle_of_a_session() {
+fn subscriptions_are_paged_with_their_options() {
     let mqtt = MqttSettings {
         exclusive_available: true,
         ..MqttSettings::default()
@@ -291,7 +291,7 @@ fn subscriptions_are_listed_with_their_options_also_in_the_middle_of_a_session()
 }
 
 #[test]
-fn an_end_is_one_for_clients_that_are_there_and_for_those_that_are_not() {
+fn connected_and_offline_sessions_can_be_ended() {
     let mut broker = Broker::new();
     let watcher = broker.subscriber("watcher", "will", Qos::AtMostOnce);
     let connect = Connect {
@@ -306,29 +306,29 @@ fn an_end_is_one_for_clients_that_are_there_and_for_those_that_are_not() {
     let client = broker.connect(&connect);
     broker.take(client);
     let end = || AdminQuery::End("c".into());
-    assert_eq!(inquire(&mut broker, 0, end()), AdminReply::Done(true));
+    assert_eq!(admin_query(&mut broker, 0, end()), AdminReply::Done(true));
     assert!(broker.is_closed(client));
     let packets = broker.take(client);
     let reason = format!("{:?}", ReasonCode::AdministrativeAction);
     assert!(packets[0].starts_with("Disconnect") && packets[0].contains(&reason));
     assert_eq!(broker.messages(watcher).len(), 1);
-    assert_eq!(inquire(&mut broker, 0, end()), AdminReply::Done(false));
+    assert_eq!(admin_query(&mut broker, 0, end()), AdminReply::Done(false));
     let client = broker.connect(&connect);
     assert!(broker.take(client)[0].contains("session_present: false"));
-    broker.lose(client);
-    assert_eq!(inquire(&mut broker, 0, end()), AdminReply::Done(true));
+    broker.drop_connection(client);
+    assert_eq!(admin_query(&mut broker, 0, end()), AdminReply::Done(true));
     assert_eq!(broker.engines[0].gauges().sessions, 1);
 }
 
 #[test]
-fn a_posting_is_published_to_all_shards_and_ends_in_time() {
+fn an_api_publish_reaches_all_shards_and_expires() {
     let mut broker = Broker::with(Settings::default(), 2);
     let ids = ["a", "b", "c", "d"];
     let clients = ids.map(|id| broker.client(Version::V5, id));
     for client in clients {
         broker.subscribe(client, "news", Qos::AtLeastOnce);
     }
-    let posting = PublishRequest {
+    let request = PublishRequest {
         topic: TopicName::try_from("news").expect("valid"),
         payload: (*b"hello").into(),
         properties: Box::default(),
@@ -336,24 +336,24 @@ fn a_posting_is_published_to_all_shards_and_ends_in_time() {
         retain: true,
         expiry_s: Some(10),
     };
-    let published = inquire(&mut broker, 0, AdminQuery::Publish(vec![posting; 2]));
+    let published = admin_query(&mut broker, 0, AdminQuery::Publish(vec![request; 2]));
     assert_eq!(published, AdminReply::Published(2));
     for client in clients {
         let hello = ("news".to_owned(), "hello".to_owned());
         assert_eq!(broker.messages(client), [hello.clone(), hello]);
     }
     for (wait, retained) in [(5, 1), (6, 0)] {
-        broker.pass(Duration::from_secs(wait));
+        broker.advance(Duration::from_secs(wait));
         let late = broker.client(Version::V5, &format!("late{wait}"));
-        let wish = [FilterRequest::new("news", Qos::AtMostOnce)];
-        let subscribe = subscribe_packet(1, &wish);
+        let requests = [FilterRequest::new("news", Qos::AtMostOnce)];
+        let subscribe = subscribe_packet(1, &requests);
         broker.send(late, &Packet::Subscribe(subscribe));
         assert_eq!(broker.messages(late).len(), retained);
     }
 }
 
 #[test]
-fn retained_messages_are_listed_and_forgotten_where_they_are() {
+fn retained_messages_are_listed_and_deleted_on_their_owner() {
     let mut broker = Broker::with(Settings::default(), 2);
     let client = broker.client(Version::V5, "c");
     for name in ["a/1", "a/2", "b/1", "b/2"] {
@@ -366,11 +366,12 @@ fn retained_messages_are_listed_and_forgotten_where_they_are() {
                 filter: TopicFilter::try_from(filter).expect("valid"),
                 after: None,
             };
-            let AdminReply::Retained(part) = inquire(broker, shard, AdminQuery::Retained(query))
+            let AdminReply::Retained(page) =
+                admin_query(broker, shard, AdminQuery::Retained(query))
             else {
                 unreachable!("retained messages were asked for")
             };
-            let rows = part.rows.iter();
+            let rows = page.rows.iter();
             topics.extend(rows.map(|row| row.message.topic().as_str().to_owned()));
         }
         topics.sort();
@@ -378,21 +379,21 @@ fn retained_messages_are_listed_and_forgotten_where_they_are() {
     };
     assert_eq!(list(&mut broker, "#"), "a/1 a/2 b/1 b/2");
     assert_eq!(list(&mut broker, "+/1"), "a/1 b/1");
-    let forget = |broker: &mut Broker| {
+    let delete = |broker: &mut Broker| {
         let topic = TopicName::try_from("a/1").expect("valid");
-        [0, 1].map(|shard| inquire(broker, shard, AdminQuery::DeleteRetained(topic.clone())))
+        [0, 1].map(|shard| admin_query(broker, shard, AdminQuery::DeleteRetained(topic.clone())))
     };
-    let mut done = forget(&mut broker);
-    done.sort_by_key(|finding| *finding == AdminReply::Done(true));
+    let mut done = delete(&mut broker);
+    done.sort_by_key(|reply| *reply == AdminReply::Done(true));
     assert_eq!(done, [AdminReply::Done(false), AdminReply::Done(true)]);
     assert_eq!(
-        forget(&mut broker),
+        delete(&mut broker),
         [AdminReply::Done(false), AdminReply::Done(false)]
     );
 }
 
 #[test]
-fn topics_are_listed_once_however_many_want_them() {
+fn each_topic_is_listed_once() {
     let mut broker = Broker::new();
     let sessions = ["a", "b"].map(|id| broker.client(Version::V5, id));
     for client in sessions {
@@ -402,25 +403,26 @@ fn topics_are_listed_once_however_many_want_them() {
         broker.subscribe(client, "$share/g/t/+", Qos::AtMostOnce);
     }
     let (mut all, mut from) = (Vec::new(), Some(ListCursor::default()));
-    while let Some(place) = from {
+    while let Some(cursor) = from {
         let wanted = PageRequest {
-            from: place,
+            from: cursor,
             rows_max: 100,
             ..PageRequest::default()
         };
-        let AdminReply::Topics(part) = inquire(&mut broker, 0, AdminQuery::Topics(wanted)) else {
+        let AdminReply::Topics(page) = admin_query(&mut broker, 0, AdminQuery::Topics(wanted))
+        else {
             unreachable!("topics were asked for")
         };
-        assert!(part.rows.len() <= 100);
-        all.extend(part.rows);
-        from = part.next;
+        assert!(page.rows.len() <= 100);
+        all.extend(page.rows);
+        from = page.next;
     }
     all.sort();
     assert_eq!((all.len(), &*all[0]), (ADMIN_ROWS_MAX + 1, "$share/g/t/+"));
     all.dedup();
     assert_eq!(all.len(), ADMIN_ROWS_MAX + 1);
-    let asked = ["t/1", "t/+", "$share/g/t/+", "$share/h/t/+", "#/"].map(Into::into);
-    let wants = inquire(&mut broker, 0, AdminQuery::HasInterest(asked.to_vec()));
+    let filters = ["t/1", "t/+", "$share/g/t/+", "$share/h/t/+", "#/"].map(Into::into);
+    let wants = admin_query(&mut broker, 0, AdminQuery::HasInterest(filters.to_vec()));
     assert_eq!(
         wants,
         AdminReply::HasInterest(vec![true, false, true, false, false])
@@ -428,18 +430,18 @@ fn topics_are_listed_once_however_many_want_them() {
 }
 
 #[test]
-fn an_operator_subscribes_for_a_client_and_ends_that() {
+fn an_operator_subscribes_and_unsubscribes_a_client() {
     let mut broker = Broker::with(Settings::default(), 2);
     let (client, publisher) = (
         broker.client(Version::V5, "c"),
         broker.client(Version::V5, "p"),
     );
     let home = broker.home("c");
-    let told = |broker: &mut Broker, inquiry| {
-        let AdminReply::Subscribed(told) = inquire(broker, home, inquiry) else {
+    let outcome = |broker: &mut Broker, query| {
+        let AdminReply::Subscribed(outcome) = admin_query(broker, home, query) else {
             unreachable!("that was asked for")
         };
-        told
+        outcome
     };
     let subscribe = |client: &str, filter: &str| {
         AdminQuery::Subscribe(Box::new(AdminSubscription {
@@ -452,18 +454,18 @@ fn an_operator_subscribes_for_a_client_and_ends_that() {
         }))
     };
     let unsubscribe = |filter: &str| AdminQuery::Unsubscribe("c".into(), filter.into());
-    for (inquiry, code) in [
+    for (query, code) in [
         (subscribe("nobody", "t"), None),
         (subscribe("c", "#/t"), Some(ReasonCode::TopicFilterInvalid)),
         (subscribe("c", "t"), Some(ReasonCode::GrantedQos1)),
     ] {
-        assert_eq!(told(&mut broker, inquiry), code);
+        assert_eq!(outcome(&mut broker, query), code);
     }
     broker.publish(publisher, "t", "x", Qos::AtMostOnce);
     let got = [("t".to_owned(), "x".to_owned())];
     assert_eq!(broker.messages(client), got, "and no SUBACK");
     for code in [ReasonCode::Success, ReasonCode::NoSubscriptionExisted] {
-        assert_eq!(told(&mut broker, unsubscribe("t")), Some(code));
+        assert_eq!(outcome(&mut broker, unsubscribe("t")), Some(code));
     }
     broker.publish(publisher, "t", "x", Qos::AtMostOnce);
     assert!(broker.messages(client).is_empty());
@@ -472,16 +474,16 @@ fn an_operator_subscribes_for_a_client_and_ends_that() {
 #[test]
 fn admin_reads_leave_half_of_the_read_slots_to_clients() {
     let mut broker = Broker::new();
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     broker.control.clear();
     for _ in 0..PENDING_READS_MAX {
-        let question = ControlRequestId(7);
-        let inquiry = AdminQuery::ReadStore(Read::Flights { session: Number(1) });
+        let request_id = ControlRequestId(7);
+        let query = AdminQuery::ReadStore(Read::Flights { session: Number(1) });
         broker.control_input(
             0,
             ControlInput::Query {
-                id: question,
-                query: inquiry,
+                id: request_id,
+                query,
             },
         );
     }

@@ -1,4 +1,4 @@
-//! Publishes on one topic that come together.
+//! Consecutive publishes in one read.
 
 use shard_engine::{Counters, Settings};
 use wire_message::Qos;
@@ -7,7 +7,7 @@ use wire_mqtt::{FilterRequest, Packet, Publish, Version};
 use super::clients::topic;
 use super::harness::Broker;
 
-/// What follows from `messages` for each of several subscribers to all of them, the publisher among them; and the counters.
+/// Publishes `messages`, and returns each subscriber's packets and the counters.
 fn outcome(
     shards: usize,
     messages: &[(&str, &str, Qos)],
@@ -50,7 +50,7 @@ fn outcome(
 }
 
 #[test]
-fn what_comes_together_reaches_everybody_as_if_it_came_one_by_one() {
+fn a_burst_is_equivalent_to_separate_reads() {
     let large = "x".repeat(5000);
     let many = "y".repeat(3000);
     let publishes = [

@@ -1,4 +1,4 @@
-//! How long messages waited, as it is told.
+//! The delivery latency histogram.
 
 use std::time::Duration;
 
@@ -12,10 +12,9 @@ use super::stored::{persistent, stored};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// How long messages waited until they were sent.
 fn deliveries(broker: &mut Broker) -> Durations {
-    let question = ControlInput::Report(ControlRequestId(1));
-    broker.control_input(0, question);
+    let request_id = ControlInput::Report(ControlRequestId(1));
+    broker.control_input(0, request_id);
     let Some(ControlOutput::Report {
         latencies: delays, ..
     }) = broker.control.pop()
@@ -38,13 +37,13 @@ fn a_message_that_waits_for_the_disk_is_counted_when_it_is_sent() {
     }
     let before = deliveries(&mut broker);
     assert_eq!((before.total(), before.up_to()[0].1), (1, 1));
-    broker.pass(SECOND);
-    broker.store_rests = true;
+    broker.advance(SECOND);
+    broker.is_store_stalled = true;
     let ack = Ack::new(id(1), ReasonCode::Success);
     broker.send(subscriber, &Packet::Pubrec(ack));
     broker.send(subscriber, &Packet::Pubcomp(ack));
     assert_eq!(deliveries(&mut broker), before);
-    broker.pass(SECOND);
+    broker.advance(SECOND);
     broker.resume_store();
     assert_eq!(payloads(&mut broker, subscriber), ["first", "second"]);
     let after = deliveries(&mut broker);
@@ -53,13 +52,13 @@ fn a_message_that_waits_for_the_disk_is_counted_when_it_is_sent() {
 }
 
 #[test]
-fn a_message_that_its_client_does_not_take_has_not_waited() {
+fn a_dropped_delivery_records_no_latency() {
     let mut broker = stored(1);
     let mut connect = persistent(Version::V5, "s");
     connect.properties.maximum_packet_size = std::num::NonZeroU32::new(100);
     let subscriber = broker.connect(&connect);
     broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.drop_connection(subscriber);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", &"x".repeat(200), Qos::AtLeastOnce);
     broker.publish(publisher, "t", "short", Qos::AtLeastOnce);

@@ -1,4 +1,4 @@
-//! What waits, and that nothing is lost by it.
+//! Packets that are parked for a full ring, a rate limit or the control plane.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ const FULL_RING: Input = Input::Room {
     slots: 0,
 };
 
-/// Two shards, a subscriber on the one and a publisher on the other.
-fn across(broker: &mut Broker) -> (super::harness::Client, super::harness::Client) {
+/// A subscriber on shard 0 and a publisher on shard 1.
+fn cross_shard_pair(broker: &mut Broker) -> (super::harness::Client, super::harness::Client) {
     let name = |broker: &Broker, shard: usize| {
         let mut names = (0..1_000).map(|number| format!("c{number}"));
         names
@@ -38,7 +38,7 @@ fn across(broker: &mut Broker) -> (super::harness::Client, super::harness::Clien
 #[test]
 fn a_full_ring_stops_the_publisher_and_loses_nothing() {
     let mut broker = Broker::with(Settings::default(), 2);
-    let (subscriber, publisher) = across(&mut broker);
+    let (subscriber, publisher) = cross_shard_pair(&mut broker);
     broker.publish(publisher, "t", "0", Qos::AtMostOnce);
     assert_eq!(broker.messages(subscriber).len(), 1);
     broker.input(1, FULL_RING);
@@ -52,14 +52,14 @@ fn a_full_ring_stops_the_publisher_and_loses_nothing() {
 }
 
 #[test]
-fn a_publisher_that_waits_for_the_answers_of_others_goes_on_when_they_have_come() {
+fn a_publisher_blocked_by_pending_requests_resumes_after_their_replies() {
     let mut broker = Broker::with(Settings::default(), 2);
-    let (subscriber, publisher) = across(&mut broker);
+    let (subscriber, publisher) = cross_shard_pair(&mut broker);
     broker.publish(publisher, "t", "0", Qos::AtMostOnce);
     let mut names = (0..100).map(|number| format!("greedy{number}"));
     let greedy = names.find(|id| broker.home(id) == 1).expect("one of them");
     let greedy = broker.client(Version::V5, &greedy);
-    // Half of them are for the other shard to know: more than may be asked at once, less than fill half a ring.
+    // The other shard owns half of them: more than the request limit, less than half a ring.
     let filters: Vec<_> = (0..2_500).map(|number| format!("f{number}")).collect();
     let wanted = filters.iter();
     let wanted: Vec<_> = wanted
@@ -77,8 +77,8 @@ fn a_publisher_that_waits_for_the_answers_of_others_goes_on_when_they_have_come(
 #[test]
 fn publishes_that_fill_a_ring_do_not_keep_clients_from_connecting() {
     let mut broker = Broker::with(Settings::default(), 2);
-    let (_, publisher) = across(&mut broker);
-    // From a listener of shard 0 to shard 1, whose ring has this much room.
+    let (_, publisher) = cross_shard_pair(&mut broker);
+    // The handover from shard 0 to shard 1 uses the reserved slots.
     let mut names = (0..100).map(|number| format!("late{number}"));
     let late_id = names.find(|id| broker.home(id) == 1).expect("one of them");
     broker.set_room(RING_RESERVE);
@@ -114,15 +114,15 @@ fn a_client_above_its_rate_is_read_later_and_loses_nothing() {
     broker.publish_numbers(publisher, "t", 0..25, Qos::AtMostOnce);
     assert_eq!(broker.messages(subscriber).len(), 5);
     assert!(broker.is_paused(publisher));
-    broker.pass(Duration::from_millis(1_050));
+    broker.advance(Duration::from_millis(1_050));
     assert_eq!(broker.messages(subscriber).len(), 10);
-    broker.pass(Duration::from_millis(1_050));
+    broker.advance(Duration::from_millis(1_050));
     assert_eq!(broker.messages(subscriber).len(), 10);
     assert!(!broker.is_paused(publisher) && !broker.is_closed(publisher));
 }
 
 #[test]
-fn a_subscribe_that_waits_pays_for_no_publish() {
+fn a_parked_subscribe_does_not_exempt_publishes_from_the_rate_limit() {
     let rate = Rate::per_second(1, 5);
     let listener = ListenerSettings {
         messages_rate: Some(rate),
@@ -145,9 +145,9 @@ fn a_subscribe_that_waits_pays_for_no_publish() {
 }
 
 #[test]
-fn a_held_client_is_not_taken_for_silent() {
+fn keep_alive_is_suspended_while_parked() {
     let mut broker = Broker::with(Settings::default(), 2);
-    let (subscriber, _) = across(&mut broker);
+    let (subscriber, _) = cross_shard_pair(&mut broker);
     let name = (0..1_000)
         .map(|n| format!("k{n}"))
         .find(|name| broker.home(name) == 1);
@@ -159,16 +159,16 @@ fn a_held_client_is_not_taken_for_silent() {
     broker.publish(publisher, "t", "0", Qos::AtMostOnce);
     broker.input(1, FULL_RING);
     broker.publish(publisher, "t", "1", Qos::AtMostOnce);
-    broker.pass(Duration::from_secs(20));
+    broker.advance(Duration::from_secs(20));
     assert!(!broker.is_closed(publisher));
     broker.set_room(4096);
     assert_eq!(broker.messages(subscriber).len(), 2);
-    broker.pass(Duration::from_secs(20));
+    broker.advance(Duration::from_secs(20));
     assert!(broker.is_closed(publisher), "now it is silent");
 }
 
 #[test]
-fn a_client_that_was_not_read_because_of_its_rate_was_not_silent() {
+fn keep_alive_is_suspended_while_throttled() {
     let rate = Rate::per_second(10, 100);
     let mut settings = Settings::default();
     settings.listeners[0].bytes_rate = Some(rate);
@@ -178,19 +178,19 @@ fn a_client_that_was_not_read_because_of_its_rate_was_not_silent() {
         keep_alive_s: 2,
         ..Connect::new(Version::V5, "p")
     });
-    // It takes half a minute to pay for this.
+    // This uses the tokens of half a minute.
     broker.publish(publisher, "t", &"x".repeat(300), Qos::AtMostOnce);
     broker.publish(publisher, "t", "late", Qos::AtMostOnce);
     assert_eq!(broker.messages(subscriber).len(), 1);
     assert!(broker.is_paused(publisher));
-    broker.pass(Duration::from_mins(1));
+    broker.advance(Duration::from_mins(1));
     let late = [("t".to_owned(), "late".to_owned())];
     assert_eq!(broker.messages(subscriber), late);
     assert!(broker.is_closed(publisher), "after that it is silent");
 }
 
 #[test]
-fn the_control_side_decides_who_may_connect() {
+fn the_control_plane_authenticates() {
     let settings = settings_with_access(EXTERNAL_AUTHENTICATION);
     for refused in [false, true] {
         let mut broker = Broker::with(settings.clone(), 1);
@@ -204,7 +204,7 @@ fn the_control_side_decides_who_may_connect() {
             credentials,
         }) = broker.control.pop()
         else {
-            panic!("the control side is asked");
+            panic!("expected a request to the control plane");
         };
         assert_eq!(credentials.username.as_deref(), Some("u"));
         assert_eq!(credentials.password.as_deref(), Some(&b"secret"[..]));
@@ -224,24 +224,24 @@ fn the_control_side_decides_who_may_connect() {
 }
 
 #[test]
-fn the_control_side_decides_who_may_publish_and_subscribe() {
+fn the_control_plane_authorizes() {
     let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
     let client = broker.client(Version::V5, "c");
     broker.publish(client, "t", "x", Qos::AtLeastOnce);
     let Some(ControlOutput::Authorize {
         connection,
-        requests: wishes,
+        requests,
         ..
     }) = broker.control.pop()
     else {
-        panic!("the control side is asked");
+        panic!("expected a request to the control plane");
     };
-    let wish = AclRequest::Publish {
+    let request = AclRequest::Publish {
         topic: "t".into(),
         qos: Qos::AtLeastOnce,
         retain: false,
     };
-    assert_eq!(wishes, [wish]);
+    assert_eq!(requests, [request]);
     let verdicts = vec![Permission::Deny];
     let answer = acl_answer(connection, verdicts, Duration::ZERO);
     broker.control_input(0, answer);

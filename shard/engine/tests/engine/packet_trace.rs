@@ -1,4 +1,4 @@
-//! Clients whose packets are shown to operators.
+//! Packet tracing and topic metrics.
 
 use std::sync::Arc;
 
@@ -10,20 +10,20 @@ use shard_engine::{
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
 use wire_mqtt::{Connect, Disconnect, Frame, Packet, Publish, ReasonCode, Side, Version, frame};
 
+use super::acl::denying;
 use super::harness::Broker;
-use super::rights::forbidding;
 
-fn watch(broker: &mut Broker, watched: &[TraceTarget]) {
+fn trace(broker: &mut Broker, targets: &[TraceTarget]) {
     for shard in 0..broker.engines.len() {
-        let input = ControlInput::Trace(Arc::from(watched));
+        let input = ControlInput::Trace(Arc::from(targets));
         broker.control_input(shard, input);
     }
 }
 
-fn sights(broker: &mut Broker) -> Vec<TraceEvent> {
+fn trace_events(broker: &mut Broker) -> Vec<TraceEvent> {
     let seen = broker.control.drain(..).filter_map(|output| {
-        if let ControlOutput::Traced(sight) = output {
-            Some(*sight)
+        if let ControlOutput::Traced(event) = output {
+            Some(*event)
         } else {
             None
         }
@@ -32,33 +32,33 @@ fn sights(broker: &mut Broker) -> Vec<TraceEvent> {
 }
 
 /// The packets that one side sent, as text.
-fn packets(sights: &[TraceEvent], is_from_client: bool) -> Vec<String> {
+fn packets(trace_events: &[TraceEvent], is_from_client: bool) -> Vec<String> {
     let side = if is_from_client {
         Side::Server
     } else {
         Side::Client
     };
     let mut texts = Vec::new();
-    for sight in sights
+    for event in trace_events
         .iter()
         .filter(|it| it.is_from_client == is_from_client)
     {
-        let mut rest = &sight.packets[..];
+        let mut rest = &event.packets[..];
         while let Frame::Whole { size } = frame(rest, u32::MAX).expect("whole packets") {
             let (packet, more) = rest.split_at(size as usize);
-            let packet = Packet::decode(packet, sight.version, side).expect("valid packets");
+            let packet = Packet::decode(packet, event.version, side).expect("valid packets");
             texts.push(format!("{packet:?}"));
             rest = more;
         }
-        assert!(rest.is_empty(), "nothing but whole packets is told");
+        assert!(rest.is_empty(), "traces have whole packets");
     }
     texts
 }
 
 #[test]
-fn all_that_a_watched_client_sends_and_gets_is_told_and_nothing_else() {
+fn a_client_trace_has_exactly_that_clients_packets() {
     let mut broker = Broker::with(Settings::default(), 2);
-    watch(&mut broker, &[TraceTarget::Client("c".into())]);
+    trace(&mut broker, &[TraceTarget::Client("c".into())]);
     let other = broker.client(Version::V5, "other");
     let client = broker.connect(&Connect::new(Version::V5, "c"));
     let mut got = broker.take(client);
@@ -73,13 +73,13 @@ fn all_that_a_watched_client_sends_and_gets_is_told_and_nothing_else() {
     broker.publish(client, "a/c", "own", Qos::AtMostOnce);
     got.extend(broker.take(client));
     broker.disconnect(client);
-    let seen = sights(&mut broker);
+    let seen = trace_events(&mut broker);
     assert!(
         seen.iter()
-            .all(|sight| &*sight.client == "c" && sight.missed == 0)
+            .all(|event| &*event.client == "c" && event.missed == 0)
     );
     let mut sent = packets(&seen, false);
-    // The harness takes it before the test can.
+    // `subscribe` has consumed the SUBACK.
     sent.retain(|packet| !packet.starts_with("Suback"));
     assert_eq!(sent, got);
     let kinds: Vec<_> = packets(&seen, true)
@@ -87,16 +87,16 @@ fn all_that_a_watched_client_sends_and_gets_is_told_and_nothing_else() {
         .map(|packet| packet.split('(').next().unwrap_or_default().to_owned())
         .collect();
     assert_eq!(kinds, ["Connect", "Subscribe", "Publish", "Disconnect"]);
-    watch(&mut broker, &[]);
+    trace(&mut broker, &[]);
     broker.client(Version::V5, "c");
-    assert_eq!(sights(&mut broker), []);
+    assert_eq!(trace_events(&mut broker), []);
 }
 
 #[test]
-fn an_address_is_watched_and_too_much_is_left_out_and_counted() {
+fn an_address_trace_is_rate_limited() {
     let mut broker = Broker::new();
     let client = broker.client(Version::V311, "c");
-    watch(
+    trace(
         &mut broker,
         &[TraceTarget::Address("127.0.0.1".parse().expect("valid"))],
     );
@@ -104,15 +104,15 @@ fn an_address_is_watched_and_too_much_is_left_out_and_counted() {
     for _ in 0..5 {
         broker.publish(client, "a", &half, Qos::AtMostOnce);
     }
-    assert_eq!(sights(&mut broker).len(), 2);
-    broker.pass(std::time::Duration::from_secs(1));
+    assert_eq!(trace_events(&mut broker).len(), 2);
+    broker.advance(std::time::Duration::from_secs(1));
     broker.publish(client, "a", "x", Qos::AtMostOnce);
-    let seen = sights(&mut broker);
+    let seen = trace_events(&mut broker);
     assert_eq!((seen.len(), seen[0].missed), (1, 3));
 }
 
 #[test]
-fn what_is_published_to_a_watched_topic_is_told_whoever_sends_or_gets_it() {
+fn a_topic_trace_has_publishes_in_both_directions() {
     let mut broker = Broker::with(Settings::default(), 2);
     let filter = TopicFilter::try_from("a/+").expect("valid");
     let mut connect = Connect::new(Version::V5, "s");
@@ -121,35 +121,35 @@ fn what_is_published_to_a_watched_topic_is_told_whoever_sends_or_gets_it() {
     let subscriber = broker.connect(&connect);
     broker.subscribe(subscriber, "#", Qos::AtMostOnce);
     let publisher = broker.client(Version::V311, "p");
-    watch(&mut broker, &[TraceTarget::Topic(filter.clone())]);
+    trace(&mut broker, &[TraceTarget::Topic(filter.clone())]);
     for topic in ["a/b", "other", "a/b"] {
         broker.publish(publisher, topic, topic, Qos::AtMostOnce);
     }
-    let seen = sights(&mut broker);
+    let seen = trace_events(&mut broker);
     let of = |client: &str, is_from_client| {
-        let told = |sight: &&TraceEvent| {
-            &*sight.client == client && sight.is_from_client == is_from_client
+        let is_match = |event: &&TraceEvent| {
+            &*event.client == client && event.is_from_client == is_from_client
         };
-        seen.iter().filter(told).count()
+        seen.iter().filter(is_match).count()
     };
     assert_eq!((of("p", true), of("s", false), seen.len()), (2, 2, 4));
-    for sight in &seen {
-        let topic = sight.topic.as_ref().map(TopicName::as_str);
-        assert!(topic == Some("a/b") && TraceTarget::Topic(filter.clone()).wants(sight));
-        assert!(!TraceTarget::Client("p".into()).wants(sight));
+    for event in &seen {
+        let topic = event.topic.as_ref().map(TopicName::as_str);
+        assert!(topic == Some("a/b") && TraceTarget::Topic(filter.clone()).wants(event));
+        assert!(!TraceTarget::Client("p".into()).wants(event));
     }
 }
 
 #[test]
-fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
+fn topic_counts_survive_changes_of_other_traces() {
     let mut broker = Broker::with(Settings::default(), 1);
     let client = broker.subscriber("c", "#", Qos::AtLeastOnce);
     let counted = TraceTarget::Counted(TopicFilter::try_from("a/+").expect("valid"));
     let counts = |broker: &mut Broker| {
-        let (question, inquiry) = (ControlRequestId(1), AdminQuery::TopicCounts);
+        let (request_id, query) = (ControlRequestId(1), AdminQuery::TopicCounts);
         let input = ControlInput::Query {
-            id: question,
-            query: inquiry,
+            id: request_id,
+            query,
         };
         broker.control_input(0, input);
         let Some(ControlOutput::Reply {
@@ -157,7 +157,7 @@ fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
             ..
         }) = broker.control.pop()
         else {
-            unreachable!("an inquiry is answered at once")
+            unreachable!("a query is answered immediately")
         };
         counts
             .first()
@@ -165,19 +165,19 @@ fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
     };
     broker.publish(client, "a/b", "x", Qos::AtMostOnce);
     assert_eq!(counts(&mut broker), None);
-    watch(&mut broker, std::slice::from_ref(&counted));
+    trace(&mut broker, std::slice::from_ref(&counted));
     for topic in ["a/b", "other", "a/c"] {
         broker.publish(client, topic, "x", Qos::AtMostOnce);
     }
     broker.publish(client, "a/b", "x", Qos::AtLeastOnce);
     assert!(
-        sights(&mut broker).is_empty(),
-        "who is counted is not shown"
+        trace_events(&mut broker).is_empty(),
+        "counting emits no events"
     );
-    watch(&mut broker, &[TraceTarget::Client("other".into()), counted]);
+    trace(&mut broker, &[TraceTarget::Client("other".into()), counted]);
     assert_eq!(counts(&mut broker), Some(([2, 1, 0], [2, 1, 0])));
-    // As clients do that have a single message.
-    let hasty = broker.client(Version::V311, "hasty");
+    // PUBLISH and DISCONNECT in one read.
+    let one_shot = broker.client(Version::V311, "hasty");
     let topic = TopicRef::new("a/b").expect("valid");
     let mut bytes = Vec::new();
     for packet in [
@@ -186,19 +186,19 @@ fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
     ] {
         packet.encode(Version::V311, &mut bytes).expect("valid");
     }
-    broker.send_bytes(hasty, &bytes);
+    broker.send_bytes(one_shot, &bytes);
     assert_eq!(counts(&mut broker), Some(([3, 1, 0], [3, 1, 0])));
-    watch(&mut broker, &[]);
+    trace(&mut broker, &[]);
     assert_eq!(counts(&mut broker), None);
 }
 
 #[test]
-fn what_a_watched_rule_has_decided_is_told_and_nothing_else() {
-    let mut broker = Broker::with(forbidding(&["no"]), 1);
+fn a_rule_trace_has_exactly_that_rules_decisions() {
+    let mut broker = Broker::with(denying(&["no"]), 1);
     broker.subscriber("watcher", "yes", Qos::AtMostOnce);
     let client = broker.client(Version::V311, "c");
     broker.publish(client, "yes", "quick", Qos::AtMostOnce);
-    watch(
+    trace(
         &mut broker,
         &[
             TraceTarget::Rule("no".into()),
@@ -209,15 +209,15 @@ fn what_a_watched_rule_has_decided_is_told_and_nothing_else() {
         broker.publish(client, topic, topic, Qos::AtMostOnce);
     }
     broker.subscribe(client, "no/b", Qos::AtMostOnce);
-    let seen = sights(&mut broker);
-    let rulings: Vec<_> = seen
+    let seen = trace_events(&mut broker);
+    let decisions: Vec<_> = seen
         .iter()
-        .map(|sight| sight.acl_trace.as_ref().expect("only rules are watched"))
+        .map(|event| event.acl_trace.as_ref().expect("only rules are watched"))
         .map(|it| (&*it.rule, it.allowed.concat(), it.denied.concat()))
         .collect();
     let text = str::to_owned;
     assert_eq!(
-        rulings,
+        decisions,
         [
             ("yes", text("yes"), text("")),
             ("no", text(""), text("no/a")),
@@ -233,7 +233,7 @@ fn what_a_watched_rule_has_decided_is_told_and_nothing_else() {
         TraceTarget::Rule("no".into()).wants(&seen[1])
             && !TraceTarget::Client("c".into()).wants(&seen[1])
     );
-    watch(&mut broker, &[]);
+    trace(&mut broker, &[]);
     broker.publish(client, "no/a", "x", Qos::AtMostOnce);
-    assert_eq!(sights(&mut broker), []);
+    assert_eq!(trace_events(&mut broker), []);
 }

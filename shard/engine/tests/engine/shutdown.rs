@@ -1,4 +1,4 @@
-//! The end of the process, as clients see it.
+//! Graceful shutdown.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use wire_mqtt::Version;
 use super::harness::Broker;
 
 #[test]
-fn nothing_more_is_taken_from_clients_that_are_about_to_be_told_to_go() {
+fn no_publish_is_accepted_during_shutdown() {
     let mut broker = Broker::new();
     let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
     let publisher = broker.client(Version::V5, "p");
@@ -17,12 +17,12 @@ fn nothing_more_is_taken_from_clients_that_are_about_to_be_told_to_go() {
     broker.publish(publisher, "t", "late", Qos::ExactlyOnce);
     assert_eq!(broker.take(publisher), [""; 0]);
     assert!(broker.messages(subscriber).is_empty());
-    broker.pass(Duration::from_millis(500));
+    broker.advance(Duration::from_millis(500));
     for client in [publisher, subscriber] {
-        let told = broker.take(client);
+        let response = broker.take(client);
         assert!(
-            told.len() == 1 && told[0].contains("ServerShuttingDown"),
-            "{told:?}"
+            response.len() == 1 && response[0].contains("ServerShuttingDown"),
+            "{response:?}"
         );
         assert!(broker.is_closed(client));
     }

@@ -1,4 +1,4 @@
-//! What operators are told of a client's troubles.
+//! Per-client diagnostics and slow subscribers.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -10,25 +10,25 @@ use shard_engine::{
 use wire_message::Qos;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
+use super::acl::{change, denying};
 use super::harness::{Broker, Client};
-use super::real_clients::troubles;
-use super::rights::{change, forbidding};
+use super::real_clients::diagnostics;
 
-/// Causes, topics and how often, the newest first.
-fn short(broker: &mut Broker, client: &str) -> Vec<(Cause, String, u64)> {
-    let troubles = troubles(broker, client).into_iter();
-    let short = |it: Diagnostic| {
+/// The cause, topic and count of each diagnostic, newest first.
+fn summary(broker: &mut Broker, client: &str) -> Vec<(Cause, String, u64)> {
+    let diagnostics = diagnostics(broker, client).into_iter();
+    let summary = |it: Diagnostic| {
         (
             it.cause,
             it.topic.map_or_else(String::new, String::from),
             it.times,
         )
     };
-    troubles.map(short).collect()
+    diagnostics.map(summary).collect()
 }
 
 /// A client whose session outlives its connection.
-fn lasting(broker: &mut Broker, id: &str) -> Client {
+fn persistent_client(broker: &mut Broker, id: &str) -> Client {
     let mut connect = Connect::new(Version::V5, id);
     connect.clean_start = false;
     connect.properties.session_expiry_interval_s = Some(60);
@@ -36,26 +36,26 @@ fn lasting(broker: &mut Broker, id: &str) -> Client {
 }
 
 #[test]
-fn a_client_that_is_well_has_none() {
+fn a_healthy_client_has_no_diagnostics() {
     let mut broker = Broker::with(Settings::default(), 2);
-    let client = lasting(&mut broker, "c");
+    let client = persistent_client(&mut broker, "c");
     broker.subscribe(client, "t", Qos::AtLeastOnce);
     broker.publish(client, "t", "x", Qos::AtLeastOnce);
     broker.take(client);
     broker.disconnect(client);
-    assert_eq!(short(&mut broker, "c"), []);
+    assert_eq!(summary(&mut broker, "c"), []);
 }
 
 #[test]
-fn drops_and_lost_connections_are_told() {
+fn drops_and_lost_connections_are_recorded() {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 2;
     let mut broker = Broker::with(settings, 2);
-    let client = lasting(&mut broker, "c");
+    let client = persistent_client(&mut broker, "c");
     broker.subscribe(client, "t", Qos::AtLeastOnce);
-    broker.lose(client);
+    broker.drop_connection(client);
     let publisher = broker.client(Version::V5, "p");
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     for _ in 0..5 {
         broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
     }
@@ -65,34 +65,34 @@ fn drops_and_lost_connections_are_told() {
         (Cause::QueueFull, topic.to_owned(), 3),
         (Cause::ConnectionLost, String::new(), 1),
     ];
-    assert_eq!(short(&mut broker, "c"), expected);
-    assert_eq!(short(&mut broker, "p"), []);
-    broker.pass(Duration::from_mins(1));
+    assert_eq!(summary(&mut broker, "c"), expected);
+    assert_eq!(summary(&mut broker, "p"), []);
+    broker.advance(Duration::from_mins(1));
     assert_eq!(
-        short(&mut broker, "c")[0],
+        summary(&mut broker, "c")[0],
         (Cause::SessionEnded, String::new(), 1)
     );
 }
 
 #[test]
-fn denials_are_told_with_their_topics() {
-    let mut broker = Broker::with(forbidding(&["no"]), 2);
+fn denials_are_recorded_with_their_topics() {
+    let mut broker = Broker::with(denying(&["no"]), 2);
     let client = broker.client(Version::V5, "c");
     broker.publish(client, "no/1", "x", Qos::AtLeastOnce);
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     broker.subscribe(client, "no/2", Qos::AtMostOnce);
     broker.subscribe(client, "late/#", Qos::AtMostOnce);
-    broker.pass(Duration::from_secs(1));
+    broker.advance(Duration::from_secs(1));
     change(&mut broker, &["no", "late"]);
     let expected = [
         (Cause::SubscriptionRevoked, "late/#".to_owned(), 1),
         (Cause::SubscribeDenied, "no/2".to_owned(), 1),
         (Cause::PublishDenied, "no/1".to_owned(), 1),
     ];
-    assert_eq!(short(&mut broker, "c"), expected);
+    assert_eq!(summary(&mut broker, "c"), expected);
     let refused = broker.connect(&Connect::new(Version::V5, "mallory"));
     assert!(broker.is_closed(refused));
-    let found = troubles(&mut broker, "mallory");
+    let found = diagnostics(&mut broker, "mallory");
     let first = (found[0].cause, found[0].reason);
     assert_eq!(
         (found.len(), first),
@@ -101,75 +101,75 @@ fn denials_are_told_with_their_topics() {
 }
 
 #[test]
-fn who_keeps_messages_waiting_is_found_and_who_was_away_is_not() {
+fn slow_subscriber_latency_excludes_time_offline() {
     let mut broker = Broker::with(Settings::default(), 1);
-    let slow = lasting(&mut broker, "slow");
-    let away = lasting(&mut broker, "away");
+    let slow = persistent_client(&mut broker, "slow");
+    let offline = persistent_client(&mut broker, "away");
     let quick = broker.client(Version::V5, "quick");
-    for client in [slow, away, quick] {
+    for client in [slow, offline, quick] {
         broker.subscribe(client, "t", Qos::AtLeastOnce);
     }
-    broker.lose(away);
+    broker.drop_connection(offline);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
     broker.puback(quick, 1);
-    broker.pass(Duration::from_secs(2));
-    lasting(&mut broker, "away");
+    broker.advance(Duration::from_secs(2));
+    persistent_client(&mut broker, "away");
     assert_eq!(slow_clients(&mut broker, Duration::from_secs(1)), ["slow"]);
     assert_eq!(slow_clients(&mut broker, Duration::ZERO).len(), 2);
     assert!(slow_clients(&mut broker, Duration::from_secs(3)).is_empty());
 }
 
-/// Clients that have kept a message waiting for longer than that.
+/// The clients whose delivery latency exceeds `longer_than`.
 pub(crate) fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<String> {
     let wanted = PageRequest {
         filter: longer_than,
         rows_max: 10,
         ..PageRequest::default()
     };
-    let (question, inquiry) = (ControlRequestId(1), AdminQuery::Slow(wanted));
+    let (request_id, query) = (ControlRequestId(1), AdminQuery::Slow(wanted));
     let input = ControlInput::Query {
-        id: question,
-        query: inquiry,
+        id: request_id,
+        query,
     };
     broker.control_input(0, input);
     let Some(ControlOutput::Reply {
-        reply: AdminReply::Slow(part),
+        reply: AdminReply::Slow(page),
         ..
     }) = broker.control.pop()
     else {
-        unreachable!("an inquiry is answered at once")
+        unreachable!("a query is answered immediately")
     };
-    let names = part.rows.iter().map(|it| it.client.as_str().to_owned());
+    let names = page.rows.iter().map(|it| it.client.as_str().to_owned());
     names.collect()
 }
 
-/// One that may have one message at a time.
-fn patient(broker: &mut Broker, is_lasting: bool) -> Client {
+/// A client with a Receive Maximum of 1.
+fn slow_client(broker: &mut Broker, is_persistent: bool) -> Client {
     let mut connect = Connect::new(Version::V5, "slow");
     connect.properties.receive_maximum = NonZeroU16::new(1);
-    connect.properties.session_expiry_interval_s = is_lasting.then_some(60);
+    connect.properties.session_expiry_interval_s = is_persistent.then_some(60);
     broker.connect(&connect)
 }
 
 #[test]
-fn who_was_slow_is_known_for_a_while() {
-    for (kind, expected_ms, is_lasting) in [
+fn slow_subscriber_records_expire() {
+    for (kind, expected_ms, is_persistent) in [
         (SlowKind::Whole, 3000, false),
         (SlowKind::Internal, 2000, true),
         (SlowKind::Response, 2000, false),
     ] {
         let mut broker = Broker::with(Settings::default(), 1);
-        let ask = |broker: &mut Broker, inquiry| {
-            let question = ControlRequestId(1);
+        let ask = |broker: &mut Broker, query| {
+            let request_id = ControlRequestId(1);
             let input = ControlInput::Query {
-                id: question,
-                query: inquiry,
+                id: request_id,
+                query,
             };
             broker.control_input(0, input);
             match broker.control.pop() {
-                Some(ControlOutput::Reply { reply: finding, .. }) => finding,
-                other => unreachable!("an inquiry is answered at once: {other:?}"),
+                Some(ControlOutput::Reply { reply, .. }) => reply,
+                other => unreachable!("a query is answered immediately: {other:?}"),
             }
         };
         let settings = SlowSettings {
@@ -179,7 +179,7 @@ fn who_was_slow_is_known_for_a_while() {
             rows_max: 10,
         };
         ask(&mut broker, AdminQuery::TrackSlow(Some(settings)));
-        let slow = patient(&mut broker, is_lasting);
+        let slow = slow_client(&mut broker, is_persistent);
         let quick = broker.client(Version::V5, "quick");
         let publisher = broker.client(Version::V5, "p");
         for client in [slow, quick] {
@@ -191,22 +191,22 @@ fn who_was_slow_is_known_for_a_while() {
         }
         // The second message waits for the first.
         for (packet_id, time_s) in [(1, 2), (2, 1)] {
-            broker.pass(Duration::from_secs(time_s));
+            broker.advance(Duration::from_secs(time_s));
             broker.puback(slow, packet_id);
         }
-        let kept = |broker: &mut Broker| {
+        let records = |broker: &mut Broker| {
             let AdminReply::SlowRecords(rows) = ask(broker, AdminQuery::SlowRecords) else {
                 unreachable!("that was asked for")
             };
             rows
         };
-        let rows = kept(&mut broker);
+        let rows = records(&mut broker);
         assert_eq!(rows.len(), 1, "{kind:?}: {rows:?}");
         assert_eq!((rows[0].client.as_str(), &*rows[0].topic), ("slow", "t"));
         let took_ms = rows[0].waits.as_millis();
-        // When it was sent is known to 34 ms.
+        // The send time has a resolution of 34 ms.
         assert!(took_ms.abs_diff(expected_ms) <= 34, "{kind:?}: {took_ms}");
-        broker.pass(Duration::from_mins(1));
-        assert!(kept(&mut broker).is_empty());
+        broker.advance(Duration::from_mins(1));
+        assert!(records(&mut broker).is_empty());
     }
 }

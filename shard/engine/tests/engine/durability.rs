@@ -1,4 +1,4 @@
-//! What waits for the disk, and what does not.
+//! Which responses wait for durability.
 
 use shard_engine::limits::ACK_QUEUE_PACKETS_MAX;
 use shard_engine::{Durability, Input, ListenerId, Settings};
@@ -11,7 +11,7 @@ use super::clients::{packet_ids, payloads, publish_packet, subscribe_packet};
 use super::harness::{Broker, Client};
 use super::stored::{persistent, restarted, resume, stored};
 
-fn waiting() -> Settings {
+fn short_store_wait() -> Settings {
     Settings {
         store_wait_max: std::time::Duration::from_secs(5),
         ..Settings::default()
@@ -25,7 +25,7 @@ fn a_puback_waits_for_the_disk_if_a_stored_session_gets_the_message() {
         broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
         broker.take(publisher);
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
         broker.publish(publisher, "nobody", "2", Qos::AtLeastOnce);
         assert_eq!(broker.take(publisher), Vec::<String>::new());
@@ -48,7 +48,7 @@ fn acknowledged(broker: &mut Broker, client: Client) -> Vec<u16> {
 }
 
 #[test]
-fn messages_that_come_at_once_are_acknowledged_in_their_order_whoever_gets_them() {
+fn pubacks_keep_their_order_when_some_wait_for_the_disk() {
     let mut broker = stored(1);
     broker.offline_subscriber("away", "kept", Qos::AtLeastOnce);
     broker.subscriber("there", "passed", Qos::AtLeastOnce);
@@ -62,7 +62,7 @@ fn messages_that_come_at_once_are_acknowledged_in_their_order_whoever_gets_them(
     }
     // The second time all routes are known.
     for _ in 0..2 {
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         broker.send_bytes(publisher, &bytes);
         assert_eq!(acknowledged(&mut broker, publisher), [1]);
         broker.resume_store();
@@ -80,24 +80,27 @@ fn acknowledgements_that_wait_for_the_disk_count_in_the_receive_maximum() {
     broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..2 {
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         for name in ["t", "free", "t"] {
             broker.publish(publisher, name, "x", Qos::AtLeastOnce);
         }
         broker.resume_store();
         assert_eq!(acknowledged(&mut broker, publisher).len(), 3);
     }
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     for name in ["t", "free", "t", "t"] {
         assert!(!broker.is_closed(publisher));
         broker.publish(publisher, name, "x", Qos::AtLeastOnce);
     }
-    let told = broker.take(publisher);
-    assert!(told[0].contains("ReceiveMaximumExceeded"), "{told:?}");
+    let response = broker.take(publisher);
+    assert!(
+        response[0].contains("ReceiveMaximumExceeded"),
+        "{response:?}"
+    );
 }
 
 #[test]
-fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_wait() {
+fn a_full_ack_queue_pauses_an_mqtt_3_client() {
     let mut broker = stored(1);
     broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V311, "p");
@@ -112,7 +115,7 @@ fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_
         let encoded = publish.encode(Version::V311, &mut bytes);
         encoded.expect("it is a valid packet");
     }
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     broker.send_bytes(publisher, &bytes);
     assert!(broker.is_paused(publisher));
     broker.resume_store();
@@ -122,7 +125,7 @@ fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_
 }
 
 #[test]
-fn a_shard_that_has_too_much_to_write_holds_publishers_on_others() {
+fn a_full_journal_pauses_publishers_on_other_shards() {
     let mut broker = stored(2);
     let name = |shard| {
         let mut names = (0..1_000).map(|number| format!("c{number}"));
@@ -131,7 +134,7 @@ fn a_shard_that_has_too_much_to_write_holds_publishers_on_others() {
     let names = [0, 1].map(|shard| name(shard).expect("names go on"));
     let subscriber = broker.persistent_subscriber(&names[0], "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, &names[1]);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     let (payload, mut messages) = ("x".repeat(1 << 19), 0);
     while !broker.is_paused(publisher) {
         broker.publish(publisher, "t", &payload, Qos::AtLeastOnce);
@@ -151,12 +154,12 @@ fn a_shard_that_has_too_much_to_write_holds_publishers_on_others() {
 }
 
 #[test]
-fn what_concerns_no_stored_session_does_not_wait() {
+fn a_message_for_clean_sessions_does_not_wait() {
     let mut broker = stored(2);
     let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.take(publisher);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
     assert_eq!(broker.take(publisher).len(), 1);
     assert_eq!(payloads(&mut broker, subscriber), ["1"]);
@@ -165,7 +168,7 @@ fn what_concerns_no_stored_session_does_not_wait() {
 #[test]
 fn connack_and_suback_of_a_stored_session_wait_for_the_disk() {
     let mut broker = stored(1);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     let client = broker.connect(&persistent(Version::V5, "s"));
     let requests = [FilterRequest::new("t", Qos::AtLeastOnce)];
     broker.send(client, &Packet::Subscribe(subscribe_packet(7, &requests)));
@@ -178,27 +181,27 @@ fn connack_and_suback_of_a_stored_session_wait_for_the_disk() {
 }
 
 #[test]
-fn a_client_whose_promise_does_not_get_to_the_disk_is_told_0x97() {
-    let mut broker = Broker::stored(waiting(), 1, Disk::new());
+fn a_durability_timeout_yields_0x97() {
+    let mut broker = Broker::stored(short_store_wait(), 1, Disk::new());
     broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.take(publisher);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
-    broker.pass(std::time::Duration::from_secs(4));
+    broker.advance(std::time::Duration::from_secs(4));
     assert_eq!(broker.take(publisher), Vec::<String>::new());
-    broker.pass(std::time::Duration::from_secs(2));
+    broker.advance(std::time::Duration::from_secs(2));
     assert!(!broker.is_closed(publisher));
     let packets = broker.take(publisher);
     assert!(packets[0].starts_with("Puback"), "{packets:?}");
     assert!(packets[0].contains("QuotaExceeded"), "{packets:?}");
-    // Who can't be told would take PUBACK for a promise.
+    // An MQTT 3 PUBACK cannot report a failure.
     let old = broker.client(Version::V311, "old");
     broker.publish(old, "t", "2", Qos::AtLeastOnce);
-    broker.pass(std::time::Duration::from_secs(6));
+    broker.advance(std::time::Duration::from_secs(6));
     assert!(broker.is_closed(old));
     let late = broker.connect(&persistent(Version::V5, "late"));
-    broker.pass(std::time::Duration::from_secs(6));
+    broker.advance(std::time::Duration::from_secs(6));
     let packets = broker.take(late);
     assert!(
         broker.is_closed(late) && packets[0].starts_with("Connack"),
@@ -208,8 +211,8 @@ fn a_client_whose_promise_does_not_get_to_the_disk_is_told_0x97() {
 }
 
 #[test]
-fn a_publish_while_the_store_can_not_write_is_held_then_refused_and_others_go_on() {
-    let mut broker = Broker::stored(waiting(), 1, Disk::new());
+fn a_full_store_parks_and_then_refuses_only_publishes_that_need_it() {
+    let mut broker = Broker::stored(short_store_wait(), 1, Disk::new());
     let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     let old = broker.client(Version::V311, "old");
@@ -221,11 +224,11 @@ fn a_publish_while_the_store_can_not_write_is_held_then_refused_and_others_go_on
     broker.publish(other, "free", "3", Qos::AtLeastOnce);
     assert!(broker.is_paused(publisher) && !broker.is_paused(other));
     assert_eq!(broker.take(other).len(), 1);
-    broker.pass(std::time::Duration::from_secs(6));
+    broker.advance(std::time::Duration::from_secs(6));
     let packets = broker.take(publisher);
     assert!(packets[0].starts_with("Puback"), "{packets:?}");
     assert!(packets[0].contains("QuotaExceeded"), "{packets:?}");
-    assert!(broker.is_closed(old), "it would take PUBACK for a promise");
+    assert!(broker.is_closed(old), "MQTT 3 has no reason codes");
     assert_eq!(payloads(&mut broker, subscriber), Vec::<String>::new());
     broker.publish(publisher, "t", "4", Qos::AtLeastOnce);
     assert!(broker.is_paused(publisher));
@@ -239,21 +242,21 @@ fn a_publish_while_the_store_can_not_write_is_held_then_refused_and_others_go_on
 
 #[test]
 fn a_returning_session_is_refused_in_time_by_a_full_store_and_keeps_its_queue() {
-    let mut broker = Broker::stored(waiting(), 1, Disk::new());
+    let mut broker = Broker::stored(short_store_wait(), 1, Disk::new());
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
     broker.input(0, Input::Store(Event::State(StoreState::Full)));
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     let client = broker.connect(&persistent(Version::V5, "s"));
-    broker.pass(std::time::Duration::from_secs(4));
+    broker.advance(std::time::Duration::from_secs(4));
     assert_eq!(broker.take(client), Vec::<String>::new());
-    broker.pass(std::time::Duration::from_millis(1500));
+    broker.advance(std::time::Duration::from_millis(1500));
     let packets = broker.take(client);
     assert!(packets[0].starts_with("Connack"), "{packets:?}");
     assert!(packets[0].contains("QuotaExceeded"), "{packets:?}");
     assert!(broker.is_closed(client));
-    broker.store_rests = false;
+    broker.is_store_stalled = false;
     broker.input(0, Input::Store(Event::State(StoreState::Healthy)));
     broker.settle();
     let (client, is_present) = resume(&mut broker, "s");
@@ -262,8 +265,8 @@ fn a_returning_session_is_refused_in_time_by_a_full_store_and_keeps_its_queue() 
 }
 
 #[test]
-fn a_store_that_can_not_write_is_given_nothing_for_those_who_are_away_or_for_later() {
-    let mut broker = Broker::stored(waiting(), 1, Disk::new());
+fn a_full_store_gets_no_queued_or_delayed_messages() {
+    let mut broker = Broker::stored(short_store_wait(), 1, Disk::new());
     broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.input(0, Input::Store(Event::State(StoreState::Full)));
@@ -284,11 +287,11 @@ fn a_store_that_can_not_write_is_given_nothing_for_those_who_are_away_or_for_lat
 
 #[test]
 fn a_failed_store_makes_nothing_durable_and_takes_no_memory() {
-    let mut broker = Broker::stored(waiting(), 1, Disk::new());
+    let mut broker = Broker::stored(short_store_wait(), 1, Disk::new());
     broker.input(0, Input::Store(Event::State(StoreState::Failed)));
     for round in 0..3 {
         let client = broker.connect(&persistent(Version::V5, "s"));
-        broker.pass(std::time::Duration::from_secs(6));
+        broker.advance(std::time::Duration::from_secs(6));
         assert!(broker.is_closed(client), "{round}");
     }
     let clean = broker.client(Version::V5, "clean");
@@ -297,12 +300,12 @@ fn a_failed_store_makes_nothing_durable_and_takes_no_memory() {
 }
 
 #[test]
-fn listeners_may_promise_less() {
+fn relaxed_and_memory_durability_do_not_wait() {
     for durability in [Durability::Relaxed, Durability::Memory] {
         let mut settings = Settings::default();
         settings.listeners[0].durability = durability;
         let mut broker = Broker::stored(settings, 1, Disk::new());
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         let subscriber = broker.persistent_subscriber("s", "t", Qos::ExactlyOnce);
         let (publisher, _) = resume(&mut broker, "p");
         broker.take(publisher);
@@ -318,7 +321,7 @@ fn listeners_may_promise_less() {
 #[test]
 fn a_client_without_a_stored_session_connects_without_the_disk() {
     let mut broker = stored(1);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     let stored = broker.connect(&persistent(Version::V5, "s"));
     assert_eq!(broker.take(stored), Vec::<String>::new());
     let clean = broker.client(Version::V5, "c");
@@ -326,7 +329,7 @@ fn a_client_without_a_stored_session_connects_without_the_disk() {
 }
 
 #[test]
-fn retained_messages_come_after_the_suback_that_promises_them() {
+fn retained_messages_follow_a_durable_suback() {
     let mut broker = stored(1);
     let publisher = broker.client(Version::V5, "p");
     broker.retain(publisher, "r", "kept");
@@ -343,14 +346,14 @@ fn retained_messages_come_after_the_suback_that_promises_them() {
 }
 
 #[test]
-fn a_publish_waits_from_the_first_stored_subscriber_to_the_last() {
+fn a_puback_waits_only_while_a_stored_subscriber_exists() {
     for shards in [1, 2] {
         let mut broker = stored(shards);
         broker.subscriber("c", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
         broker.take(publisher);
         let waits = |broker: &mut Broker| {
-            broker.store_rests = true;
+            broker.is_store_stalled = true;
             broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
             let waits = broker.take(publisher).is_empty();
             broker.resume_store();
@@ -367,10 +370,10 @@ fn a_publish_waits_from_the_first_stored_subscriber_to_the_last() {
 }
 
 #[test]
-fn no_client_is_told_that_its_session_is_gone_before_that_is_durable() {
+fn connack_waits_until_the_removal_of_the_session_is_durable() {
     let mut broker = stored(1);
     let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
-    broker.store_rests = true;
+    broker.is_store_stalled = true;
     let mut disconnect = wire_mqtt::Disconnect::new(ReasonCode::Success);
     disconnect.properties.session_expiry_interval_s = Some(0);
     broker.send(subscriber, &Packet::Disconnect(disconnect));
@@ -378,11 +381,11 @@ fn no_client_is_told_that_its_session_is_gone_before_that_is_durable() {
     assert_eq!(broker.take(again), Vec::<String>::new());
     let (mut broker, crashed) = (restarted(broker, 1), again);
     let (_, present) = resume(&mut broker, "s");
-    assert!(present, "{crashed:?} was not told otherwise");
+    assert!(present, "{crashed:?} got no CONNACK");
 }
 
 #[test]
-fn a_publish_that_ends_its_connection_has_not_come() {
+fn a_refused_qos_2_publish_is_new_when_it_is_resent() {
     let mut broker = stored(1);
     let connect = persistent(Version::V311, "p");
     let publisher = broker.connect(&connect);
@@ -390,7 +393,7 @@ fn a_publish_that_ends_its_connection_has_not_come() {
     let subscriber = broker.persistent_subscriber("s", "t", Qos::ExactlyOnce);
     broker.input(0, Input::Store(Event::State(StoreState::Full)));
     broker.send(publisher, &Packet::Publish(publish));
-    broker.pass(std::time::Duration::from_secs(20));
+    broker.advance(std::time::Duration::from_secs(20));
     assert!(broker.is_closed(publisher));
     broker.input(0, Input::Store(Event::State(StoreState::Healthy)));
     let publisher = broker.connect(&connect);
@@ -406,7 +409,7 @@ fn a_publish_that_ends_its_connection_has_not_come() {
 }
 
 #[test]
-fn a_session_that_was_kept_in_memory_is_stored_when_its_client_comes_where_more_is_promised() {
+fn a_memory_session_is_persisted_when_resumed_on_a_durable_listener() {
     for shards in [1, 3] {
         let mut settings = Settings::default();
         settings.listeners[0].durability = Durability::Memory;
@@ -418,18 +421,18 @@ fn a_session_that_was_kept_in_memory_is_stored_when_its_client_comes_where_more_
         }
         let publisher = broker.client(Version::V5, "p");
         broker.publish(publisher, "t", "sent", Qos::AtLeastOnce);
-        broker.lose(subscriber);
+        broker.drop_connection(subscriber);
         broker.publish(publisher, "t", "waits", Qos::AtLeastOnce);
         for engine in &mut broker.engines {
             engine.listen(ListenerId(0), strict.clone());
         }
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         let subscriber = broker.connect(&persistent(Version::V5, "s"));
         assert_eq!(broker.take(subscriber), Vec::<String>::new());
         broker.resume_store();
         assert_eq!(payloads(&mut broker, subscriber), ["sent", "waits"]);
         let publisher = broker.client(Version::V5, "p");
-        broker.store_rests = true;
+        broker.is_store_stalled = true;
         broker.publish(publisher, "t", "new", Qos::AtLeastOnce);
         assert_eq!(broker.take(publisher), Vec::<String>::new());
         broker.resume_store();

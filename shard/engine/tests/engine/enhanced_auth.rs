@@ -1,4 +1,4 @@
-//! Authentication in several steps: the control side and the client talk through the shard.
+//! MQTT 5 enhanced authentication and re-authentication.
 #![expect(
     clippy::panic,
     clippy::wildcard_enum_match_arm,
@@ -45,20 +45,20 @@ fn auth<'a>(reason: ReasonCode, method: &'a str, data: &'a [u8]) -> Packet<'a> {
     })
 }
 
-/// The client's step that the control side is to judge.
-fn asked(broker: &mut Broker) -> (ConnectionKey, AuthenticationStep) {
+/// Takes the pending authentication request.
+fn take_step(broker: &mut Broker) -> (ConnectionKey, AuthenticationStep) {
     let Some(ControlOutput::Authenticate {
         connection,
         credentials,
     }) = broker.control.pop()
     else {
-        panic!("the control side is asked");
+        panic!("expected a request to the control plane");
     };
     (connection, credentials.step.expect("it has several"))
 }
 
 fn say(broker: &mut Broker, input: ControlInput) {
-    broker.tell_first(input);
+    broker.control_and_settle(input);
 }
 
 fn challenge(broker: &mut Broker, connection: ConnectionKey, memory: u32) {
@@ -76,10 +76,10 @@ fn grant(broker: &mut Broker, connection: ConnectionKey, name: &str) {
         username,
         ..Grant::default()
     };
-    let_in(broker, connection, grant);
+    accept(broker, connection, grant);
 }
 
-fn let_in(broker: &mut Broker, connection: ConnectionKey, grant: Grant) {
+fn accept(broker: &mut Broker, connection: ConnectionKey, grant: Grant) {
     let verdict = Ok(Grant {
         method: Some(METHOD.into()),
         answer: Some(b"last"[..].into()),
@@ -92,9 +92,9 @@ fn let_in(broker: &mut Broker, connection: ConnectionKey, grant: Grant) {
     say(broker, answer);
 }
 
-/// Reason, method and data of the only packet that came.
-fn heard(broker: &mut Broker, client: Client) -> (ReasonCode, Option<String>, Option<Vec<u8>>) {
-    let mut heard = Vec::new();
+/// The reason code, method and data of the only received packet.
+fn reply(broker: &mut Broker, client: Client) -> (ReasonCode, Option<String>, Option<Vec<u8>>) {
+    let mut reply = Vec::new();
     broker.take_with(client, |packet| {
         let (reason, method, data) = match packet {
             Packet::Auth(Auth { reason, properties }) => (
@@ -111,10 +111,10 @@ fn heard(broker: &mut Broker, client: Client) -> (ReasonCode, Option<String>, Op
             other => panic!("{other:?}"),
         };
         let method = method.map(ToOwned::to_owned);
-        heard.push((reason, method, data.map(<[u8]>::to_vec)));
+        reply.push((reason, method, data.map(<[u8]>::to_vec)));
     });
-    assert_eq!(heard.len(), 1, "{heard:?}");
-    heard.remove(0)
+    assert_eq!(reply.len(), 1, "{reply:?}");
+    reply.remove(0)
 }
 
 fn with_method(reason: ReasonCode, data: &str) -> (ReasonCode, Option<String>, Option<Vec<u8>>) {
@@ -122,7 +122,7 @@ fn with_method(reason: ReasonCode, data: &str) -> (ReasonCode, Option<String>, O
 }
 
 #[test]
-fn a_client_says_as_much_as_is_wanted() {
+fn authentication_takes_several_steps() {
     for shards in [1, 3] {
         let mut broker = Broker::with(settings(), shards);
         let id = (0..99).map(|number| format!("c{number}"));
@@ -130,26 +130,26 @@ fn a_client_says_as_much_as_is_wanted() {
             .find(|id| broker.home(id) == 0)
             .expect("one lives there");
         let client = broker.connect(&connect(&id));
-        let mut said = "first";
+        let mut data = "first";
         for memory in [7, 8] {
-            let (connection, step) = asked(&mut broker);
-            assert_eq!((&*step.method, &*step.data), (METHOD, said.as_bytes()));
+            let (connection, step) = take_step(&mut broker);
+            assert_eq!((&*step.method, &*step.data), (METHOD, data.as_bytes()));
             assert!(broker.is_paused(client) && broker.take(client).is_empty());
             let remembered = step.memory.and_then(|it| it.0.downcast::<u32>().ok());
             assert_eq!(remembered.map(|it| *it), (memory == 8).then_some(7));
             challenge(&mut broker, connection, memory);
             let expected = with_method(ReasonCode::ContinueAuthentication, "more");
-            assert_eq!(heard(&mut broker, client), expected);
-            said = "next";
+            assert_eq!(reply(&mut broker, client), expected);
+            data = "next";
             broker.send(
                 client,
                 &auth(ReasonCode::ContinueAuthentication, METHOD, b"next"),
             );
         }
-        let (connection, _) = asked(&mut broker);
+        let (connection, _) = take_step(&mut broker);
         grant(&mut broker, connection, "alice");
         assert_eq!(
-            heard(&mut broker, client),
+            reply(&mut broker, client),
             with_method(ReasonCode::Success, "last")
         );
         broker.subscribe(client, "t", Qos::AtMostOnce);
@@ -159,29 +159,29 @@ fn a_client_says_as_much_as_is_wanted() {
 }
 
 #[test]
-fn who_says_nothing_more_is_late() {
+fn an_unanswered_challenge_times_out() {
     let mut broker = Broker::with(settings(), 1);
     let client = broker.connect(&connect("c"));
-    let (connection, _) = asked(&mut broker);
-    broker.pass(Duration::from_mins(1));
+    let (connection, _) = take_step(&mut broker);
+    broker.advance(Duration::from_mins(1));
     assert!(!broker.is_closed(client), "it waits for us");
     challenge(&mut broker, connection, 7);
-    broker.pass(Duration::from_mins(1));
+    broker.advance(Duration::from_mins(1));
     assert!(broker.is_closed(client), "we wait for it");
 }
 
 #[test]
-fn a_client_that_is_refused_on_the_way_is_told() {
+fn a_failed_step_is_refused_with_connack() {
     let mut broker = Broker::with(settings(), 1);
     let client = broker.connect(&connect("c"));
-    let (connection, _) = asked(&mut broker);
+    let (connection, _) = take_step(&mut broker);
     challenge(&mut broker, connection, 7);
-    heard(&mut broker, client);
+    reply(&mut broker, client);
     broker.send(
         client,
         &auth(ReasonCode::ContinueAuthentication, METHOD, b"next"),
     );
-    let (connection, _) = asked(&mut broker);
+    let (connection, _) = take_step(&mut broker);
     let verdict = Err(ReasonCode::BadUserNameOrPassword);
     let refusal = ControlInput::Authenticated {
         connection,
@@ -189,61 +189,61 @@ fn a_client_that_is_refused_on_the_way_is_told() {
     };
     say(&mut broker, refusal);
     assert_eq!(
-        heard(&mut broker, client).0,
+        reply(&mut broker, client).0,
         ReasonCode::BadUserNameOrPassword
     );
     assert!(broker.is_closed(client));
 }
 
 #[test]
-fn only_steps_of_the_same_method_follow() {
-    let (go_on, anew) = (
+fn only_auth_with_the_same_method_may_follow_a_challenge() {
+    let (proceed, restart) = (
         ReasonCode::ContinueAuthentication,
         ReasonCode::ReAuthenticate,
     );
     let other = connect("c");
-    for (packet, is_told) in [
-        (auth(go_on, "N", b"x"), true),
-        (auth(anew, METHOD, b"x"), true),
+    for (packet, gets_reply) in [
+        (auth(proceed, "N", b"x"), true),
+        (auth(restart, METHOD, b"x"), true),
         (Packet::Connect(other), false),
         (Packet::Pingreq, false),
     ] {
         let mut broker = Broker::with(settings(), 1);
         let client = broker.connect(&connect("c"));
-        let (connection, _) = asked(&mut broker);
+        let (connection, _) = take_step(&mut broker);
         challenge(&mut broker, connection, 7);
-        heard(&mut broker, client);
+        reply(&mut broker, client);
         broker.send(client, &packet);
         assert!(
             broker.is_closed(client) && broker.control.is_empty(),
             "{packet:?}"
         );
-        let told = broker.take(client);
-        assert_eq!(told.len(), usize::from(is_told), "{told:?}");
+        let response = broker.take(client);
+        assert_eq!(response.len(), usize::from(gets_reply), "{response:?}");
     }
 }
 
-/// A client that has proved to be `alice` in one step.
+/// A client authenticated as `alice`.
 fn connected(broker: &mut Broker) -> Client {
     let client = broker.connect(&connect("c"));
-    let (connection, _) = asked(broker);
+    let (connection, _) = take_step(broker);
     grant(broker, connection, "alice");
-    heard(broker, client);
+    reply(broker, client);
     client
 }
 
 #[test]
-fn a_connected_client_can_prove_itself_anew() {
+fn a_connected_client_can_reauthenticate() {
     let mut broker = Broker::with(settings(), 1);
     let client = connected(&mut broker);
     broker.subscribe(client, "t", Qos::AtMostOnce);
     for _ in 0..2 {
         broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
-        let (connection, step) = asked(&mut broker);
+        let (connection, step) = take_step(&mut broker);
         assert_eq!((&*step.data, step.memory), (&b"again"[..], None));
         challenge(&mut broker, connection, 7);
-        heard(&mut broker, client);
-        // Everything goes on as before, in the meantime and afterwards.
+        reply(&mut broker, client);
+        // Traffic continues during re-authentication.
         for payload in ["1", "2"] {
             broker.publish(client, "t", payload, Qos::AtMostOnce);
             assert_eq!(
@@ -255,36 +255,40 @@ fn a_connected_client_can_prove_itself_anew() {
             client,
             &auth(ReasonCode::ContinueAuthentication, METHOD, b"next"),
         );
-        let (connection, step) = asked(&mut broker);
+        let (connection, step) = take_step(&mut broker);
         assert!(step.memory.is_some());
         grant(&mut broker, connection, "alice");
         assert_eq!(
-            heard(&mut broker, client),
+            reply(&mut broker, client),
             with_method(ReasonCode::Success, "last")
         );
     }
 }
 
-/// Lets nobody publish who is known as a user, and leaves all others to others.
+/// Denies the publishes of authenticated users, and defers those of other clients.
 #[derive(Debug)]
-struct NotUsers;
+struct DenyUsers;
 
-impl AclRules for NotUsers {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        match intent {
+impl AclRules for DenyUsers {
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        match action {
             AclAction::Subscribe { .. } => Permission::Allow,
-            AclAction::Publish { .. } if who.is_user => Permission::Deny,
+            AclAction::Publish { .. } if principal.is_user => Permission::Deny,
             AclAction::Publish { .. } => Permission::Undecided,
         }
     }
 }
 
-impl Access for NotUsers {
+impl Access for DenyUsers {
     fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Defer
     }
 
-    fn disconnect_reason(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn disconnect_reason(
+        &self,
+        _principal: &Principal<'_>,
+        _now: UnixMillis,
+    ) -> Option<ReasonCode> {
         None
     }
 
@@ -294,90 +298,91 @@ impl Access for NotUsers {
 }
 
 #[test]
-fn rules_about_who_a_client_is_now_count_more_than_what_was_said_of_it_before() {
-    let mut broker = Broker::with(settings_with_access(NotUsers), 1);
+fn local_rules_override_cached_decisions_after_reauthentication() {
+    let mut broker = Broker::with(settings_with_access(DenyUsers), 1);
     let client = broker.connect(&connect("c"));
-    let (connection, _) = asked(&mut broker);
-    let_in(&mut broker, connection, Grant::default());
-    heard(&mut broker, client);
+    let (connection, _) = take_step(&mut broker);
+    accept(&mut broker, connection, Grant::default());
+    reply(&mut broker, client);
     broker.subscribe(client, "t", Qos::AtMostOnce);
-    for is_asked in [true, false, false] {
+    for is_requested in [true, false, false] {
         broker.publish(client, "t", "x", Qos::AtMostOnce);
-        let question = broker.control.pop();
-        assert_eq!(question.is_some(), is_asked, "{question:?}");
-        if let Some(ControlOutput::Authorize { connection, .. }) = question {
+        let request = broker.control.pop();
+        assert_eq!(request.is_some(), is_requested, "{request:?}");
+        if let Some(ControlOutput::Authorize { connection, .. }) = request {
             let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_mins(1));
             say(&mut broker, answer);
         }
         assert_eq!(broker.messages(client).len(), 1);
     }
     broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
-    let (connection, _) = asked(&mut broker);
+    let (connection, _) = take_step(&mut broker);
     let user = Grant {
         is_user: true,
         ..Grant::default()
     };
-    let_in(&mut broker, connection, user);
-    heard(&mut broker, client);
+    accept(&mut broker, connection, user);
+    reply(&mut broker, client);
     broker.publish(client, "t", "x", Qos::AtMostOnce);
     assert!(broker.messages(client).is_empty());
 }
 
 #[test]
-fn nobody_becomes_somebody_else() {
+fn reauthentication_cannot_change_the_user_name() {
     let mut broker = Broker::with(settings(), 1);
     let client = connected(&mut broker);
     broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
-    let (connection, _) = asked(&mut broker);
+    let (connection, _) = take_step(&mut broker);
     grant(&mut broker, connection, "mallory");
-    assert_eq!(heard(&mut broker, client).0, ReasonCode::NotAuthorized);
+    assert_eq!(reply(&mut broker, client).0, ReasonCode::NotAuthorized);
     assert!(broker.is_closed(client));
-    let told = broker.denials.iter().map(|denial| denial.deny_reason);
-    assert!(told.eq([DenyReason::Name]), "{:?}", broker.denials);
+    let response = broker.denials.iter().map(|denial| denial.deny_reason);
+    assert!(response.eq([DenyReason::Name]), "{:?}", broker.denials);
 }
 
 #[test]
-fn nobody_goes_on_under_a_name_by_proving_something_else() {
+fn reauthentication_must_prove_the_user_name() {
     let mut broker = Broker::with(settings(), 1);
     let client = connected(&mut broker);
     broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
-    let (connection, _) = asked(&mut broker);
-    // Its client id, for one.
-    let_in(&mut broker, connection, Grant::default());
-    assert_eq!(heard(&mut broker, client).0, ReasonCode::NotAuthorized);
+    let (connection, _) = take_step(&mut broker);
+    // A grant without a user name, such as one for the client ID.
+    accept(&mut broker, connection, Grant::default());
+    assert_eq!(reply(&mut broker, client).0, ReasonCode::NotAuthorized);
     assert!(broker.is_closed(client));
 }
 
 #[test]
-fn what_the_transport_has_proved_outlasts_what_is_proved_anew() {
+fn reauthentication_keeps_the_transport_identity() {
     let access = ExternalAccess {
         connecting: true,
         acting: true,
     };
     let mut broker = Broker::with(settings_with_access(access), 1);
     let client = broker.connect(&connect("c"));
-    let (connection, _) = asked(&mut broker);
+    let (connection, _) = take_step(&mut broker);
     let known = Grant {
         is_user: true,
         ..Grant::default()
     };
-    let_in(&mut broker, connection, known);
+    accept(&mut broker, connection, known);
     broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
-    let (connection, _) = asked(&mut broker);
-    let_in(&mut broker, connection, Grant::default());
+    let (connection, _) = take_step(&mut broker);
+    accept(&mut broker, connection, Grant::default());
     broker.publish(client, "t", "x", Qos::AtMostOnce);
     let Some(ControlOutput::Authorize {
-        principal: asker, ..
+        principal: requester,
+        ..
     }) = broker.control.pop()
     else {
-        panic!("the control side is asked");
+        panic!("expected a request to the control plane");
     };
-    assert!(asker.is_user);
+    assert!(requester.is_user);
 }
 
-/// Also when the client's session lives on another shard, and when it proves itself anew.
+/// Also after a handover, and on re-authentication.
 #[test]
-fn whoever_judges_a_client_is_told_what_its_certificate_says() {
+fn authentication_requests_carry_the_certificate() {
     let certificate = Certificate {
         common_name: "gw-7".into(),
         subject: "CN=gw-7".into(),
@@ -392,14 +397,14 @@ fn whoever_judges_a_client_is_told_what_its_certificate_says() {
             .find(|name| broker.home(name) + 1 == shards);
         let name = name.expect("there are many");
         let client = broker.open(0);
-        let introduction = TransportInfo {
+        let transport_info = TransportInfo {
             certificate: certificate.clone(),
             ..TransportInfo::default()
         };
-        broker.introduce(client, introduction);
+        broker.set_transport_info(client, transport_info);
         broker.send(client, &Packet::Connect(connect(&name)));
-        for is_anew in [false, true, true] {
-            if is_anew {
+        for is_reauthentication in [false, true, true] {
+            if is_reauthentication {
                 broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
             }
             let Some(ControlOutput::Authenticate {
@@ -407,9 +412,12 @@ fn whoever_judges_a_client_is_told_what_its_certificate_says() {
                 credentials,
             }) = broker.control.pop()
             else {
-                panic!("the control side is asked");
+                panic!("expected a request to the control plane");
             };
-            assert_eq!(credentials.certificate, certificate, "{shards} {is_anew}");
+            assert_eq!(
+                credentials.certificate, certificate,
+                "{shards} {is_reauthentication}"
+            );
             assert_eq!(&*credentials.listener, "tcp:default");
             let answer = ControlInput::Authenticated {
                 connection,
@@ -421,13 +429,13 @@ fn whoever_judges_a_client_is_told_what_its_certificate_says() {
             };
             broker.input(shards - 1, Input::Control(Box::new(answer)));
             broker.settle();
-            assert_eq!(heard(&mut broker, client).0, ReasonCode::Success);
+            assert_eq!(reply(&mut broker, client).0, ReasonCode::Success);
         }
     }
 }
 
 #[test]
-fn a_step_that_nobody_asked_for_ends_the_connection() {
+fn an_unexpected_auth_disconnects() {
     for packet in [
         auth(ReasonCode::ContinueAuthentication, METHOD, b"x"),
         auth(ReasonCode::ReAuthenticate, "N", b"x"),
@@ -435,35 +443,35 @@ fn a_step_that_nobody_asked_for_ends_the_connection() {
         let mut broker = Broker::with(settings(), 1);
         let client = connected(&mut broker);
         broker.send(client, &packet);
-        assert_eq!(heard(&mut broker, client).0, ReasonCode::ProtocolError);
+        assert_eq!(reply(&mut broker, client).0, ReasonCode::ProtocolError);
         assert!(broker.is_closed(client));
     }
 }
 
 #[test]
 fn v5_4_12_1_2_failing_to_authenticate_anew_ends_the_connection() {
-    for (reason, told) in [
+    for (reason, response) in [
         (ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized),
         (ReasonCode::ServerBusy, ReasonCode::ServerBusy),
     ] {
         let mut broker = Broker::with(settings(), 1);
         let client = connected(&mut broker);
         broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
-        let (connection, _) = asked(&mut broker);
+        let (connection, _) = take_step(&mut broker);
         let verdict = Err(reason);
         let refusal = ControlInput::Authenticated {
             connection,
             verdict,
         };
         say(&mut broker, refusal);
-        assert_eq!(heard(&mut broker, client).0, told);
+        assert_eq!(reply(&mut broker, client).0, response);
         assert!(broker.is_closed(client));
     }
 }
 
-/// Whether or not the client was asked who it is.
+/// With and without external authentication.
 #[test]
-fn rules_know_a_client_by_its_certificate_and_its_zone() {
+fn authorization_requests_carry_the_certificate_and_zone() {
     let certificate = Arc::new(Certificate {
         common_name: "gw-7".into(),
         subject: "CN=gw-7".into(),
@@ -483,19 +491,19 @@ fn rules_know_a_client_by_its_certificate_and_its_zone() {
         };
         let mut broker = Broker::with(settings, 1);
         let client = broker.open(0);
-        let introduction = TransportInfo {
+        let transport_info = TransportInfo {
             certificate: Some(Arc::clone(&certificate)),
             ..TransportInfo::default()
         };
-        broker.introduce(client, introduction);
+        broker.set_transport_info(client, transport_info);
         broker.send(client, &Packet::Connect(Connect::new(Version::V5, "c")));
         if connecting {
             let Some(ControlOutput::Authenticate { connection, .. }) = broker.control.pop() else {
-                panic!("the control side is asked who it is");
+                panic!("expected an authentication request");
             };
-            let_in(&mut broker, connection, Grant::default());
+            accept(&mut broker, connection, Grant::default());
         }
-        // Those who are there stay in their zone.
+        // Connected clients keep their zone.
         let elsewhere = ListenerSettings {
             zone: Zone(1),
             zone_name: "yard".into(),
@@ -504,14 +512,15 @@ fn rules_know_a_client_by_its_certificate_and_its_zone() {
         broker.engines[0].listen(ListenerId(0), elsewhere);
         broker.publish(client, "t", "x", Qos::AtMostOnce);
         let Some(ControlOutput::Authorize {
-            principal: asker, ..
+            principal: requester,
+            ..
         }) = broker.control.pop()
         else {
-            panic!("the control side is asked what it may do");
+            panic!("expected an authorization request");
         };
-        let who = asker.principal();
+        let principal = requester.principal();
         assert_eq!(
-            (who.certificate(), who.zone),
+            (principal.certificate(), principal.zone),
             (Some(&*certificate), "field")
         );
     }

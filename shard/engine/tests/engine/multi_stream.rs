@@ -1,4 +1,4 @@
-//! Clients with several streams, some of which they do not read.
+//! Multi-stream clients with blocked streams.
 
 use std::time::Duration;
 
@@ -11,27 +11,20 @@ use super::clients::payloads;
 use super::harness::{Broker, Client};
 
 impl Broker {
-    /// Has the client use several streams.
-    pub(crate) fn divide(&mut self, client: Client) -> Option<StreamInfo> {
-        let (shard, connection) = self.place_of(client);
+    pub(crate) fn enable_multi_stream(&mut self, client: Client) -> Option<StreamInfo> {
+        let (shard, connection) = self.location_of(client);
         self.engines[shard].enable_multi_stream(connection)
     }
 
-    /// Tells what became of deliveries on the client's streams.
-    fn mark_blocked(&mut self, client: Client, aside: StreamReport) {
-        let ((shard, connection), aside) = (self.place_of(client), Box::new(aside));
-        self.input(
-            shard,
-            Input::StreamReport {
-                connection,
-                report: aside,
-            },
-        );
+    /// Reports blocked and dropped deliveries, as the transport would.
+    fn mark_blocked(&mut self, client: Client, report: StreamReport) {
+        let ((shard, connection), report) = (self.location_of(client), Box::new(report));
+        self.input(shard, Input::StreamReport { connection, report });
     }
 
-    /// Has a delivery sent that was put aside.
+    /// Requests a blocked delivery again.
     fn recall(&mut self, client: Client, id: PacketId) -> bool {
-        let (shard, connection) = self.place_of(client);
+        let (shard, connection) = self.location_of(client);
         self.engines[shard].recall(connection, id, self.now)
     }
 }
@@ -40,22 +33,25 @@ fn id(number: u16) -> PacketId {
     PacketId::new(number).expect("not zero")
 }
 
-/// A client that has subscribed to everything and takes two messages at once.
-fn divided(broker: &mut Broker) -> Client {
+/// A multi-stream subscriber to `#` with a Receive Maximum of 2.
+fn multi_stream_subscriber(broker: &mut Broker) -> Client {
     let mut connect = Connect::new(Version::V5, "several");
     connect.properties.receive_maximum = core::num::NonZeroU16::new(2);
     let client = broker.connect(&connect);
     broker.subscribe(client, "#", Qos::AtLeastOnce);
-    let division = broker.divide(client).expect("it is connected");
-    assert_eq!(division.aside.window, 2);
+    let stream_info = broker.enable_multi_stream(client).expect("it is connected");
+    assert_eq!(stream_info.aside.window, 2);
     broker.take(client);
     client
 }
 
 #[test]
-fn what_waits_for_a_stream_leaves_the_window_to_others() {
+fn blocked_deliveries_free_their_window_slots() {
     let mut broker = Broker::new();
-    let (client, publisher) = (divided(&mut broker), broker.client(Version::V5, "p"));
+    let (client, publisher) = (
+        multi_stream_subscriber(&mut broker),
+        broker.client(Version::V5, "p"),
+    );
     for payload in ["1", "2", "3", "4"] {
         broker.publish(publisher, "t", payload, Qos::AtLeastOnce);
     }
@@ -85,24 +81,27 @@ fn what_waits_for_a_stream_leaves_the_window_to_others() {
 }
 
 #[test]
-fn what_waits_for_a_stream_is_dropped_when_its_time_is_over_or_its_place_is_full() {
+fn blocked_deliveries_are_dropped_on_expiry_or_overflow() {
     let mut settings = shard_engine::Settings::default();
     settings.mqtt.queue.overflow = shard_session::Overflow::DropOldest;
     let mut broker = Broker::with(settings, 1);
-    let (client, publisher) = (divided(&mut broker), broker.client(Version::V5, "p"));
+    let (client, publisher) = (
+        multi_stream_subscriber(&mut broker),
+        broker.client(Version::V5, "p"),
+    );
     let mut publish = Publish::new(wire_message::TopicRef::new("t").expect("valid"), b"1");
     (publish.qos, publish.packet_id) = (Qos::AtLeastOnce, Some(id(1)));
     publish.properties.expiry_interval_s = Some(1);
     broker.send(publisher, &Packet::Publish(publish));
     broker.publish(publisher, "t", "2", Qos::AtLeastOnce);
-    let aside = StreamReport {
+    let report = StreamReport {
         blocked: vec![id(1), id(2)],
         dropped: vec![id(2)],
         dropped_qos0: 3,
         recalled: false,
     };
-    broker.mark_blocked(client, aside);
-    broker.pass(Duration::from_secs(2));
+    broker.mark_blocked(client, report);
+    broker.advance(Duration::from_secs(2));
     assert!(!broker.recall(client, id(1)) && !broker.recall(client, id(2)));
     let counters = broker.engines[0].counters();
     assert_eq!(counters.delivery_dropped_expired, 1);
@@ -113,14 +112,17 @@ fn what_waits_for_a_stream_is_dropped_when_its_time_is_over_or_its_place_is_full
 #[test]
 fn by_default_a_client_whose_stream_overflows_is_a_slow_consumer() {
     let mut broker = Broker::new();
-    let (client, publisher) = (divided(&mut broker), broker.client(Version::V5, "p"));
+    let (client, publisher) = (
+        multi_stream_subscriber(&mut broker),
+        broker.client(Version::V5, "p"),
+    );
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
-    let aside = StreamReport {
+    let report = StreamReport {
         blocked: vec![id(1)],
         dropped: vec![id(1)],
         ..StreamReport::default()
     };
-    broker.mark_blocked(client, aside);
+    broker.mark_blocked(client, report);
     assert!(broker.is_closed(client));
     assert_eq!(broker.count(|it| it.client_slow_consumer), 1);
 }

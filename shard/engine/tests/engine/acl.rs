@@ -1,4 +1,4 @@
-//! What a snapshot on the shard decides, and what new ones change for clients that are there.
+//! ACL checks on the shard, and the effect of policy changes on connected clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,20 +19,19 @@ use super::clients::{
 };
 use super::harness::Broker;
 
-/// Denies what begins with one of these words; who touches `trap` has to go, and so has who is called
-/// `mallory`.
+/// Denies topics with one of these prefixes, disconnects clients that use `trap`, and bans `mallory`.
 #[derive(Clone, Debug)]
-struct Forbidden(Vec<&'static str>);
+struct PrefixPolicy(Vec<&'static str>);
 
-impl AclRules for Forbidden {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
+impl AclRules for PrefixPolicy {
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
         let (AclAction::Publish { topic, .. } | AclAction::Subscribe { filter: topic, .. }) =
-            intent;
-        if who.grant.is_some_and(|grant| grant.superuser) {
+            action;
+        if principal.grant.is_some_and(|grant| grant.superuser) {
             Permission::Allow
         } else if topic.starts_with("trap") {
             Permission::Disconnect
-        } else if self.0.iter().any(|word| topic.starts_with(word)) {
+        } else if self.0.iter().any(|prefix| topic.starts_with(prefix)) {
             Permission::Deny
         } else {
             Permission::Allow
@@ -40,24 +39,24 @@ impl AclRules for Forbidden {
     }
 }
 
-impl Access for Forbidden {
+impl Access for PrefixPolicy {
     fn authenticate(
         &self,
-        who: &Principal<'_>,
-        proof: CredentialKind,
+        principal: &Principal<'_>,
+        credential: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
-        match self.disconnect_reason(who, now) {
+        match self.disconnect_reason(principal, now) {
             Some(reason) => AuthDecision::Refuse(reason),
-            None if matches!(proof, CredentialKind::Password | CredentialKind::Both) => {
+            None if matches!(credential, CredentialKind::Password | CredentialKind::Both) => {
                 AuthDecision::Defer
             }
             None => AuthDecision::Accept,
         }
     }
 
-    fn disconnect_reason(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
-        let is_banned = [Some(who.client), who.username].contains(&Some("mallory"));
+    fn disconnect_reason(&self, principal: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+        let is_banned = [Some(principal.client), principal.username].contains(&Some("mallory"));
         let is_banned = is_banned && !self.0.is_empty();
         is_banned.then_some(ReasonCode::Banned)
     }
@@ -66,28 +65,33 @@ impl Access for Forbidden {
         self.0.is_empty()
     }
 
-    /// A rule is called like its word.
-    fn is_decided_by(&self, rule: &str, _who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        intent.topic().starts_with(rule)
+    /// A rule is named after its prefix.
+    fn is_decided_by(
+        &self,
+        rule: &str,
+        _principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> bool {
+        action.topic().starts_with(rule)
     }
 }
 
-pub(crate) fn forbidding(words: &[&'static str]) -> Settings {
-    settings_with_access(Forbidden(words.to_vec()))
+pub(crate) fn denying(prefixes: &[&'static str]) -> Settings {
+    settings_with_access(PrefixPolicy(prefixes.to_vec()))
 }
 
-/// Has every shard decide anew.
-pub(crate) fn change(broker: &mut Broker, words: &[&'static str]) {
+/// Replaces the policy on all shards, and waits for the recheck.
+pub(crate) fn change(broker: &mut Broker, prefixes: &[&'static str]) {
     for shard in 0..broker.engines.len() {
-        let access = Arc::new(Forbidden(words.to_vec()));
+        let access = Arc::new(PrefixPolicy(prefixes.to_vec()));
         broker.control_input(shard, ControlInput::Access(access));
     }
-    broker.pass(Duration::from_millis(100));
+    broker.advance(Duration::from_millis(100));
 }
 
 #[test]
-fn what_is_not_allowed_is_not_published_and_the_publisher_is_told() {
-    let mut broker = Broker::with(forbidding(&["no"]), 2);
+fn a_denied_publish_is_dropped_and_reported() {
+    let mut broker = Broker::with(denying(&["no"]), 2);
     let watcher = broker.subscriber("watcher", "#", Qos::AtMostOnce);
     broker.take(watcher);
     for version in [Version::V311, Version::V5] {
@@ -103,11 +107,11 @@ fn what_is_not_allowed_is_not_published_and_the_publisher_is_told() {
                 usize::from(qos != Qos::AtMostOnce),
                 "{answers:?}"
             );
-            let told = answers
+            let response = answers
                 .iter()
                 .any(|answer| answer.contains("NotAuthorized"));
             assert_eq!(
-                told,
+                response,
                 version == Version::V5 && qos != Qos::AtMostOnce,
                 "{answers:?}"
             );
@@ -118,22 +122,26 @@ fn what_is_not_allowed_is_not_published_and_the_publisher_is_told() {
 }
 
 #[test]
-fn the_short_ways_of_usual_messages_lead_around_no_rule() {
+fn the_fast_path_does_not_bypass_the_acl() {
     for is_stored in [false, true] {
-        let mut broker = Broker::stored(forbidding(&["no"]), 1, Disk::new());
+        let mut broker = Broker::stored(denying(&["no"]), 1, Disk::new());
         let mut connect = Connect::new(Version::V5, "watcher");
         connect.properties.session_expiry_interval_s = is_stored.then_some(3_600);
         let watcher = broker.connect(&connect);
         broker.subscribe(watcher, "#", Qos::AtLeastOnce);
         let client = broker.client(Version::V5, "c");
-        // The first publish makes the way short for those that follow.
-        for (payload, words) in [("1", &["no"][..]), ("2", &["no"]), ("3", &["news"])] {
-            change(&mut broker, words);
+        // The first publish caches the route, so the others can take the fast path.
+        for (payload, prefixes) in [("1", &["no"][..]), ("2", &["no"]), ("3", &["news"])] {
+            change(&mut broker, prefixes);
             broker.take(client);
             broker.publish(client, "news", payload, Qos::AtLeastOnce);
-            let told = broker.take(client).join("");
+            let response = broker.take(client).join("");
             let is_allowed = payload != "3";
-            assert_eq!(told.contains("NotAuthorized"), !is_allowed, "{told}");
+            assert_eq!(
+                response.contains("NotAuthorized"),
+                !is_allowed,
+                "{response}"
+            );
             let due = if is_allowed {
                 vec![payload]
             } else {
@@ -145,8 +153,8 @@ fn the_short_ways_of_usual_messages_lead_around_no_rule() {
 }
 
 #[test]
-fn each_filter_of_a_subscribe_is_judged() {
-    let mut broker = Broker::with(forbidding(&["no"]), 1);
+fn each_filter_of_a_subscribe_is_authorized() {
+    let mut broker = Broker::with(denying(&["no"]), 1);
     let client = broker.client(Version::V5, "c");
     let wanted = ["no/#", "yes/#"].map(|filter| FilterRequest::new(filter, Qos::AtLeastOnce));
     let codes = broker.subscribe_with(client, &wanted, None);
@@ -154,9 +162,9 @@ fn each_filter_of_a_subscribe_is_judged() {
 }
 
 #[test]
-fn who_tries_what_costs_the_connection_is_told_and_goes() {
+fn a_disconnect_rule_disconnects_with_not_authorized() {
     for subscribes in [false, true] {
-        let mut broker = Broker::with(forbidding(&["no"]), 1);
+        let mut broker = Broker::with(denying(&["no"]), 1);
         let client = broker.client(Version::V5, "c");
         if subscribes {
             let wanted = [FilterRequest::new("trap", Qos::AtMostOnce)];
@@ -165,17 +173,17 @@ fn who_tries_what_costs_the_connection_is_told_and_goes() {
         } else {
             broker.publish(client, "trap", "x", Qos::AtMostOnce);
         }
-        let told = broker.take(client);
+        let response = broker.take(client);
         assert!(
-            told[0].starts_with("Disconnect") && told[0].contains("NotAuthorized"),
-            "{told:?}"
+            response[0].starts_with("Disconnect") && response[0].contains("NotAuthorized"),
+            "{response:?}"
         );
         assert!(broker.is_closed(client));
     }
 }
 
 #[test]
-fn no_prefix_and_no_mount_point_leads_around_a_rule() {
+fn prefixes_and_mount_points_do_not_bypass_the_acl() {
     let mounted = mounted_at("tenant/");
     for listener in [ListenerSettings::default(), mounted] {
         let settings = Settings {
@@ -184,7 +192,7 @@ fn no_prefix_and_no_mount_point_leads_around_a_rule() {
                 enabled: true,
                 ..DelayedSettings::default()
             },
-            ..forbidding(&["no", "$delayed", "$share", "tenant"])
+            ..denying(&["no", "$delayed", "$share", "tenant"])
         };
         let mut broker = Broker::with(settings, 1);
         let client = broker.client(Version::V5, "c");
@@ -217,7 +225,7 @@ fn no_prefix_and_no_mount_point_leads_around_a_rule() {
 }
 
 #[test]
-fn rules_are_about_rewritten_topics() {
+fn the_acl_sees_rewritten_topics() {
     let rule = RewriteRule {
         action: RewriteAction::All,
         source: TopicFilter::try_from("old/#").expect("valid"),
@@ -226,7 +234,7 @@ fn rules_are_about_rewritten_topics() {
     };
     let settings = Settings {
         rewrite: vec![rule],
-        ..forbidding(&["no"])
+        ..denying(&["no"])
     };
     let mut broker = Broker::with(settings, 1);
     let client = broker.client(Version::V5, "c");
@@ -243,8 +251,8 @@ pub(crate) fn with_will<'a>(client: &'a str, text: &'a str) -> Connect<'a> {
 }
 
 #[test]
-fn a_will_needs_the_right_to_publish_it() {
-    let mut broker = Broker::with(forbidding(&["no"]), 1);
+fn a_will_needs_publish_permission() {
+    let mut broker = Broker::with(denying(&["no"]), 1);
     for (topic, allowed) in [("no", false), ("trap", false), ("yes", true)] {
         let client = broker.connect(&with_will("c", topic));
         let connack = broker.take(client).remove(0);
@@ -254,13 +262,13 @@ fn a_will_needs_the_right_to_publish_it() {
 }
 
 #[test]
-fn the_control_side_can_be_asked_about_a_will() {
+fn a_will_can_be_authorized_externally() {
     for allowed in [false, true] {
         let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
         let client = broker.connect(&with_will("c", "t"));
         assert!(broker.take(client).is_empty() && broker.is_paused(client));
         let Some(ControlOutput::Authorize { connection, .. }) = broker.control.pop() else {
-            panic!("the control side is asked");
+            panic!("expected a request to the control plane");
         };
         let verdict = if allowed {
             Permission::Allow
@@ -275,7 +283,7 @@ fn the_control_side_can_be_asked_about_a_will() {
 }
 
 #[test]
-fn a_right_to_subscribe_is_none_to_publish() {
+fn a_subscribe_decision_does_not_authorize_a_publish() {
     let settings = settings_with_access(EXTERNAL_ACL);
     // Some of the filters are another shard's, so that SUBSCRIBE waits after it is consumed.
     let mut broker = Broker::with(settings, 2);
@@ -291,7 +299,7 @@ fn a_right_to_subscribe_is_none_to_publish() {
                 broker.publish(client, filter, "x", Qos::AtMostOnce);
             }
             let Some(ControlOutput::Authorize { connection, .. }) = broker.control.pop() else {
-                panic!("the control side is asked for each: {filter} {subscribes}");
+                panic!("expected a request to the control plane for each: {filter} {subscribes}");
             };
             let answer = acl_answer(connection, vec![Permission::Allow], Duration::ZERO);
             broker.control_input(shard, answer);
@@ -300,44 +308,44 @@ fn a_right_to_subscribe_is_none_to_publish() {
     }
 }
 
-/// What was asked for by rules that are gone may have been another wish of the same packet.
+/// Under the new policy, the same packet may need a different request.
 #[test]
-fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
+fn a_reply_from_before_a_policy_change_is_ignored() {
     let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
     let client = broker.client(Version::V5, "c");
     broker.publish(client, "t", "x", Qos::AtLeastOnce);
     for (is_overtaken, verdict) in [(true, Permission::Allow), (false, Permission::Deny)] {
         let Some(ControlOutput::Authorize { connection, .. }) = broker.control.pop() else {
-            panic!("the control side is asked");
+            panic!("expected a request to the control plane");
         };
         if is_overtaken {
             let access = ControlInput::Access(Arc::new(EXTERNAL_ACL));
             broker.control_input(0, access);
         }
         let answer = acl_answer(connection, vec![verdict], Duration::from_secs(10));
-        broker.tell_first(answer);
+        broker.control_and_settle(answer);
     }
     let answers = broker.take(client).concat();
     assert!(answers.contains("NotAuthorized"), "{answers}");
 }
 
 #[test]
-fn an_answer_about_a_right_lasts_as_long_as_it_says() {
+fn a_decision_is_cached_for_its_ttl() {
     let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
     let client = broker.client(Version::V5, "c");
     let other = broker.client(Version::V5, "d");
-    // Whether the control side was asked; it allows `t` for ten seconds, and denies everything else.
+    // Returns whether there was a request. The reply allows only `t`, with a TTL of ten seconds.
     let publish = |broker: &mut Broker, client, topic: &str, qos| {
         broker.publish(client, topic, "x", qos);
         let Some(ControlOutput::Authorize {
             connection,
-            principal: asker,
+            principal: requester,
             ..
         }) = broker.control.pop()
         else {
             return false;
         };
-        assert!(["c", "d"].contains(&asker.client.as_str()));
+        assert!(["c", "d"].contains(&requester.client.as_str()));
         let verdict = if topic == "t" {
             Permission::Allow
         } else {
@@ -348,7 +356,7 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
         true
     };
     let (zero, one) = (Qos::AtMostOnce, Qos::AtLeastOnce);
-    for (who, topic, qos, asked) in [
+    for (sender, topic, qos, is_requested) in [
         (client, "t", one, true),
         (client, "t", one, false),
         (client, "t", zero, true),
@@ -357,29 +365,29 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
         (other, "t", one, true),
     ] {
         assert_eq!(
-            publish(&mut broker, who, topic, qos),
-            asked,
+            publish(&mut broker, sender, topic, qos),
+            is_requested,
             "{topic} {qos:?}"
         );
-        let answers = broker.take(who).concat();
+        let answers = broker.take(sender).concat();
         let is_refused = answers.contains("NotAuthorized");
         assert_eq!(is_refused, topic == "u", "{answers}");
     }
-    broker.pass(Duration::from_secs(11));
-    assert!(publish(&mut broker, client, "t", one), "it is over");
+    broker.advance(Duration::from_secs(11));
+    assert!(publish(&mut broker, client, "t", one), "the TTL has passed");
     assert!(!publish(&mut broker, client, "t", one));
     let access = ControlInput::Access(Arc::new(EXTERNAL_ACL));
     broker.control_input(0, access);
     assert!(
         publish(&mut broker, client, "t", one),
-        "who decides is another"
+        "the policy has changed"
     );
 }
 
 #[test]
 fn new_rules_end_subscriptions_that_are_no_longer_allowed() {
-    let mut broker = Broker::with(forbidding(&[]), 2);
-    // More than are looked at in one turn.
+    let mut broker = Broker::with(denying(&[]), 2);
+    // More than one turn rechecks.
     let clients: Vec<_> = (0..600)
         .map(|number| {
             let client = broker.subscriber(&format!("c{number}"), "now/no", Qos::AtLeastOnce);
@@ -405,17 +413,17 @@ fn new_rules_end_subscriptions_that_are_no_longer_allowed() {
 }
 
 #[test]
-fn the_last_sessions_learn_new_rules_however_often_these_change() {
-    let mut broker = Broker::with(forbidding(&[]), 1);
+fn frequent_policy_changes_do_not_starve_the_recheck() {
+    let mut broker = Broker::with(denying(&[]), 1);
     let clients = 2500;
     for number in 0..clients {
         broker.subscriber(&format!("c{number}"), "no", Qos::AtMostOnce);
     }
     for _ in 0..8 {
-        let access = Arc::new(Forbidden(vec!["no"]));
+        let access = Arc::new(PrefixPolicy(vec!["no"]));
         let access = ControlInput::Access(access);
         broker.control_input(0, access);
-        broker.pass(Duration::from_millis(8));
+        broker.advance(Duration::from_millis(8));
     }
     let revoked = broker.engines[0].counters().client_revoked;
     assert_eq!(revoked, clients);
@@ -423,38 +431,38 @@ fn the_last_sessions_learn_new_rules_however_often_these_change() {
 
 #[test]
 fn new_rules_hold_for_the_next_publish() {
-    let mut broker = Broker::with(forbidding(&[]), 1);
+    let mut broker = Broker::with(denying(&[]), 1);
     let client = broker.subscriber("c", "a", Qos::AtMostOnce);
     for _ in 0..3 {
         broker.publish(client, "a", "1", Qos::AtMostOnce);
     }
     assert_eq!(payloads(&mut broker, client).len(), 3);
-    let access = Arc::new(Forbidden(vec!["a"]));
+    let access = Arc::new(PrefixPolicy(vec!["a"]));
     broker.control_input(0, ControlInput::Access(access));
     broker.publish(client, "a", "2", Qos::AtMostOnce);
     assert!(payloads(&mut broker, client).is_empty());
 }
 
 #[test]
-fn new_rules_take_wills_back_and_send_away_who_is_banned() {
-    let mut broker = Broker::with(forbidding(&[]), 1);
+fn new_rules_revoke_wills_and_disconnect_banned_clients() {
+    let mut broker = Broker::with(denying(&[]), 1);
     let watcher = broker.subscriber("watcher", "#", Qos::AtMostOnce);
     let client = broker.connect(&with_will("c", "now/no"));
     let banned = broker.client(Version::V5, "mallory");
     change(&mut broker, &["now"]);
-    let told = broker.take(banned).pop().expect("it is told");
+    let response = broker.take(banned).pop().expect("a DISCONNECT");
     assert!(
-        told.contains("AdministrativeAction") && broker.is_closed(banned),
-        "{told}"
+        response.contains("AdministrativeAction") && broker.is_closed(banned),
+        "{response}"
     );
     assert!(!broker.is_closed(client));
-    broker.lose(client);
+    broker.drop_connection(client);
     assert!(broker.messages(watcher).is_empty());
 }
 
 #[test]
-fn a_will_that_is_not_allowed_any_more_is_not_published_by_a_ban_or_after_its_delay() {
-    let mut broker = Broker::with(forbidding(&[]), 1);
+fn a_revoked_will_is_not_published_on_a_ban_or_after_its_delay() {
+    let mut broker = Broker::with(denying(&[]), 1);
     let watcher = broker.subscriber("watcher", "#", Qos::AtMostOnce);
     broker.connect(&with_will("mallory", "now/no"));
     for (client, text) in [("c", "now/no"), ("d", "yes")] {
@@ -463,24 +471,24 @@ fn a_will_that_is_not_allowed_any_more_is_not_published_by_a_ban_or_after_its_de
         let will = connect.will.as_mut().expect("it has one");
         will.properties.delay_interval_s = Some(60);
         let client = broker.connect(&connect);
-        broker.lose(client);
+        broker.drop_connection(client);
     }
     change(&mut broker, &["now"]);
-    broker.pass(Duration::from_mins(2));
+    broker.advance(Duration::from_mins(2));
     let expected = [("yes".to_owned(), "gone".to_owned())];
     assert_eq!(broker.messages(watcher), expected);
 }
 
 #[test]
-fn a_session_that_is_resumed_has_learned_the_rules() {
-    let mut broker = Broker::with(forbidding(&[]), 1);
+fn new_rules_apply_to_a_resumed_session() {
+    let mut broker = Broker::with(denying(&[]), 1);
     let connect = Connect {
         clean_start: false,
         ..Connect::new(Version::V311, "c")
     };
     let client = broker.connect(&connect);
     broker.subscribe(client, "now/no", Qos::AtMostOnce);
-    broker.lose(client);
+    broker.drop_connection(client);
     change(&mut broker, &["now"]);
     let client = broker.connect(&connect);
     assert!(broker.take(client)[0].contains("session_present: true"));
@@ -488,8 +496,8 @@ fn a_session_that_is_resumed_has_learned_the_rules() {
 }
 
 #[test]
-fn new_rules_cost_nobody_the_connection_for_what_was_allowed() {
-    let mut broker = Broker::with(forbidding(&[]), 1);
+fn a_recheck_revokes_without_disconnecting() {
+    let mut broker = Broker::with(denying(&[]), 1);
     let client = broker.subscriber("c", "trap", Qos::AtMostOnce);
     change(&mut broker, &["x"]);
     assert!(!broker.is_closed(client));

@@ -1,4 +1,4 @@
-//! Rates of what clients get.
+//! Delivery rate limits.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use super::clients::lasting;
+use super::clients::persistent_v5;
 use super::harness::{Broker, Client};
-use super::rates::sharing;
+use super::rates::with_shared_limits;
 
 const MESSAGES: DeliveryRates = DeliveryRates {
     messages: Some(Rate::per_second(10, 2)),
@@ -35,22 +35,22 @@ fn with(delivery_rates: DeliveryRates, mqtt: MqttSettings) -> Broker {
     Broker::with(settings, 2)
 }
 
-/// What clients get at once and then every 110 ms, while one gets a message every 100 ms.
-fn watch(broker: &mut Broker, clients: &[Client], times: usize) -> Vec<usize> {
+/// The number of deliveries now and after each 110 ms.
+fn sample_deliveries(broker: &mut Broker, clients: &[Client], times: usize) -> Vec<usize> {
     let get = |broker: &mut Broker| -> usize {
         let clients = clients.iter();
         clients.map(|client| broker.messages(*client).len()).sum()
     };
-    let mut came = vec![get(broker)];
+    let mut counts = vec![get(broker)];
     for _ in 0..times {
-        broker.pass(Duration::from_millis(110));
-        came.push(get(broker));
+        broker.advance(Duration::from_millis(110));
+        counts.push(get(broker));
     }
-    came
+    counts
 }
 
 #[test]
-fn a_client_gets_messages_at_its_pace_in_order_and_loses_none() {
+fn throttled_deliveries_keep_their_order_and_are_not_lost() {
     for rates in [MESSAGES, BYTES] {
         for qos in [Qos::AtMostOnce, Qos::AtLeastOnce] {
             let mut broker = with(rates, MqttSettings::default());
@@ -61,17 +61,17 @@ fn a_client_gets_messages_at_its_pace_in_order_and_loses_none() {
             let mut got = broker.messages(one);
             assert_eq!(got.len(), 2, "{rates:?} {qos:?}");
             for more in [1, 1, 1, 0] {
-                broker.pass(Duration::from_millis(110));
-                let news = broker.messages(one);
-                assert_eq!(news.len(), more, "{rates:?} {qos:?}");
-                got.extend(news);
+                broker.advance(Duration::from_millis(110));
+                let received = broker.messages(one);
+                assert_eq!(received.len(), more, "{rates:?} {qos:?}");
+                got.extend(received);
             }
             let payloads: Vec<_> = got.iter().map(|(_, payload)| &**payload).collect();
             assert_eq!(payloads, ["1000", "1001", "1002", "1003", "1004"]);
             assert_eq!(broker.count(|it| it.delivery_throttled), 3);
-            // Others have a pace of their own, and he has his again after a while.
+            // Each client has its own bucket, which refills.
             broker.subscribe(other, "t", qos);
-            broker.pass(Duration::from_secs(1));
+            broker.advance(Duration::from_secs(1));
             for _ in 0..2 {
                 broker.publish(publisher, "t", "1006", qos);
             }
@@ -81,7 +81,7 @@ fn a_client_gets_messages_at_its_pace_in_order_and_loses_none() {
 }
 
 #[test]
-fn what_waits_for_a_pace_is_bounded_by_the_queue() {
+fn the_queue_limit_applies_to_throttled_deliveries() {
     let mut mqtt = MqttSettings::default();
     mqtt.queue.messages_max = 3;
     let mut broker = with(MESSAGES, mqtt);
@@ -90,12 +90,15 @@ fn what_waits_for_a_pace_is_bounded_by_the_queue() {
     for _ in 0..9 {
         broker.publish(publisher, "t", "", Qos::AtMostOnce);
     }
-    assert_eq!(watch(&mut broker, &[subscriber], 4), [2, 1, 1, 1, 0]);
+    assert_eq!(
+        sample_deliveries(&mut broker, &[subscriber], 4),
+        [2, 1, 1, 1, 0]
+    );
     assert_eq!(broker.count(|it| it.delivery_dropped_queue_full), 4);
 }
 
 #[test]
-fn clients_share_a_pace_and_each_has_his_turn() {
+fn clients_share_a_total_delivery_rate() {
     let of_listener = ListenerSettings {
         total_delivery_rates: MESSAGES,
         ..ListenerSettings::default()
@@ -104,18 +107,18 @@ fn clients_share_a_pace_and_each_has_his_turn() {
         delivery_rates: MESSAGES,
         ..TenantSettings::default()
     };
-    for mut broker in sharing(of_listener, tenant) {
+    for mut broker in with_shared_limits(of_listener, tenant) {
         let clients = ["a", "b", "c", "d", "e"].map(|id| broker.client(Version::V5, id));
         for client in clients {
             broker.subscribe(client, "t", Qos::AtMostOnce);
         }
         broker.publish(clients[0], "t", "", Qos::AtMostOnce);
-        assert_eq!(watch(&mut broker, &clients, 4), [2, 1, 1, 1, 0]);
+        assert_eq!(sample_deliveries(&mut broker, &clients, 4), [2, 1, 1, 1, 0]);
     }
 }
 
 #[test]
-fn retained_messages_keep_the_pace() {
+fn retained_messages_are_throttled() {
     let mut broker = with(MESSAGES, MqttSettings::default());
     let client = broker.client(Version::V5, "c");
     for number in 0..5 {
@@ -123,20 +126,29 @@ fn retained_messages_keep_the_pace() {
     }
     broker.subscribe(client, "r/+", Qos::AtMostOnce);
     // Two of them came with SUBACK.
-    assert_eq!(watch(&mut broker, &[client], 4), [0, 1, 1, 1, 0]);
+    assert_eq!(
+        sample_deliveries(&mut broker, &[client], 4),
+        [0, 1, 1, 1, 0]
+    );
 }
 
 #[test]
-fn who_comes_back_gets_again_what_it_had_not_acknowledged_at_its_pace() {
+fn retransmissions_are_throttled() {
     let mut broker = with(MESSAGES, MqttSettings::default());
-    let client = broker.connect(&lasting("s"));
+    let client = broker.connect(&persistent_v5("s"));
     broker.subscribe(client, "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..5 {
         broker.publish(publisher, "t", "", Qos::AtLeastOnce);
     }
-    assert_eq!(watch(&mut broker, &[client], 4), [2, 1, 1, 1, 0]);
-    broker.lose(client);
-    let client = broker.connect(&lasting("s"));
-    assert_eq!(watch(&mut broker, &[client], 4), [2, 1, 1, 1, 0]);
+    assert_eq!(
+        sample_deliveries(&mut broker, &[client], 4),
+        [2, 1, 1, 1, 0]
+    );
+    broker.drop_connection(client);
+    let client = broker.connect(&persistent_v5("s"));
+    assert_eq!(
+        sample_deliveries(&mut broker, &[client], 4),
+        [2, 1, 1, 1, 0]
+    );
 }

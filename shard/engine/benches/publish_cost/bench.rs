@@ -1,6 +1,6 @@
 //! Publishers, subscribers, and the engines between them.
 
-mod crowd;
+mod connections;
 mod link;
 mod plugins;
 mod replication;
@@ -33,28 +33,28 @@ const NOW: Instant = Instant::from_secs(1);
 /// What is measured.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
-pub(crate) struct LaneSettings {
+pub(crate) struct BenchSettings {
     pub(crate) version: Version,
-    /// 1: everybody is on one shard; 2: the publishers on the first, the subscribers on the second.
+    /// With 2, the publishers are on the first shard and the subscribers on the second.
     pub(crate) shards: usize,
     /// Whether publishers and subscribers are on all shards instead.
     pub(crate) is_spread: bool,
     pub(crate) topics: Topics,
     pub(crate) kind: Kind,
     /// Whether these are shards of different nodes.
-    pub(crate) far: bool,
+    pub(crate) is_cluster: bool,
     /// Whether the link between nodes is compressed.
     pub(crate) compressed: bool,
     pub(crate) qos: Qos,
     /// Each with a topic of its own, below one filter if there are several.
     pub(crate) publishers: usize,
     pub(crate) subscribers: usize,
-    /// Packets that come at once.
+    /// Packets per read.
     pub(crate) batch: usize,
     /// Whether all sessions outlive their connections, in a store that takes no time.
     pub(crate) stored: bool,
-    /// Whether others say who may do what, once for all messages.
-    pub(crate) remembered: bool,
+    /// Whether an external ACL decides, with cached results.
+    pub(crate) has_cached_acl: bool,
     /// Rules that read each message and let none pass.
     pub(crate) rules: usize,
     /// Rules for other topics.
@@ -63,7 +63,7 @@ pub(crate) struct LaneSettings {
     pub(crate) hooked: Option<&'static str>,
 }
 
-impl LaneSettings {
+impl BenchSettings {
     /// One publisher, one subscriber, QoS 0, one message at a time.
     pub(crate) const fn new(version: Version, shards: usize) -> Self {
         Self {
@@ -72,14 +72,14 @@ impl LaneSettings {
             is_spread: false,
             topics: Topics::Same,
             kind: Kind::Plain,
-            far: false,
+            is_cluster: false,
             compressed: false,
             qos: Qos::AtMostOnce,
             publishers: 1,
             subscribers: 1,
             batch: 1,
             stored: false,
-            remembered: false,
+            has_cached_acl: false,
             rules: 0,
             other_rules: 0,
             hooked: None,
@@ -87,46 +87,46 @@ impl LaneSettings {
     }
 }
 
-/// A client: where it is, what it sends next.
+/// A client's connection and send buffer.
 struct Client {
     shard: usize,
     key: ConnectionKey,
     unsent: Vec<u8>,
 }
 
-/// Lanes from publishers to subscribers.
-pub(crate) struct Lane {
-    settings: LaneSettings,
+/// The engines and clients of a benchmark.
+pub(crate) struct Bench {
+    settings: BenchSettings,
     engines: Vec<Engine>,
     outs: Vec<Outputs>,
-    /// From each node to the other, if they are nodes.
+    /// The link in each direction, if the engines are nodes.
     links: Vec<Link>,
     stores: Vec<MemoryStore>,
-    /// What follows from sending: nothing, for clients are fast.
-    nothing: Outputs,
+    /// The outputs of send completions, which must stay empty.
+    sent_outputs: Outputs,
     clients: Vec<Client>,
     /// Clients by shard and index of their connection.
-    places: Vec<Vec<usize>>,
+    clients_by_connection: Vec<Vec<usize>>,
     /// Clients that have something to send.
     ready: Vec<usize>,
     /// Clients that publish, and a packet of each.
     publishers: Vec<(usize, Vec<u8>)>,
-    /// Where in a packet its packet id stands.
+    /// The offset of the packet ID in a PUBLISH.
     packet_id_at: usize,
     next_id: u16,
     delivered: u64,
-    greeted: u64,
+    connacks: u64,
     /// Messages published, for new topics.
     sequence: usize,
     /// Entries and replies that went through rings.
     entries: u64,
-    /// Wakes, if every shard that is sent something sleeps.
+    /// Wake-ups, assuming that every receiving shard sleeps.
     wakes: u64,
 }
 
-impl Lane {
-    /// Connects and subscribes everybody.
-    pub(crate) fn new(settings: LaneSettings) -> Self {
+impl Bench {
+    /// Connects and subscribes all clients.
+    pub(crate) fn new(settings: BenchSettings) -> Self {
         let events = EventSettings {
             connected: false,
             disconnected: false,
@@ -141,7 +141,7 @@ impl Lane {
             events,
             access: Arc::new(ExternalAccess {
                 connecting: false,
-                acting: settings.remembered,
+                acting: settings.has_cached_acl,
             }),
             rules: rules::rule_set(&settings),
             ..defaults
@@ -149,49 +149,49 @@ impl Lane {
         let shards = settings.shards;
         let epochs = Arc::new(Epochs::new(shards));
         let engine = |shard: usize| {
-            let (shard, shards, epochs) = if settings.far {
+            let (shard, shards, epochs) = if settings.is_cluster {
                 (0, 1, Arc::new(Epochs::in_cluster(1)))
             } else {
                 (shard, shards, Arc::clone(&epochs))
             };
-            let place = ShardInfo {
+            let info = ShardInfo {
                 shard: shard_id(shard),
                 shards,
                 seed: SEED,
                 epochs,
                 clock: WallClock::new(UnixMillis(0)),
-                store: (settings.stored || settings.far).then_some(Number(0)),
+                store: (settings.stored || settings.is_cluster).then_some(Number(0)),
                 rng_seed: 1,
             };
-            Engine::new(Arc::clone(&engine_settings), place, NOW)
+            Engine::new(Arc::clone(&engine_settings), info, NOW)
         };
-        let mut lane = Self {
+        let mut bench = Self {
             settings,
             engines: (0..shards).map(engine).collect(),
             outs: (0..shards).map(|_| Outputs::default()).collect(),
             links: Vec::new(),
             stores: Vec::new(),
-            nothing: Outputs::default(),
+            sent_outputs: Outputs::default(),
             clients: Vec::new(),
-            places: vec![Vec::new(); shards],
+            clients_by_connection: vec![Vec::new(); shards],
             ready: Vec::new(),
             publishers: Vec::new(),
             packet_id_at: 0,
             next_id: 1,
             delivered: 0,
-            greeted: 0,
+            connacks: 0,
             sequence: 0,
             entries: 0,
             wakes: 0,
         };
-        lane.meet();
-        lane.add_clients();
-        lane
+        bench.connect_engines();
+        bench.add_clients();
+        bench
     }
 
     /// Publishes `messages` times, by one publisher after the other; every batch is delivered, and
     /// acknowledged, before the next.
-    #[allow(dead_code, reason = "not everybody measures messages")]
+    #[allow(dead_code, reason = "not used by every benchmark")]
     pub(crate) fn run(&mut self, messages: usize) {
         let mut turn = 0;
         for _ in 0..messages.div_ceil(self.settings.batch) {
@@ -205,10 +205,10 @@ impl Lane {
         }
     }
 
-    /// Tells shards of each other, and connects nodes.
-    fn meet(&mut self) {
+    /// Connects the shards or nodes to each other.
+    fn connect_engines(&mut self) {
         self.room();
-        if !self.settings.far {
+        if !self.settings.is_cluster {
             return;
         }
         for (node, engine) in self.engines.iter_mut().enumerate() {
@@ -227,7 +227,7 @@ impl Lane {
         self.lead_partitions();
     }
 
-    /// Has everything arrive that nodes have for each other.
+    /// Transfers frames between the nodes until both links are idle.
     fn carry(&mut self) {
         let mut is_idle = self.links.is_empty();
         while !is_idle {
@@ -251,9 +251,9 @@ impl Lane {
         }
     }
 
-    /// What was written down is durable at once.
+    /// Ends each engine's turn. Writes become durable immediately.
     fn end_turns(&mut self) {
-        if self.settings.far {
+        if self.settings.is_cluster {
             for node in 0..2 {
                 counted_end(&mut self.engines[node], &mut self.outs[node]);
                 self.perform(node);
@@ -270,7 +270,7 @@ impl Lane {
     }
 
     /// Deliveries so far.
-    #[allow(dead_code, reason = "not everybody measures messages")]
+    #[allow(dead_code, reason = "not used by every benchmark")]
     pub(crate) const fn delivered(&self) -> u64 {
         self.delivered
     }
@@ -281,19 +281,19 @@ impl Lane {
         (self.entries, self.wakes)
     }
 
-    /// The first shard, and its time, to be asked something.
+    /// The first engine and the current time.
     #[allow(dead_code, reason = "only one program asks")]
     pub(crate) fn engine(&mut self) -> (&mut Engine, Instant) {
         (&mut self.engines[0], NOW)
     }
 
-    /// Clients greeted so far.
+    /// CONNACKs so far.
     #[allow(dead_code, reason = "the benchmark has more options than the test")]
-    pub(crate) const fn greeted(&self) -> u64 {
-        self.greeted
+    pub(crate) const fn connacks(&self) -> u64 {
+        self.connacks
     }
 
-    /// Gives an engine what a client has to send.
+    /// Feeds a client's send buffer to its engine.
     fn send(&mut self, client: usize) {
         let Client { shard, key, unsent } = &mut self.clients[client];
         let (shard, key) = (*shard, *key);
@@ -312,14 +312,14 @@ impl Lane {
             }
         }
         bytes.clear();
-        // What came to it meanwhile is answered in its turn.
+        // Keep the acknowledgements that were queued meanwhile.
         let unsent = &mut self.clients[client].unsent;
         bytes.extend_from_slice(unsent);
         *unsent = bytes;
     }
 
     fn room(&mut self) {
-        if self.settings.far {
+        if self.settings.is_cluster {
             return;
         }
         for from in 0..self.engines.len() {
@@ -339,12 +339,12 @@ impl Lane {
         let name = self.name_on(shard, prefix);
         let client = self.clients.len();
         self.accept(shard, client);
-        self.introduce(client, &name);
+        self.send_connect(client, &name);
         client
     }
 
     /// A client sends CONNECT.
-    fn introduce(&mut self, client: usize, name: &str) {
+    fn send_connect(&mut self, client: usize, name: &str) {
         let version = self.settings.version;
         let mut connect = Connect::new(version, name);
         connect.clean_start = !self.settings.stored;
@@ -357,7 +357,7 @@ impl Lane {
 
     /// A client id whose home is the shard.
     fn name_on(&self, shard: usize, prefix: &str) -> String {
-        if self.settings.far {
+        if self.settings.is_cluster {
             return prefix.into();
         }
         let home = |name: &String| ClientId::home(name, self.engines.len(), SEED).index();
@@ -367,13 +367,16 @@ impl Lane {
             .expect("a name for it")
     }
 
-    /// A new connection of a client, which may be new, too.
+    /// Opens a connection for a new or existing client.
     fn accept(&mut self, shard: usize, client: usize) {
         let peer = "127.0.0.1:5000".parse().expect("valid");
         let key = counted_accepted(&mut self.engines[shard], peer);
-        let places = &mut self.places[shard];
-        places.resize(places.len().max(key.index() as usize + 1), usize::MAX);
-        places[key.index() as usize] = client;
+        let clients_by_connection = &mut self.clients_by_connection[shard];
+        clients_by_connection.resize(
+            clients_by_connection.len().max(key.index() as usize + 1),
+            usize::MAX,
+        );
+        clients_by_connection[key.index() as usize] = client;
         match self.clients.get_mut(client) {
             Some(client) => (client.shard, client.key) = (shard, key),
             None => self.clients.push(Client {
@@ -401,7 +404,7 @@ impl Lane {
         self.send(client);
     }
 
-    /// Does what the driver would: bytes are sent at once, entries arrive at once.
+    /// Performs an engine's outputs without delay.
     fn perform(&mut self, shard: usize) {
         if self.outs[shard].is_empty() {
             return;
@@ -432,7 +435,7 @@ impl Lane {
                 let length = range.end - range.start;
                 let bytes = &bytes[range.start as usize..range.end as usize];
                 self.answer(
-                    self.places[shard][connection.index() as usize],
+                    self.clients_by_connection[shard][connection.index() as usize],
                     bytes,
                     packet_id,
                 );
@@ -440,10 +443,10 @@ impl Lane {
                     connection,
                     bytes: length,
                 };
-                counted_input(&mut self.engines[shard], input, &mut self.nothing);
-                assert!(self.nothing.is_empty(), "clients are fast");
+                counted_input(&mut self.engines[shard], input, &mut self.sent_outputs);
+                assert!(self.sent_outputs.is_empty(), "clients are fast");
             }
-            Output::Push { entry, .. } if self.settings.far => {
+            Output::Push { entry, .. } if self.settings.is_cluster => {
                 counted_push(&mut self.engines[shard], &mut self.links[shard], entry);
             }
             Output::Push { to, entry } => {
@@ -462,14 +465,14 @@ impl Lane {
             | Output::Close { .. }
             | Output::HandOver { .. }
             | Output::SendPayload { .. } => {}
-            Output::Control(said) => self.allow(shard, *said),
+            Output::Control(output) => self.allow(shard, *output),
             Output::Durable { to, through } => {
                 let to = to.index();
                 let input = Input::Durable { from, through };
                 counted_input(&mut self.engines[to], input, &mut self.outs[to]);
                 self.perform(to);
             }
-            Output::Store(batch) if self.settings.far => {
+            Output::Store(batch) if self.settings.is_cluster => {
                 self.stores[shard]
                     .submit(ShardId(0), batch)
                     .expect("there is room");
@@ -479,7 +482,7 @@ impl Lane {
                 let input = Input::Store(Event::Durable { through });
                 counted_input(&mut self.engines[shard], input, &mut self.outs[shard]);
                 self.perform(shard);
-                // Other shards hear of it in the next turn.
+                // The watermark goes to other shards in the next turn.
                 counted_end(&mut self.engines[shard], &mut self.outs[shard]);
                 self.perform(shard);
             }
@@ -487,20 +490,20 @@ impl Lane {
         }
     }
 
-    /// Answers as the control side that a client may do what it wants, for as long as this runs.
-    fn allow(&mut self, shard: usize, said: ControlOutput) {
+    /// Allows an authorization request, with a TTL that outlasts the run.
+    fn allow(&mut self, shard: usize, output: ControlOutput) {
         let ControlOutput::Authorize {
             connection,
-            requests: wishes,
+            requests,
             ..
-        } = said
+        } = output
         else {
             return;
         };
         let answer = ControlInput::Authorized {
             connection,
             trigger: AclTrigger::Packet,
-            verdicts: vec![Permission::Allow; wishes.len()],
+            verdicts: vec![Permission::Allow; requests.len()],
             ttl: Duration::from_hours(24),
         };
         let input = Input::Control(Box::new(answer));
@@ -508,7 +511,7 @@ impl Lane {
         self.perform(shard);
     }
 
-    /// Reads packets as a client and notes its answers.
+    /// Parses packets as a client, and queues the acknowledgements.
     fn answer(&mut self, client: usize, bytes: &[u8], packet_id: Option<(u32, PacketId)>) {
         let unsent = &mut self.clients[client].unsent;
         let was_empty = unsent.is_empty();
@@ -518,7 +521,7 @@ impl Lane {
             (packet, rest) = rest.split_at(size as usize);
             let (first, id) = match packet[0] >> 4 {
                 2 => {
-                    self.greeted += 1;
+                    self.connacks += 1;
                     continue;
                 }
                 3 => {
@@ -548,8 +551,7 @@ fn shard_id(shard: usize) -> ShardId {
     ShardId(u8::try_from(shard).expect("few shards"))
 }
 
-// Every call of an engine goes through one of these. What happens inside of a function with such a
-// name is counted, all else is the clients' part and is not.
+// The gate counts only the instructions inside functions named `counted_*`, so these wrap the engine calls.
 
 #[inline(never)]
 fn counted_accepted(engine: &mut Engine, peer: SocketAddr) -> ConnectionKey {
