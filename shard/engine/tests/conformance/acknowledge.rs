@@ -6,13 +6,12 @@ use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketType, Version};
 
-use super::shard::{
-    Peer, Shard, ack, decode, kind, kinds, lasting, publish, publish_in, unsubscribe,
-};
+use super::shard::{Peer, Shard, ack, decode, kind, kinds, publish, publish_in, unsubscribe};
+use crate::engine::clients::persistent;
 
 fn pair(version: Version) -> (Shard, Peer, Peer) {
     let mut shard = Shard::new(Settings::default());
-    let subscriber = shard.connect(&lasting(version, "subscriber"));
+    let subscriber = shard.connect(&persistent(version, "subscriber"));
     let publisher = shard.connect(&Connect::new(version, "publisher"));
     shard.subscribe(subscriber, "a", Qos::ExactlyOnce);
     (shard, subscriber, publisher)
@@ -33,9 +32,12 @@ fn dup_of_a_delivery_is_its_own(version: Version) {
             "it is sent for the first time"
         );
     }
-    shard.lose(subscriber);
+    shard.drop_connection(subscriber);
     let subscriber = shard.dial(version);
-    shard.send(subscriber, &Packet::Connect(lasting(version, "subscriber")));
+    shard.send(
+        subscriber,
+        &Packet::Connect(persistent(version, "subscriber")),
+    );
     let packets = shard.packets(subscriber);
     assert_eq!(
         kinds(&packets),
@@ -120,9 +122,12 @@ fn deliveries_begun_before_unsubscribe_are_completed(version: Version) {
         decode(&shard.packet(subscriber), version),
         Packet::Pubrel(ack(ids[1]))
     );
-    shard.lose(subscriber);
+    shard.drop_connection(subscriber);
     let subscriber = shard.dial(version);
-    shard.send(subscriber, &Packet::Connect(lasting(version, "subscriber")));
+    shard.send(
+        subscriber,
+        &Packet::Connect(persistent(version, "subscriber")),
+    );
     let packets = shard.packets(subscriber);
     assert_eq!(
         kinds(&packets),

@@ -145,7 +145,7 @@ fn v311_3_1_2_12_without_a_will_none_is_published() {
     let watcher = shard.connect(&Connect::new(Version::V311, "watcher"));
     shard.subscribe(watcher, "#", Qos::AtMostOnce);
     let plain = shard.connect(&Connect::new(Version::V311, "plain"));
-    shard.lose(plain);
+    shard.drop_connection(plain);
     assert!(shard.packets(watcher).is_empty());
 
     let mut connect = Connect::new(Version::V311, "with will");
@@ -157,7 +157,7 @@ fn v311_3_1_2_12_without_a_will_none_is_published() {
         properties: WillProperties::default(),
     });
     let with_will = shard.connect(&connect);
-    shard.lose(with_will);
+    shard.drop_connection(with_will);
     let packet = shard.packet(watcher);
     assert_eq!(publish_in(&packet, Version::V311).payload, b"gone");
 }

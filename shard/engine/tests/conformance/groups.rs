@@ -4,7 +4,8 @@ use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketType, Version};
 
-use super::shard::{Shard, ack, decode, kinds, lasting, publish, publish_in};
+use super::shard::{Shard, ack, decode, kinds, publish, publish_in};
+use crate::engine::clients::persistent;
 
 #[test]
 fn v5_4_8_2_3_a_member_gets_messages_at_its_own_granted_qos() {
@@ -32,7 +33,7 @@ fn v5_4_8_2_3_a_member_gets_messages_at_its_own_granted_qos() {
 #[test]
 fn v5_4_8_2_4_a_qos_2_delivery_goes_on_when_its_member_returns() {
     let mut shard = Shard::new(Settings::default());
-    let leaves = shard.connect(&lasting(Version::V5, "leaves"));
+    let leaves = shard.connect(&persistent(Version::V5, "leaves"));
     let publisher = shard.connect(&Connect::new(Version::V5, "publisher"));
     shard.subscribe(leaves, "$share/g/a", Qos::ExactlyOnce);
     shard.send(
@@ -51,10 +52,13 @@ fn v5_4_8_2_4_a_qos_2_delivery_goes_on_when_its_member_returns() {
         decode(&shard.packet(leaves), Version::V5),
         Packet::Pubrel(ack(packet_id))
     );
-    shard.lose(leaves);
+    shard.drop_connection(leaves);
     assert!(shard.packets(stays).is_empty(), "no other member gets it");
     let returned = shard.dial(Version::V5);
-    shard.send(returned, &Packet::Connect(lasting(Version::V5, "leaves")));
+    shard.send(
+        returned,
+        &Packet::Connect(persistent(Version::V5, "leaves")),
+    );
     let packets = shard.packets(returned);
     assert_eq!(kinds(&packets), [PacketType::Connack, PacketType::Pubrel]);
     assert_eq!(

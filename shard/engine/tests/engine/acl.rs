@@ -14,8 +14,7 @@ use wire_message::{Qos, TopicFilter};
 use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
 
 use super::clients::{
-    EXTERNAL_ACL, acl_answer, mounted_at, payloads, plain_will, settings_with_access,
-    subscribe_packet,
+    EXTERNAL_ACL, acl_answer, mounted_at, plain_will, settings_with_access, subscribe_packet,
 };
 use super::harness::Broker;
 
@@ -97,7 +96,7 @@ fn a_denied_publish_is_dropped_and_reported() {
     for version in [Version::V311, Version::V5] {
         let client = broker.client(version, "c");
         broker.publish(client, "yes", "1", Qos::AtLeastOnce);
-        assert_eq!(payloads(&mut broker, watcher), ["1"]);
+        assert_eq!(broker.payloads(watcher), ["1"]);
         broker.take(client);
         for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
             broker.publish(client, "no", "2", qos);
@@ -116,7 +115,7 @@ fn a_denied_publish_is_dropped_and_reported() {
                 "{answers:?}"
             );
         }
-        assert!(payloads(&mut broker, watcher).is_empty());
+        assert!(broker.payloads(watcher).is_empty());
         assert!(!broker.is_closed(client));
     }
 }
@@ -147,7 +146,7 @@ fn the_fast_path_does_not_bypass_the_acl() {
             } else {
                 Vec::new()
             };
-            assert_eq!(payloads(&mut broker, watcher), due);
+            assert_eq!(broker.payloads(watcher), due);
         }
     }
 }
@@ -404,12 +403,12 @@ fn new_rules_end_subscriptions_that_are_no_longer_allowed() {
     broker.publish(publisher, "now/no", "x", Qos::AtMostOnce);
     broker.publish(publisher, "yes", "y", Qos::AtMostOnce);
     for client in &clients {
-        assert_eq!(payloads(&mut broker, *client), ["y"]);
+        assert_eq!(broker.payloads(*client), ["y"]);
     }
     change(&mut broker, &[]);
     broker.subscribe(clients[0], "now/no", Qos::AtMostOnce);
     broker.publish(publisher, "now/no", "x", Qos::AtMostOnce);
-    assert_eq!(payloads(&mut broker, clients[0]), ["x"]);
+    assert_eq!(broker.payloads(clients[0]), ["x"]);
 }
 
 #[test]
@@ -436,11 +435,11 @@ fn new_rules_hold_for_the_next_publish() {
     for _ in 0..3 {
         broker.publish(client, "a", "1", Qos::AtMostOnce);
     }
-    assert_eq!(payloads(&mut broker, client).len(), 3);
+    assert_eq!(broker.payloads(client).len(), 3);
     let access = Arc::new(PrefixPolicy(vec!["a"]));
     broker.control_input(0, ControlInput::Access(access));
     broker.publish(client, "a", "2", Qos::AtMostOnce);
-    assert!(payloads(&mut broker, client).is_empty());
+    assert!(broker.payloads(client).is_empty());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRules, AdminQuery, AuthDecision, ControlInput, ControlOutput,
-    ControlRequestId, CredentialKind, Permission, Principal,
+    CredentialKind, Permission, Principal,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -117,15 +117,6 @@ fn a_policy_change_invalidates_only_the_affected_decisions() {
         assert_eq!(requested(&mut broker), expected, "{what}");
         assert_eq!(requested(&mut broker), [""; 0], "{what}: it is remembered");
     }
-    let (request_id, query) = (ControlRequestId(1), AdminQuery::ClearAclCache(None));
-    let forget = ControlInput::Query {
-        id: request_id,
-        query,
-    };
-    broker.control_input(0, forget);
-    assert!(matches!(
-        broker.control.pop(),
-        Some(ControlOutput::Reply { .. })
-    ));
+    broker.query(0, AdminQuery::ClearAclCache(None));
     assert_eq!(requested(&mut broker), everything);
 }

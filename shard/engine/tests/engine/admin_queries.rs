@@ -6,8 +6,8 @@ use std::time::Duration;
 use shard_engine::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 use shard_engine::{
     AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView, ControlInput,
-    ControlOutput, ControlRequestId, ListCursor, MqttSettings, PageRequest, PublishRequest,
-    RetainedQuery, Settings, SubscriptionFilter, SubscriptionView,
+    ControlRequestId, ListCursor, MqttSettings, PageRequest, PublishRequest, RetainedQuery,
+    Settings, SubscriptionFilter, SubscriptionView,
 };
 use shard_topics::Subscription;
 use store_model::limits::PENDING_READS_MAX;
@@ -19,21 +19,8 @@ use super::clients::{plain_will, subscribe_packet};
 use super::harness::Broker;
 
 pub(crate) fn admin_query(broker: &mut Broker, shard: usize, query: AdminQuery) -> AdminReply {
-    let request_id = ControlRequestId(7);
-    let input = ControlInput::Query {
-        id: request_id,
-        query,
-    };
-    broker.control_input(shard, input);
-    let found = broker.control.pop();
+    let reply = broker.query(shard, query);
     broker.settle();
-    let Some(ControlOutput::Reply {
-        id: ControlRequestId(7),
-        reply,
-    }) = found
-    else {
-        unreachable!("a query is answered immediately: {found:?}")
-    };
     reply
 }
 

@@ -14,11 +14,7 @@ use super::harness::{Broker, Client};
 impl Broker {
     /// A new client whose home is `shard`.
     fn client_on(&mut self, shard: usize, version: Version, prefix: &str) -> Client {
-        let mut names = (0..).map(|number| format!("{prefix}{number}"));
-        let name = names
-            .find(|name| self.home(name) == shard)
-            .expect("there is one");
-        self.client(version, &name)
+        self.client(version, &self.id_on(shard, prefix))
     }
 
     /// Sends a publish for each of `topics` in one read. Payloads and packet ids count from 1.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AclTrigger, ConnectionKey, ControlInput, ExternalAccess, Input, ListenerSettings,
-    Permission, Settings,
+    Access, AclTrigger, AdminQuery, AdminReply, ConnectionKey, ControlInput, ControlOutput,
+    ControlRequestId, ExternalAccess, Input, ListenerSettings, Permission, Settings,
 };
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
@@ -112,12 +112,6 @@ pub(crate) fn plain_will<'a>(to: &'a str, payload: &'a [u8], qos: Qos) -> Will<'
     }
 }
 
-/// The payloads that a client has received since the last call.
-pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
-    let messages = broker.messages(client);
-    messages.into_iter().map(|(_, payload)| payload).collect()
-}
-
 /// The packet IDs of the deliveries since the last call.
 pub(crate) fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
     let mut ids = Vec::new();
@@ -128,6 +122,48 @@ pub(crate) fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
 }
 
 impl Broker {
+    /// The payloads received since the last call.
+    pub(crate) fn payloads(&mut self, client: Client) -> Vec<String> {
+        let messages = self.messages(client);
+        messages.into_iter().map(|(_, payload)| payload).collect()
+    }
+
+    /// A broker with changes to the default settings.
+    pub(crate) fn configured(shards: usize, change: impl FnOnce(&mut Settings)) -> Self {
+        let mut settings = Settings::default();
+        change(&mut settings);
+        Self::with(settings, shards)
+    }
+
+    /// A client ID with this prefix whose home is `shard`.
+    pub(crate) fn id_on(&self, shard: usize, prefix: &str) -> String {
+        let mut ids = (0..1_000).map(|number| format!("{prefix}{number}"));
+        ids.find(|id| self.home(id) == shard)
+            .expect("IDs are spread over all shards")
+    }
+
+    /// Runs an admin query that is answered immediately.
+    pub(crate) fn query(&mut self, shard: usize, query: AdminQuery) -> AdminReply {
+        let id = ControlRequestId(7);
+        self.control_input(shard, ControlInput::Query { id, query });
+        match self.control.pop() {
+            Some(ControlOutput::Reply { id: replied, reply }) if replied == id => reply,
+            other => unreachable!("expected a reply: {other:?}"),
+        }
+    }
+
+    /// Connects a client, and returns it with the Session Present flag. Its packets are not consumed.
+    pub(crate) fn resume(&mut self, connect: &Connect<'_>) -> (Client, bool) {
+        let client = self.connect(connect);
+        let mut present = None;
+        self.peek(client, |packet| {
+            if let Packet::Connack(connack) = packet {
+                present = Some(connack.session_present);
+            }
+        });
+        (client, present.expect("a CONNECT is answered"))
+    }
+
     /// Gives a shard an input of the control plane.
     pub(crate) fn control_input(&mut self, shard: usize, input: ControlInput) {
         self.input(shard, Input::Control(Box::new(input)));
@@ -238,11 +274,17 @@ impl Broker {
     }
 }
 
-pub(crate) fn persistent_v5(client: &str) -> Connect<'_> {
-    let mut connect = Connect {
-        clean_start: false,
-        ..Connect::new(Version::V5, client)
-    };
-    connect.properties.session_expiry_interval_s = Some(3_600);
+/// A CONNECT that resumes or creates a persistent session.
+pub(crate) fn persistent(version: Version, id: &str) -> Connect<'_> {
+    let mut connect = Connect::new(version, id);
+    connect.clean_start = false;
+    connect.properties.session_expiry_interval_s = (version == Version::V5).then_some(3_600);
+    connect
+}
+
+/// An MQTT 5 CONNECT that resumes or creates a session with this expiry interval.
+pub(crate) fn expiring(id: &str, expiry_s: u32) -> Connect<'_> {
+    let mut connect = persistent(Version::V5, id);
+    connect.properties.session_expiry_interval_s = Some(expiry_s);
     connect
 }

@@ -7,7 +7,7 @@ use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use super::clients::persistent_v5;
+use super::clients::persistent;
 use super::harness::{Broker, Client};
 use super::rates::with_shared_limits;
 
@@ -135,7 +135,7 @@ fn retained_messages_are_throttled() {
 #[test]
 fn retransmissions_are_throttled() {
     let mut broker = with(MESSAGES, MqttSettings::default());
-    let client = broker.connect(&persistent_v5("s"));
+    let client = broker.connect(&persistent(Version::V5, "s"));
     broker.subscribe(client, "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..5 {
@@ -146,7 +146,7 @@ fn retransmissions_are_throttled() {
         [2, 1, 1, 1, 0]
     );
     broker.drop_connection(client);
-    let client = broker.connect(&persistent_v5("s"));
+    let client = broker.connect(&persistent(Version::V5, "s"));
     assert_eq!(
         sample_deliveries(&mut broker, &[client], 4),
         [2, 1, 1, 1, 0]

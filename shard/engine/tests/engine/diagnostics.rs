@@ -4,13 +4,13 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{
-    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, ControlRequestId, Diagnostic,
-    PageRequest, Settings, SlowKind, SlowSettings,
+    AdminQuery, AdminReply, Cause, Diagnostic, PageRequest, Settings, SlowKind, SlowSettings,
 };
 use wire_message::Qos;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
 use super::acl::{change, denying};
+use super::clients::expiring;
 use super::harness::{Broker, Client};
 use super::real_clients::diagnostics;
 
@@ -29,10 +29,7 @@ fn summary(broker: &mut Broker, client: &str) -> Vec<(Cause, String, u64)> {
 
 /// A client whose session outlives its connection.
 fn persistent_client(broker: &mut Broker, id: &str) -> Client {
-    let mut connect = Connect::new(Version::V5, id);
-    connect.clean_start = false;
-    connect.properties.session_expiry_interval_s = Some(60);
-    broker.connect(&connect)
+    broker.connect(&expiring(id, 60))
 }
 
 #[test]
@@ -127,17 +124,7 @@ pub(crate) fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<St
         rows_max: 10,
         ..PageRequest::default()
     };
-    let (request_id, query) = (ControlRequestId(1), AdminQuery::Slow(wanted));
-    let input = ControlInput::Query {
-        id: request_id,
-        query,
-    };
-    broker.control_input(0, input);
-    let Some(ControlOutput::Reply {
-        reply: AdminReply::Slow(page),
-        ..
-    }) = broker.control.pop()
-    else {
+    let AdminReply::Slow(page) = broker.query(0, AdminQuery::Slow(wanted)) else {
         unreachable!("a query is answered immediately")
     };
     let names = page.rows.iter().map(|it| it.client.as_str().to_owned());
@@ -160,25 +147,13 @@ fn slow_subscriber_records_expire() {
         (SlowKind::Response, 2000, false),
     ] {
         let mut broker = Broker::with(Settings::default(), 1);
-        let ask = |broker: &mut Broker, query| {
-            let request_id = ControlRequestId(1);
-            let input = ControlInput::Query {
-                id: request_id,
-                query,
-            };
-            broker.control_input(0, input);
-            match broker.control.pop() {
-                Some(ControlOutput::Reply { reply, .. }) => reply,
-                other => unreachable!("a query is answered immediately: {other:?}"),
-            }
-        };
         let settings = SlowSettings {
             kind,
             threshold: Duration::from_secs(1),
             keep: Duration::from_mins(1),
             rows_max: 10,
         };
-        ask(&mut broker, AdminQuery::TrackSlow(Some(settings)));
+        broker.query(0, AdminQuery::TrackSlow(Some(settings)));
         let slow = slow_client(&mut broker, is_persistent);
         let quick = broker.client(Version::V5, "quick");
         let publisher = broker.client(Version::V5, "p");
@@ -195,7 +170,7 @@ fn slow_subscriber_records_expire() {
             broker.puback(slow, packet_id);
         }
         let records = |broker: &mut Broker| {
-            let AdminReply::SlowRecords(rows) = ask(broker, AdminQuery::SlowRecords) else {
+            let AdminReply::SlowRecords(rows) = broker.query(0, AdminQuery::SlowRecords) else {
                 unreachable!("that was asked for")
             };
             rows

@@ -7,9 +7,9 @@ use store_model::{Event, StoreState};
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{packet_ids, payloads, publish_packet, subscribe_packet};
+use super::clients::{packet_ids, persistent, publish_packet, subscribe_packet};
 use super::harness::{Broker, Client};
-use super::stored::{persistent, restarted, resume, stored};
+use super::stored::{restarted, resume, stored};
 
 fn short_store_wait() -> Settings {
     Settings {
@@ -127,11 +127,7 @@ fn a_full_ack_queue_pauses_an_mqtt_3_client() {
 #[test]
 fn a_full_journal_pauses_publishers_on_other_shards() {
     let mut broker = stored(2);
-    let name = |shard| {
-        let mut names = (0..1_000).map(|number| format!("c{number}"));
-        names.find(|name| broker.home(name) == shard)
-    };
-    let names = [0, 1].map(|shard| name(shard).expect("names go on"));
+    let names = [0, 1].map(|shard| broker.id_on(shard, "c"));
     let subscriber = broker.persistent_subscriber(&names[0], "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, &names[1]);
     broker.is_store_stalled = true;
@@ -162,7 +158,7 @@ fn a_message_for_clean_sessions_does_not_wait() {
     broker.is_store_stalled = true;
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
     assert_eq!(broker.take(publisher).len(), 1);
-    assert_eq!(payloads(&mut broker, subscriber), ["1"]);
+    assert_eq!(broker.payloads(subscriber), ["1"]);
 }
 
 #[test]
@@ -229,13 +225,13 @@ fn a_full_store_parks_and_then_refuses_only_publishes_that_need_it() {
     assert!(packets[0].starts_with("Puback"), "{packets:?}");
     assert!(packets[0].contains("QuotaExceeded"), "{packets:?}");
     assert!(broker.is_closed(old), "MQTT 3 has no reason codes");
-    assert_eq!(payloads(&mut broker, subscriber), Vec::<String>::new());
+    assert_eq!(broker.payloads(subscriber), Vec::<String>::new());
     broker.publish(publisher, "t", "4", Qos::AtLeastOnce);
     assert!(broker.is_paused(publisher));
     broker.input(0, Input::Store(Event::State(StoreState::Healthy)));
     broker.settle();
     assert_eq!(broker.take(publisher).len(), 1);
-    assert_eq!(payloads(&mut broker, subscriber), ["4"]);
+    assert_eq!(broker.payloads(subscriber), ["4"]);
     let counters = broker.engines[0].counters();
     assert_eq!((counters.store_waits, counters.store_refused), (3, 2));
 }
@@ -261,7 +257,7 @@ fn a_returning_session_is_refused_in_time_by_a_full_store_and_keeps_its_queue() 
     broker.settle();
     let (client, is_present) = resume(&mut broker, "s");
     assert!(is_present);
-    assert_eq!(payloads(&mut broker, client), ["1"]);
+    assert_eq!(broker.payloads(client), ["1"]);
 }
 
 #[test]
@@ -311,7 +307,7 @@ fn relaxed_and_memory_durability_do_not_wait() {
         broker.take(publisher);
         broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
         assert_eq!(broker.take(publisher).len(), 1, "{durability:?}");
-        assert_eq!(payloads(&mut broker, subscriber), ["1"]);
+        assert_eq!(broker.payloads(subscriber), ["1"]);
         broker.resume_store();
         let written = broker.engines[0].counters().store_operations > 0;
         assert_eq!(written, durability == Durability::Relaxed);
@@ -405,7 +401,7 @@ fn a_refused_qos_2_publish_is_new_when_it_is_resent() {
         }),
     );
     broker.settle();
-    assert_eq!(payloads(&mut broker, subscriber), ["1"]);
+    assert_eq!(broker.payloads(subscriber), ["1"]);
 }
 
 #[test]
@@ -430,7 +426,7 @@ fn a_memory_session_is_persisted_when_resumed_on_a_durable_listener() {
         let subscriber = broker.connect(&persistent(Version::V5, "s"));
         assert_eq!(broker.take(subscriber), Vec::<String>::new());
         broker.resume_store();
-        assert_eq!(payloads(&mut broker, subscriber), ["sent", "waits"]);
+        assert_eq!(broker.payloads(subscriber), ["sent", "waits"]);
         let publisher = broker.client(Version::V5, "p");
         broker.is_store_stalled = true;
         broker.publish(publisher, "t", "new", Qos::AtLeastOnce);
@@ -443,7 +439,7 @@ fn a_memory_session_is_persisted_when_resumed_on_a_durable_listener() {
         broker.publish(publisher, "work", "shared", Qos::AtLeastOnce);
         let (subscriber, present) = resume(&mut broker, "s");
         assert!(present);
-        let received = payloads(&mut broker, subscriber);
+        let received = broker.payloads(subscriber);
         assert_eq!(received, ["waits", "new", "shared"], "{shards}");
     }
 }

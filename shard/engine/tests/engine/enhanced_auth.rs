@@ -57,17 +57,13 @@ fn take_step(broker: &mut Broker) -> (ConnectionKey, AuthenticationStep) {
     (connection, credentials.step.expect("it has several"))
 }
 
-fn say(broker: &mut Broker, input: ControlInput) {
-    broker.control_and_settle(input);
-}
-
 fn challenge(broker: &mut Broker, connection: ConnectionKey, memory: u32) {
     let challenge = ControlInput::Challenge {
         connection,
         data: b"more"[..].into(),
         memory: AuthState(Arc::new(memory)),
     };
-    say(broker, challenge);
+    broker.control_and_settle(challenge);
 }
 
 fn grant(broker: &mut Broker, connection: ConnectionKey, name: &str) {
@@ -89,7 +85,7 @@ fn accept(broker: &mut Broker, connection: ConnectionKey, grant: Grant) {
         connection,
         verdict,
     };
-    say(broker, answer);
+    broker.control_and_settle(answer);
 }
 
 /// The reason code, method and data of the only received packet.
@@ -125,10 +121,7 @@ fn with_method(reason: ReasonCode, data: &str) -> (ReasonCode, Option<String>, O
 fn authentication_takes_several_steps() {
     for shards in [1, 3] {
         let mut broker = Broker::with(settings(), shards);
-        let id = (0..99).map(|number| format!("c{number}"));
-        let id = { id }
-            .find(|id| broker.home(id) == 0)
-            .expect("one lives there");
+        let id = broker.id_on(0, "c");
         let client = broker.connect(&connect(&id));
         let mut data = "first";
         for memory in [7, 8] {
@@ -187,7 +180,7 @@ fn a_failed_step_is_refused_with_connack() {
         connection,
         verdict,
     };
-    say(&mut broker, refusal);
+    broker.control_and_settle(refusal);
     assert_eq!(
         reply(&mut broker, client).0,
         ReasonCode::BadUserNameOrPassword
@@ -311,7 +304,7 @@ fn local_rules_override_cached_decisions_after_reauthentication() {
         assert_eq!(request.is_some(), is_requested, "{request:?}");
         if let Some(ControlOutput::Authorize { connection, .. }) = request {
             let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_mins(1));
-            say(&mut broker, answer);
+            broker.control_and_settle(answer);
         }
         assert_eq!(broker.messages(client).len(), 1);
     }
@@ -391,11 +384,7 @@ fn authentication_requests_carry_the_certificate() {
     let certificate = Some(Arc::new(certificate));
     for shards in [1, 3] {
         let mut broker = Broker::with(settings(), shards);
-        let name = (0..).map(|number| format!("c{number}"));
-        let name = name
-            .into_iter()
-            .find(|name| broker.home(name) + 1 == shards);
-        let name = name.expect("there are many");
+        let name = broker.id_on(shards - 1, "c");
         let client = broker.open(0);
         let transport_info = TransportInfo {
             certificate: certificate.clone(),
@@ -463,7 +452,7 @@ fn v5_4_12_1_2_failing_to_authenticate_anew_ends_the_connection() {
             connection,
             verdict,
         };
-        say(&mut broker, refusal);
+        broker.control_and_settle(refusal);
         assert_eq!(reply(&mut broker, client).0, response);
         assert!(broker.is_closed(client));
     }

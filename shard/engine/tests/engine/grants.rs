@@ -17,7 +17,7 @@ use wire_mqtt::{Connect, ReasonCode, Version};
 
 use super::acl::{change, denying};
 use super::admin_queries::clients;
-use super::clients::{mounted_at, payloads, topic};
+use super::clients::{mounted_at, topic};
 use super::harness::{Broker, Client};
 
 /// Accepts the pending authentication request.
@@ -59,18 +59,12 @@ fn the_connect_timeout_excludes_authentication() {
     assert!(broker.take(client)[0].contains("Success"));
 }
 
-fn id_at(broker: &Broker, shard: usize, word: &str) -> String {
-    let ids = (0..).map(|number| format!("{word}-{number}"));
-    let mut there = ids.filter(|id| broker.home(id) == shard);
-    there.next().expect("there are many")
-}
-
 #[test]
 fn a_grant_can_give_the_client_another_id() {
     let mut broker = Broker::with(denying(&["x"]), 3);
-    let original = id_at(&broker, 0, "asked");
+    let original = broker.id_on(0, "asked-");
     for shard in 0..3 {
-        let assigned = id_at(&broker, shard, "given");
+        let assigned = broker.id_on(shard, "given-");
         let before = broker.client(Version::V5, &assigned);
         let client = broker.connect(&with_password(&original));
         let grant = Grant {
@@ -92,7 +86,7 @@ fn a_grant_can_give_the_client_another_id() {
 #[test]
 fn an_assigned_client_id_bypasses_no_ban() {
     let mut broker = Broker::with(denying(&["x"]), 3);
-    let original = id_at(&broker, 0, "asked");
+    let original = broker.id_on(0, "asked-");
     let client = broker.connect(&with_password(&original));
     let with_id = |id: &str| Grant {
         client_id: Some(id.into()),
@@ -146,7 +140,7 @@ fn a_grant_can_set_the_user_name() {
             let message = ControlInput::Publish(Arc::new(message.to_message()));
             broker.control_input(0, message);
             broker.advance(Duration::from_millis(1));
-            assert_eq!(payloads(&mut broker, client), ["x"], "{name}");
+            assert_eq!(broker.payloads(client), ["x"], "{name}");
         }
     }
 }

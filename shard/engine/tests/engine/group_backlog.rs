@@ -7,23 +7,17 @@ use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Version};
 
+use super::clients::persistent;
 use super::harness::{Broker, Client};
 
 const GROUP: &str = "$share/workers/jobs";
 const MEMBERS: [&str; 3] = ["first", "second", "third"];
 
-fn member(name: &str) -> Connect<'_> {
-    let mut connect = Connect::new(Version::V5, name);
-    connect.clean_start = false;
-    connect.properties.session_expiry_interval_s = Some(3_600);
-    connect
-}
-
 /// Messages `0..count` wait for a group whose members are all absent.
 fn with_backlog(shards: usize, count: usize) -> Broker {
     let mut broker = Broker::with(Settings::default(), shards);
     for name in MEMBERS {
-        let client = broker.connect(&member(name));
+        let client = broker.connect(&persistent(Version::V5, name));
         broker.subscribe(client, GROUP, Qos::AtLeastOnce);
         broker.subscribe(client, name, Qos::AtLeastOnce);
         broker.drop_connection(client);
@@ -62,11 +56,11 @@ fn numbers(count: usize) -> Vec<String> {
 fn a_returning_member_gets_the_whole_backlog() {
     for shards in [1, 3] {
         let mut broker = with_backlog(shards, 900);
-        let first = broker.connect(&member("first"));
+        let first = broker.connect(&persistent(Version::V5, "first"));
         assert_eq!(drain(&mut broker, first), numbers(900));
         let queued = broker.engines.iter().map(|it| it.gauges().queued_messages);
         assert_eq!(queued.sum::<u64>(), 1);
-        let second = broker.connect(&member("second"));
+        let second = broker.connect(&persistent(Version::V5, "second"));
         assert_eq!(drain(&mut broker, second), ["private"]);
     }
 }
@@ -86,7 +80,8 @@ fn the_backlog_moves_only_as_fast_as_it_is_acknowledged() {
 #[test]
 fn an_unacknowledged_qos_2_delivery_stays_with_its_member() {
     let mut broker = Broker::with(Settings::default(), 2);
-    let [first, second] = ["first", "second"].map(|it| broker.connect(&member(it)));
+    let [first, second] =
+        ["first", "second"].map(|it| broker.connect(&persistent(Version::V5, it)));
     for client in [first, second] {
         broker.subscribe(client, GROUP, Qos::ExactlyOnce);
     }
@@ -97,11 +92,11 @@ fn an_unacknowledged_qos_2_delivery_stays_with_its_member() {
     // Whichever member this one waits for, the first gets it.
     let source = broker.client(Version::V5, "source");
     broker.publish(source, "jobs", "unsent", Qos::ExactlyOnce);
-    let first = broker.connect(&member("first"));
+    let first = broker.connect(&persistent(Version::V5, "first"));
     broker.advance(Duration::from_secs(1));
-    assert_eq!(broker.take_payloads(first), ["unsent"]);
-    let second = broker.connect(&member("second"));
-    assert_eq!(broker.take_payloads(second), ["sent"]);
+    assert_eq!(broker.payloads(first), ["unsent"]);
+    let second = broker.connect(&persistent(Version::V5, "second"));
+    assert_eq!(broker.payloads(second), ["sent"]);
 }
 
 #[test]
@@ -110,6 +105,6 @@ fn the_backlog_moves_after_a_restart_too() {
     if let Some(store) = broker.store.take() {
         broker = Broker::stored(Settings::default(), 3, store.crash());
     }
-    let first = broker.connect(&member("first"));
+    let first = broker.connect(&persistent(Version::V5, "first"));
     assert_eq!(drain(&mut broker, first), numbers(30));
 }

@@ -416,17 +416,11 @@ impl Broker {
 
     /// Gives each packet received since the last call to `visit`.
     pub(crate) fn take_with(&mut self, client: Client, mut visit: impl FnMut(&Packet<'_>)) {
-        let peer = &mut self.peers[client.0];
-        let version = peer.version.unwrap_or(Version::V5);
-        let bytes = std::mem::take(&mut peer.received);
-        let mut rest = &bytes[..];
-        while let Frame::Whole { size } = frame(rest, u32::MAX).expect("the broker sends packets") {
-            let (packet, more) = rest.split_at(size as usize);
+        let version = self.peers[client.0].version.unwrap_or(Version::V5);
+        for packet in packets(&self.take_bytes(client)) {
             let packet = Packet::decode(packet, version, Side::Client);
             visit(&packet.expect("the broker sends valid packets"));
-            rest = more;
         }
-        assert!(rest.is_empty(), "the broker sends whole packets");
     }
 
     /// Like [`Self::take_with`], but keeps the packets.
@@ -509,4 +503,15 @@ impl Broker {
             }
         }
     }
+}
+
+/// Splits a broker's output into packets.
+pub(crate) fn packets(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let Ok(Frame::Whole { size }) = frame(bytes, u32::MAX) else {
+            assert!(bytes.is_empty(), "the broker sends whole packets");
+            return None;
+        };
+        bytes.split_off(..size as usize)
+    })
 }

@@ -12,7 +12,7 @@ use shard_rules::{
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
-use super::clients::{EXTERNAL_ACL, acl_answer, payloads, settings_with_access};
+use super::clients::{EXTERNAL_ACL, acl_answer, settings_with_access};
 use super::harness::{Broker, Client};
 use super::rules::acks;
 
@@ -88,7 +88,7 @@ fn hooks_run_once_and_in_order_whatever_path_the_topic_took_before() {
             for topic in ["s/1", "s/1", "other", "s/2"] {
                 broker.publish(publisher, topic, "C", qos);
             }
-            payloads(broker, reader)
+            broker.payloads(reader)
         };
         assert_eq!(publish(&mut broker), ["C"; 4]);
         let [first, second] =
@@ -187,7 +187,7 @@ fn a_hook_for_all_topics_sees_those_that_begin_with_a_dollar() {
         for qos in [Qos::AtMostOnce, Qos::AtMostOnce, Qos::AtLeastOnce] {
             broker.publish(publisher, "$thing/up", "C", qos);
         }
-        assert_eq!(payloads(&mut broker, reader), [expected; 3]);
+        assert_eq!(broker.payloads(reader), [expected; 3]);
     }
 }
 
@@ -295,7 +295,7 @@ fn a_parked_packet_keeps_its_verdict_and_holds_up_only_its_own_connection() {
             verdict,
         };
         broker.control_input(shard, answer);
-        assert_eq!(payloads(&mut broker, reader), expected);
+        assert_eq!(broker.payloads(reader), expected);
         assert_eq!(
             (acks(&mut broker, waiting).len(), first.counts().calls),
             (1, 1)

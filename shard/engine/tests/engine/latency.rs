@@ -6,9 +6,9 @@ use shard_engine::{ControlInput, ControlOutput, ControlRequestId, Durations};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Packet, ReasonCode, Version};
 
-use super::clients::{id, payloads};
+use super::clients::{id, persistent};
 use super::harness::Broker;
-use super::stored::{persistent, stored};
+use super::stored::stored;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -45,7 +45,7 @@ fn a_message_that_waits_for_the_disk_is_counted_when_it_is_sent() {
     assert_eq!(deliveries(&mut broker), before);
     broker.advance(SECOND);
     broker.resume_store();
-    assert_eq!(payloads(&mut broker, subscriber), ["first", "second"]);
+    assert_eq!(broker.payloads(subscriber), ["first", "second"]);
     let after = deliveries(&mut broker);
     assert_eq!((after.total(), after.up_to()[0].1), (2, 1));
     assert_eq!(after.sum(), 2 * SECOND);
@@ -63,6 +63,6 @@ fn a_dropped_delivery_records_no_latency() {
     broker.publish(publisher, "t", &"x".repeat(200), Qos::AtLeastOnce);
     broker.publish(publisher, "t", "short", Qos::AtLeastOnce);
     let subscriber = broker.connect(&connect);
-    assert_eq!(payloads(&mut broker, subscriber), ["short"]);
+    assert_eq!(broker.payloads(subscriber), ["short"]);
     assert_eq!(deliveries(&mut broker).total(), 1);
 }

@@ -3,19 +3,13 @@
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
 
-use shard_engine::{ListenerSettings, Refused, Settings, Zone};
+use shard_engine::{ListenerSettings, Refused, Zone};
 use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, publish_packet, settings_with_listener, topic};
+use super::clients::{expiring, id, publish_packet, settings_with_listener, topic};
 use super::harness::Broker;
-
-fn with(change: impl FnOnce(&mut Settings)) -> Broker {
-    let mut settings = Settings::default();
-    change(&mut settings);
-    Broker::with(settings, 1)
-}
 
 fn qos2(number: u16) -> Packet<'static> {
     Packet::Publish(publish_packet("t", b"x", Qos::ExactlyOnce, number))
@@ -23,7 +17,7 @@ fn qos2(number: u16) -> Packet<'static> {
 
 #[test]
 fn connack_advertises_non_default_limits() {
-    let mut broker = with(|settings| {
+    let mut broker = Broker::configured(1, |settings| {
         let connect = &mut settings.mqtt.connect;
         connect.qos_max = Qos::AtLeastOnce;
         connect.retain_available = false;
@@ -60,7 +54,7 @@ fn connack_advertises_non_default_limits() {
 
 #[test]
 fn a_client_above_the_receive_maximum_is_disconnected_with_0x93() {
-    let mut broker = with(|settings| {
+    let mut broker = Broker::configured(1, |settings| {
         settings.mqtt.connect.receive_max = 3;
         settings.mqtt.inbound.receive_max = 3;
     });
@@ -76,7 +70,7 @@ fn a_client_above_the_receive_maximum_is_disconnected_with_0x93() {
 
 #[test]
 fn an_oversized_packet_disconnects_only_its_sender_with_0x95() {
-    let mut broker = with(|settings| settings.mqtt.connect.packet_bytes_max = 100);
+    let mut broker = Broker::configured(1, |settings| settings.mqtt.connect.packet_bytes_max = 100);
     let (bad, good) = (
         broker.client(Version::V5, "bad"),
         broker.client(Version::V5, "good"),
@@ -96,7 +90,7 @@ fn an_oversized_packet_disconnects_only_its_sender_with_0x95() {
 
 #[test]
 fn a_client_with_several_streams_has_the_limits_of_its_zone() {
-    let mut broker = with(|settings| {
+    let mut broker = Broker::configured(1, |settings| {
         let mut own = settings.mqtt.clone();
         (own.connect.topic_alias_max, own.connect.packet_bytes_max) = (3, 100);
         settings.zones = vec![own];
@@ -123,7 +117,7 @@ fn v5_3_1_2_24_a_client_gets_no_packet_larger_than_it_accepts() {
         broker.publish(publisher, "t", &payload, qos);
     }
     broker.publish(publisher, "t", "small", Qos::AtLeastOnce);
-    let payloads = super::clients::payloads(&mut broker, subscriber);
+    let payloads = broker.payloads(subscriber);
     assert_eq!(payloads, ["small"]);
     assert_eq!(broker.engines[0].counters().delivery_dropped_too_large, 2);
 }
@@ -180,7 +174,9 @@ fn v5_3_1_2_24_an_alias_makes_no_packet_larger_than_its_client_accepts() {
 
 #[test]
 fn the_mount_point_does_not_count_in_the_packet_size() {
-    let mut broker = with(|settings| settings.listeners[0].mountpoint = "tenant/".into());
+    let mut broker = Broker::configured(1, |settings| {
+        settings.listeners[0].mountpoint = "tenant/".into()
+    });
     let mut connect = Connect::new(Version::V5, "s");
     connect.properties.maximum_packet_size = NonZeroU32::new(64);
     let subscriber = broker.connect(&connect);
@@ -219,13 +215,11 @@ fn v5_3_3_4_9_a_client_gets_no_more_than_its_receive_maximum_at_once() {
 #[test]
 fn a_full_queue_drops_by_its_policy_and_counts() {
     for (overflow, kept) in [(Overflow::DropOldest, "7"), (Overflow::DropNewest, "2")] {
-        let mut broker = with(|settings| {
+        let mut broker = Broker::configured(1, |settings| {
             settings.mqtt.queue.messages_max = 3;
             settings.mqtt.queue.overflow = overflow;
         });
-        let mut connect = Connect::new(Version::V5, "s");
-        connect.clean_start = false;
-        connect.properties.session_expiry_interval_s = Some(60);
+        let connect = expiring("s", 60);
         let subscriber = broker.connect(&connect);
         broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
         broker.drop_connection(subscriber);
@@ -242,7 +236,7 @@ fn a_full_queue_drops_by_its_policy_and_counts() {
 #[test]
 fn v5_3_3_1_5_a_message_too_large_to_be_retained_is_refused_and_the_older_one_stays() {
     for (payload_bytes_max, bytes_max) in [(10, usize::MAX), (1_000, 150)] {
-        let mut broker = with(|settings| {
+        let mut broker = Broker::configured(1, |settings| {
             settings.retained.payload_bytes_max = payload_bytes_max;
             settings.retained.bytes_max = bytes_max;
         });
@@ -280,7 +274,8 @@ fn the_sweep_removes_all_expired_retained_messages() {
 #[test]
 fn an_unknown_or_too_high_topic_alias_is_an_error() {
     for (alias, reason) in [(8, "TopicAliasInvalid"), (3, "ProtocolError")] {
-        let mut broker = with(|settings| settings.mqtt.connect.topic_alias_max = 7);
+        let mut broker =
+            Broker::configured(1, |settings| settings.mqtt.connect.topic_alias_max = 7);
         let client = broker.client(Version::V5, "c");
         let mut publish = Publish::new(topic("t"), b"x");
         publish.topic = None;
@@ -293,7 +288,7 @@ fn an_unknown_or_too_high_topic_alias_is_an_error() {
 
 #[test]
 fn disabled_features_are_refused() {
-    let mut broker = with(|settings| {
+    let mut broker = Broker::configured(1, |settings| {
         settings.mqtt.connect.retain_available = false;
         settings.mqtt.connect.qos_max = Qos::AtLeastOnce;
         settings.mqtt.connect.wildcard_available = false;
@@ -318,7 +313,7 @@ fn disabled_features_are_refused() {
 
 #[test]
 fn topics_and_filters_keep_to_their_limits() {
-    let mut broker = with(|settings| {
+    let mut broker = Broker::configured(1, |settings| {
         settings.mqtt.topic_levels_max = 3;
         settings.mqtt.topic_bytes_max = 10;
         settings.mqtt.subscriptions_max = 2;
@@ -364,9 +359,7 @@ fn a_listener_enforces_its_connection_limit() {
 #[test]
 fn an_expired_message_is_not_delivered_and_a_live_one_shows_its_age() {
     let mut broker = Broker::new();
-    let mut connect = Connect::new(Version::V5, "s");
-    connect.clean_start = false;
-    connect.properties.session_expiry_interval_s = Some(60);
+    let connect = expiring("s", 60);
     let subscriber = broker.connect(&connect);
     broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
     broker.drop_connection(subscriber);

@@ -7,7 +7,7 @@ use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, settings_with_listener, topic};
+use super::clients::{expiring, id, settings_with_listener, topic};
 use super::harness::Broker;
 
 const FIRST: ListenerId = ListenerId(0);
@@ -182,9 +182,7 @@ fn clients_have_the_limits_of_their_listener_s_zone() {
         ..Settings::default()
     };
     let mut broker = Broker::with(settings, 1);
-    let mut connect = Connect::new(Version::V5, "away");
-    connect.clean_start = false;
-    connect.properties.session_expiry_interval_s = Some(60);
+    let connect = expiring("away", 60);
     let offline = broker.connect(&connect);
     assert!(broker.take(offline).concat().contains("AtMostOnce"));
     assert_eq!(

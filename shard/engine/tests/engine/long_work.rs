@@ -23,11 +23,11 @@ fn a_search_over_many_retained_topics_takes_several_turns() {
         }
         let dashboard = broker.client(Version::V5, "dashboard");
         broker.send_subscribe(dashboard, &["devices/+/alarm"]);
-        let mut found = broker.take_payloads(dashboard);
+        let mut found = broker.payloads(dashboard);
         assert!(!found.iter().any(|it| it == "devices/z/alarm"));
         assert_eq!(broker.retained_on("devices/1/state"), ["x"]);
         broker.advance(Duration::from_secs(1));
-        found.extend(broker.take_payloads(dashboard));
+        found.extend(broker.payloads(dashboard));
         found.sort();
         assert_eq!(found, ["devices/!/alarm", "devices/z/alarm"]);
     }
@@ -71,5 +71,5 @@ fn a_filter_repeated_among_many_gets_its_retained_message_once() {
     }
     let twice: Vec<_> = names.iter().chain(&names).map(String::as_str).collect();
     broker.send_subscribe(client, &twice);
-    assert_eq!(broker.take_payloads(client), names);
+    assert_eq!(broker.payloads(client), names);
 }

@@ -7,7 +7,7 @@ use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, ConnectProperties, PacketId, Version};
 
-use super::clients::{packet_ids, persistent_v5};
+use super::clients::{expiring, packet_ids, persistent};
 use super::harness::Broker;
 
 #[test]
@@ -51,9 +51,7 @@ fn a_full_member_may_lose_its_session_while_others_are_served() {
 fn the_only_member_gets_its_unacknowledged_messages_again() {
     for shards in [1, 2, 3] {
         let mut broker = Broker::with(Settings::default(), shards);
-        let mut connect = Connect::new(Version::V5, "member");
-        connect.clean_start = false;
-        connect.properties.session_expiry_interval_s = Some(60);
+        let connect = expiring("member", 60);
         let member = broker.connect(&connect);
         broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "publisher");
@@ -83,7 +81,7 @@ fn the_only_member_gets_its_unacknowledged_messages_again() {
 #[test]
 fn a_cached_route_queues_for_the_last_member_after_it_disconnects() {
     let mut broker = Broker::new();
-    let member = broker.connect(&persistent_v5("member"));
+    let member = broker.connect(&persistent(Version::V5, "member"));
     broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "publisher");
     broker.publish(publisher, "t", "caches the route", Qos::AtLeastOnce);

@@ -7,7 +7,7 @@ use shard_session::StreamReport;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 
-use super::clients::payloads;
+use super::clients::id;
 use super::harness::{Broker, Client};
 
 impl Broker {
@@ -27,10 +27,6 @@ impl Broker {
         let (shard, connection) = self.location_of(client);
         self.engines[shard].recall(connection, id, self.now)
     }
-}
-
-fn id(number: u16) -> PacketId {
-    PacketId::new(number).expect("not zero")
 }
 
 /// A multi-stream subscriber to `#` with a Receive Maximum of 2.
@@ -55,7 +51,7 @@ fn blocked_deliveries_free_their_window_slots() {
     for payload in ["1", "2", "3", "4"] {
         broker.publish(publisher, "t", payload, Qos::AtLeastOnce);
     }
-    assert_eq!(payloads(&mut broker, client), ["1", "2"]);
+    assert_eq!(broker.payloads(client), ["1", "2"]);
     let blocked = vec![id(1), id(2)];
     broker.mark_blocked(
         client,
@@ -64,20 +60,17 @@ fn blocked_deliveries_free_their_window_slots() {
             ..StreamReport::default()
         },
     );
-    assert_eq!(payloads(&mut broker, client), ["3", "4"]);
+    assert_eq!(broker.payloads(client), ["3", "4"]);
     assert!(broker.recall(client, id(1)) && !broker.recall(client, id(1)));
     let recalled = StreamReport {
         recalled: true,
         ..StreamReport::default()
     };
     broker.mark_blocked(client, recalled);
-    assert!(
-        payloads(&mut broker, client).is_empty(),
-        "the window is full"
-    );
+    assert!(broker.payloads(client).is_empty(), "the window is full");
     let ack = wire_mqtt::Ack::new(id(3), wire_mqtt::ReasonCode::Success);
     broker.send(client, &Packet::Puback(ack));
-    assert_eq!(payloads(&mut broker, client), ["1"]);
+    assert_eq!(broker.payloads(client), ["1"]);
 }
 
 #[test]

@@ -52,11 +52,6 @@ pub(crate) fn burst(qos: Qos) -> Vec<u8> {
     bytes
 }
 
-fn id_on(broker: &Broker, shard: usize) -> String {
-    let mut ids = (0..100).map(|number| format!("c{number}"));
-    ids.find(|id| broker.home(id) == shard).expect("one is")
-}
-
 #[test]
 fn wildcard_and_shared_subscriptions_are_limited_and_others_are_not() {
     let mut settings = Settings::default();
@@ -105,10 +100,10 @@ fn a_connection_yields_when_its_messages_have_matched_many_filters() {
         engine.received(key, &bytes, now, out)
     });
     assert_eq!(first.next, Next::Again);
-    let mut payloads = broker.take_payloads(subscriber);
+    let mut payloads = broker.payloads(subscriber);
     assert_eq!(payloads.len(), MESSAGES_PER_TURN);
     broker.send_bytes(publisher, &bytes[first.consumed..]);
-    payloads.extend(broker.take_payloads(subscriber));
+    payloads.extend(broker.payloads(subscriber));
     assert_eq!(payloads, numbers());
 }
 
@@ -116,21 +111,21 @@ fn a_connection_yields_when_its_messages_have_matched_many_filters() {
 fn a_ring_entry_yields_and_the_next_one_does_not_overtake_it() {
     for is_followed in [false, true] {
         let mut broker = Broker::with(Settings::default(), 2);
-        let subscriber = broker.client(Version::V5, &id_on(&broker, 1));
+        let subscriber = broker.client(Version::V5, &broker.id_on(1, "c"));
         subscribe_overlapping(&mut broker, subscriber, Qos::AtMostOnce);
-        let publisher = broker.client(Version::V5, &id_on(&broker, 0));
+        let publisher = broker.client(Version::V5, &broker.id_on(0, "c"));
         // With a cached route, the burst is one entry.
         broker.publish(publisher, TOPIC, "", Qos::AtMostOnce);
         broker.take(subscriber);
         broker.send_bytes(publisher, &burst(Qos::AtMostOnce));
-        let (mut payloads, mut expected) = (broker.take_payloads(subscriber), numbers());
+        let (mut payloads, mut expected) = (broker.payloads(subscriber), numbers());
         assert!(payloads.len() <= MESSAGES_PER_TURN, "{payloads:?}");
         if is_followed {
             broker.publish(publisher, TOPIC, "last", Qos::AtMostOnce);
             expected.push("last".to_owned());
         }
         broker.advance(Duration::from_millis(1));
-        payloads.extend(broker.take_payloads(subscriber));
+        payloads.extend(broker.payloads(subscriber));
         assert_eq!(payloads, expected);
     }
 }
@@ -138,21 +133,21 @@ fn a_ring_entry_yields_and_the_next_one_does_not_overtake_it() {
 #[test]
 fn publishes_for_a_stored_session_are_acknowledged_only_after_the_rest_of_their_entry() {
     let mut broker = Broker::stored(Settings::default(), 2, Disk::new());
-    let id = id_on(&broker, 1);
+    let id = broker.id_on(1, "c");
     let mut connect = Connect::new(Version::V5, &id);
     connect.properties.session_expiry_interval_s = Some(60);
     let subscriber = broker.connect(&connect);
     subscribe_overlapping(&mut broker, subscriber, Qos::AtLeastOnce);
-    let publisher = broker.client(Version::V5, &id_on(&broker, 0));
+    let publisher = broker.client(Version::V5, &broker.id_on(0, "c"));
     broker.publish(publisher, TOPIC, "", Qos::AtLeastOnce);
     broker.take(subscriber);
     broker.take(publisher);
     broker.send_bytes(publisher, &burst(Qos::AtLeastOnce));
-    let mut payloads = broker.take_payloads(subscriber);
+    let mut payloads = broker.payloads(subscriber);
     let acknowledged = broker.take(publisher).len();
     assert!(acknowledged <= payloads.len() && payloads.len() < MESSAGES);
     broker.advance(Duration::from_secs(1));
-    payloads.extend(broker.take_payloads(subscriber));
+    payloads.extend(broker.payloads(subscriber));
     assert_eq!(payloads, numbers());
     assert_eq!(acknowledged + broker.take(publisher).len(), MESSAGES);
 }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use shard_engine::limits::TRACE_BYTES_PER_S_MAX;
 use shard_engine::{
-    AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, Settings, TraceEvent,
-    TraceTarget,
+    AdminQuery, AdminReply, ControlInput, ControlOutput, Settings, TraceEvent, TraceTarget,
 };
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
 use wire_mqtt::{Connect, Disconnect, Frame, Packet, Publish, ReasonCode, Side, Version, frame};
@@ -146,17 +145,7 @@ fn topic_counts_survive_changes_of_other_traces() {
     let client = broker.subscriber("c", "#", Qos::AtLeastOnce);
     let counted = TraceTarget::Counted(TopicFilter::try_from("a/+").expect("valid"));
     let counts = |broker: &mut Broker| {
-        let (request_id, query) = (ControlRequestId(1), AdminQuery::TopicCounts);
-        let input = ControlInput::Query {
-            id: request_id,
-            query,
-        };
-        broker.control_input(0, input);
-        let Some(ControlOutput::Reply {
-            reply: AdminReply::TopicCounts(counts),
-            ..
-        }) = broker.control.pop()
-        else {
+        let AdminReply::TopicCounts(counts) = broker.query(0, AdminQuery::TopicCounts) else {
             unreachable!("a query is answered immediately")
         };
         counts

@@ -24,13 +24,7 @@ const FULL_RING: Input = Input::Room {
 
 /// A subscriber on shard 0 and a publisher on shard 1.
 fn cross_shard_pair(broker: &mut Broker) -> (super::harness::Client, super::harness::Client) {
-    let name = |broker: &Broker, shard: usize| {
-        let mut names = (0..1_000).map(|number| format!("c{number}"));
-        names
-            .find(|name| broker.home(name) == shard)
-            .expect("names go on")
-    };
-    let (subscriber, publisher) = (name(broker, 0), name(broker, 1));
+    let (subscriber, publisher) = (broker.id_on(0, "c"), broker.id_on(1, "c"));
     let subscriber = broker.subscriber(&subscriber, "t", Qos::AtLeastOnce);
     (subscriber, broker.client(Version::V5, &publisher))
 }
@@ -47,7 +41,7 @@ fn a_full_ring_stops_the_publisher_and_loses_nothing() {
     assert!(broker.messages(subscriber).is_empty());
     broker.set_room(4096);
     assert!(!broker.is_paused(publisher));
-    let payloads = super::clients::payloads(&mut broker, subscriber);
+    let payloads = broker.payloads(subscriber);
     assert_eq!(payloads, ["1", "2", "3", "4", "5", "6", "7", "8", "9"]);
 }
 
@@ -56,8 +50,7 @@ fn a_publisher_blocked_by_pending_requests_resumes_after_their_replies() {
     let mut broker = Broker::with(Settings::default(), 2);
     let (subscriber, publisher) = cross_shard_pair(&mut broker);
     broker.publish(publisher, "t", "0", Qos::AtMostOnce);
-    let mut names = (0..100).map(|number| format!("greedy{number}"));
-    let greedy = names.find(|id| broker.home(id) == 1).expect("one of them");
+    let greedy = broker.id_on(1, "greedy");
     let greedy = broker.client(Version::V5, &greedy);
     // The other shard owns half of them: more than the request limit, less than half a ring.
     let filters: Vec<_> = (0..2_500).map(|number| format!("f{number}")).collect();
@@ -79,8 +72,7 @@ fn publishes_that_fill_a_ring_do_not_keep_clients_from_connecting() {
     let mut broker = Broker::with(Settings::default(), 2);
     let (_, publisher) = cross_shard_pair(&mut broker);
     // The handover from shard 0 to shard 1 uses the reserved slots.
-    let mut names = (0..100).map(|number| format!("late{number}"));
-    let late_id = names.find(|id| broker.home(id) == 1).expect("one of them");
+    let late_id = broker.id_on(1, "late");
     broker.set_room(RING_RESERVE);
     broker.publish(publisher, "t", "x", Qos::AtMostOnce);
     assert!(broker.is_paused(publisher));
@@ -148,10 +140,8 @@ fn a_parked_subscribe_does_not_exempt_publishes_from_the_rate_limit() {
 fn keep_alive_is_suspended_while_parked() {
     let mut broker = Broker::with(Settings::default(), 2);
     let (subscriber, _) = cross_shard_pair(&mut broker);
-    let name = (0..1_000)
-        .map(|n| format!("k{n}"))
-        .find(|name| broker.home(name) == 1);
-    let connect = Connect::new(Version::V5, name.as_deref().expect("names go on"));
+    let name = broker.id_on(1, "k");
+    let connect = Connect::new(Version::V5, &name);
     let publisher = broker.connect(&Connect {
         keep_alive_s: 2,
         ..connect

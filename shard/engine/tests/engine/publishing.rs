@@ -1,9 +1,9 @@
 //! Messages from publishers to subscribers.
 
 use wire_message::Qos;
-use wire_mqtt::{Connect, FilterRequest, Packet, Publish, Version};
+use wire_mqtt::{FilterRequest, Packet, Publish, Version};
 
-use super::clients::{id, publish_packet, subscribe_packet, topic};
+use super::clients::{expiring, id, publish_packet, subscribe_packet, topic};
 use super::harness::Broker;
 
 fn pairs(messages: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -140,9 +140,7 @@ fn topic_aliases_are_resolved() {
 fn a_duplicate_publish_sets_its_alias() {
     let mut broker = Broker::new();
     let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
-    let mut connect = Connect::new(Version::V5, "p");
-    connect.clean_start = false;
-    connect.properties.session_expiry_interval_s = Some(60);
+    let connect = expiring("p", 60);
     let publisher = broker.connect(&connect);
     broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
     broker.drop_connection(publisher);

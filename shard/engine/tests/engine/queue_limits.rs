@@ -9,9 +9,9 @@ use store_memory::Disk;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, payloads, topic};
+use super::clients::{id, persistent, topic};
 use super::harness::{Broker, Client};
-use super::stored::{persistent, resume};
+use super::stored::resume;
 use super::stored_queue::{drain, numbers};
 
 fn broker_with(shards: usize, change: impl FnOnce(&mut QueueLimits)) -> Broker {
@@ -219,7 +219,7 @@ fn drop_oldest_keeps_the_newest_of_a_burst_that_outruns_the_disk() {
         let burst: Vec<_> = packets.iter().map(|packet| (publisher, packet)).collect();
         broker.send_at_once(&burst);
         let (client, _) = resume(&mut broker, "s");
-        assert_eq!(payloads(&mut broker, client), numbers(800..900));
+        assert_eq!(broker.payloads(client), numbers(800..900));
         let lost = broker.count(|it| it.delivery_dropped_acknowledged);
         assert_eq!(lost, if qos == Qos::AtMostOnce { 0 } else { 800 });
     }
@@ -239,7 +239,8 @@ fn a_stored_queue_evicts_qos_0_first() {
         }
     }
     let (client, _) = resume(&mut broker, "s");
-    let (small, large): (Vec<_>, Vec<_>) = payloads(&mut broker, client)
+    let (small, large): (Vec<_>, Vec<_>) = broker
+        .payloads(client)
         .into_iter()
         .partition(|it| it.len() < 3);
     assert_eq!(small, numbers(0..20));

@@ -3,10 +3,7 @@
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use shard_engine::{
-    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, ControlRequestId, Diagnostic,
-    Settings,
-};
+use shard_engine::{AdminQuery, AdminReply, Cause, Diagnostic, Settings};
 use wire_message::Qos;
 use wire_mqtt::{
     Ack, Connect, FilterRequest, Filters, Packet, Publish, ReasonCode, Unsubscribe, UserProperties,
@@ -17,21 +14,9 @@ use super::clients::{id, publish_packet, subscribe_packet, topic};
 use super::harness::{Broker, Client};
 
 pub(crate) fn diagnostics(broker: &mut Broker, client: &str) -> Vec<Diagnostic> {
-    let home = broker.home(client);
-    let request_id = ControlRequestId(1);
     let query = AdminQuery::Diagnostics(client.into());
-    let input = ControlInput::Query {
-        id: request_id,
-        query,
-    };
-    broker.control_input(home, input);
-    let found = broker.control.pop();
-    let Some(ControlOutput::Reply {
-        reply: AdminReply::Diagnostics(diagnostics),
-        ..
-    }) = found
-    else {
-        unreachable!("a query is answered immediately: {found:?}")
+    let AdminReply::Diagnostics(diagnostics) = broker.query(broker.home(client), query) else {
+        unreachable!("the reply matches the query")
     };
     diagnostics
 }
@@ -70,16 +55,11 @@ impl Broker {
         self.send(client, &Packet::Subscribe(subscribe));
     }
 
-    pub(crate) fn take_payloads(&mut self, client: Client) -> Vec<String> {
-        let messages = self.messages(client).into_iter();
-        messages.map(|(_, payload)| payload).collect()
-    }
-
     /// The retained payloads that a new subscriber gets.
     pub(crate) fn retained_on(&mut self, filter: &str) -> Vec<String> {
         let client = self.client(Version::V5, "late");
         self.send_subscribe(client, &[filter]);
-        self.take_payloads(client)
+        self.payloads(client)
     }
 
     /// The client's diagnostics that name a limit.
@@ -89,12 +69,6 @@ impl Broker {
             .filter_map(|it| Some((it.cause, it.limit?)))
             .collect()
     }
-}
-
-fn configured(shards: usize, change: impl FnOnce(&mut Settings)) -> Broker {
-    let mut settings = Settings::default();
-    change(&mut settings);
-    Broker::with(settings, shards)
 }
 
 #[test]
@@ -119,10 +93,7 @@ fn a_taken_over_will_precedes_what_is_sent_with_the_new_connect() {
             broker.send_bytes(device, &bytes);
             assert!(!broker.is_paused(device));
         }
-        assert_eq!(
-            broker.take_payloads(watcher),
-            ["online", "offline", "online"]
-        );
+        assert_eq!(broker.payloads(watcher), ["online", "offline", "online"]);
         assert_eq!(broker.retained_on(&name), ["online"]);
     }
 }
@@ -156,7 +127,7 @@ fn a_bridge_gets_in_with_its_will_and_gets_retain_but_no_echo() {
 
 #[test]
 fn a_3_x_publisher_may_leave_any_number_of_exchanges_open() {
-    let mut broker = configured(1, |settings| settings.mqtt.inbound.awaited_max = 2);
+    let mut broker = Broker::configured(1, |settings| settings.mqtt.inbound.awaited_max = 2);
     let reader = broker.subscriber("reader", "t", Qos::AtMostOnce);
     let writer = broker.client(Version::V311, "writer");
     for number in 1..=2_000 {
@@ -183,7 +154,7 @@ fn a_retained_message_beyond_a_limit_is_refused_and_the_old_value_stays() {
         .into_iter()
         .flat_map(|name| limits.map(|it| (name, it)))
     {
-        let mut broker = configured(2, |settings| {
+        let mut broker = Broker::configured(2, |settings| {
             settings.retained.payload_bytes_max = payload_bytes_max;
             settings.retained.bytes_max = bytes_max;
         });
@@ -201,25 +172,25 @@ fn a_retained_message_beyond_a_limit_is_refused_and_the_old_value_stays() {
                 .limits_of("old")
                 .contains(&(Cause::LimitExceeded, limit))
         );
-        assert_eq!(broker.take_payloads(watcher), ["before"]);
+        assert_eq!(broker.payloads(watcher), ["before"]);
         assert_eq!(broker.retained_on(name), ["before"]);
     }
 }
 
 #[test]
 fn a_will_that_cannot_be_retained_is_delivered_and_leaves_no_older_value() {
-    let mut broker = configured(2, |settings| settings.retained.payload_bytes_max = 6);
+    let mut broker = Broker::configured(2, |settings| settings.retained.payload_bytes_max = 6);
     let device = broker.connect(&with_will(&Connect::new(Version::V5, "device"), "t", true));
     let watcher = broker.subscriber("watcher", "t", Qos::AtMostOnce);
     broker.retain(device, "t", "online");
     broker.drop_connection(device);
-    assert_eq!(broker.take_payloads(watcher), ["online", "offline"]);
+    assert_eq!(broker.payloads(watcher), ["online", "offline"]);
     assert!(broker.retained_on("t").is_empty());
 }
 
 #[test]
 fn a_retained_message_may_be_as_large_as_a_packet() {
-    let mut broker = configured(1, |settings| {
+    let mut broker = Broker::configured(1, |settings| {
         settings.mqtt.connect.packet_bytes_max = 4 << 20;
     });
     let publisher = broker.client(Version::V5, "p");
@@ -416,7 +387,7 @@ fn refusals_and_disconnects_name_their_limit() {
         ),
     ];
     for (cause, limit, action) in cases {
-        let mut broker = configured(1, |settings| {
+        let mut broker = Broker::configured(1, |settings| {
             let mqtt = &mut settings.mqtt;
             (mqtt.topic_levels_max, mqtt.subscriptions_max) = (3, 1);
             (mqtt.connect.packet_bytes_max, mqtt.connect.topic_alias_max) = (1_024, 1);

@@ -19,7 +19,7 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
-use super::clients::{id, mounted_at, payloads, settings_with_access, settings_with_listener};
+use super::clients::{id, mounted_at, persistent, settings_with_access, settings_with_listener};
 use super::harness::{Broker, Client};
 
 /// Allows all publishes, and subscriptions that start with the user name or `all`. Other subscriptions get `others`.
@@ -68,15 +68,15 @@ fn prefix_settings(others: Permission) -> Settings {
     settings_with_access(UserPrefixPolicy { others })
 }
 
-fn persistent_v5<'a>(client: &'a str, username: &'a str) -> Connect<'a> {
+fn connect_as<'a>(client: &'a str, username: &'a str) -> Connect<'a> {
     Connect {
         username: Some(username),
-        ..super::clients::persistent_v5(client)
+        ..persistent(Version::V5, client)
     }
 }
 
 fn resume_as(broker: &mut Broker, username: &str) -> Client {
-    broker.connect(&persistent_v5("c", username))
+    broker.connect(&connect_as("c", username))
 }
 
 fn subscriptions(broker: &Broker) -> u64 {
@@ -137,11 +137,11 @@ fn a_queue_is_not_delivered_to_another_user() {
     assert_eq!(subscriptions(&broker), 1);
     broker.publish(publisher, "alice/5", "secret", Qos::AtLeastOnce);
     broker.publish(publisher, "alice/x", "secret", Qos::AtLeastOnce);
-    assert!(payloads(&mut broker, mallory).is_empty());
+    assert!(broker.payloads(mallory).is_empty());
     // The original user does not get the dropped messages back.
     broker.drop_connection(mallory);
     let alice = resume_as(&mut broker, "alice");
-    assert!(payloads(&mut broker, alice).is_empty());
+    assert!(broker.payloads(alice).is_empty());
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn only_the_same_user_gets_inflight_messages_of_an_ended_subscription() {
         ("alice", Vec::new()),
     ] {
         let client = resume_as(&mut broker, username);
-        assert_eq!(payloads(&mut broker, client), due, "{username}");
+        assert_eq!(broker.payloads(client), due, "{username}");
         broker.drop_connection(client);
     }
 }
@@ -222,7 +222,7 @@ fn connack_waits_for_external_reauthorization() {
             ("mallory", vec![subscribe_request("alice/#")])
         );
         answer(&mut broker, connection, vec![verdict]);
-        assert_eq!(payloads(&mut broker, mallory), due, "{verdict:?}");
+        assert_eq!(broker.payloads(mallory), due, "{verdict:?}");
         assert_eq!(subscriptions(&broker), subscribed, "{verdict:?}");
         assert!(take_request(&mut broker).is_none(), "it is asked once");
     }
@@ -319,7 +319,7 @@ fn a_session_does_not_cross_mount_points() {
     let alice = resume_as(&mut broker, "alice");
     broker.subscribe(alice, "#", Qos::AtLeastOnce);
     broker.publish(alice, "t", "sent", Qos::AtLeastOnce);
-    assert_eq!(payloads(&mut broker, alice), ["sent"]);
+    assert_eq!(broker.payloads(alice), ["sent"]);
     broker.drop_connection(alice);
     let other = Connect {
         username: Some("alice"),
@@ -329,7 +329,7 @@ fn a_session_does_not_cross_mount_points() {
     broker.publish(other, "t", "waits", Qos::AtLeastOnce);
     let bob = resume_as(&mut broker, "bob");
     broker.publish(other, "t", "comes", Qos::AtLeastOnce);
-    assert!(payloads(&mut broker, bob).is_empty());
+    assert!(broker.payloads(bob).is_empty());
     assert_eq!(subscriptions(&broker), 0);
 }
 
@@ -353,13 +353,13 @@ fn auto_subscriptions_are_exempt_from_the_acl() {
         let publisher = broker.client(Version::V5, "p");
         broker.publish(publisher, "inbox/alice", "x", Qos::AtLeastOnce);
         let alice = resume_as(&mut broker, "alice");
-        assert_eq!(payloads(&mut broker, alice), ["x"], "{others:?}");
+        assert_eq!(broker.payloads(alice), ["x"], "{others:?}");
         broker.drop_connection(alice);
         broker.publish(publisher, "inbox/alice", "y", Qos::AtLeastOnce);
         let bob = resume_as(&mut broker, "bob");
         if let Some((connection, ..)) = take_request(&mut broker) {
             answer(&mut broker, connection, vec![Permission::Deny]);
         }
-        assert!(payloads(&mut broker, bob).is_empty(), "{others:?}");
+        assert!(broker.payloads(bob).is_empty(), "{others:?}");
     }
 }

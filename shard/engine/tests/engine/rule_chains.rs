@@ -15,7 +15,6 @@ use wire_message::{Qos, TopicName};
 use wire_mqtt::{ReasonCode, Version};
 
 use super::admin_queries::admin_query;
-use super::clients::payloads;
 use super::harness::Broker;
 use super::rules::{acks, buffer, install, republish, rule, subscriber};
 
@@ -53,7 +52,7 @@ fn a_full_buffer_at_the_end_of_a_chain_refuses_the_publish() {
     assert!(!is_refused(&mut broker, "skip"));
     target.level.remove(0, 1000);
     assert!(!is_refused(&mut broker, "kept"));
-    assert_eq!(payloads(&mut broker, clean), ["skip", "kept"]);
+    assert_eq!(broker.payloads(clean), ["skip", "kept"]);
     assert_eq!((target.level.entries(), target.level.dropped()), (1, 0));
     assert_eq!(first.counters.total(RuleCount::Passed), 2);
 }
@@ -96,11 +95,11 @@ fn delayed_messages_wait_for_a_full_buffer_in_order_and_hold_up_no_others() {
         );
     }
     pass_seconds(&mut broker, 3);
-    assert_eq!(payloads(&mut broker, all), ["x"]);
+    assert_eq!(broker.payloads(all), ["x"]);
     assert_eq!(broker.engines[0].gauges().delayed, 3);
     target.level.remove(0, 1000);
     pass_seconds(&mut broker, 1);
-    assert_eq!(payloads(&mut broker, all), ["1", "2", "3"]);
+    assert_eq!(broker.payloads(all), ["1", "2", "3"]);
     assert_eq!((target.level.entries(), target.level.dropped()), (3, 0));
 }
 
@@ -123,7 +122,7 @@ fn a_delayed_republish_keeps_its_rule_and_its_depth_and_is_removed_from_the_stor
         broker.publish(publisher, topic, "x", Qos::AtLeastOnce);
     }
     pass_seconds(&mut broker, RULE_DEPTH_MAX + 4);
-    assert_eq!(payloads(&mut broker, out), ["p", "own"]);
+    assert_eq!(broker.payloads(out), ["p", "own"]);
     let steps = [there, back].map(|it| it.counters.total(RuleCount::ActionSuccess));
     assert_eq!(steps, [u64::from(RULE_DEPTH_MAX / 2); 2]);
     let disk = broker.store.take().expect("there is one").crash();

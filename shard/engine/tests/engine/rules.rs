@@ -16,7 +16,7 @@ use wire_message::Qos;
 use wire_mqtt::{Packet, Publish, ReasonCode, Version};
 
 use super::acl::{denying, with_will};
-use super::clients::{id, payloads, persistent_v5, topic};
+use super::clients::{id, persistent, topic};
 use super::harness::{Broker, Client};
 
 pub(crate) fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -> RuleEntry {
@@ -112,7 +112,7 @@ fn a_rule_sees_each_message_once_whatever_path_its_topic_took_before() {
             for payload in [r#"{"temp":41}"#, r#"{"temp":7}"#, "no JSON"] {
                 broker.publish(publisher, "s/1", payload, qos);
             }
-            assert_eq!(payloads(broker, direct).len(), 3);
+            assert_eq!(broker.payloads(direct).len(), 3);
             broker.messages(alerts)
         };
         assert_eq!(publish(&mut broker), []);
@@ -155,10 +155,10 @@ fn wills_retained_and_delayed_messages_reach_rules_with_their_client() {
     let client = broker.connect(&with_will("c", "t/will"));
     broker.retain(client, "t/retained", "x");
     broker.publish(client, "$delayed/5/t/delayed", "x", Qos::AtMostOnce);
-    assert_eq!(payloads(&mut broker, out), ["c t/retained"]);
+    assert_eq!(broker.payloads(out), ["c t/retained"]);
     broker.advance(Duration::from_secs(6));
     broker.drop_connection(client);
-    assert_eq!(payloads(&mut broker, out), ["c t/delayed", "c t/will"]);
+    assert_eq!(broker.payloads(out), ["c t/delayed", "c t/will"]);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn outputs_keep_their_order_and_hold_the_publisher_back_while_rings_are_full() {
     assert!(broker.is_paused(publisher) && acks(&mut broker, publisher).is_empty());
     broker.set_room(1_000);
     assert_eq!(acks(&mut broker, publisher).len(), 2);
-    assert_eq!(payloads(&mut broker, out).concat(), "1233412");
+    assert_eq!(broker.payloads(out).concat(), "1233412");
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn cycles_end_and_are_counted() {
     );
     install(&mut broker, &[&echo]);
     broker.publish(publisher, "t", "x", Qos::AtMostOnce);
-    assert_eq!(payloads(&mut broker, everything), ["x", "t"]);
+    assert_eq!(broker.payloads(everything), ["x", "t"]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn an_acknowledgement_waits_until_the_outputs_are_durable() {
             &mut broker,
             &[&rule("r", r#"SELECT payload FROM "t""#, [action])],
         );
-        let offline = broker.connect(&persistent_v5("away"));
+        let offline = broker.connect(&persistent(Version::V5, "away"));
         broker.subscribe(offline, "out", Qos::AtLeastOnce);
         broker.drop_connection(offline);
         let publisher = broker.client(Version::V5, "p");
@@ -257,8 +257,8 @@ fn an_acknowledgement_waits_until_the_outputs_are_durable() {
         assert_eq!(acks(&mut broker, publisher).len(), 1);
         let disk = broker.store.take().expect("there is one").crash();
         let mut broker = Broker::stored(Settings::default(), shards, disk);
-        let back = broker.connect(&persistent_v5("away"));
-        let found = (stored_entries(&broker), payloads(&mut broker, back).len());
+        let back = broker.connect(&persistent(Version::V5, "away"));
+        let found = (stored_entries(&broker), broker.payloads(back).len());
         assert_eq!(found, if is_buffered { (1, 0) } else { (0, 1) });
     }
 }
@@ -271,11 +271,11 @@ fn a_repeated_qos_2_message_is_seen_again_only_after_a_restart() {
         ..Settings::default()
     };
     let mut broker = Broker::stored(settings(), 1, Disk::new());
-    let offline = broker.connect(&persistent_v5("away"));
+    let offline = broker.connect(&persistent(Version::V5, "away"));
     broker.subscribe(offline, "t", Qos::ExactlyOnce);
     broker.drop_connection(offline);
     let send = |broker: &mut Broker, dup| {
-        let publisher = broker.connect(&persistent_v5("p"));
+        let publisher = broker.connect(&persistent(Version::V5, "p"));
         let publish = Publish {
             qos: Qos::ExactlyOnce,
             packet_id: Some(id(1)),
@@ -290,8 +290,8 @@ fn a_repeated_qos_2_message_is_seen_again_only_after_a_restart() {
     let disk = broker.store.take().expect("there is one").crash();
     let mut broker = Broker::stored(settings(), 1, disk);
     assert_eq!(send(&mut broker, true), 2);
-    let back = broker.connect(&persistent_v5("away"));
-    assert_eq!(payloads(&mut broker, back), ["x"]);
+    let back = broker.connect(&persistent(Version::V5, "away"));
+    assert_eq!(broker.payloads(back), ["x"]);
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn a_full_buffer_refuses_only_what_would_go_into_it() {
         ]
     );
     broker.publish(publisher, "t", "dropped", Qos::AtMostOnce);
-    assert_eq!(payloads(&mut broker, direct), ["first", "skip", "dropped"]);
+    assert_eq!(broker.payloads(direct), ["first", "skip", "dropped"]);
     assert_eq!((target.level.entries(), target.level.dropped()), (1, 1));
 }
 
@@ -359,7 +359,7 @@ fn client_events_are_raised_in_order() {
         "message.acked out",
         "client.disconnected normal",
     ];
-    assert_eq!(payloads(&mut broker, out), expected);
+    assert_eq!(broker.payloads(out), expected);
 }
 
 #[test]
@@ -375,8 +375,8 @@ fn a_replaced_connection_ends_no_later_than_the_new_one_begins() {
     );
     let new = broker.open(0);
     broker.advance(Duration::from_secs(1));
-    broker.send(new, &Packet::Connect(persistent_v5("c")));
-    let times = payloads(&mut broker, out);
+    broker.send(new, &Packet::Connect(persistent(Version::V5, "c")));
+    let times = broker.payloads(out);
     assert!(times.len() == 2 && times[0] == times[1], "{times:?}");
 }
 
@@ -402,7 +402,7 @@ fn a_message_has_one_id_and_its_publisher_in_the_events_of_other_shards() {
     for _ in 0..2 {
         broker.publish(publisher, "t", "x", Qos::AtMostOnce);
     }
-    let seen = payloads(&mut broker, out);
+    let seen = broker.payloads(out);
     assert!(seen.len() == 4 && seen[0].starts_with("p "), "{seen:?}");
     assert!(
         seen[0] == seen[1] && seen[1] != seen[2] && seen[2] == seen[3],
@@ -417,7 +417,7 @@ fn a_delivery_that_a_full_queue_drops_raises_an_event() {
     settings.listeners[0].durability = shard_engine::Durability::Memory;
     let mut broker = Broker::with(settings, 1);
     let out = subscriber(&mut broker, "out", "out", Qos::AtMostOnce);
-    let offline = broker.connect(&persistent_v5("away"));
+    let offline = broker.connect(&persistent(Version::V5, "away"));
     broker.subscribe(offline, "t", Qos::AtLeastOnce);
     broker.drop_connection(offline);
     let action = republish("out", "${clientid} ${payload} ${reason}", "0");
@@ -432,5 +432,5 @@ fn a_delivery_that_a_full_queue_drops_raises_an_event() {
     for payload in ["old", "new"] {
         broker.publish(out, "t", payload, Qos::AtLeastOnce);
     }
-    assert_eq!(payloads(&mut broker, out), ["away old queue_full"]);
+    assert_eq!(broker.payloads(out), ["away old queue_full"]);
 }

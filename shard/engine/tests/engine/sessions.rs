@@ -5,23 +5,11 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version, Will, WillProperties};
 
-use super::clients::topic;
+use super::clients::{expiring, topic};
 use super::harness::{Broker, Client};
 
 fn resuming(broker: &mut Broker, id: &str, expiry_s: u32) -> (Client, bool) {
-    let mut connect = Connect {
-        clean_start: false,
-        ..Connect::new(Version::V5, id)
-    };
-    connect.properties.session_expiry_interval_s = Some(expiry_s);
-    let client = broker.connect(&connect);
-    let mut present = None;
-    broker.peek(client, |packet| {
-        if let Packet::Connack(connack) = packet {
-            present = Some(connack.session_present);
-        }
-    });
-    (client, present.expect("a CONNECT is answered"))
+    broker.resume(&expiring(id, expiry_s))
 }
 
 #[test]
@@ -156,9 +144,7 @@ fn a_qos_2_message_comes_once_however_long_its_publisher_was_away() {
 }
 
 fn with_will(id: &str, delay_s: u32, expiry_s: u32) -> Connect<'_> {
-    let mut connect = Connect::new(Version::V5, id);
-    connect.clean_start = false;
-    connect.properties.session_expiry_interval_s = Some(expiry_s);
+    let mut connect = expiring(id, expiry_s);
     connect.will = Some(Will {
         topic: topic("will"),
         payload: b"gone",

@@ -6,7 +6,7 @@ use store_model::{Answer, Read, Reader, WallClock};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, payloads, plain_will, publish_packet, topic};
+use super::clients::{id, persistent, plain_will, publish_packet, topic};
 use super::harness::{Broker, CLOCK, Client};
 
 impl Broker {
@@ -56,27 +56,9 @@ pub(crate) fn restarted(mut broker: Broker, shards: usize) -> Broker {
     Broker::stored(Settings::default(), shards, broker.crash())
 }
 
-pub(crate) fn persistent(version: Version, id: &str) -> Connect<'_> {
-    let mut connect = Connect {
-        clean_start: false,
-        ..Connect::new(version, id)
-    };
-    if version == Version::V5 {
-        connect.properties.session_expiry_interval_s = Some(3_600);
-    }
-    connect
-}
-
 /// Connects, and returns the client with the Session Present flag.
 pub(crate) fn resume(broker: &mut Broker, id: &str) -> (Client, bool) {
-    let client = broker.connect(&persistent(Version::V5, id));
-    let mut present = None;
-    broker.peek(client, |packet| {
-        if let Packet::Connack(connack) = packet {
-            present = Some(connack.session_present);
-        }
-    });
-    (client, present.expect("a CONNECT is answered"))
+    broker.resume(&persistent(Version::V5, id))
 }
 
 #[test]
@@ -94,7 +76,7 @@ fn a_session_its_subscriptions_and_its_queue_outlast_a_crash() {
         broker.publish(publisher, "t/2", "after", Qos::AtLeastOnce);
         let (subscriber, present) = resume(&mut broker, "s");
         assert!(present);
-        let received = payloads(&mut broker, subscriber);
+        let received = broker.payloads(subscriber);
         assert_eq!(
             received,
             ["0", "1", "2", "3", "4", "after"],
@@ -114,7 +96,7 @@ fn a_qos_2_message_is_delivered_once_over_a_crash() {
         broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
         let received = broker.take(publisher);
         assert!(received[0].starts_with("Pubrec"), "{received:?}");
-        assert_eq!(payloads(&mut broker, subscriber), ["1"]);
+        assert_eq!(broker.payloads(subscriber), ["1"]);
         broker.send(
             subscriber,
             &Packet::Pubrec(Ack::new(id(1), ReasonCode::Success)),
@@ -168,7 +150,7 @@ fn a_removed_subscription_is_not_recovered() {
     broker.publish(publisher, "kept", "2", Qos::AtLeastOnce);
     let (subscriber, present) = resume(&mut broker, "s");
     assert!(present);
-    assert_eq!(payloads(&mut broker, subscriber), ["2"]);
+    assert_eq!(broker.payloads(subscriber), ["2"]);
 }
 
 #[test]
@@ -187,7 +169,7 @@ fn a_removed_exclusive_subscription_is_not_recovered() {
         broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
         let (subscriber, present) = resume(&mut broker, "s");
         assert!(present);
-        assert!(payloads(&mut broker, subscriber).is_empty(), "{filters:?}");
+        assert!(broker.payloads(subscriber).is_empty(), "{filters:?}");
     }
 }
 
@@ -215,13 +197,13 @@ fn retained_and_delayed_messages_and_wills_outlast_a_crash() {
     let client = broker.subscriber("c", "r/#", Qos::AtLeastOnce);
     broker.subscribe(client, "d", Qos::AtLeastOnce);
     broker.subscribe(client, "w", Qos::AtLeastOnce);
-    let now = payloads(&mut broker, client);
+    let now = broker.payloads(client);
     assert_eq!(now, Vec::<String>::new(), "taken with SUBACK");
     broker.subscribe(client, "r/#", Qos::AtLeastOnce);
     broker.advance(std::time::Duration::from_secs(31));
-    assert_eq!(payloads(&mut broker, client), ["gone"]);
+    assert_eq!(broker.payloads(client), ["gone"]);
     broker.advance(std::time::Duration::from_secs(31));
-    assert_eq!(payloads(&mut broker, client), ["late"]);
+    assert_eq!(broker.payloads(client), ["late"]);
 }
 
 #[test]
@@ -236,7 +218,7 @@ fn the_will_of_a_takeover_survives_a_crash() {
         let mut broker = restarted(broker, shards);
         let client = broker.subscriber("c", "w", Qos::AtLeastOnce);
         broker.advance(std::time::Duration::from_secs(1));
-        assert_eq!(payloads(&mut broker, client), ["new"], "{shards}");
+        assert_eq!(broker.payloads(client), ["new"], "{shards}");
     }
 }
 
@@ -250,7 +232,7 @@ fn a_recovered_group_member_can_resume_and_end_its_session() {
         let (member, present) = resume(&mut broker, "m");
         assert!(present);
         broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
-        assert_eq!(payloads(&mut broker, member), ["1"]);
+        assert_eq!(broker.payloads(member), ["1"]);
         let again = broker.client(Version::V5, "m");
         assert!(!broker.is_closed(again));
     }
@@ -285,7 +267,7 @@ fn a_delayed_qos_2_message_is_deduplicated_across_a_crash() {
     broker.pubrel(publisher, 9);
     let (subscriber, _) = resume(&mut broker, "s");
     broker.advance(std::time::Duration::from_secs(20));
-    assert_eq!(payloads(&mut broker, subscriber), ["late"]);
+    assert_eq!(broker.payloads(subscriber), ["late"]);
 }
 
 #[test]
@@ -298,10 +280,10 @@ fn no_pubrel_follows_a_shared_delivery_that_went_to_another_member() {
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
     // A message that was queued gets a separate in-flight record.
     let (member, _) = resume(&mut broker, "m");
-    assert_eq!(payloads(&mut broker, member), ["1"]);
+    assert_eq!(broker.payloads(member), ["1"]);
     let other = broker.subscriber("o", "$share/g/t", Qos::AtLeastOnce);
     broker.drop_connection(member);
-    assert_eq!(payloads(&mut broker, other), ["1"]);
+    assert_eq!(broker.payloads(other), ["1"]);
     // A queued message forces the session to be loaded.
     broker.publish(publisher, "own", "2", Qos::AtLeastOnce);
     let (member, _) = resume(&mut broker, "m");
@@ -324,9 +306,9 @@ fn a_member_is_offline_after_an_aborted_takeover() {
         assert!(broker.is_closed(member) && broker.take(again).is_empty());
         broker.drop_connection(again);
         broker.resume_store();
-        payloads(&mut broker, other);
+        broker.payloads(other);
         broker.publish_numbers(publisher, "t", 0..4, Qos::AtLeastOnce);
-        assert_eq!(payloads(&mut broker, other), ["0", "1", "2", "3"]);
+        assert_eq!(broker.payloads(other), ["0", "1", "2", "3"]);
     }
 }
 
@@ -364,5 +346,5 @@ fn stored_times_use_the_current_wall_clock() {
     let due_s = clock.at(broker.now).0 / 1_000 + 60;
     broker.publish(client, &format!("$delayed/{due_s}/d"), "x", Qos::AtMostOnce);
     broker.advance(std::time::Duration::from_secs(61));
-    assert_eq!(payloads(&mut broker, client), ["x"]);
+    assert_eq!(broker.payloads(client), ["x"]);
 }

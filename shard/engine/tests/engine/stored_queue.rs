@@ -12,9 +12,9 @@ use store_model::{Answer, Event, RequestId};
 use wire_message::{Expiry, MessageRef, PublisherId, Qos, ShardId};
 use wire_mqtt::{Connect, Packet, Publish, Version};
 
-use super::clients::{id, payloads, publish_packet, topic};
+use super::clients::{id, persistent, publish_packet, topic};
 use super::harness::{Broker, Client};
-use super::stored::{persistent, restarted, resume, stored};
+use super::stored::{restarted, resume, stored};
 
 /// Takes QoS 1 deliveries and acknowledges them until none comes.
 pub(crate) fn drain(broker: &mut Broker, client: Client) -> Vec<String> {
@@ -366,7 +366,7 @@ fn order_holds_across_qos_levels() {
     broker.publish(publisher, "t", "2", Qos::ExactlyOnce);
     broker.publish(publisher, "t", "3", Qos::AtLeastOnce);
     broker.resume_store();
-    assert_eq!(payloads(&mut broker, subscriber), ["0", "1", "2", "3"]);
+    assert_eq!(broker.payloads(subscriber), ["0", "1", "2", "3"]);
 }
 
 #[test]
@@ -464,10 +464,10 @@ fn a_stored_qos_0_message_is_not_repeated_after_a_crash() {
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "1", Qos::AtMostOnce);
     let (subscriber, _) = resume(&mut broker, "s");
-    assert_eq!(payloads(&mut broker, subscriber), ["1"]);
+    assert_eq!(broker.payloads(subscriber), ["1"]);
     let mut broker = restarted(broker, 1);
     let (subscriber, _) = resume(&mut broker, "s");
-    assert_eq!(payloads(&mut broker, subscriber), Vec::<String>::new());
+    assert_eq!(broker.payloads(subscriber), Vec::<String>::new());
 }
 
 #[test]

@@ -8,9 +8,9 @@ use store_model::{Answer, Event};
 use wire_message::{Qos, ShardId};
 use wire_mqtt::{Connect, Version};
 
-use super::clients::payloads;
+use super::clients::persistent;
 use super::harness::Broker;
-use super::stored::{persistent, resume};
+use super::stored::resume;
 use super::stored_queue::{drain, numbers};
 
 impl Broker {
@@ -58,9 +58,9 @@ fn messages_beyond_the_quota_are_dropped() {
     }
     assert_eq!((broker.queued(), broker.quota_drops()), (2, 2));
     assert!((8_000..10_000).contains(&broker.waiting_bytes()));
-    assert_eq!(payloads(&mut broker, present).len(), 4);
+    assert_eq!(broker.payloads(present).len(), 4);
     let (subscriber, _) = resume(&mut broker, "s0");
-    assert_eq!(payloads(&mut broker, subscriber).len(), 2);
+    assert_eq!(broker.payloads(subscriber).len(), 2);
     assert_eq!(broker.waiting_bytes(), 0);
     broker.drop_connection(subscriber);
     // Unacknowledged messages count again.
@@ -81,7 +81,7 @@ fn a_shared_message_counts_once() {
     assert!((11_000..13_000).contains(&broker.waiting_bytes()));
     for name in &names {
         let (subscriber, _) = resume(&mut broker, name);
-        assert_eq!(payloads(&mut broker, subscriber).len(), 1);
+        assert_eq!(broker.payloads(subscriber).len(), 1);
         broker.puback(subscriber, 1);
         broker.drop_connection(subscriber);
     }
@@ -124,7 +124,7 @@ fn inflight_messages_count_once_across_reconnects() {
     let before = broker.waiting_bytes();
     for _ in 0..10 {
         let subscriber = broker.connect(&narrow);
-        assert_eq!(payloads(&mut broker, subscriber).len(), 100);
+        assert_eq!(broker.payloads(subscriber).len(), 100);
         broker.drop_connection(subscriber);
     }
     let after = broker.waiting_bytes();

@@ -178,7 +178,7 @@ fn a_frame_of_another_node_that_yields_is_delivered_whole_and_in_order() {
     let publisher = nodes.publisher(0);
     nodes.brokers[0].send_bytes(publisher, &burst(Qos::AtMostOnce));
     nodes.advance(Duration::from_secs(1));
-    assert_eq!(nodes.brokers[1].take_payloads(subscriber), numbers());
+    assert_eq!(nodes.brokers[1].payloads(subscriber), numbers());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
 
 use super::barriers::subscribe;
 use super::nodes::Nodes;
-use crate::engine_stored::clients::persistent_v5;
+use crate::engine_stored::clients::persistent;
 use crate::engine_stored::harness::{Broker, Client};
 use crate::engine_stored::real_clients::retained;
 use crate::engine_stored::wills::device;
@@ -34,7 +34,7 @@ impl Nodes {
     }
 
     pub(crate) fn resume(&mut self, node: usize, client: &str) -> (Client, bool) {
-        self.connect(node, &persistent_v5(client))
+        self.connect(node, &persistent(Version::V5, client))
     }
 
     pub(crate) fn subscribe(&mut self, node: usize, client: Client, filter: &str, qos: Qos) {
@@ -205,7 +205,7 @@ fn a_recovered_will_does_not_replace_what_its_client_retained_elsewhere() {
             let (late, _) = nodes.connect_clean(node, &format!("late{node}"));
             nodes.brokers[node].send_subscribe(late, &["state"]);
             nodes.advance(SECOND);
-            assert_eq!(nodes.brokers[node].take_payloads(late), [expected]);
+            assert_eq!(nodes.brokers[node].payloads(late), [expected]);
         }
     }
 }
@@ -223,5 +223,5 @@ fn a_will_precedes_what_its_client_sends_to_another_node() {
     let (late, _) = nodes.connect_clean(0, "late");
     nodes.brokers[0].send_subscribe(late, &["state"]);
     nodes.advance(SECOND);
-    assert_eq!(nodes.brokers[0].take_payloads(late), ["online"]);
+    assert_eq!(nodes.brokers[0].payloads(late), ["online"]);
 }

@@ -4,9 +4,9 @@ use regex::Regex;
 use shard_engine::{Counters, RewriteAction, RewriteRule, Settings};
 use shard_session::Rate;
 use wire_message::TopicFilter;
-use wire_mqtt::{Frame, PacketType, frame};
+use wire_mqtt::PacketType;
 
-use super::super::harness::{Broker, Client};
+use super::super::harness::{Broker, Client, packets};
 
 /// The brokers under comparison. A [`Client`] is valid for both.
 pub(super) struct Pair {
@@ -119,17 +119,6 @@ pub(super) fn total_counters(broker: &Broker) -> Counters {
         total.add(engine.counters());
     }
     total
-}
-
-/// Splits a broker's output into packets.
-pub(super) fn packets(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        let Ok(Frame::Whole { size }) = frame(bytes, u32::MAX) else {
-            assert!(bytes.is_empty(), "the broker sends whole packets");
-            return None;
-        };
-        bytes.split_off(..size as usize)
-    })
 }
 
 fn describe(packet: Option<&[u8]>) -> String {

@@ -14,8 +14,8 @@ use wire_mqtt::{
 };
 
 use super::super::clients::{id, subscribe_packet, topic};
-use super::super::harness::Client;
-use super::pair::{Pair, packets};
+use super::super::harness::{Client, packets};
+use super::pair::Pair;
 
 const CLIENTS: usize = 6;
 const TOPICS: [&str; 5] = ["a/x", "a/y", "b/x", "b/x/long/topic/name", "c"];
