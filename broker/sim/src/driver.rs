@@ -10,6 +10,7 @@ mod drops;
 mod feed;
 mod inject;
 mod perform;
+mod reads;
 mod store;
 
 use core::time::Duration;
@@ -26,6 +27,7 @@ use wire_message::{Instant, Seed, ShardId};
 
 use self::connection::{Closing, Connection, State};
 use self::control::Reply;
+use self::reads::SessionReads;
 use crate::context::SimContext;
 use crate::history::ClientNumber;
 use crate::links::LinkId;
@@ -66,6 +68,7 @@ pub(crate) struct Driver {
     dropped: u64,
     /// Drops per client, as last reported by the engine.
     drops: BTreeMap<ClientNumber, u64>,
+    reads: SessionReads,
 }
 
 impl Driver {
@@ -105,6 +108,7 @@ impl Driver {
             last_turn: context.now,
             dropped: 0,
             drops: BTreeMap::new(),
+            reads: SessionReads::default(),
         }
     }
 

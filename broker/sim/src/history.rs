@@ -3,7 +3,7 @@
 //! Events have sequence numbers, so "published after SUBACK arrived" is a comparison of two
 //! numbers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire_message::{FilterRef, Instant, Qos, TopicRef};
 
@@ -218,6 +218,10 @@ pub(crate) struct History {
     pub(crate) drops: BTreeMap<ClientNumber, u64>,
     /// Drops that could not be attributed to a client.
     pub(crate) drops_unattributed: u64,
+    /// When each session's input was last consumed while the store lagged, and so could have been refused.
+    pub(crate) last_refusable: BTreeMap<usize, Seq>,
+    /// The client IDs of the sessions for which a store read has failed.
+    pub(crate) failed_reads: BTreeSet<String>,
     /// The entries of the rules' buffer, if there is no store.
     pub(crate) buffered: Vec<Box<[u8]>>,
     /// When faults had ended and all clients had reconnected.
@@ -343,6 +347,9 @@ impl History {
     ///
     /// Unacknowledged messages may be dropped if the disk was `behind`.
     pub(crate) fn consume(&mut self, link: LinkId, consumed: u64, now: Instant, behind: bool) {
+        if let Some(session) = self.connections[link.0].session.filter(|_| behind) {
+            self.last_refusable.insert(session.0, Seq(self.last_seq));
+        }
         let awaiting = &mut self.connections[link.0].awaiting;
         while let Some((_, id)) = awaiting.pop_front_if(|(end, _)| *end <= consumed) {
             self.published[id.0].accepted = Some(now);

@@ -168,12 +168,6 @@ impl Plan {
         self.defect.is_none() && self.seed % 3 == 2
     }
 
-    /// Whether reads from the store may fail.
-    pub(crate) fn has_failing_reads(&self) -> bool {
-        let store = self.store.as_ref();
-        store.is_some_and(|store| store.faults.unreadable > 0)
-    }
-
     /// Whether packets may take longer than a short keep alive.
     pub(crate) fn is_slow(&self) -> bool {
         let listener = &self.settings.listeners[0];

@@ -42,14 +42,10 @@ pub(crate) fn check(
     let owed = acknowledged::check(history)?;
     duplicates::check(history)?;
     let full = context.storage.as_ref().map_or(0, Storage::full);
-    ordered::check(
-        history,
-        context.stats.disk_full + full > 0,
-        dropped_full(counters) > 0,
-    )?;
+    ordered::check(history, context.stats.disk_full + full > 0)?;
     unsolicited::check(history)?;
     wills::check(history, context, counters)?;
-    shared::check(history, counters, context.plan.has_failing_reads())?;
+    shared::check(history, counters)?;
     entries::check(history, context)?;
     ended_sessions::check(history)?;
     Ok(owed)

@@ -43,6 +43,10 @@ impl Driver {
             && let Some(event) = storage.poll(self.shard, now, &mut context.rng)
         {
             context.progress += 1;
+            context
+                .history
+                .failed_reads
+                .extend(self.reads.complete(&event));
             let event = corrupt_event(event, context);
             context.log(format_args!("shard {}: {event:?}", self.shard));
             self.input(Input::Store(event), context)?;
@@ -54,6 +58,7 @@ impl Driver {
     pub(super) fn submit(&mut self, mut batch: Batch, context: &mut SimContext) -> Checked {
         context.log(format_args!("shard {}: submits {batch:?}", self.shard));
         context.stats.batches += 1;
+        self.reads.record_batch(&batch);
         let through = batch.sequence;
         if context.injects(Defect::BatchLost, 50) && !batch.operations.is_empty() {
             context.stats.harmed += 1;
@@ -86,6 +91,7 @@ impl Driver {
             self.shard
         ));
         context.stats.questions += 1;
+        self.reads.record_read(request, &read);
         let storage = context.storage.as_mut().ok_or_else(no_store)?;
         storage.ask(self.shard, request, read)
     }

@@ -8,18 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::Qos;
 
-use crate::history::{ClientNumber, History, PublishId};
+use crate::history::{ClientNumber, History, PublishId, Published};
 use crate::violation::{Checked, ensure};
 
 type Stream<'a> = (ClientNumber, &'a str, Qos, Qos);
 
-/// Checks the property for every session. If the disk `was_full`, a refusal may have been lost with its connection, and the
-/// message was then new when it came again. If a queue `has_dropped` messages, a crash may have undone that.
-pub(super) fn check(history: &History, was_full: bool, has_dropped: bool) -> Checked {
+/// Checks the property for every session. `was_full` is whether the disk has ever been full.
+pub(super) fn check(history: &History, was_full: bool) -> Checked {
     for session in &history.sessions {
         let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
         let mut last = BTreeMap::<Stream<'_>, PublishId>::new();
         let mut seen = BTreeSet::new();
+        let drops = history.drops.get(&session.client).copied().unwrap_or(0);
+        let has_dropped = drops + history.drops_unattributed > 0;
         for delivery in session
             .deliveries
             .iter()
@@ -38,7 +39,9 @@ pub(super) fn check(history: &History, was_full: bool, has_dropped: bool) -> Che
             );
             let before = last.insert(stream, id);
             // The first transmission of a resent message may have matched no subscription.
-            let is_repeated = message.copies() > 1 || was_full && message.transmissions.len() > 1;
+            let is_repeated =
+                message.copies() > 1 || was_full && may_follow_refusal(history, message);
+            // A crash can undo a drop from this queue.
             let is_restored = has_dropped && history.restarts_since(message.first_sent()) > 0;
             ensure(
                 is_repeated || is_restored || before.is_none_or(|before| before < id),
@@ -53,4 +56,12 @@ pub(super) fn check(history: &History, was_full: bool, has_dropped: bool) -> Che
         }
     }
     Ok(())
+}
+
+/// Whether a message may have been resent because its refusal was lost with a connection. The broker then takes it as new.
+fn may_follow_refusal(history: &History, message: &Published) -> bool {
+    let refusable = message
+        .session
+        .and_then(|session| history.last_refusable.get(&session.0));
+    message.transmissions.len() > 1 && refusable.copied() >= message.first_sent()
 }

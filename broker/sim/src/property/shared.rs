@@ -10,9 +10,8 @@ use super::acknowledged::required_qos;
 use crate::history::{Delivery, History, PublishId, Published, Session, Subscription};
 use crate::violation::{Checked, ensure};
 
-/// Checks the property for both groups that the clients use. If `reads_fail`, a member's session may end before its stored
-/// messages have moved to another member.
-pub(super) fn check(history: &History, counters: &Counters, reads_fail: bool) -> Checked {
+/// Checks the property for both groups that the clients use.
+pub(super) fn check(history: &History, counters: &Counters) -> Checked {
     for group in ["even", "odd"] {
         let members: Vec<&Session> = history
             .sessions
@@ -21,14 +20,7 @@ pub(super) fn check(history: &History, counters: &Counters, reads_fail: bool) ->
             .collect();
         for (number, message) in history.published.iter().enumerate() {
             if message.topic.starts_with("work/") {
-                check_one(
-                    history,
-                    PublishId(number),
-                    group,
-                    &members,
-                    counters,
-                    reads_fail,
-                )?;
+                check_one(history, PublishId(number), group, &members, counters)?;
             }
         }
     }
@@ -41,7 +33,6 @@ fn check_one(
     group: &str,
     members: &[&Session],
     counters: &Counters,
-    reads_fail: bool,
 ) -> Checked {
     let message = history.message(id);
     let deliveries: Vec<&Delivery> = members
@@ -62,8 +53,10 @@ fn check_one(
         || format!("group {group} got {id:?} {fresh} times"),
     )?;
     // A restart loses the messages of non-persistent sessions.
-    let may_move = message.qos == Qos::AtLeastOnce && history.restarts.is_empty() && !reads_fail;
+    let may_move = message.qos == Qos::AtLeastOnce && history.restarts.is_empty();
     let is_safe = members.iter().all(|session| {
+        // After a failed read, the session may end before its stored messages have moved to another member.
+        let may_move = may_move && !history.failed_reads.contains(&session.client.id());
         let mut own = session.subscriptions.iter().filter(|one| is_in(one, group));
         own.all(|one| one.qos > Qos::AtMostOnce && one.withdrawn.is_none())
             && (may_move || session.ended.is_none())
