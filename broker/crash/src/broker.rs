@@ -251,3 +251,8 @@ fn free_port() -> std::io::Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     Ok(listener.local_addr()?.port())
 }
+
+/// Whether a line of a broker's log reports an error or a panic.
+pub(crate) fn is_error_line(line: &str) -> bool {
+    line.contains("ERROR") || line.contains("panicked")
+}

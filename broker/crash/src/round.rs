@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::audit::{Violation, ViolationKind, audit, format_violations, missing};
-use crate::broker::{Broker, Launch};
+use crate::broker::{Broker, Launch, is_error_line};
 use crate::client_set::{ClientSet, QUIET};
 use crate::history::Event;
 use crate::log::Log;
@@ -70,15 +70,13 @@ pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
         .as_ref()
         .map(|()| [audit(history), round.bridge_violations()].concat());
     let violations = violations.unwrap_or_default();
-    let mut violation_count = violations.len();
+
     let log = fs::read_to_string(round.launch.log()).unwrap_or_default();
     let logged_errors: Vec<_> = log.lines().filter(|line| is_error_line(line)).collect();
-    violation_count += logged_errors.len();
+    let violation_count = violations.len() + logged_errors.len();
     let mut report = format_violations(history, &violations);
     for line in &logged_errors {
-        report += "  in the broker's log: ";
-        report += line;
-        report += "\n";
+        report.extend(["  in the broker's log: ", line, "\n"]);
     }
     if result.is_err() || violation_count > 0 && !settings.is_control() {
         // Keep the evidence for debugging.
@@ -95,10 +93,6 @@ pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
         summary: round.summary(seed, began.elapsed()),
         log_bytes_lost: round.lost.log_bytes,
     })
-}
-
-fn is_error_line(line: &str) -> bool {
-    line.contains("ERROR") || line.contains("panicked")
 }
 
 impl<'a> Round<'a> {

@@ -26,7 +26,7 @@ fn first_seed() -> u64 {
 }
 
 #[test]
-fn a_cluster_keeps_its_promises_whatever_goes_wrong() {
+fn a_cluster_keeps_its_guarantees_under_faults() {
     let binary = |name| std::env::var_os(name).map(PathBuf::from);
     let own = binary("SKEIN_BIN").expect("SKEIN_BIN names the binary `skein`");
     let settings = ClusterSettings {

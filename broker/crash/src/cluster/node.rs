@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::network::{Network, address};
-use crate::broker::Broker;
+use crate::broker::{Broker, is_error_line};
 
 const PORT: u16 = 1883;
 const GOSSIP_PORT: u16 = 7946;
@@ -189,8 +189,7 @@ impl Node {
     pub(super) fn logged_errors(&self) -> String {
         let log = fs::read_to_string(self.log_file()).unwrap_or_default();
         let lines = log.lines();
-        let logged_errors =
-            lines.filter(|line| line.contains("ERROR") || line.contains("panicked"));
+        let logged_errors = lines.filter(|line| is_error_line(line));
         let logged_errors =
             logged_errors.map(|line| format!("in the log of node {}: {line}\n", self.number));
         logged_errors.collect()

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, is_error_line};
 
 /// Every node has an address of its own, so all use the same ports.
 const API_PORT: u16 = 18083;
@@ -144,7 +144,7 @@ impl Node {
     pub(super) fn check_log(&self) -> Result<(), String> {
         let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
         let mut lines = log.lines();
-        let error = lines.find(|line| line.contains("ERROR") || line.contains("panicked"));
+        let error = lines.find(|line| is_error_line(line));
         error.map_or(Ok(()), |line| {
             Err(format!("in the log of {}: {line}", self.name))
         })
