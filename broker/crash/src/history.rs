@@ -120,6 +120,8 @@ pub(crate) struct History {
     pub(crate) events: Vec<(Duration, Event)>,
     /// Whether a QoS 2 message must reach only one member of a group, as in a cluster.
     pub(crate) are_groups_exact: bool,
+    /// Whether a node may keep running without a majority, so that its commits stall.
+    pub(crate) may_lose_majority: bool,
 }
 
 impl History {

@@ -21,6 +21,9 @@ const CLOSE_TOLERANCE: Duration = Duration::from_millis(300);
 /// Maximum routing time after the acknowledgement. A subscription made meanwhile may match.
 const ROUTING_DELAY_MAX: Duration = Duration::from_millis(500);
 
+/// The default of `store.wait_max`.
+const STORE_WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// Required messages that a session or group has not received.
 pub(super) fn missing(index: &HistoryIndex<'_>) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -102,8 +105,10 @@ fn is_required(subscription: &Subscription, message: &Message, lifecycle: &Lifec
 
 /// Checks all deliveries.
 pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
-    for (_, event) in &index.history.events {
-        if let Event::Fault(client, text) = event {
+    for (at, (_, event)) in index.history.events.iter().enumerate() {
+        if let Event::Fault(client, text) = event
+            && !(text == "disconnected: QuotaExceeded" && may_time_out(index, *client, at))
+        {
             let kind = ViolationKind::Protocol(text.clone());
             found.push(Violation {
                 kind,
@@ -126,9 +131,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
                 continue;
             }
             match check_delivery(index, record, arrival) {
-                Ok(_)
-                    if arrival.delivery.qos != Qos::ExactlyOnce
-                        && index.follows_failover(arrival.at) => {}
+                Ok((id, ..)) if index.may_be_retransmitted(id, arrival.at) => {}
                 Ok((id, message, lifecycle)) if !arrival.delivery.retain => {
                     let mut sends = index.sends(message, lifecycle);
                     if counts.is_shared {
@@ -148,6 +151,19 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
             }
         }
     }
+}
+
+/// Whether the client's connection may have waited `store.wait_max` for a commit by `at`, which ends it with 0x97. Subscribers
+/// wait too, for the commits of their QoS 2 deliveries.
+fn may_time_out(index: &HistoryIndex<'_>, client: ClientId, at: Position) -> bool {
+    let events = &index.history.events;
+    let is_connect =
+        |event: &Event| matches!(event, Event::Connecting { client: own, .. } if *own == client);
+    let connect = events[..at].iter().rfind(|(_, event)| is_connect(event));
+    index.history.may_lose_majority
+        && index.follows_failover(at)
+        && connect
+            .is_some_and(|(since, _)| *since + STORE_WAIT_MAX <= events[at].0 + EARLY_TOLERANCE)
 }
 
 /// Finds QoS 2 duplicates within a group.

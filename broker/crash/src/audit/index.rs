@@ -134,6 +134,21 @@ impl<'a> HistoryIndex<'a> {
         self.failover.is_some_and(|failover| failover < at)
     }
 
+    /// Whether a failover before `at` may have queued a message twice.
+    ///
+    /// A shard retransmits only unconfirmed messages, and PUBACK follows the confirmation. Wills and delayed messages are routed
+    /// after their acknowledgement. Partitions deduplicate QoS 2 messages, whatever the QoS of the subscription.
+    pub(super) fn may_be_retransmitted(&self, id: MessageId, at: Position) -> bool {
+        let (Some(message), Some(lifecycle)) = (self.history.message(id), self.lifecycle(id))
+        else {
+            return false;
+        };
+        let by_broker = matches!(message.kind, Kind::Delayed(_) | Kind::Will(_));
+        let confirmed = lifecycle.acknowledged_at.filter(|_| !by_broker);
+        message.qos != Qos::ExactlyOnce
+            && self.follows_failover(confirmed.map_or(at, |confirmed| confirmed.min(at)))
+    }
+
     fn add_event(&mut self, at: Position, event: &'a Event) {
         match event {
             Event::Sent(id) => self.change(*id, |lifecycle| lifecycle.sent.push(at)),

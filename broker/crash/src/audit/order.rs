@@ -50,7 +50,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
             let kind = progress.advance(id, arrival.connection, publisher_connections);
             let kind = kind.filter(|kind| {
                 let misordered = matches!(kind, ViolationKind::Misordered { .. });
-                let may_replay = index.follows_failover(arrival.at);
+                let may_replay = index.may_be_retransmitted(id, arrival.at);
                 !(misordered && is_new(index, record, id)) && (misordered || !may_replay)
             });
             if let Some(kind) = kind {

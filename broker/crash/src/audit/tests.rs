@@ -485,10 +485,11 @@ fn a_repeated_delivery_is_allowed_only_after_a_failover_and_for_qos_1() {
         (true, TWO, vec![ViolationKind::Qos2Duplicate]),
     ] {
         let mut fixture = Fixture::subscribed(qos);
-        let id = fixture.publish(qos);
+        let id = fixture.send(qos, Kind::Plain);
         if fails {
             fixture.record(Event::Failover);
         }
+        fixture.record(Event::Acknowledged(id));
         fixture.reconnect(SUBSCRIBER);
         fixture.deliver(id, qos);
         if qos == TWO {
@@ -546,4 +547,31 @@ fn a_retry_does_not_hide_a_delay() {
     let found = latencies(&fixture.history, |_| true, |_, _| true);
     assert_eq!(found.connected.as_secs(), 5);
     assert_eq!(found.acknowledged.as_secs(), 5);
+}
+
+#[test]
+fn a_failover_does_not_excuse_duplicates_of_confirmed_or_qos_2_messages() {
+    let mut fixture = Fixture::subscribed(ONE);
+    let confirmed = fixture.publish(ONE);
+    fixture.record(Event::Failover);
+    let downgraded = fixture.publish(TWO);
+    for id in [confirmed, confirmed, downgraded, downgraded] {
+        fixture.deliver(id, ONE);
+    }
+    let mut kinds = fixture.kinds();
+    kinds.retain(|kind| *kind == ViolationKind::Qos1Duplicate { times: 2 });
+    assert_eq!(kinds.len(), 2);
+}
+
+#[test]
+fn disconnect_0x97_needs_a_lost_majority_and_the_whole_store_wait() {
+    for (may_lose_majority, age_s, violations) in [(true, 10, 0), (true, 9, 1), (false, 10, 1)] {
+        let mut fixture = Fixture::new();
+        fixture.history.may_lose_majority = may_lose_majority;
+        fixture.record(Event::Failover);
+        fixture.now += Duration::from_secs(age_s);
+        let text = "disconnected: QuotaExceeded".to_owned();
+        fixture.record(Event::Fault(PUBLISHER, text));
+        assert_eq!(fixture.kinds().len(), violations);
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Cluster;
 use super::fault::{Fault, Kind};
 use super::workload::{WILL_RUN, create_clients};
-use crate::audit::{ViolationKind, audit, format_violations, has_seen_all, latencies, missing};
+use crate::audit::{audit, format_violations, has_seen_all, latencies, missing};
 use crate::client_set::{ClientSet, QUIET};
 use crate::history::Event;
 use crate::log::Log;
@@ -60,6 +60,7 @@ impl<'a> Phase<'a> {
         let (name, nodes) = (format!("act{number}"), cluster.nodes.len());
         let fault = Fault::choose(kind, nodes, &mut rng);
         log.history.are_groups_exact = true;
+        log.history.may_lose_majority = fault.leaves_a_minority();
         let clients = create_clients(&name, nodes, is_balanced, &mut rng, &mut log);
         let client_set = ClientSet {
             log,
@@ -267,12 +268,7 @@ impl<'a> Phase<'a> {
     /// Audits the history and checks the latency bounds.
     fn audit_history(&self) -> Result<String, String> {
         let history = &self.client_set.log.history;
-        let mut violations = audit(history);
-        if self.fault.leaves_a_minority() {
-            // The publisher sends the message again on its next connection.
-            let refusal = ViolationKind::Protocol("disconnected: QuotaExceeded".to_owned());
-            violations.retain(|violation| violation.failures != refusal);
-        }
+        let violations = audit(history);
         let latencies = latencies(
             history,
             |node| self.fault.is_unaffected(node),
