@@ -151,11 +151,16 @@ mod tests {
             lookup.await.map_err(|error| Failure::transport(&error))
         }
 
-        async fn ping(&self, _: &mut ()) -> Result<(), Failure> {
+        async fn ping(&self, _connection: &mut ()) -> Result<(), Failure> {
             Ok(())
         }
 
-        async fn execute(&self, _: &mut (), _: &Request, _: Duration) -> Result<Answer, Failure> {
+        async fn execute(
+            &self,
+            _connection: &mut (),
+            _: &Request,
+            _: Duration,
+        ) -> Result<Answer, Failure> {
             Ok(Answer::Ignore)
         }
     }

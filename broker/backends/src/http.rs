@@ -41,14 +41,19 @@ impl Driver for Http {
     }
 
     /// Any status counts as healthy, because the server need not serve its root.
-    async fn ping(&self, _: &mut ()) -> Result<(), Failure> {
+    async fn ping(&self, _connection: &mut ()) -> Result<(), Failure> {
         if !self.root.is_empty() {
             self.send(|pool| pool.head(&self.root)).await?;
         }
         Ok(())
     }
 
-    async fn execute(&self, _: &mut (), request: &Request, _: Duration) -> Result<Answer, Failure> {
+    async fn execute(
+        &self,
+        _connection: &mut (),
+        request: &Request,
+        _: Duration,
+    ) -> Result<Answer, Failure> {
         let (request, is_for_keys, form) = match request {
             Request::Http(request) => (request, false, None),
             Request::Keys(request, _) => (request, true, None),

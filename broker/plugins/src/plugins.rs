@@ -77,7 +77,7 @@ impl Plugins {
         let node = Node {
             name: config.node.name.clone(),
             cluster: config.cluster.name.clone(),
-            started: SystemTime::current(),
+            started: SystemTime::now(),
             shards,
             folder: Folder::new(&config.node.data_dir),
             executor: Executor::default(),
