@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use broker_access::{Answer, Request};
+use shard_uring::run_as_batch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -31,9 +32,17 @@ impl Shared {
             for client in clients {
                 workers.spawn_on(Arc::clone(self).run_worker(client), runtime.handle());
             }
+            // Only authorization backends cache denials. Messages wait for those, so they keep the normal policy.
+            let is_for_logins = !settings.caches_denials;
             std::thread::Builder::new()
                 .name(format!("backend-{number}"))
-                .spawn(move || runtime.block_on(workers.join_all()))?;
+                .spawn(move || {
+                    if is_for_logins {
+                        // If this is not permitted, the thread may preempt a shard.
+                        _ = run_as_batch();
+                    }
+                    runtime.block_on(workers.join_all());
+                })?;
         }
         Ok(())
     }

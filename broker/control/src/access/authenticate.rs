@@ -14,6 +14,7 @@ mod queues;
 use core::cell::Cell;
 use core::num::NonZeroUsize;
 use core::time::Duration;
+use shard_uring::run_as_batch;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 use std::sync::{Arc, Mutex};
@@ -136,7 +137,11 @@ impl AuthWorkers {
                 let (worker, queue) = (Arc::clone(&worker), Arc::clone(queue));
                 std::thread::Builder::new()
                     .name(format!("{name}-{number}"))
-                    .spawn(move || worker.serve(&queue, hasher.as_ref()))?;
+                    .spawn(move || {
+                        // If this is not permitted, the thread may preempt a shard.
+                        _ = run_as_batch();
+                        worker.serve(&queue, hasher.as_ref());
+                    })?;
             }
         }
         Ok(Self {
