@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn what_waits_for_nothing_is_counted_with_the_rest() {
         let mut delays = Latencies::default();
-        delays.crossed(Duration::from_millis(3), 2);
+        delays.count_ring_delivery(Duration::from_millis(3), 2);
         let counters = Counters {
             messages_sent: 10,
             ..Counters::default()
