@@ -24,7 +24,7 @@ pub(crate) use transport::Transport;
 /// certificate `server.pem` and its key `server.key` if `start.transports` names TLS),
 /// `{brokers}` (where `perf/brokers/install` puts things) and `{release}` (where this repository's
 /// optimised programs are built).
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Adapter {
     /// The command line name, taken from the file name.
@@ -51,7 +51,7 @@ pub(crate) struct Adapter {
 }
 
 /// How to locate the executable.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FindSettings {
     /// Paths, or names to search in `PATH`; the first match is used.
@@ -64,7 +64,7 @@ pub(crate) struct FindSettings {
 }
 
 /// How to query the version.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct VersionSettings {
     pub(crate) command: Vec<String>,
@@ -73,7 +73,7 @@ pub(crate) struct VersionSettings {
 }
 
 /// How to start and stop the broker.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StartSettings {
     /// The command, which must stay in the foreground.

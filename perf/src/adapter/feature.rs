@@ -21,7 +21,7 @@ pub(crate) enum Feature {
 }
 
 /// A feature that a broker lacks.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Unsupported {
     pub(crate) feature: Feature,

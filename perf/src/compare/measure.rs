@@ -28,7 +28,7 @@ pub(super) fn measure(
     seconds: u32,
     prefix: Option<&Path>,
 ) -> Result<Measured> {
-    let mut running = target.start(&bench.interrupt)?;
+    let mut running = target.start(scenario, &bench.interrupt)?;
     running.settle();
     let address = match scenario.transport {
         None if scenario.needs.contains(&Feature::Mqtt5) => running.mqtt5,
@@ -70,10 +70,7 @@ pub(super) fn measure(
 pub(crate) fn measure_once(bench: &Bench, broker: &str, name: &str, seconds: u32) -> Result<f64> {
     eprintln!("{name}, {broker}");
     let scenario = scenario::choose(name)?.0.pop().context("no scenario")?;
-    let mut adapter = adapter::load(broker)?;
-    if scenario.counts.is_some() {
-        adapter = adapter.purging_memory();
-    }
+    let adapter = adapter::load(broker)?;
     let found = Found {
         program: bench.programs.path(BROKER)?.to_owned(),
         version: String::new(),

@@ -60,10 +60,13 @@ impl Target {
         }
     }
 
-    /// Starts it.
-    pub(crate) fn start(&self, interrupt: &Interrupt) -> Result<Running> {
+    /// Starts a fresh instance for the scenario.
+    pub(crate) fn start(&self, scenario: &Scenario, interrupt: &Interrupt) -> Result<Running> {
         match self {
             Self::Relay => Running::relay(interrupt),
+            Self::Broker(adapter, Some(found)) if scenario.counts.is_some() => {
+                Running::broker(&adapter.clone().purging_memory(), &found.program, interrupt)
+            }
             Self::Broker(adapter, Some(found)) => {
                 Running::broker(adapter, &found.program, interrupt)
             }
