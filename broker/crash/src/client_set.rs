@@ -39,7 +39,7 @@ impl ClientSet {
                 log: &mut self.log,
             };
             role.act(device, &mut context);
-            device.serve(context.log);
+            device.poll(context.log);
         }
         thread::sleep(INTERVAL);
     }

@@ -62,7 +62,7 @@ enum Request {
 #[derive(Debug)]
 struct Connection {
     node: Member,
-    connection_id: ConnectionId,
+    socket: ConnectionId,
     /// With zero, the session is not stored.
     expiry_s: u32,
     /// Where a stored session runs.
@@ -87,9 +87,7 @@ impl Connection {
 
     /// Takes the broker's bytes, and returns whether the connection has ended.
     fn read(&self, nodes: &mut [Option<Node>]) -> (Vec<u8>, bool) {
-        running(nodes, self.node).map_or((Vec::new(), true), |node| {
-            node.machine.take(self.connection_id)
-        })
+        running(nodes, self.node).map_or((Vec::new(), true), |node| node.machine.take(self.socket))
     }
 
     fn flush(&mut self, nodes: &mut [Option<Node>], now: Instant) {
@@ -99,10 +97,10 @@ impl Connection {
         {
             if !self.unsent.is_empty() {
                 node.machine
-                    .send(self.connection_id, &core::mem::take(&mut self.unsent), now);
+                    .send(self.socket, &core::mem::take(&mut self.unsent), now);
             }
             if self.is_closing {
-                node.machine.lose(self.connection_id, now);
+                node.machine.lose(self.socket, now);
             }
         }
     }

@@ -175,7 +175,7 @@ fn v5_3_1_2_24_an_alias_makes_no_packet_larger_than_its_client_accepts() {
 #[test]
 fn the_mount_point_does_not_count_in_the_packet_size() {
     let mut broker = Broker::configured(1, |settings| {
-        settings.listeners[0].mountpoint = "tenant/".into()
+        settings.listeners[0].mountpoint = "tenant/".into();
     });
     let mut connect = Connect::new(Version::V5, "s");
     connect.properties.maximum_packet_size = NonZeroU32::new(64);

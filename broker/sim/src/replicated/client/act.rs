@@ -106,8 +106,8 @@ impl Client {
         });
         let unsent = self.encode_connect(clean_start, expiry_s, will, now);
         self.connects += 1;
-        let connection_id = ConnectionId(self.connects * 100 + number);
-        node.machine.open(connection_id, now);
+        let socket = ConnectionId(self.connects * 100 + number);
+        node.machine.open(socket, now);
         context.log(format_args!(
             "c{number} CONNECT n{} id {} p{} {:?} clean {clean_start} expiry {expiry_s}",
             label(node.process.member.node),
@@ -117,7 +117,7 @@ impl Client {
         ));
         self.connection = Some(Connection {
             node: node.process.member,
-            connection_id,
+            socket,
             expiry_s,
             leader: None,
             connected_at: None,
