@@ -10,7 +10,7 @@ use broker_config::{CHANGES_FILE, Changes};
 use serde_json::{Value, json};
 
 use crate::BrokerArguments;
-use crate::broker::{CliError, default_config, report, started};
+use crate::broker::{CliError, default_config, recorded_address, report};
 use crate::config::change;
 
 /// Timeout for probing whether the broker is running.

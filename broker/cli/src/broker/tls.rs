@@ -62,13 +62,13 @@ impl BrokerTls {
 }
 
 impl<In: Transport> Connector<In> for BrokerTls {
-    type Output = Either<In, TlsTransport<In>>;
+    type Out = Either<In, TlsTransport<In>>;
 
     fn connect(
         &self,
         details: &ConnectionDetails<'_>,
         chained: Option<In>,
-    ) -> Result<Option<Self::Output>, ureq::Error> {
+    ) -> Result<Option<Self::Out>, ureq::Error> {
         let Some(transport) = chained else {
             return Ok(None);
         };
