@@ -14,7 +14,8 @@ const NAMES: [&str; 9] = [
 
 /// A lower-case word in braces.
 static PATTERN: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"\{([a-z][a-z0-9_]*)\}").expect("the pattern is a constant that the tests compile")
+    let pattern = Regex::new(r"\{([a-z][a-z0-9_]*)\}");
+    pattern.expect("the pattern is a constant that the tests compile")
 });
 
 /// Placeholder values.
