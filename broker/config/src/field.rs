@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::decoder::Decoder;
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node, Scalar};
-use crate::value::Value;
+use crate::value::{Value, lacks_required_unit};
 use crate::{Key, Origin};
 
 /// A type that can be the value of a key.
@@ -70,7 +70,9 @@ impl<T: Value> Field for T {
                 return default;
             };
             let value = match &node.content {
-                Content::Scalar(scalar) if scalar.form != Form::Null => T::parse(scalar),
+                Content::Scalar(scalar) if scalar.form != Form::Null => {
+                    T::parse(scalar).filter(|_| !lacks_required_unit::<T>(declaration.name, scalar))
+                }
                 Content::Scalar(_) | Content::List(_) | Content::Object(_) => None,
             };
             let range = declaration.range.and_then(|range| range.split_once(".."));

@@ -39,6 +39,7 @@ running broker, or if none responds, those that it would start with.
 
 In a key, `<name>` or `<id>` is a name that you choose and `[]` is an item of a list. A substitution
 `${...}` sees the file, what it includes, and the environment, but not the defaults.
+A duration without a unit is in milliseconds. Nonzero expiry times, retention periods, lifetimes and `cluster.recover_after` need a unit.
 A key that takes a PEM file also takes [the PEM text](listeners.md#inline-certificates).
 A change takes effect when the broker starts, except where the description says otherwise, and except for
 [listeners](listeners.md#reload-listeners-without-a-restart), which are reloaded on SIGHUP.

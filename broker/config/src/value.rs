@@ -46,6 +46,7 @@ pub use listen_address::ListenAddress;
 pub use network::Network;
 pub use pairs::Pairs;
 pub use priorities::{DefaultPriority, Priorities};
+pub(crate) use quantity::lacks_required_unit;
 pub use rate::{ByteRate, Rate};
 pub use secret::is_pem;
 pub use server_keepalive::ServerKeepAlive;

@@ -4,6 +4,7 @@ mod any_text;
 mod corpus;
 mod databases;
 mod documents;
+mod durations;
 mod gateways;
 mod limits;
 mod load;

@@ -3,6 +3,16 @@
 use super::{ByteCount, Interval, Value};
 use crate::node::Scalar;
 
+/// Parts of the names of durations that need a unit, because reading seconds as milliseconds could lose data.
+const UNIT_REQUIRED: [&str; 4] = ["expir", "lifetime", "recover_after", "retention"];
+
+/// Whether the field `name` is a duration that needs a unit, and `scalar` is a nonzero number without one.
+pub(crate) fn lacks_required_unit<T: Value>(name: &str, scalar: &Scalar) -> bool {
+    UNIT_REQUIRED.iter().any(|&part| name.contains(part))
+        && T::kind().starts_with(Interval::SYNTAX)
+        && Interval::from_setting(&scalar.raw) != scalar.raw.parse::<Interval>().ok()
+}
+
 impl Value for Interval {
     fn kind() -> String {
         Self::SYNTAX.to_owned()
