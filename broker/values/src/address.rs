@@ -24,18 +24,26 @@ pub fn host_and_port(text: &str, default_port: u16) -> Result<Address, AddressEr
     Ok((host.to_owned(), port))
 }
 
-/// Like [`host_and_port`], but the host may also be the directory of a `PostgreSQL` Unix socket.
+/// Like [`host_and_port`], but accepts any host without credentials, such as the directory of a Unix socket.
+///
+/// An authentication backend with an unusable address must not prevent the broker from starting.
 ///
 /// # Errors
 ///
-/// The host or the port is malformed.
-pub fn host_or_socket(text: &str, default_port: u16) -> Result<Address, AddressError> {
-    match split(text, default_port) {
-        Some((path, port)) if path.starts_with('/') && !path.contains('@') => {
-            Ok((path.to_owned(), port))
+/// The host is empty or has credentials, or the port is malformed.
+pub fn lenient_address(text: &str, default_port: u16) -> Result<Address, AddressError> {
+    let text = text.trim();
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
+            (host, port.parse::<u16>().map_err(|_| AddressError)?)
         }
-        _ => host_and_port(text, default_port),
+        _ => (text, default_port),
+    };
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    if host.is_empty() || host.contains('@') {
+        return Err(AddressError);
     }
+    Ok((host.to_owned(), port))
 }
 
 /// Parses a comma-separated list of at least one address.
@@ -98,13 +106,16 @@ mod tests {
             "", ":1", "db:", "db:0", "db:x", "db:65536", "[::1", "a/b", "u@db", "u:p@db:1",
         ] {
             assert_eq!(host_and_port(text, 7), Err(AddressError), "{text}");
-            assert_eq!(host_or_socket(text, 7), Err(AddressError), "{text}");
+        }
+        for text in ["", ":1", "db:", "db:x", "db:65536", "u@db", "u:p@db:1"] {
+            assert_eq!(lenient_address(text, 7), Err(AddressError), "{text}");
         }
     }
 
     #[test]
-    fn a_socket_directory_is_accepted_only_on_request() {
-        assert_eq!(host_or_socket("/run/db:1", 7), Ok(("/run/db".into(), 1)));
+    fn a_lenient_address_need_not_be_a_tcp_server() {
+        assert_eq!(lenient_address("db:0", 7), Ok(("db".into(), 0)));
+        assert_eq!(lenient_address("/run/db:1", 7), Ok(("/run/db".into(), 1)));
         assert_eq!(host_and_port("/run/db:1", 7), Err(AddressError));
     }
 

@@ -10,7 +10,7 @@ mod secret;
 mod tls;
 
 pub use address::{
-    Address, AddressError, authority, host_and_port, host_or_socket, hosts_and_ports,
+    Address, AddressError, authority, host_and_port, hosts_and_ports, lenient_address,
 };
 pub use document::{parse, shown, string_schema};
 pub use error::SettingError;

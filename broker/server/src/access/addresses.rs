@@ -1,6 +1,12 @@
-//! Parsing of backend URLs.
+//! Parsing of backend addresses and URLs.
 
-use broker_values::host_and_port;
+use broker_values::{Address, AddressError, lenient_address};
+
+/// Parses a comma-separated list of backend addresses.
+pub(super) fn parse_servers(list: &str, default_port: u16) -> Result<Vec<Address>, AddressError> {
+    let items = list.split(',');
+    items.map(|it| lenient_address(it, default_port)).collect()
+}
 
 /// The URL for health checks; empty if the host has a placeholder.
 pub(super) fn root(url: &str) -> String {
@@ -19,8 +25,8 @@ pub(super) fn parse_ldap_url(url: &str) -> Option<(bool, String, u16)> {
         None => (false, url.strip_prefix("ldap://")?, 389),
     };
     let authority = authority.strip_suffix('/').unwrap_or(authority);
-    let (host, port) = host_and_port(authority, port).ok()?;
-    Some((is_secure, host, port))
+    let (host, port) = lenient_address(authority, port).ok()?;
+    (!host.contains('/')).then_some((is_secure, host, port))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use broker_config::value::{
 };
 use broker_config::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
 use broker_net::{Login, SqlServer, Trust};
-use broker_values::host_or_socket;
+use broker_values::lenient_address;
 
 use super::addresses::{parse_ldap_url, root};
 use super::read;
@@ -264,7 +264,7 @@ impl BackendBuilder<'_> {
 }
 
 fn sql_server(path: &str, config: &DatabaseConfig, default_port: u16) -> anyhow::Result<SqlServer> {
-    let (host, port) = host_or_socket(&config.server, default_port)
+    let (host, port) = lenient_address(&config.server, default_port)
         .map_err(|_| anyhow!("`{path}.database.server` is not a host with an optional port"))?;
     Ok(SqlServer {
         host,

@@ -5,9 +5,9 @@ use broker_access::{BackendQuery, HashSettings, MongoTemplate, Purpose, QueryTem
 use broker_backends::Service;
 use broker_config::{DatabaseConfig, HashConfig};
 use broker_net::mongodb::MongoServers;
-use broker_values::hosts_and_ports;
 
 use super::{BackendBuilder, database_trust, hash_form, login};
+use crate::access::addresses::parse_servers;
 
 const fn default_collection(purpose: Purpose) -> &'static str {
     match purpose {
@@ -37,7 +37,7 @@ impl BackendBuilder<'_> {
         let collection = or(&config.collection, default_collection(purpose));
         let template = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
         let template = template.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;
-        let addresses = hosts_and_ports(&config.server, 27017).map_err(|_| {
+        let addresses = parse_servers(&config.server, 27017).map_err(|_| {
             anyhow!("`{path}.database.server` is not a list of hosts with optional ports")
         })?;
         let servers = MongoServers {

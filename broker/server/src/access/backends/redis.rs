@@ -5,9 +5,9 @@ use broker_config::DatabaseConfig;
 use broker_config::value::RedisType;
 use broker_net::Login;
 use broker_net::redis::{RedisServers, RedisTopology};
-use broker_values::hosts_and_ports;
 
 use super::{database_trust, login, password};
+use crate::access::addresses::parse_servers;
 
 /// The deployment that the authenticator or source at `path` uses.
 pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<RedisServers> {
@@ -30,7 +30,7 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
         RedisType::Single => (RedisTopology::Single, 6379),
     };
     let server = &config.server;
-    let addresses = hosts_and_ports(server, default_port)
+    let addresses = parse_servers(server, default_port)
         .map_err(|_| anyhow!("`{section}.server` is not a list of hosts with optional ports"))?;
     if addresses.len() > 1 && config.redis_type == RedisType::Single {
         bail!("`{section}.server`: several servers need `redis_type = sentinel` or `cluster`");
