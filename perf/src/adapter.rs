@@ -122,7 +122,7 @@ impl Adapter {
 
     /// Makes Skein's allocator release freed pages at once, so that they neither count as resident
     /// nor hide new allocations.
-    pub(crate) fn purging_memory(mut self) -> Self {
+    pub(crate) fn without_purge_delay(mut self) -> Self {
         self.set_variable("MIMALLOC_PURGE_DELAY", "0");
         self
     }

@@ -63,7 +63,7 @@ pub(crate) fn run(options: &GatewaysOptions) -> Result<()> {
             Protocol::Mqtt | Protocol::Stomp => TCP_CLIENTS,
             Protocol::MqttSn => options.clients,
         };
-        let broker = on_last_cpu(|| bench.start(&skein(CONFIG)?.purging_memory()))?;
+        let broker = on_last_cpu(|| bench.start(&skein(CONFIG)?.without_purge_delay()))?;
         let cells = [
             Unit::Seconds.format(median_of(rounds, |it| *it)),
             Unit::Ratio.format(ratio_of(rounds, &samples[0], |it| *it)),

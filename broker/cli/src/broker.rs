@@ -109,7 +109,7 @@ impl Broker {
     ) -> Result<Self, String> {
         let config_file = config.or_else(default_config);
         let environment: Vec<_> = environment.into_iter().collect();
-        let loaded = broker_config::load_in_force(config_file, environment.iter().cloned());
+        let loaded = broker_config::load_effective(config_file, environment.iter().cloned());
         // A user with an API key may lack permission to read `changes.json`.
         let loaded =
             loaded.or_else(|_| broker_config::load(config_file, environment.iter().cloned()));

@@ -48,7 +48,7 @@ pub fn config_check(
             "warning: Skein ignores EMQX's variables {names}; {advice}"
         )?;
     }
-    let found = match broker_config::load_in_force(Some(file), environment) {
+    let found = match broker_config::load_effective(Some(file), environment) {
         Ok(loaded) => start_check(&loaded.config),
         Err(error) => {
             writeln!(out, "{error}")?;

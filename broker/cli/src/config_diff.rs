@@ -19,7 +19,7 @@ pub(crate) fn config_diff(
     let broker = Broker::of(arguments, environment.iter().cloned())?;
     let running = broker.read("/api/v5/configs")?;
     let file = arguments.config.as_deref().or_else(default_config);
-    let loaded = broker_config::load_in_force(file, environment);
+    let loaded = broker_config::load_effective(file, environment);
     let loaded = loaded
         .map_err(|error| CliError::Refused(format!("the configuration is invalid\n{error}")))?;
     let on_disk = loaded.values.iter().map(ConfigValue::from);

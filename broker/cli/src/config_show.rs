@@ -57,7 +57,7 @@ pub fn config_show(
     json: bool,
     out: &mut dyn Write,
 ) -> io::Result<Outcome> {
-    let values = match broker_config::load_in_force(file, environment) {
+    let values = match broker_config::load_effective(file, environment) {
         Ok(loaded) => loaded.values,
         Err(error) => {
             writeln!(out, "{error}")?;

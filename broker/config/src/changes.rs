@@ -50,14 +50,14 @@ pub fn is_node_key(key: &str) -> bool {
     let key = Changes::key(key).unwrap_or_default();
     ["api.bind", "cluster", "node"]
         .iter()
-        .any(|part| is_part(&key, part))
+        .any(|part| is_at_or_below(&key, part))
 }
 
 /// Whether a key is about dashboard users or API keys, and nothing else.
 #[must_use]
 pub fn is_account_key(key: &str) -> bool {
     let key = Changes::key(key).unwrap_or_default();
-    is_part(&key, "api.keys") || is_part(&key, "dashboard.users")
+    is_at_or_below(&key, "api.keys") || is_at_or_below(&key, "dashboard.users")
 }
 
 /// All run-time changes, by [normalized key](Changes::key).
@@ -222,7 +222,7 @@ impl Changes {
 
 /// Whether `key` equals `of` or is a descendant of it.
 #[must_use]
-pub fn is_part(key: &str, of: &str) -> bool {
+pub fn is_at_or_below(key: &str, of: &str) -> bool {
     let rest = key.strip_prefix(of);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

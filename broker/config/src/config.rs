@@ -144,7 +144,7 @@ pub fn load(
 /// # Errors
 ///
 /// As [`load`].
-pub fn load_in_force(
+pub fn load_effective(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, LoadError> {
@@ -154,7 +154,7 @@ pub fn load_in_force(
     if changes.0.is_empty() {
         return Ok(loaded);
     }
-    load_written(&loaded.written, &changes, environment)
+    load_snapshot(&loaded.written, &changes, environment)
 }
 
 /// Like [`load`], with `changes` applied over the file and under the environment.
@@ -177,7 +177,7 @@ pub fn load_changed(
 /// # Errors
 ///
 /// As [`load`].
-pub fn load_written(
+pub fn load_snapshot(
     written: &FileSnapshot,
     changes: &Changes,
     environment: impl IntoIterator<Item = (String, String)>,

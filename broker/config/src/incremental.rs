@@ -6,19 +6,19 @@ use std::sync::Arc;
 use crate::environment::overrides;
 use crate::node::{Content, Node};
 use crate::{
-    Changes, Config, Effective, FileSnapshot, LoadError, Loaded, check_document_name, load_written,
+    Changes, Config, Effective, FileSnapshot, LoadError, Loaded, check_document_name, load_snapshot,
 };
 
 /// The prefix of a rule's key.
 const RULES: &str = "rule_engine.rules.";
 
-/// Loads the same values as [`load_written`], but shares unchanged rules with `former`, an earlier result of this function.
+/// Loads the same values as [`load_snapshot`], but shares unchanged rules with `former`, an earlier result of this function.
 ///
 /// A rule is shared if a single runtime change defines all of it.
 ///
 /// # Errors
 ///
-/// As [`load_written`].
+/// As [`load_snapshot`].
 pub fn load_incremental(
     written: &FileSnapshot,
     changes: &Changes,
@@ -27,7 +27,7 @@ pub fn load_incremental(
 ) -> Result<Loaded, LoadError> {
     let environment: BTreeMap<String, String> = environment.into_iter().collect();
     let loaded = try_load(written, changes, &environment, former);
-    loaded.map_or_else(|| load_written(written, changes, environment), Ok)
+    loaded.map_or_else(|| load_snapshot(written, changes, environment), Ok)
 }
 
 /// `None` on any error, which a full load then reports.
@@ -57,7 +57,7 @@ fn try_load(
         }
         rest.0.insert(key.clone(), change.clone());
     }
-    let mut loaded = load_written(written, &rest, environment.clone()).ok()?;
+    let mut loaded = load_snapshot(written, &rest, environment.clone()).ok()?;
     let rules = &mut loaded.config.rule_engine.rules.0;
     for (id, change) in fresh {
         if let Some(rule) = rules.get_mut(id) {

@@ -38,11 +38,13 @@ mod suggest;
 pub mod value;
 
 pub use access_lists::AccessLists;
-pub use changes::{CHANGES_FILE, Change, Changes, Scope, is_account_key, is_node_key, is_part};
+pub use changes::{
+    CHANGES_FILE, Change, Changes, Scope, is_account_key, is_at_or_below, is_node_key,
+};
 pub use check::has_port;
 pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,
-    load_in_force, load_lenient, load_written,
+    load_effective, load_lenient, load_snapshot,
 };
 pub use documents::{Document, DocumentList, Documents, TypedDocuments, check_document_name};
 pub use effective::Effective;

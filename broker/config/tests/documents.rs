@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use broker_config::{Change, Changes, Loaded, load_incremental, load_written};
+use broker_config::{Change, Changes, Loaded, load_incremental, load_snapshot};
 use serde_json::{Value, json};
 
 use crate::load::{errors, read};
@@ -25,7 +25,7 @@ fn changed(loaded: &Loaded, values: &[(&str, Value)]) -> (Changes, Loaded) {
         changes.set((*key).to_owned(), change);
     }
     changes.prune(&loaded.written);
-    let loaded = load_written(&loaded.written, &changes, []).unwrap();
+    let loaded = load_snapshot(&loaded.written, &changes, []).unwrap();
     (changes, loaded)
 }
 

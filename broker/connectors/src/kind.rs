@@ -11,7 +11,7 @@ use serde_json::Value;
 use shard_rules::Output;
 
 use crate::contract::{Action, Batching, Connector, Failure, Identity, Inlet, Settings, Source};
-use crate::setting::{json_schema, parse, shown};
+use crate::setting::{json_schema, parse, redacted_json};
 use crate::{Entry, Error};
 
 /// The `Connection` of some connector.
@@ -103,7 +103,7 @@ fn build<S: Settings, T>(
         members.retain(|key, _| !S::IGNORED.contains(&key.as_str()));
     }
     let settings = parse::<S>(&settings)?;
-    let shown = shown(&settings);
+    let shown = redacted_json(&settings);
     Ok((new(settings)?, shown))
 }
 

@@ -5,7 +5,7 @@ mod templated;
 
 pub use broker_values::{
     ByteCount, Interval, REDACTED, Secret, Tls, Verify, authority, host_and_port, hosts_and_ports,
-    parse, shown,
+    parse, redacted_json,
 };
 pub(crate) use schema::json_schema;
 pub use templated::{Piece, Templated};

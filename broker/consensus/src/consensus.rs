@@ -99,7 +99,7 @@ pub(crate) struct Shared {
     /// The nodes that have been polled, while no node is known to be outside of the group.
     pub(crate) settled: watch::Sender<Vec<String>>,
     /// Starts the next round of discovery.
-    pub(crate) hurry: Notify,
+    pub(crate) wake_discovery: Notify,
     /// Whether the node is leaving. It hides its status then, so that the leader does not add it again.
     pub(crate) is_retired: AtomicBool,
     /// Runs discovery and the controller.
@@ -136,7 +136,7 @@ impl Consensus {
             running: watch::Sender::default(),
             replacing: Mutex::default(),
             settled: watch::Sender::default(),
-            hurry: Notify::new(),
+            wake_discovery: Notify::new(),
             is_retired: AtomicBool::new(false),
             task: OnceLock::new(),
             reports: controller::Inbox::default(),
@@ -259,7 +259,7 @@ impl Consensus {
         };
         let mut settled = self.0.settled.subscribe();
         if !is_settled(&settled.borrow()) {
-            self.0.hurry.notify_one();
+            self.0.wake_discovery.notify_one();
             _ = timeout(SETTLE_TIME, settled.wait_for(is_settled))
                 .await
                 .map(drop);

@@ -63,7 +63,7 @@ impl Discovery {
                 }
                 discovery.failure = failure;
             }
-            _ = timeout(INTERVAL, shared.hurry.notified()).await;
+            _ = timeout(INTERVAL, shared.wake_discovery.notified()).await;
         }
     }
 

@@ -46,6 +46,7 @@ pub(crate) struct Status {
     /// A hash of its rack.
     #[serde(default)]
     pub(crate) rack: u32,
+    /// The Unix time in milliseconds since which its group has had a configuration.
     pub(crate) since_ms: Option<u64>,
     #[serde(default)]
     pub(crate) backup: Option<Backup>,

@@ -22,7 +22,11 @@ pub(crate) type Raft = openraft::Raft<Types, store::StateMachine>;
 pub(crate) enum Change {
     Configuration(Proposal),
     Map(MapChange),
-    Adopt { base: u64, state: Arc<State> },
+    /// Replaces the configuration at version `base` with that of another group.
+    Adopt {
+        base: u64,
+        state: Arc<State>,
+    },
 }
 
 impl fmt::Display for Change {

@@ -370,7 +370,7 @@ async fn draining_nodes_give_up_their_votes_down_to_the_last() {
         let cluster = Cluster::of(&["a", "b", "c"]).await;
         for name in [first, second] {
             cluster.net().draining.insert(name.to_owned());
-            cluster.node(name).until_complete().await;
+            cluster.node(name).until_converged().await;
             cluster.stop(name).await;
         }
         assert_eq!(add(&cluster.node(last), "x").await, Ok(1));

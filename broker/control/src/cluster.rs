@@ -282,6 +282,7 @@ impl Cluster {
     ///
     /// [`EvacuationError`]; no client is moved.
     pub fn evacuate(&self, order: EvacuationOrder) -> Result<(), EvacuationError> {
+        // Only a full evacuation gives up the Raft vote; a rebalance keeps it.
         let voter = order.is_whole.then(|| self.consensus.clone());
         self.evacuations.begin(order, voter)
     }

@@ -117,7 +117,7 @@ impl Control {
             denials.clone(),
         );
         let auth = auth.map_err(StartError::Thread)?;
-        let (turns, auth_counters) = (mailboxes.turns.clone(), auth.counters());
+        let (loop_counters, auth_counters) = (mailboxes.turns.clone(), auth.counters());
         let dispatcher = dispatcher::start(mailboxes, auth, authorizer, denials.clone());
         let access = LiveAccess::new(settings.access_chain, dispatcher.clone(), shards);
         let data_dir = settings.monitoring.data_dir;
@@ -125,7 +125,7 @@ impl Control {
             node: RwLock::new(settings.node),
             ready: AtomicBool::new(false),
             peaks: Mutex::default(),
-            turns,
+            loop_counters,
             auth_counters,
             access: Arc::new(access),
             dispatcher,

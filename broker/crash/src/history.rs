@@ -119,7 +119,7 @@ pub(crate) struct History {
     /// Timestamps are monotonic and relative to the start of the round.
     pub(crate) events: Vec<(Duration, Event)>,
     /// Whether a QoS 2 message must reach only one member of a group, as in a cluster.
-    pub(crate) are_groups_exact: bool,
+    pub(crate) is_shared_exactly_once: bool,
     /// Whether a node may keep running without a majority, so that its commits stall.
     pub(crate) may_lose_majority: bool,
 }

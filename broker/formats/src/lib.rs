@@ -5,7 +5,7 @@
 //! - Libraries parse the schemas. Protobuf and Avro data is read and written here, directly from
 //!   and to the values of rules, so that every element is charged to the rule's budget.
 //! - A schema never loads anything from a file or from the network.
-//! - A [`SchemaCompiler`] tries a schema in a child process before it compiles it in this one.
+//! - A [`SchemaCompiler`] test-compiles a schema in a child process before it compiles it in this one.
 //! - jq cannot be bounded inside a process, so it runs in the child processes of a [`JqPool`].
 
 #![expect(

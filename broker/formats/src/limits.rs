@@ -1,4 +1,7 @@
 //! The bounds of schemas, of the data that they describe, and of jq.
+//!
+//! "Full:" says what happens when a limit is exceeded. A *trial* is a test compilation of a schema
+//! in a child process with resource limits.
 
 use core::time::Duration;
 
@@ -14,7 +17,7 @@ pub const SOURCE_DEPTH_MAX: usize = 48;
 
 /// Bytes of the stack on which a schema is compiled.
 ///
-/// Full: the child process that tries it ends, and the schema is refused.
+/// Full: the child process that test-compiles it ends, and the schema is refused.
 pub const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
 
 /// The same for the trial of a changed schema. It is smaller, so that the broker has a margin.
@@ -22,7 +25,7 @@ pub const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
 /// Full: the process ends, and the schema is refused.
 pub const TRIAL_STACK_BYTES: usize = COMPILER_STACK_BYTES / 2;
 
-/// Bytes of memory that the process that tries a schema can allocate, including its stack.
+/// Bytes of memory that the process that test-compiles a schema can allocate, including its stack.
 ///
 /// Full: the process ends, and the schema is refused.
 pub const TRIAL_MEMORY_BYTES_MAX: u64 = 256 * 1024 * 1024;

@@ -35,5 +35,5 @@ pub const DIFFERENCES_MAX: usize = 20;
 /// Entries of one partition that are indexed ahead of a buffer's reader. Full: the others are indexed when these are taken.
 pub const READ_AHEAD_MAX: usize = 256;
 
-/// Their bytes, above which no further one is read. Full: the same.
+/// Bytes of one partition that are indexed ahead. Full: indexing resumes when these are taken.
 pub const READ_AHEAD_BYTES_MAX: u64 = 256 << 10;

@@ -47,7 +47,7 @@ use crate::{
 pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let file = arguments.config.as_deref();
     let load = || {
-        let loaded = broker_config::load_in_force(file, environment());
+        let loaded = broker_config::load_effective(file, environment());
         loaded.map_err(|error| anyhow!("the configuration is invalid\n{error}"))
     };
     let loaded = load().map_err(|error| crate::migration::with_hint(error, file))?;

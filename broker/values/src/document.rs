@@ -57,7 +57,7 @@ fn convert(mut value: &mut Value, path: &Path) -> Option<()> {
 
 /// `settings` as the API shows them: with defaults, and without secrets or unset keys.
 #[must_use]
-pub fn shown(settings: &impl Serialize) -> Value {
+pub fn redacted_json(settings: &impl Serialize) -> Value {
     fn prune(value: &mut Value) {
         if let Value::Object(members) = value {
             members.retain(|_, member| !member.is_null());

@@ -12,7 +12,7 @@ mod tls;
 pub use address::{
     Address, AddressError, authority, host_and_port, hosts_and_ports, lenient_address,
 };
-pub use document::{parse, shown, string_schema};
+pub use document::{parse, redacted_json, string_schema};
 pub use error::SettingError;
 pub use quantity::{ByteCount, Interval};
 pub use secret::{REDACTED, Secret};

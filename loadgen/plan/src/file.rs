@@ -70,7 +70,7 @@ pub fn parse_with_overrides(
     }
     let file = read(text)?;
     file.check()?;
-    let options = &overrides.over(file.run.over(options, scale));
+    let options = &overrides.apply_to(file.run.apply_to(options, scale));
     let groups = file.group.iter().map(|group| group.build(options, scale));
     let mut groups = groups.collect::<Result<Vec<_>, _>>()?;
     overrides.check(&groups, !file.stage.is_empty())?;

@@ -77,7 +77,7 @@ impl Out {
 
     /// Adds the unassigned bytes to a send action for `client` and returns their number.
     #[inline]
-    pub(crate) fn assign(&mut self, client: ClientNumber) -> usize {
+    pub(crate) fn emit_send(&mut self, client: ClientNumber) -> usize {
         let bytes = self.unassigned();
         self.assigned = self.bytes.len();
         if bytes == 0 {

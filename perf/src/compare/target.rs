@@ -64,9 +64,11 @@ impl Target {
     pub(crate) fn start(&self, scenario: &Scenario, interrupt: &Interrupt) -> Result<Running> {
         match self {
             Self::Relay => Running::relay(interrupt),
-            Self::Broker(adapter, Some(found)) if scenario.counts.is_some() => {
-                Running::broker(&adapter.clone().purging_memory(), &found.program, interrupt)
-            }
+            Self::Broker(adapter, Some(found)) if scenario.counts.is_some() => Running::broker(
+                &adapter.clone().without_purge_delay(),
+                &found.program,
+                interrupt,
+            ),
             Self::Broker(adapter, Some(found)) => {
                 Running::broker(adapter, &found.program, interrupt)
             }

@@ -61,7 +61,8 @@ pub(crate) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
     verdicts
 }
 
-/// The figure or its ratio to the goal's reference, as a number and as text.
+/// The figure or its ratio to the goal's reference, as a number and as text. The reference is
+/// another broker (`to`) or another scenario (`beside`).
 fn find(
     comparison: &Comparison,
     scenario: &ScenarioDescription,

@@ -33,7 +33,7 @@ const TRACED_TIME: Duration = Duration::from_secs(8);
 
 /// Starts the broker for a memory measurement.
 pub(super) fn start(program: &Path, interrupt: &Interrupt) -> Result<Running> {
-    Running::broker(&skein(CONFIG)?.purging_memory(), program, interrupt)
+    Running::broker(&skein(CONFIG)?.without_purge_delay(), program, interrupt)
 }
 
 /// Starts the broker under strace, timed to avoid a metrics sample, and waits for its startup work.

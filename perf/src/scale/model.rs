@@ -48,9 +48,11 @@ pub(super) struct Plan {
 }
 
 impl Measured {
-    /// How many times as much a message costs on a node with many shards as on the measured nodes, which have one. Half of the
-    /// messages cross between two shards, and nearly all between many. That is taken to double the extra time, or to raise all of
-    /// it as it does the instructions, whichever is more.
+    /// CPU time per message with many shards, relative to the measured single shard.
+    ///
+    /// With two shards half of the messages cross shards; with many, nearly all do. The estimate is
+    /// the larger of two: the two-shard overhead doubled, or the two-shard time scaled by the growth
+    /// in instruction count.
     pub(super) fn shards_factor(&self) -> f64 {
         (2.0 * self.two_shards - 1.0).max(self.two_shards * self.all_shards)
     }

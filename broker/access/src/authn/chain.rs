@@ -87,8 +87,8 @@ impl<'a> AuthRequest<'a> {
         let step = self.step?;
         match &step.memory {
             None => scram::parse_username(&step.data),
-            Some(memory) => {
-                let exchange = memory.0.downcast_ref::<Exchange>();
+            Some(previous_state) => {
+                let exchange = previous_state.0.downcast_ref::<Exchange>();
                 exchange.map(|exchange| exchange.name.clone())
             }
         }
@@ -206,7 +206,7 @@ impl Chain {
             }
         }
         Step::Done(Err(Refusal {
-            is_guess: !progress.has_backend_failure(),
+            is_password_guess: !progress.has_backend_failure(),
             ..Refusal::UNKNOWN
         }))
     }

@@ -94,39 +94,39 @@ pub struct Refusal {
     pub reason: ReasonCode,
     /// Whether this counts as a password guess for login back-off. A validly signed but expired
     /// token does not.
-    pub is_guess: bool,
+    pub is_password_guess: bool,
 }
 
 impl Refusal {
     /// Unknown user or wrong password. The client cannot tell which.
     pub const UNKNOWN: Self = Self {
         reason: ReasonCode::BadUserNameOrPassword,
-        is_guess: true,
+        is_password_guess: true,
     };
 
     /// No authenticator supports the enhanced authentication method.
     pub(crate) const BAD_METHOD: Self = Self {
         reason: ReasonCode::BadAuthenticationMethod,
-        is_guess: false,
+        is_password_guess: false,
     };
 
     /// The client is denied regardless of its credentials.
     pub(crate) const FORBIDDEN: Self = Self {
-        is_guess: false,
+        is_password_guess: false,
         ..Self::UNKNOWN
     };
 
     /// The credentials have expired or were issued to another client, or a SCRAM proof failed
     /// after a backend failure.
     pub(crate) const STALE: Self = Self {
-        is_guess: false,
+        is_password_guess: false,
         ..Self::UNKNOWN
     };
 
     /// The backend gave no usable answer.
     pub(crate) const UNAVAILABLE: Self = Self {
         reason: ReasonCode::ServerUnavailable,
-        is_guess: false,
+        is_password_guess: false,
     };
 }
 

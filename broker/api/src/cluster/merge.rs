@@ -46,7 +46,8 @@ pub(super) enum Merge {
 }
 
 impl Merge {
-    /// Withdraws the claims of a merged response that need an answer from every node.
+    /// Adjusts a response after a node failed to answer: a session that was not found is reported
+    /// as unknown.
     pub(super) fn mark_incomplete(self, merged: &mut Value) {
         if self == Self::Why && merged["node"].is_null() {
             let message = "Its state is unknown: a node that may have its session did not answer.";

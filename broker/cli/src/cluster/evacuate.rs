@@ -33,7 +33,7 @@ pub(super) fn evacuate(
         "redirect_to": arguments.to,
         "permanent": arguments.for_good,
     });
-    // A hook may run twice, or on a node that an operator is already draining.
+    // A Kubernetes `preStop` hook may run twice, or on a node that an operator is already draining.
     let is_running =
         arguments.until_done && is_evacuation && broker.read(STATUS)?["process"] == "evacuation";
     if !is_running {

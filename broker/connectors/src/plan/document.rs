@@ -14,7 +14,7 @@ use crate::contract::Batching;
 use crate::kind::{AnyAction, AnyConnector, AnySource, Build, Kind, Part};
 use crate::kinds::KINDS;
 use crate::limits::{FALLBACKS_MAX, NAME_BYTES_MAX};
-use crate::setting::{json_schema, parse, shown};
+use crate::setting::{json_schema, parse, redacted_json};
 
 const OPTIONS: &str = "resource_opts";
 
@@ -79,7 +79,7 @@ impl ActionPlan {
         let (connector, action) = document.build(kind.action.as_ref(), "action", all)?;
         let options = core::mem::take(&mut document.options).into();
         let options: DeliveryOptions = parse(&options).map_err(|error| error.below(OPTIONS))?;
-        merge(&mut document.header.shown[OPTIONS], shown(&options));
+        merge(&mut document.header.shown[OPTIONS], redacted_json(&options));
         let batching = options.batching(action.defaults());
         let listed: Fallbacks = document.take(&["fallback_actions"])?;
         if listed.fallback_actions.len() > FALLBACKS_MAX {
@@ -139,9 +139,9 @@ impl Document {
             enable: general.enable,
             health,
             written: written.clone(),
-            shown: shown(&general),
+            shown: redacted_json(&general),
         };
-        header.shown[OPTIONS] = shown(&health);
+        header.shown[OPTIONS] = redacted_json(&health);
         Ok(Self {
             kind,
             header,
@@ -152,7 +152,7 @@ impl Document {
 
     fn take<T: DeserializeOwned + Serialize>(&mut self, keys: &[&str]) -> Result<T, Error> {
         let settings = parse(&extract(&mut self.rest, keys))?;
-        merge(&mut self.header.shown, shown(&settings));
+        merge(&mut self.header.shown, redacted_json(&settings));
         Ok(settings)
     }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{parse, shown};
+use super::{parse, redacted_json};
 use crate::contract::Settings;
 
 /// The schema of `S`, without references, and with the default of each optional key.
@@ -11,7 +11,7 @@ pub(crate) fn json_schema<S: Settings>() -> Value {
     S::schemas(&mut named);
     let named = named.into_iter().map(|(name, it)| (name, json!(it)));
     let example = serde_json::from_str(S::EXAMPLE).unwrap_or_default();
-    let complete = parse::<S>(&example).map_or(Value::Null, |settings| shown(&settings));
+    let complete = parse::<S>(&example).map_or(Value::Null, |settings| redacted_json(&settings));
     let mut schema = json!(S::schema());
     flatten(&mut schema, &named.collect());
     add_defaults(&mut schema, &example, &complete);

@@ -14,8 +14,8 @@ use crate::discovery::POLL_TIME;
 use crate::group::Status;
 use crate::network::{MemberRequest, Request, call};
 
-/// How long a node that is about to go waits for the voters to be complete.
-const COMPLETE_TIME: Duration = Duration::from_secs(5);
+/// How long a node that is about to go waits for the membership to converge.
+const CONVERGE_TIME: Duration = Duration::from_secs(5);
 
 /// How long a leader waits for its successor. After that, the others hold an election.
 const TRANSFER_TIME: Duration = Duration::from_secs(1);
@@ -24,20 +24,20 @@ const TRANSFER_TIME: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Consensus {
-    /// Whether this node is in the group of one of `nodes`, and the voters are complete.
+    /// Whether this node is in the group of one of `nodes`, and the membership has converged.
     pub async fn has_joined(&self, nodes: &[String]) -> bool {
         let statuses = self.poll_all().await;
-        nodes.iter().any(|node| statuses.contains_key(node)) && self.is_complete(&statuses)
+        nodes.iter().any(|node| statuses.contains_key(node)) && self.has_converged(&statuses)
     }
 
-    /// Waits up to 5 seconds until the voters are complete. A draining node has given up its vote by then, if it can be spared.
-    pub async fn until_complete(&self) {
-        self.complete_statuses().await;
+    /// Waits up to 5 seconds until the membership has converged. A draining node has given up its vote by then, if it can be spared.
+    pub async fn until_converged(&self) {
+        self.poll_until_converged().await;
     }
 
-    /// Prepares the group for a stop of this node: waits until the voters are complete, and transfers the leadership.
+    /// Prepares the group for a stop of this node: waits until the membership has converged, and transfers the leadership.
     pub async fn hand_over(&self) {
-        let statuses = self.complete_statuses().await;
+        let statuses = self.poll_until_converged().await;
         let Some(running) = self.running().filter(|running| running.is_leader()) else {
             return;
         };
@@ -82,20 +82,20 @@ impl Consensus {
         }))
     }
 
-    /// The last statuses that were polled while waiting for the voters to be complete.
-    async fn complete_statuses(&self) -> BTreeMap<String, Status> {
+    /// The last statuses that were polled while waiting for the membership to converge.
+    async fn poll_until_converged(&self) -> BTreeMap<String, Status> {
         let mut statuses = BTreeMap::new();
-        let complete = async {
+        let converged = async {
             loop {
                 statuses = self.poll_all().await;
-                if self.is_complete(&statuses) {
+                if self.has_converged(&statuses) {
                     return;
                 }
-                self.0.hurry.notify_one();
+                self.0.wake_discovery.notify_one();
                 sleep(PAUSE).await;
             }
         };
-        _ = timeout(COMPLETE_TIME, complete).await;
+        _ = timeout(CONVERGE_TIME, converged).await;
         statuses
     }
 
@@ -114,7 +114,7 @@ impl Consensus {
     }
 
     /// Whether the nodes of `statuses` are one group, whose leader has nothing left to change, or can't for lack of a majority.
-    fn is_complete(&self, statuses: &BTreeMap<String, Status>) -> bool {
+    fn has_converged(&self, statuses: &BTreeMap<String, Status>) -> bool {
         let own = self.status();
         if statuses.values().any(|status| status.group != own.group) {
             return false;

@@ -324,8 +324,11 @@ impl Worker {
     /// Runs `job` until it has a verdict, or needs the client, a backend or a [`Delegate`].
     fn step(&self, job: &mut AuthJob, hasher: Option<&Hasher>) -> Result<Step, Delegate> {
         let refuse = |reason| {
-            let is_guess = false;
-            Ok(Step::Done(Err(Refusal { reason, is_guess })))
+            let is_password_guess = false;
+            Ok(Step::Done(Err(Refusal {
+                reason,
+                is_password_guess,
+            })))
         };
         if Instant::now() >= job.deadline {
             return refuse(ReasonCode::ServerBusy);

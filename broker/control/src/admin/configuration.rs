@@ -11,7 +11,7 @@ use core::time::Duration;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_config::{is_node_key, is_part};
+use broker_config::{is_at_or_below, is_node_key};
 use broker_consensus::{Applied, Consensus, ProposeError, State, Values};
 use serde::Serialize;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -264,7 +264,7 @@ fn check_overlap(
         if let Some(key) = keys.find(|key| {
             replaced
                 .iter()
-                .any(|other| is_part(key, other) || is_part(other, key))
+                .any(|other| is_at_or_below(key, other) || is_at_or_below(other, key))
         }) {
             return Err(ChangeError::Unavailable(format!(
                 "`{key}` has just been changed by {} on {}; try again",

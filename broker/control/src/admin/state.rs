@@ -55,7 +55,7 @@ pub(crate) struct Components {
     /// The highest value seen of each gauge.
     pub(crate) peaks: Mutex<Gauges>,
     pub(crate) dispatcher: DispatcherHandle,
-    pub(crate) turns: Vec<Arc<Turns>>,
+    pub(crate) loop_counters: Vec<Arc<Turns>>,
     pub(crate) auth_counters: Arc<AuthCounters>,
     pub(crate) access: Arc<LiveAccess>,
     pub(crate) shards: usize,
@@ -95,7 +95,7 @@ impl Shared {
             store: self.store_metrics().await,
             shards,
             late: reports.late.clone(),
-            loops: self.turns.iter().map(|it| (&**it).into()).collect(),
+            loops: self.loop_counters.iter().map(|it| (&**it).into()).collect(),
             auth_stats: self.auth_counters.stats(),
             backends: self.access.backend_metrics(),
             process: process::metrics(),

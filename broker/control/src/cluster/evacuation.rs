@@ -198,7 +198,7 @@ impl Evacuations {
                     .view()
                     .is_some_and(|it| it.state == EvacuationState::Leaving)
             {
-                voter.until_complete().await;
+                voter.until_converged().await;
             }
             let own = self.nodes.own.node.to_string();
             let has_vote = voter

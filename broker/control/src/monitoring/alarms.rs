@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::conditions::{Condition, State, conditions};
-use self::damage::Damage;
+use self::damage::DataLossReports;
 use self::table::AlarmTable;
 use super::sys_topics::SysMessage;
 use crate::files::write_private;
@@ -46,7 +46,7 @@ pub(crate) struct Alarms {
     certificates: Mutex<Vec<(Box<str>, SystemTime)>>,
     /// The machine's metrics at the previous check.
     machine: Mutex<MachineMetrics>,
-    damage: Damage,
+    damage: DataLossReports,
     /// The problems that other components report, by name.
     external: Mutex<BTreeMap<Box<str>, String>>,
     pub(crate) changes: broadcast::Sender<Alarm>,
@@ -66,7 +66,7 @@ impl Alarms {
             table: Arc::new(Mutex::new(table)),
             certificates: Mutex::default(),
             machine: Mutex::default(),
-            damage: Damage::read(folder),
+            damage: DataLossReports::read(folder),
             external: Mutex::default(),
             changes: broadcast::Sender::new(CHANGES_MAX),
             file,

@@ -117,7 +117,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
             });
         }
     }
-    if index.history.are_groups_exact {
+    if index.history.is_shared_exactly_once {
         check_groups(index, found);
     }
     for (client, record) in index.clients() {

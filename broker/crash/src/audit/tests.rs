@@ -269,7 +269,7 @@ fn a_group_may_get_a_duplicate_only_after_a_retransmission() {
 fn in_a_cluster_a_group_gets_qos_2_once() {
     for has_left in [false, true] {
         let mut fixture = Fixture::new();
-        fixture.history.are_groups_exact = true;
+        fixture.history.is_shared_exactly_once = true;
         fixture.subscribe("$share/g/t", TWO, 0);
         fixture.record(Event::Subscribing {
             client: PUBLISHER,

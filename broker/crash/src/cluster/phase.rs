@@ -59,7 +59,7 @@ impl<'a> Phase<'a> {
         }
         let (name, nodes) = (format!("act{number}"), cluster.nodes.len());
         let fault = Fault::choose(kind, nodes, &mut rng);
-        log.history.are_groups_exact = true;
+        log.history.is_shared_exactly_once = true;
         log.history.may_lose_majority = fault.leaves_a_minority();
         let clients = create_clients(&name, nodes, is_balanced, &mut rng, &mut log);
         let client_set = ClientSet {
@@ -109,7 +109,7 @@ impl<'a> Phase<'a> {
         self.audit_history()
     }
 
-    /// Drives the clients until `diagnostics` holds or `limit` passes. Returns whether it held.
+    /// Drives the clients until `condition` holds or `limit` passes. Returns whether it held.
     fn run_until(
         &mut self,
         limit: Duration,

@@ -23,6 +23,7 @@ pub(super) struct Merge {
 pub(super) struct Location {
     pub(super) term: Number,
     pub(super) number: Number,
+    /// The bytes charged to the buffer: the output and a fixed overhead.
     pub(super) cost: u64,
 }
 

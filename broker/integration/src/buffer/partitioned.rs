@@ -22,6 +22,7 @@ const APPLY_WAIT: Duration = Duration::from_millis(2);
 #[derive(Debug, Default)]
 pub(super) struct Partitioned {
     pub(super) merge: Mutex<Merge>,
+    /// Signals that a reader may hold entries of a partition that this node no longer leads.
     pub(super) revoked: watch::Sender<()>,
     added: watch::Sender<()>,
     /// Held while the store is read for the index, so that no entry is indexed twice.

@@ -60,7 +60,7 @@ fn write(field: u32, value: &[u8]) {
     host::write(field, value.as_ptr(), value.len());
 }
 
-/// Has a panic fail its call with its message.
+/// Installs a panic hook that reports the panic message to the host as the error of the call.
 pub fn report_panics() {
     std::panic::set_hook(Box::new(|panic| fail(&panic.to_string())));
 }

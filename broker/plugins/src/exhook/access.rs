@@ -6,7 +6,7 @@ use broker_control::{Decision, HookOutcome};
 use shard_engine::{AclRequest, Certificate, Credentials, OwnedPrincipal};
 use shard_rules::Client;
 
-use super::proto::{Fields, client_info, first};
+use super::proto::{Fields, client_info, with_field_1};
 use super::{Point, Server};
 use crate::FailedAction;
 use crate::plugins::Node;
@@ -47,7 +47,7 @@ pub(crate) fn authentication(
     let info = info(node, &client, port, credentials.certificate.as_deref());
     AccessRequest {
         point: Point::Authenticate,
-        fields: first(info.bytes(4, &*password)),
+        fields: with_field_1(info.bytes(4, &*password)),
         result_number: 2,
     }
 }
@@ -63,7 +63,7 @@ pub(crate) fn authorization(
         peer: Some(principal.peer),
         attributes: &[],
     };
-    let fields = first(info(
+    let fields = with_field_1(info(
         node,
         &client,
         port,

@@ -33,7 +33,9 @@ impl Fields {
 
     /// Adds `RequestMeta`.
     pub(super) fn meta(self, number: u32, node: &Node) -> Self {
-        let meta = first(&node.name).bytes(2, VERSION).bytes(3, DESCRIPTION);
+        let meta = with_field_1(&node.name)
+            .bytes(2, VERSION)
+            .bytes(3, DESCRIPTION);
         self.bytes(number, meta.bytes(4, &node.cluster))
     }
 }
@@ -45,7 +47,7 @@ impl AsRef<[u8]> for Fields {
 }
 
 /// A message with `value` as its field 1.
-pub(super) fn first(value: impl AsRef<[u8]>) -> Fields {
+pub(super) fn with_field_1(value: impl AsRef<[u8]>) -> Fields {
     Fields::default().bytes(1, value)
 }
 
@@ -56,7 +58,9 @@ fn peer_host(client: &Client<'_>) -> String {
 
 fn names(node: &Node, client: &Client<'_>) -> Fields {
     let username = client.username.unwrap_or_default();
-    first(&node.name).bytes(2, client.id).bytes(3, username)
+    with_field_1(&node.name)
+        .bytes(2, client.id)
+        .bytes(3, username)
 }
 
 /// `ClientInfo`. A field that is added again replaces the one here.
@@ -100,7 +104,9 @@ pub(super) fn options(qos: Qos) -> Fields {
 
 /// `TopicFilter`, with the QoS both where early and where late 5.x versions have it.
 pub(super) fn topic_filter(name: &str, qos: Qos) -> Fields {
-    first(name).integer(2, qos.bits()).bytes(3, options(qos))
+    with_field_1(name)
+        .integer(2, qos.bits())
+        .bytes(3, options(qos))
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -17,7 +17,7 @@ use wire_message::Seed;
 use super::counts::Counters;
 use super::grpc::{CallError, Channel, Endpoint};
 use super::point::{HookSpecs, Registration};
-use super::proto::{DESCRIPTION, Fields, LoadedResponse, VERSION, ValuedResponse, first};
+use super::proto::{DESCRIPTION, Fields, LoadedResponse, VERSION, ValuedResponse, with_field_1};
 use super::{CallCounts, Point, ServerSettings};
 use crate::executor::lock;
 use crate::limits::{ATTEMPTS_MAX, EVENT_BYTES_MAX};
@@ -61,7 +61,7 @@ pub struct Server {
     endpoint: Endpoint,
     link: watch::Sender<Link>,
     registration: Mutex<Arc<Registration>>,
-    /// By [`Point`], and last their sum.
+    /// Indexed by hook point ([`Point`]). The last element is the total.
     counters: Box<[Counters]>,
     sampled_at: Mutex<Instant>,
     /// Bounded by `capacity`.
@@ -173,13 +173,14 @@ impl Server {
     }
 
     /// Stops reconnecting. Calls that are under way or queued still use the connection.
-    pub(crate) fn stop(self: &Arc<Self>, is_unloaded: bool) -> JoinHandle<()> {
+    /// With `sends_unloaded`, it also calls `OnProviderUnloaded`.
+    pub(crate) fn stop(self: &Arc<Self>, sends_unloaded: bool) -> JoinHandle<()> {
         if let Some(connector) = lock(&self.connector).take() {
             connector.abort();
         }
         self.link
             .send_modify(|link| _ = link.get_or_insert_with(|| Err("it is stopped".into())));
-        let link = self.link.borrow().clone().filter(|_| is_unloaded);
+        let link = self.link.borrow().clone().filter(|_| sends_unloaded);
         let request = Fields::default().meta(1, &self.node);
         self.node.executor.spawn(async move {
             if let Some(Ok(channel)) = link {
@@ -230,11 +231,11 @@ impl Server {
     async fn load(&self) -> Result<(Channel, JoinHandle<()>), String> {
         let (channel, connection) = self.endpoint.connect().await?;
         let uptime = self.node.started.elapsed().unwrap_or_default();
-        let broker = first(VERSION)
+        let broker = with_field_1(VERSION)
             .bytes(2, DESCRIPTION)
             .integer(3, u64::try_from(uptime.as_millis()).unwrap_or(0))
             .bytes(4, jiff::Timestamp::now().to_string());
-        let request = first(broker).meta(2, &self.node);
+        let request = with_field_1(broker).meta(2, &self.node);
         let response = channel.call("OnProviderLoaded", &request.0).await;
         let response = response.map_err(|error| error.to_string())?;
         let hooks = LoadedResponse::decode(response)

@@ -10,7 +10,9 @@ use shard_rules::{
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
 
 use super::point::Registration;
-use super::proto::{self, Fields, ValuedResponse, client_info, conn_info, connected_info, first};
+use super::proto::{
+    self, Fields, ValuedResponse, client_info, conn_info, connected_info, with_field_1,
+};
 use super::{Point, Server};
 use crate::plugins::Node;
 use crate::{Extensions, FailedAction};
@@ -88,7 +90,7 @@ impl Servers {
         } = *delivery;
         self.notify(cx, (point, client, Some(message.topic)), || {
             let message = proto::Message::new(&self.node, publisher, message);
-            first(client_info(&self.node, client)).bytes(2, message.encode_to_vec())
+            with_field_1(client_info(&self.node, client)).bytes(2, message.encode_to_vec())
         });
     }
 }
@@ -124,31 +126,31 @@ impl Hook for Servers {
                 connection,
                 reason_code,
             } => {
-                let request = || first(conn_info(node, connection)).bytes(2, reason_code);
+                let request = || with_field_1(conn_info(node, connection)).bytes(2, reason_code);
                 self.notify(cx, (Point::Connack, connection.client, None), request);
             }
             Event::Connected(connection) => {
-                let request = || first(connected_info(node, connection));
+                let request = || with_field_1(connected_info(node, connection));
                 self.notify(cx, (Point::Connected, connection.client, None), request);
             }
             Event::Disconnected {
                 connection, reason, ..
             } => {
-                let request = || first(connected_info(node, connection)).bytes(2, reason);
+                let request = || with_field_1(connected_info(node, connection)).bytes(2, reason);
                 self.notify(cx, (Point::Disconnected, connection.client, None), request);
             }
             Event::Subscribed {
                 client, topic, qos, ..
             } => {
                 let request = || {
-                    first(client_info(node, client))
+                    with_field_1(client_info(node, client))
                         .bytes(2, topic)
                         .bytes(3, proto::options(qos))
                 };
                 self.notify(cx, (Point::Subscribed, client, None), request);
             }
             Event::Unsubscribed { client, topic, .. } => {
-                let request = || first(client_info(node, client)).bytes(2, topic);
+                let request = || with_field_1(client_info(node, client)).bytes(2, topic);
                 self.notify(cx, (Point::Unsubscribed, client, None), request);
             }
             Event::Dropped {
@@ -157,7 +159,7 @@ impl Hook for Servers {
                 reason,
             } => {
                 let request = || {
-                    first(proto::Message::new(node, client, message).encode_to_vec())
+                    with_field_1(proto::Message::new(node, client, message).encode_to_vec())
                         .bytes(2, reason)
                 };
                 self.notify(cx, (Point::Dropped, client, Some(message.topic)), request);
@@ -179,7 +181,7 @@ impl Hook for Servers {
             Signal::TakenOver => Point::TakenOver,
             Signal::Terminated => Point::Terminated,
         };
-        let about = || first(client_info(&self.node, client));
+        let about = || with_field_1(client_info(&self.node, client));
         let add = |request: Fields, (name, qos)| request.bytes(3, proto::topic_filter(name, qos));
         self.notify(cx, (point, client, None), || match signal {
             Signal::Connect(connection) => connect(&self.node, connection),
@@ -214,8 +216,8 @@ fn connect(node: &Node, connection: &Connection<'_>) -> Fields {
         ]
     });
     let properties =
-        numbers.filter_map(|(name, value)| Some(first(name).bytes(2, value?.to_string())));
-    properties.fold(first(conn_info(node, connection)), |request, it| {
+        numbers.filter_map(|(name, value)| Some(with_field_1(name).bytes(2, value?.to_string())));
+    properties.fold(with_field_1(conn_info(node, connection)), |request, it| {
         request.bytes(2, it)
     })
 }
@@ -237,7 +239,8 @@ async fn call_publish_hooks(
                 .map(|answer| publish_verdict(&message, answer, retain));
             answer.transpose()
         };
-        let call = server.call_with_result(Point::Publish, first(message.encode_to_vec()), read);
+        let call =
+            server.call_with_result(Point::Publish, with_field_1(message.encode_to_vec()), read);
         let (answer, is_last) = match call.await {
             Ok(Some(answer)) => answer,
             Err(_) if server.settings.refuse_publish_on_failure => return Verdict::Refuse,

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use broker_values::{Interval, Tls, parse, shown};
+use broker_values::{Interval, Tls, parse, redacted_json};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -93,6 +93,6 @@ impl ServerSettings {
     /// The settings for the API: with defaults, and without secrets.
     #[must_use]
     pub fn shown(&self) -> Value {
-        shown(self)
+        redacted_json(self)
     }
 }

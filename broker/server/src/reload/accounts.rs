@@ -32,7 +32,7 @@ impl Reload {
         changes: &Changes,
         request: &ConfigChange,
     ) -> anyhow::Result<(Accounts, Loaded)> {
-        let loaded = broker_config::load_written(&self.written, changes, environment());
+        let loaded = broker_config::load_snapshot(&self.written, changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         Ok((Accounts::read(&loaded.config)?, loaded))

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, bail};
-use broker_config::{Changes, Effective, LoadError, Origin, is_part, is_reloadable};
+use broker_config::{Changes, Effective, LoadError, Origin, is_at_or_below, is_reloadable};
 use broker_control::ConfigChange;
 
 /// Keys listed in a message. More: only counted.
@@ -22,7 +22,7 @@ pub(super) fn parse_stored(written: Option<&str>) -> anyhow::Result<Changes> {
 /// Whether the request changes `key` or one of its ancestors.
 pub(super) fn affects(request: &ConfigChange, key: &str) -> bool {
     let mut names = request.values.keys().filter_map(|name| Changes::key(name));
-    names.any(|name| is_part(key, &name))
+    names.any(|name| is_at_or_below(key, &name))
 }
 
 /// Checks that no environment variable overrides a requested value.

@@ -4,7 +4,7 @@
 //! that it would bring into a cluster have the scope [`STANDALONE`].
 
 use anyhow::{anyhow, bail};
-use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Scope, is_node_key, is_part};
+use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Scope, is_at_or_below, is_node_key};
 use broker_control::{ConfigChange, SharedConfig, changes_of};
 
 /// The scope of a single broker's changes.
@@ -105,7 +105,7 @@ impl Layers {
                 Some(change) if change.scope == scope => self.shared.set(key, change),
                 Some(_) => {}
                 None if self.shared.reset(&key)
-                    || self.own.0.keys().any(|own| is_part(own, &key)) => {}
+                    || self.own.0.keys().any(|own| is_at_or_below(own, &key)) => {}
                 None => bail!("`{key}` has no run-time change to reset"),
             }
         }
@@ -122,10 +122,9 @@ impl Layers {
                 self.own.reset(&key);
                 continue;
             };
-            let is_hidden =
-                self.own.0.iter().any(|(own, it)| {
-                    *own != key && is_part(&key, own) && it.scope == Scope::Inherited
-                });
+            let is_hidden = self.own.0.iter().any(|(own, it)| {
+                *own != key && is_at_or_below(&key, own) && it.scope == Scope::Inherited
+            });
             let mut replaced = self.own.clone();
             replaced.set(key.clone(), change.clone());
             self.own.0.retain(|own, it| {

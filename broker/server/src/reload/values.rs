@@ -72,7 +72,7 @@ impl Reload {
     ) -> anyhow::Result<AccessChain> {
         let former = self.read_changes()?;
         let (layers, _) = self.own_changed(former, request)?;
-        let loaded = broker_config::load_written(&self.written, &layers.merged(), environment());
+        let loaded = broker_config::load_snapshot(&self.written, &layers.merged(), environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         let (config, _) = self.reconcile(loaded.config, &loaded.values)?;
@@ -254,7 +254,7 @@ impl Reload {
         changes: &Changes,
         loaded: &Loaded,
     ) -> anyhow::Result<Option<String>> {
-        let load = |written, changes| broker_config::load_written(written, changes, environment());
+        let load = |written, changes| broker_config::load_snapshot(written, changes, environment());
         let file = FileSnapshot::of(self.file.as_deref(), environment());
         let (mut written, mut edited, mut pending_edits) = (&self.written, None, None);
         // Usually the file is unchanged, and nothing needs to be loaded again.

@@ -92,8 +92,8 @@ impl Machine {
             clock,
             rng_seed,
         } = start;
-        let plan = FaultPlan::calm(rng_seed);
-        let opened = MemoryStore::open(disk, plan, shards, clock, SEED);
+        let no_faults = FaultPlan::calm(rng_seed);
+        let opened = MemoryStore::open(disk, no_faults, shards, clock, SEED);
         let (store, opened) = opened.expect("the disk is sound");
         let (settings, epochs) = (Arc::new(settings), Arc::new(Epochs::in_cluster(shards)));
         let engine = |shard: ShardId| {

@@ -23,8 +23,11 @@ impl Process {
 /// What a socket carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
+    /// A replication channel between two shards.
     Channel,
+    /// The receiving end of a link, which forwards messages between nodes.
     Inbound,
+    /// The sending end of a link.
     Outbound,
 }
 

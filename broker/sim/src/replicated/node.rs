@@ -50,6 +50,7 @@ pub(super) struct Shard {
 pub(super) struct Node {
     pub(super) process: Process,
     pub(super) machine: Machine,
+    /// The simulated rule action that drains this node's share of the buffer.
     pub(super) action: Action,
     pub(super) shards: Vec<Shard>,
     pub(super) paused_until: Instant,

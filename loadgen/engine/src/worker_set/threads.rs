@@ -18,7 +18,8 @@ pub(crate) struct Threads {
 }
 
 impl Threads {
-    /// Starts the workers of `setup`; each tells `notices` when it is ready.
+    /// Starts the workers of `setup`; each reports to `notices` when it is ready. `audience` maps
+    /// publishers to their expected subscribers.
     pub(crate) fn start(
         setup: &Setup,
         audience: &Arc<Audience>,

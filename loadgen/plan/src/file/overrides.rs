@@ -41,7 +41,7 @@ pub struct Overrides {
 
 impl Overrides {
     /// Applies the run-level overrides to `options`, which already include the file's settings.
-    pub(super) fn over(&self, mut options: Options) -> Options {
+    pub(super) fn apply_to(&self, mut options: Options) -> Options {
         if let Some(rate) = self.connect_rate {
             // Plan validation rejects invalid rates.
             options.connect_rate = Some(rate).filter(|rate| *rate != 0.0);

@@ -142,6 +142,7 @@ pub(super) struct Churn {
     pub(super) abrupt: bool,
     #[serde(default)]
     pub(super) offline: Time,
+    /// Whether clients migrate to a new address instead of reconnecting; QUIC only.
     #[serde(default)]
     pub(super) moves: bool,
 }
@@ -172,6 +173,7 @@ pub(super) struct Action {
     pub(super) groups: Vec<String>,
     pub(super) rate: Option<f64>,
     pub(super) subscribe: Option<bool>,
+    /// Whether a disconnect also expires the sessions; MQTT 5.0 only.
     pub(super) forget: Option<bool>,
 }
 
@@ -244,28 +246,28 @@ impl Run {
     }
 
     /// Returns `options` with the file's settings applied.
-    pub(super) fn over(&self, options: &Options, scale: f64) -> Options {
-        let mut over = options.clone();
+    pub(super) fn apply_to(&self, options: &Options, scale: f64) -> Options {
+        let mut merged = options.clone();
         if let Some(rate) = self.connect_rate {
-            over.connect_rate = Some(scaled(rate, scale));
+            merged.connect_rate = Some(scaled(rate, scale));
         }
         let time = |value: Option<Time>, otherwise| value.map_or(otherwise, |time| time.0);
-        over.warm_up = time(self.warm_up, over.warm_up);
-        over.duration = time(self.duration, over.duration);
-        over.drain = time(self.drain, over.drain);
-        over.seed = self.seed.unwrap_or(over.seed);
-        over.version = self.version.map_or(over.version, |version| version.0);
-        over.keep_alive_s = self.keep_alive_s.unwrap_or(over.keep_alive_s);
+        merged.warm_up = time(self.warm_up, merged.warm_up);
+        merged.duration = time(self.duration, merged.duration);
+        merged.drain = time(self.drain, merged.drain);
+        merged.seed = self.seed.unwrap_or(merged.seed);
+        merged.version = self.version.map_or(merged.version, |version| version.0);
+        merged.keep_alive_s = self.keep_alive_s.unwrap_or(merged.keep_alive_s);
         for allowed in &self.allow {
             let what = match allowed {
-                Allowed::Loss => &mut over.allow.loss,
-                Allowed::Duplicates => &mut over.allow.duplicates,
-                Allowed::Reordering => &mut over.allow.reordering,
-                Allowed::Disconnects => &mut over.allow.disconnects,
-                Allowed::Refusals => &mut over.allow.refusals,
+                Allowed::Loss => &mut merged.allow.loss,
+                Allowed::Duplicates => &mut merged.allow.duplicates,
+                Allowed::Reordering => &mut merged.allow.reordering,
+                Allowed::Disconnects => &mut merged.allow.disconnects,
+                Allowed::Refusals => &mut merged.allow.refusals,
             };
             *what = true;
         }
-        over
+        merged
     }
 }

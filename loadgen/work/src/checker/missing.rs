@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::limits::GAPS_MAX;
 
-/// Gaps in the sequences of all records.
+/// Gaps in the sequences of all records. A record tracks one publisher's messages at one client.
 #[derive(Debug, Default)]
 pub(super) struct Missing {
     /// Maps record index and gap start to the exclusive gap end.

@@ -1,4 +1,4 @@
-//! Remaps the broker's packet ids, which may collide across lanes.
+//! Remaps the broker's packet ids, which may collide across lanes (QUIC streams).
 
 use std::collections::BTreeMap;
 

@@ -67,7 +67,7 @@ impl ClientPool {
             };
             // Fails harmlessly if the protocol client is not connected.
             let _ = member.client.disconnect(&disconnect, &mut out.bytes);
-            self.assign(local, now, out);
+            self.emit_send(local, now, out);
         }
         self.counters.tally.connections.closed += 1;
         self.close(local, abrupt, out);

@@ -150,12 +150,12 @@ impl ClientPool {
         }
         self.enter(local, Phase::Connecting);
         if self.plan.target.raw {
-            self.greet(local, out);
+            self.write_relay_greeting(local, out);
         } else {
             self.member(local).client = Client::new(wire_client::Settings::default());
             self.write_connect(local, now, out);
         }
-        self.assign(local, now, out);
+        self.emit_send(local, now, out);
     }
 
     pub(super) fn open_failed(&mut self, local: u32) {
@@ -217,7 +217,7 @@ impl ClientPool {
         self.enter(local, Phase::Ready);
         if let Some(publisher) = self.members[local as usize].publisher {
             self.retransmit(publisher, now, out);
-            self.adopt_backlog(publisher);
+            self.take_group_backlog(publisher);
             self.queue_send(publisher as usize);
         }
     }

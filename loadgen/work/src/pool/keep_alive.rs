@@ -85,7 +85,7 @@ impl ClientPool {
             member.flags.set(Flags::PINGED, true);
             // It is connected, and PINGREQ always fits.
             let _ = member.client.ping(now, &mut out.bytes);
-            self.assign(local, now, out);
+            self.emit_send(local, now, out);
         }
     }
 }

@@ -79,7 +79,7 @@ impl ClientPool {
                 .tally
                 .lag
                 .saturating_record_n(lag, sent.into());
-            self.assign(self.publishers[at].member, now, out);
+            self.emit_send(self.publishers[at].member, now, out);
         }
         if sent < count {
             let held = self.reserve_backlog(count - sent);
@@ -96,7 +96,7 @@ impl ClientPool {
     }
 
     /// Moves the backlog that built up while the whole group was offline to this publisher.
-    pub(super) fn adopt_backlog(&mut self, publisher: u32) {
+    pub(super) fn take_group_backlog(&mut self, publisher: u32) {
         let publisher = &mut self.publishers[publisher as usize];
         let group = &mut self.groups[usize::from(publisher.group)];
         if !group.backlog.is_empty() {

@@ -129,7 +129,7 @@ impl ClientPool {
         counters.tally.messages.sent_bytes += (out.bytes.len() - start) as u64;
         if out.unassigned() > ASSIGN_BYTES {
             let local = publisher.member;
-            self.assign(local, now, out);
+            self.emit_send(local, now, out);
         }
         sent
     }
@@ -161,9 +161,9 @@ impl ClientPool {
 
     /// Emits a send action for a member, covering the bytes written since the last call.
     #[inline]
-    pub(super) fn assign(&mut self, local: u32, now: Instant, out: &mut Out) {
+    pub(super) fn emit_send(&mut self, local: u32, now: Instant, out: &mut Out) {
         let (client, _) = self.number(local);
-        let bytes = out.assign(client);
+        let bytes = out.emit_send(client);
         if bytes == 0 {
             return;
         }
@@ -184,7 +184,7 @@ impl ClientPool {
             self.send_backlog(at, now, out);
             self.send_clears(at, now, out);
             self.fill_window(at, now, out);
-            self.assign(local, now, out);
+            self.emit_send(local, now, out);
         }
         send_queue.clear();
         // Reuse the allocation. Sending never queues a publisher, so nothing is overwritten.
@@ -273,7 +273,7 @@ impl ClientPool {
             self.has_resent = true;
         }
         let local = self.publishers[at].member;
-        self.assign(local, now, out);
+        self.emit_send(local, now, out);
     }
 
     /// Starts clearing the retained messages of a group.
@@ -309,7 +309,7 @@ impl ClientPool {
             self.publishers[at]
                 .header
                 .write_empty(version, &mut out.bytes);
-            self.assign(local, now, out);
+            self.emit_send(local, now, out);
         }
     }
 }

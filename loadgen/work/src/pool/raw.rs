@@ -17,7 +17,7 @@ const SOURCE: u8 = 1;
 
 impl ClientPool {
     /// Writes the greeting: magic, role, three zeros, channel, and bytes per acknowledgement.
-    pub(super) fn greet(&mut self, local: u32, out: &mut Out) {
+    pub(super) fn write_relay_greeting(&mut self, local: u32, out: &mut Out) {
         let (client, index) = self.number(local);
         let publisher = self.members[local as usize].publisher;
         let (role, entries, frame) = match publisher {

@@ -54,7 +54,7 @@ impl ClientPool {
         if member.phase != Phase::Closing {
             member.pending = rest;
         }
-        self.assign(local, now, out);
+        self.emit_send(local, now, out);
     }
 
     /// Completes a partial packet from `bytes`, processes the rest in place, and returns the remainder.

@@ -135,7 +135,7 @@ fn a_backend_decides_or_leaves_it_to_others() {
     };
     let (deny, ignore) = (OnTimeout::Deny, OnTimeout::Ignore);
     let not_a_guess = Refusal {
-        is_guess: false,
+        is_password_guess: false,
         ..Refusal::UNKNOWN
     };
     for (on_timeout, answer, password, expected) in [

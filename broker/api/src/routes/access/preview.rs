@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use broker_access::Policy;
-use broker_config::{Changes, GatewayKind, is_part};
+use broker_config::{Changes, GatewayKind, is_at_or_below};
 use broker_control::{BrokerHandle, OnExisting, RulesChange};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -209,7 +209,10 @@ impl Comparison {
         let own = GatewayKind::of_listener(listener).filter(|_| has_own);
         let own = own.map(|gateway| chain_key(gateway.name));
         let chain = own.as_deref().unwrap_or("authentication");
-        let (_, value) = self.values.iter().find(|(key, _)| is_part(chain, key))?;
+        let (_, value) = self
+            .values
+            .iter()
+            .find(|(key, _)| is_at_or_below(chain, key))?;
         Some(value)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::http::StatusCode;
-use broker_config::{Origin, is_part};
+use broker_config::{Origin, is_at_or_below};
 use broker_control::BrokerHandle;
 use serde_json::{Value, json};
 use utoipa_axum::router::OpenApiRouter;
@@ -167,7 +167,9 @@ async fn delete_gateway_listener(
     _ = gateway.listener(&id)?;
     let key = broker_config::Changes::key(&gateway.listener_key(&id)?.0).unwrap_or_default();
     let config = gateway.context.broker.config();
-    let mut own = config.iter().filter(|value| is_part(&value.path, &key));
+    let mut own = config
+        .iter()
+        .filter(|value| is_at_or_below(&value.path, &key));
     if own.any(|value| matches!(value.origin, Origin::File { .. } | Origin::Variable { .. })) {
         return Err(Problem::bad_request(
             "the configuration file has this listener: disable it instead",

@@ -162,7 +162,7 @@ impl Request {
     async fn create(&self, settings: BridgeSettings) -> Result<Bridge, Problem> {
         let id = settings.id()?;
         let editing = self.integration().edit().await;
-        if self.written(&id).is_ok() {
+        if self.saved_document(&id).is_ok() {
             let message = format!("the {} `{id}` exists already", self.role.name());
             return Err(Problem::name_taken(message));
         }
@@ -173,7 +173,7 @@ impl Request {
 
     async fn update(&self, id: &str, settings: BridgeSettings) -> Result<Bridge, Problem> {
         let editing = self.integration().edit().await;
-        let document = settings.into_document(Some(&self.written(id)?))?;
+        let document = settings.into_document(Some(&self.saved_document(id)?))?;
         self.put(id, &document).await?;
         drop(editing);
         self.settled(id).await
@@ -181,14 +181,14 @@ impl Request {
 
     async fn enable(&self, id: &str, enable: bool) -> Result<(), Problem> {
         let _editing = self.integration().edit().await;
-        let mut document = self.written(id)?;
+        let mut document = self.saved_document(id)?;
         document["enable"] = enable.into();
         self.put(id, &document).await
     }
 
     async fn delete(&self, id: &str) -> Result<(), Problem> {
         let _editing = self.integration().edit().await;
-        self.written(id)?;
+        self.saved_document(id)?;
         let catalog = self.integration().catalog();
         let bridges = catalog.plan.dependants(self.role, id).into_iter();
         let bridges = bridges.map(|(role, id)| format!("{} `{id}`", role.name()));
@@ -234,7 +234,7 @@ impl Request {
         self.show(id)
     }
 
-    fn written(&self, id: &str) -> Result<Value, Problem> {
+    fn saved_document(&self, id: &str) -> Result<Value, Problem> {
         let document = self
             .integration()
             .catalog()

@@ -10,7 +10,7 @@ pub(crate) mod settings;
 use std::collections::BTreeMap;
 
 use axum::Json;
-use broker_config::{Changes, Effective, Origin, is_part};
+use broker_config::{Changes, Effective, Origin, is_at_or_below};
 use broker_control::{ChangeError, Changed, ConfigChange};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -161,7 +161,7 @@ pub(crate) async fn commit(
         let name = Changes::key(key).unwrap_or_default();
         if cluster::is_node_only()
             && text.is_some()
-            && (is_part(&name, "streams") || is_part(&name, "mq"))
+            && (is_at_or_below(&name, "streams") || is_at_or_below(&name, "mq"))
         {
             let message = "streams and queues belong to the whole cluster; omit `node`";
             return Err(Problem::bad_request(message));
@@ -214,7 +214,7 @@ fn touches_accounts(key: &str, value: Option<&str>) -> bool {
             let (section, field) = collection.split_once('.').unwrap_or_default();
             let names_field =
                 |text| broker_config::json_of(text).is_ok_and(|value| value.get(field).is_some());
-            broker_config::is_part(&key, collection)
+            broker_config::is_at_or_below(&key, collection)
                 || key == section && value.is_none_or(names_field)
         })
 }

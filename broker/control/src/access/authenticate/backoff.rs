@@ -28,7 +28,7 @@ impl Worker {
                 }
             }
             // An attempt without a password is not a guess.
-            Step::Done(Err(refusal)) if refusal.is_guess && auth.has_secret() => {
+            Step::Done(Err(refusal)) if refusal.is_password_guess && auth.has_secret() => {
                 self.record_failure(auth, names);
             }
             Step::Done(Err(_)) | Step::Ask(..) | Step::Challenge(..) => {}

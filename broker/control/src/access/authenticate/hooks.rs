@@ -54,7 +54,7 @@ impl HookProgress {
         let verdict = self.without_chain?.map(|()| Grant::default());
         Some(Step::Done(verdict.map_err(|reason| Refusal {
             reason,
-            is_guess: false,
+            is_password_guess: false,
         })))
     }
 
@@ -104,7 +104,7 @@ impl AuthJob {
             }),
             HookOutcome::Deny | HookOutcome::Failed => Err(Refusal {
                 reason: ReasonCode::NotAuthorized,
-                is_guess: outcome == HookOutcome::Deny,
+                is_password_guess: outcome == HookOutcome::Deny,
             }),
         })
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Bytes;
 use axum::routing::post;
-use broker_config::{Changes, Origin, Scope, is_part};
+use broker_config::{Changes, Origin, Scope, is_at_or_below};
 use broker_consensus::Applied;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -121,7 +121,7 @@ async fn check_overrides(shared: &Shared, keys: &[String], is_origin: bool) -> R
     let config = shared.config();
     for value in config
         .iter()
-        .filter(|value| keys.iter().any(|key| is_part(&value.path, key)))
+        .filter(|value| keys.iter().any(|key| is_at_or_below(&value.path, key)))
     {
         if let Origin::Variable { name } = &value.origin {
             return Err(format!(
@@ -138,7 +138,7 @@ async fn check_overrides(shared: &Shared, keys: &[String], is_origin: bool) -> R
     });
     let overlap = own.find(|(own, _)| {
         keys.iter()
-            .any(|key| is_part(own, key) || is_part(key, own))
+            .any(|key| is_at_or_below(own, key) || is_at_or_below(key, own))
     });
     overlap.map_or(Ok(()), |(key, _)| {
         Err(format!("it keeps a value of its own for `{key}`"))

@@ -8,9 +8,9 @@ use super::conditions::{Condition, State};
 
 /// Reports of lost writes, each with the folder that holds it. Deleting that folder acknowledges the loss.
 #[derive(Debug)]
-pub(super) struct Damage(Vec<(PathBuf, String)>);
+pub(super) struct DataLossReports(Vec<(PathBuf, String)>);
 
-impl Damage {
+impl DataLossReports {
     /// Only opening a database finds such damage, so the reports are read once.
     pub(super) fn read(data_dir: Option<&Path>) -> Self {
         Self(

@@ -1,4 +1,4 @@
-//! Opens, feeds, flushes and closes the channels and links of a node.
+//! Opens, feeds, flushes and closes the replication channels and forwarding links of a node.
 
 use shard_engine::InboundLinkKey;
 use wire_message::{Instant, ShardId};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use broker_config::value::is_pem;
 use broker_config::{
-    Changes, Effective, REDACTED, is_part, json_of, restore_secrets, takes_file, takes_pem,
+    Changes, Effective, REDACTED, is_at_or_below, json_of, restore_secrets, takes_file, takes_pem,
 };
 use serde_json::Value;
 
@@ -146,7 +146,7 @@ fn redirected_action(config: &[Effective], key: &str, value: &Value) -> Option<S
     };
     let unit = config
         .iter()
-        .filter(|unit| sections.iter().any(|it| is_part(&unit.path, it)))
+        .filter(|unit| sections.iter().any(|it| is_at_or_below(&unit.path, it)))
         .find(has_secret)?;
     Some(format!(
         "`{}` has a secret, so changing the server of its connector needs the scope `system`",
@@ -155,7 +155,9 @@ fn redirected_action(config: &[Effective], key: &str, value: &Value) -> Option<S
 }
 
 fn files(key: &str, entry: &Value) -> impl Iterator<Item = Leaf> {
-    let has_files = !WITHOUT_FILES.iter().any(|section| is_part(key, section));
+    let has_files = !WITHOUT_FILES
+        .iter()
+        .any(|section| is_at_or_below(key, section));
     let all = has_files.then(|| leaves(key, entry));
     all.into_iter().flatten().filter(Leaf::is_file)
 }
