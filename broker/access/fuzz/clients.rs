@@ -78,12 +78,12 @@ pub fn clients(data: &[u8]) {
         "a guessed password was accepted"
     );
     for method in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
-        let mut memory = None;
+        let mut auth_state = None;
         for message in steps.split(|byte| *byte == b'\t') {
             let step = AuthenticationStep {
                 method: method.into(),
                 data: message.into(),
-                memory: memory.take(),
+                auth_state: auth_state.take(),
             };
             let auth = AuthRequest {
                 step: Some(&step),
@@ -97,7 +97,7 @@ pub fn clients(data: &[u8]) {
             let Step::Challenge(_, state) = next_step else {
                 break;
             };
-            memory = Some(state);
+            auth_state = Some(state);
         }
     }
     check_request(client, username, core::str::from_utf8(password).ok());

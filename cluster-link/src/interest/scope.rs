@@ -22,7 +22,7 @@ pub struct Scope {
     pub precision: u32,
 }
 
-/// The minimum includes all bits that select a part; the maximum leaves room for the peer number.
+/// The minimum includes all bits that locate a fingerprint in the table; the maximum leaves room for the peer number.
 pub(super) const PRECISIONS: RangeInclusive<u32> = 29..=48;
 
 impl Scope {

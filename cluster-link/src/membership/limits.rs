@@ -7,7 +7,7 @@ use core::time::Duration;
 /// Full: remaining updates go in the next datagram.
 pub const DATAGRAM_BYTES_MAX: usize = 1232;
 
-/// Maximum size of an encoded profile.
+/// Maximum size of an encoded profile: the metadata that a node gossips about itself.
 ///
 /// Full: the profile is refused when it is set.
 pub const PROFILE_BYTES_MAX: usize = 255;

@@ -1,7 +1,7 @@
 //! Authenticated encryption of gossip datagrams.
 //!
 //! ```text
-//! version 1 | salt of the sender's run 16 | number 8 | sealed content | tag 16
+//! version 1 | sender's incarnation salt 16 | number 8 | sealed content | tag 16
 //! ```
 //!
 //! Each incarnation derives its own key from the cluster key, the cluster name and its salt, and uses sequence numbers

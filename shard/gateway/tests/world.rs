@@ -438,7 +438,7 @@ impl Random {
 pub(crate) struct Network {
     random: Random,
     /// Arrival, whether it goes to the gateway, and the datagram.
-    flying: Vec<(Instant, bool, Vec<u8>)>,
+    inflight: Vec<(Instant, bool, Vec<u8>)>,
     losses: BTreeMap<Vec<u8>, u8>,
 }
 
@@ -446,7 +446,7 @@ impl Network {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             random: Random(!seed),
-            flying: Vec::new(),
+            inflight: Vec::new(),
             losses: BTreeMap::new(),
         }
     }
@@ -461,7 +461,7 @@ impl Network {
         world.wait(100);
         let now = world.now;
         let mut arrived = Vec::new();
-        for (_, is_upward, datagram) in self.flying.extract_if(.., |(at, ..)| *at <= now) {
+        for (_, is_upward, datagram) in self.inflight.extract_if(.., |(at, ..)| *at <= now) {
             if is_upward {
                 world.receive(&datagram);
             } else {
@@ -484,7 +484,7 @@ impl Network {
         *losses += u8::from(copies == 0);
         for _ in 0..copies {
             let delay = Duration::from_millis(self.random.next() % 1500);
-            self.flying
+            self.inflight
                 .push((now + delay, is_upward, datagram.to_vec()));
         }
     }

@@ -129,8 +129,8 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn take_written(&mut self, wanted: u32) -> Option<Box<[u8]>> {
-        let place = self.written.iter().position(|(id, _)| *id == wanted)?;
-        Some(self.written.swap_remove(place).1)
+        let index = self.written.iter().position(|(id, _)| *id == wanted)?;
+        Some(self.written.swap_remove(index).1)
     }
 }
 
@@ -265,11 +265,11 @@ fn count(mut caller: Caller<'_, Host>, name: u32, length: u32, amount: u32) -> R
     let (memory, host) = parts(&mut caller)?;
     let name = slice(memory, name, length)?;
     let mut declared = host.settings.counters.iter();
-    let Some(place) = declared.position(|counter| counter.as_bytes() == name) else {
+    let Some(index) = declared.position(|counter| counter.as_bytes() == name) else {
         let why = format!("the manifest declares no counter `{}`", text(name));
         return Err(Error::new(why));
     };
-    host.counters.own[place].add(amount.into());
+    host.counters.own[index].add(amount.into());
     Ok(())
 }
 

@@ -23,13 +23,13 @@ const STRING: i32 = 0;
 const JSON: i32 = 1;
 const ERROR: i32 = 2;
 
-/// The fuel of a function that costs its rule one step.
+/// Fuel of an SQL function that counts as one step of the rule's evaluation budget.
 const FUEL_PER_STEP: u64 = 100;
 
 /// A client that wants to connect.
 #[derive(Clone, Copy)]
 pub struct Login<'a> {
-    /// Its names and its address.
+    /// The client ID, username and peer address.
     pub client: Client<'a>,
     /// Its password.
     pub password: Option<&'a [u8]>,
@@ -42,7 +42,7 @@ pub struct Login<'a> {
 /// What a client wants to do.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// Its names and its address.
+    /// The client ID, username and peer address.
     pub client: Client<'a>,
     /// `publish` or `subscribe`.
     pub action: &'a str,
@@ -112,10 +112,10 @@ impl Plugin {
     fn call_function<'a>(
         &self,
         cx: &Context<'a>,
-        place: usize,
+        index: usize,
         arguments: &[Value<'a>],
     ) -> Result<Value<'a>, EvalError> {
-        let name = &self.settings.functions[place];
+        let name = &self.settings.functions[index];
         let failed = |why: &str| EvalError::Format(format!("plugin_call: {name}: {why}").into());
         if arguments.len() > ARGUMENTS_MAX.into() {
             return Err(failed(&format!("more than {ARGUMENTS_MAX} arguments")));
@@ -162,7 +162,7 @@ impl Plugin {
             now_ms: environment.now_ns / 1_000_000,
             ..HookContext::default()
         };
-        let called = self.invoke(&mut hook_cx, (Export::Function(place), None), fill, finish);
+        let called = self.invoke(&mut hook_cx, (Export::Function(index), None), fill, finish);
         called.unwrap_or_else(|why| Err(failed(&why)))
     }
 }
@@ -242,8 +242,8 @@ impl Hook for Plugin {
         arguments: &[Value<'a>],
     ) -> Option<Result<Value<'a>, EvalError>> {
         let mut functions = self.settings.functions.iter();
-        let place = functions.position(|name| name == function)?;
-        Some(self.call_function(cx, place, arguments))
+        let index = functions.position(|name| name == function)?;
+        Some(self.call_function(cx, index, arguments))
     }
 }
 

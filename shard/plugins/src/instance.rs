@@ -22,7 +22,7 @@ pub(crate) enum Export {
     Publish,
     Subscribe,
     Event,
-    /// The SQL function at this place in the settings.
+    /// The SQL function at this index in the settings.
     Function(usize),
 }
 
@@ -35,14 +35,14 @@ impl Export {
         Self::Event,
     ];
 
-    pub(crate) const fn place(self) -> usize {
+    pub(crate) const fn index(self) -> usize {
         match self {
             Self::Authenticate => 0,
             Self::Authorize => 1,
             Self::Publish => 2,
             Self::Subscribe => 3,
             Self::Event => 4,
-            Self::Function(place) => Self::HOOKS.len() + place,
+            Self::Function(index) => Self::HOOKS.len() + index,
         }
     }
 
@@ -53,7 +53,7 @@ impl Export {
             Self::Publish => "on_publish".to_owned(),
             Self::Subscribe => "on_subscribe".to_owned(),
             Self::Event => "on_event".to_owned(),
-            Self::Function(place) => format!("sql_{}", settings.functions[place]),
+            Self::Function(index) => format!("sql_{}", settings.functions[index]),
         }
     }
 
@@ -68,7 +68,7 @@ impl Export {
         }
     }
 
-    /// The declared ones have a name, in the order of [`Self::place`].
+    /// The name of each export, or `None` if it is not declared, in the order of [`Self::index`].
     fn names(settings: &PluginSettings) -> impl Iterator<Item = Option<String>> {
         let functions = (0..settings.functions.len()).map(Self::Function);
         let all = Self::HOOKS.into_iter().chain(functions);
@@ -197,7 +197,7 @@ impl Instance {
         now_ms: i64,
         fill: impl FnOnce(&mut Input),
     ) -> Result<(i32, &mut Host), String> {
-        if requester.is_some_and(|who| self.suspensions.holds(export, who, now_ms)) {
+        if requester.is_some_and(|who| self.suspensions.is_active(export, who, now_ms)) {
             return Err(
                 "it is suspended for a client that keeps running it out of fuel".to_owned(),
             );
@@ -230,7 +230,7 @@ impl Instance {
             .running
             .as_mut()
             .ok_or(TrapCode::UnreachableCodeReached)?;
-        let function = running.exports[export.place()];
+        let function = running.exports[export.index()];
         let function = function.ok_or_else(|| Error::new("the manifest does not declare it"))?;
         let host = running.store.data_mut();
         host.input.clear();

@@ -29,7 +29,7 @@ pub struct PluginSettings {
     pub functions: Vec<String>,
     /// The names of its counters.
     pub counters: Vec<String>,
-    /// What `setting` reads.
+    /// The configuration that the module reads through the `setting` host function.
     pub config: BTreeMap<String, String>,
     /// The fuel of one call: roughly, WebAssembly instructions.
     pub fuel: u64,
@@ -166,7 +166,7 @@ impl Plugin {
     #[cold]
     fn report(&self, export: Export, why: &str) -> String {
         let why = format!("{}: {why}", export.name(&self.settings));
-        // An earlier failure that is still there raises the alarm.
+        // If the channel is full, the unread failure in it already raises the alarm.
         _ = self.failure.0.try_send(why.clone());
         why
     }

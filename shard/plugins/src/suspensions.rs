@@ -13,7 +13,7 @@ use crate::limits::{EXHAUSTIONS_MAX, STRIKE_MS, SUSPECTS_MAX, SUSPENSION_MS};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Requester<'a> {
     pub(crate) client: &'a Client<'a>,
-    /// That of a login. Until it is accepted, anybody can claim the client's names.
+    /// The password of a login, or empty. Part of the key, because an unauthenticated client ID or username can be forged.
     pub(crate) password: &'a [u8],
 }
 
@@ -46,14 +46,14 @@ impl<'a> Requester<'a> {
         let username = client.username.unwrap_or_default();
         let names = [client.id.as_bytes(), username.as_bytes(), password];
         let address = client.peer.map(|peer| peer.ip());
-        (export.place(), address, names.map(|it| Seed(0).hash(it)))
+        (export.index(), address, names.map(|it| Seed(0).hash(it)))
     }
 }
 
 impl Suspensions {
     /// Whether this call is to fail without running.
     #[inline]
-    pub(crate) fn holds(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
+    pub(crate) fn is_active(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
         !self.strikes.is_empty() && self.look_up(export, who, now_ms)
     }
 

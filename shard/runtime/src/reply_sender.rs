@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     fn reply(id: u32) -> RingReply {
-        RingReply::Known(RequestId(id))
+        RingReply::Applied(RequestId(id))
     }
 
     #[test]

@@ -91,7 +91,7 @@ impl Queue {
 
     /// Number and bytes of the deliveries of QoS 1 and 2.
     #[must_use]
-    pub fn acknowledged(&self) -> (u64, u64) {
+    pub fn qos12_totals(&self) -> (u64, u64) {
         self.0.as_ref().map_or((0, 0), |waiting| {
             let len = waiting.len - waiting.qos0_len;
             (len.into(), waiting.bytes - waiting.qos0_bytes)
@@ -114,16 +114,16 @@ impl Queue {
         }
         let priority = limits.priorities.of(delivery.message().topic());
         let (qos, bytes) = (delivery.qos(), cost(&delivery));
-        let (is_stored, is_acknowledged) = (delivery.record().is_some(), qos != Qos::AtMostOnce);
+        let (is_stored, needs_ack) = (delivery.record().is_some(), qos != Qos::AtMostOnce);
         let mut messages_max = limits.messages_max;
         let mut bytes_max = limits.bytes_max_of(is_stored);
         let mut is_refused = false;
         match limits.overflow {
-            Overflow::Backpressure if is_acknowledged && !is_stored => {
+            Overflow::Backpressure if needs_ack && !is_stored => {
                 bytes_max = limits.bytes_max;
-                is_refused = self.acknowledged().1.saturating_add(bytes) > bytes_max;
+                is_refused = self.qos12_totals().1.saturating_add(bytes) > bytes_max;
             }
-            Overflow::RefusePublisher if is_acknowledged => {
+            Overflow::RefusePublisher if needs_ack => {
                 messages_max = u32::MAX;
                 bytes_max = bytes_max.saturating_add(OVERSHOOT_BYTES_MAX);
             }

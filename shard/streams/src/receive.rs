@@ -165,8 +165,8 @@ impl Streams {
     /// Frees an inherited ID that the client reuses. If an exchange from a lost stream still awaits
     /// PUBREL, synthesizes one for the engine.
     fn reuse_id(&mut self, key: (Stream, PacketId), out: &mut Vec<u8>) {
-        if let Some(over) = self.ids.unmap_inherited(key) {
-            let release = Ack::new(over, ReasonCode::Success);
+        if let Some(abandoned) = self.ids.unmap_inherited(key) {
+            let release = Ack::new(abandoned, ReasonCode::Success);
             self.encode(&Packet::Pubrel(release), out);
         }
     }

@@ -27,7 +27,7 @@ impl GroupRoutes {
         self.0.is_none()
     }
 
-    /// The list, to which the caller adds a group unless it finds one.
+    /// The mutable list, copied if shared. The caller must leave it non-empty.
     pub(crate) fn to_mut(&mut self) -> &mut Vec<GroupRoute> {
         Arc::make_mut(self.0.get_or_insert_default())
     }

@@ -225,7 +225,7 @@ impl Segment {
             if let Some(slot) = (0..WIDTH).find(same) {
                 return (position, slot);
             }
-            assert!(bucket.is_full(), "what is changed was inserted");
+            assert!(bucket.is_full(), "the value must be present");
             position += 1;
         }
     }

@@ -42,7 +42,8 @@ impl Encoder {
         if let Some(records) = self.records.get_mut(usize::from(family.tag())) {
             *records += 1;
         }
-        let key_length = u32::try_from(key.len()).expect("a key is a topic at the longest");
+        let key_length =
+            u32::try_from(key.len()).expect("key length is bounded by the topic length limit");
         self.frame(family.tag(), out, |out| {
             out.extend_from_slice(&key_length.to_be_bytes());
             out.extend_from_slice(key);

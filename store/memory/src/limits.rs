@@ -1,4 +1,4 @@
 //! Bounds of the simulated store.
 
-/// Bytes of the log that are kept beside the image. Full: what is synced moves into the image.
+/// Size of the write-ahead log. Full: the next sync checkpoints it into the base image.
 pub const LOG_BYTES_MAX: usize = 1 << 20;

@@ -151,9 +151,9 @@ pub enum Answer {
         /// counts proportionally.
         bytes: u64,
         /// Entries in flight.
-        flying: u64,
+        inflight: u64,
         /// Size of the entries in flight.
-        flying_bytes: u64,
+        inflight_bytes: u64,
     },
     /// To [`Read::Oldest`]: at most [`crate::limits::CHUNK_ENTRIES_MAX`] entries with their message sizes, oldest
     /// first. Empty if no priority is low enough. Damaged entries are skipped and quarantined.

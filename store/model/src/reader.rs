@@ -236,13 +236,13 @@ impl<'a, S: Source> Reader<'a, S> {
     }
 
     fn measure(&mut self, session: Number) -> Result<Answer, S::Error> {
-        let numbers = self.flying(session)?;
+        let numbers = self.inflight(session)?;
         let is_in_flight = |key: &[u8]| {
             let place = EntryKey::decode(key);
             place.is_ok_and(|place| numbers.contains(&place.number))
         };
         let (mut entries, mut bytes) = (0, 0);
-        let (mut flying, mut flying_bytes) = (0, 0);
+        let (mut inflight, mut inflight_bytes) = (0, 0);
         let prefix = session.0.to_be_bytes();
         let from = Bound::Unbounded;
         self.source
@@ -253,8 +253,8 @@ impl<'a, S: Source> Reader<'a, S> {
                     (self.cost_bytes(&entry), entry.packet_id.is_some())
                 });
                 if is_sent || is_in_flight(key) {
-                    flying += 1;
-                    flying_bytes += size;
+                    inflight += 1;
+                    inflight_bytes += size;
                 } else {
                     entries += 1;
                     bytes += size;
@@ -264,8 +264,8 @@ impl<'a, S: Source> Reader<'a, S> {
         Ok(Answer::Measured {
             entries,
             bytes,
-            flying,
-            flying_bytes,
+            inflight,
+            inflight_bytes,
         })
     }
 

@@ -127,7 +127,7 @@ pub fn import(
 }
 
 /// Like [`import`] into the store of `data_dir`, and then restores the archive's other state there. KV tables are
-/// merged by key. `existing` also says whether a file or key that is there stays. The files `withheld` are returned
+/// merged by key. `existing` also decides conflicts with existing files and keys. The files `withheld` are returned
 /// instead of written.
 ///
 /// # Errors
@@ -277,8 +277,8 @@ fn begin<'a>(
     };
     let key = MetaKey::Next;
     group.put(Family::Meta, key.as_bytes(), &key.value(next.0));
-    let is_foreign = !is_empty && opened.seed != header.seed;
-    Merge::new(view, added, existing, is_foreign)
+    let has_other_seed = !is_empty && opened.seed != header.seed;
+    Merge::new(view, added, existing, has_other_seed)
 }
 
 fn is_empty(view: &View<'_>) -> Result<bool, ReadError> {

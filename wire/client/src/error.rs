@@ -55,7 +55,7 @@ impl ClientError {
     }
 }
 
-/// An operation failed without writing output or changing state.
+/// Why a client operation (a "verb", such as publish or subscribe) failed. It wrote no output and changed no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum VerbError {

@@ -11,7 +11,7 @@ use crate::{CloseCode, Compressor, UpgradeError, WebSocketError, WebSocketSettin
 ///
 /// ```text
 ///            request accepted          close frame from the peer
-/// Upgrading -----------------> Open ------------------------------> Over
+/// Upgrading -----------------> Open ------------------------------> Closed
 ///     |                         |  \                                 ^
 ///     |                         |   `--- close() ---> Open, closing -+
 ///     `-- refused, close() -----+--------- fault --------------------'

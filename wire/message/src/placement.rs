@@ -26,7 +26,7 @@ impl Placement {
             return whole;
         }
         let mut own = id;
-        // A client's own ID may have that form too.
+        // The ID that the client sent may itself look tenant-prefixed, so strip every prefix.
         while let Some(inner) = ClientId::within_tenant(own) {
             own = inner;
         }

@@ -2,7 +2,7 @@
 
 use crate::ack::reason;
 use crate::encode::Body;
-use crate::property::{Carrier, PropertyId, decode, put};
+use crate::property::{PropertyId, Scope, decode, put};
 use crate::reader::Reader;
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, PacketType, ReasonCode, Side, UserProperties, Version};
@@ -62,7 +62,7 @@ impl<'a> AuthProperties<'a> {
     )]
     fn decode(section: &'a [u8]) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        decode(section, Carrier::AUTH, |property, value| {
+        decode(section, Scope::AUTH, |property, value| {
             match property {
                 PropertyId::AuthenticationMethod => set.authentication_method = value.text(),
                 PropertyId::AuthenticationData => set.authentication_data = value.binary(),

@@ -6,7 +6,7 @@ use wire_message::Qos;
 
 use crate::ack::reason;
 use crate::encode::Body;
-use crate::property::{Carrier, PropertyId, Value, decode, put};
+use crate::property::{PropertyId, Scope, Value, decode, put};
 use crate::reader::Reader;
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, PacketType, ReasonCode, Side, UserProperties, Version};
@@ -103,7 +103,7 @@ impl<'a> Connack<'a> {
 impl<'a> ConnackProperties<'a> {
     fn decode(section: &'a [u8]) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        decode(section, Carrier::CONNACK, |property, value| {
+        decode(section, Scope::CONNACK, |property, value| {
             set.take(property, value);
             Ok(())
         })?;

@@ -2,7 +2,7 @@
 
 use crate::ack::reason;
 use crate::encode::Body;
-use crate::property::{Carrier, PropertyId, decode, put};
+use crate::property::{PropertyId, Scope, decode, put};
 use crate::reader::Reader;
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, PacketType, ReasonCode, Side, UserProperties, Version};
@@ -74,7 +74,7 @@ impl<'a> DisconnectProperties<'a> {
     )]
     fn decode(section: &'a [u8], side: Side) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        decode(section, Carrier::DISCONNECT, |property, value| {
+        decode(section, Scope::DISCONNECT, |property, value| {
             match property {
                 PropertyId::SessionExpiryInterval if side == Side::Client => {
                     return Err(DecodeError::SessionExpiryFromServer);

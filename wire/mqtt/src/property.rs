@@ -7,7 +7,7 @@ mod subscription_ids;
 mod user;
 mod walk;
 
-pub(crate) use id::{Carrier, PropertyId};
+pub(crate) use id::{PropertyId, Scope};
 pub use reason::ReasonProperties;
 pub use subscription_ids::{SubscriptionIds, SubscriptionIdsIter};
 pub use user::{UserProperties, UserPropertiesIter};

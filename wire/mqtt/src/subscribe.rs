@@ -3,7 +3,7 @@
 mod requests;
 
 use crate::encode::Body;
-use crate::property::{Carrier, PropertyId, decode, put};
+use crate::property::{PropertyId, Scope, decode, put};
 use crate::reader::Reader;
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, EncodeError, PacketId, UserProperties, Version};
@@ -65,7 +65,7 @@ impl<'a> Subscribe<'a> {
 impl<'a> SubscribeProperties<'a> {
     fn decode(section: &'a [u8]) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        decode(section, Carrier::SUBSCRIBE, |property, value| {
+        decode(section, Scope::SUBSCRIBE, |property, value| {
             if property == PropertyId::SubscriptionId {
                 set.subscription_id = value.number();
             }

@@ -5,7 +5,7 @@ use core::fmt;
 use wire_message::check_text;
 
 use crate::encode::Body;
-use crate::property::{Carrier, decode};
+use crate::property::{Scope, decode};
 use crate::reader::Reader;
 use crate::sink::Sink;
 use crate::{DecodeError, EncodeError, PacketId, UserProperties, Version};
@@ -31,7 +31,7 @@ impl<'a> Unsubscribe<'a> {
         let packet_id = reader.packet_id()?;
         let user_properties = if version == Version::V5 {
             let section = reader.section()?;
-            decode(section, Carrier::UNSUBSCRIBE, |_, _| Ok(()))?;
+            decode(section, Scope::UNSUBSCRIBE, |_, _| Ok(()))?;
             UserProperties::in_section(section)
         } else {
             UserProperties::NONE

@@ -27,7 +27,7 @@ pub enum Decoded<'a> {
     HeartBeats(usize),
     /// The start of a frame. Nothing changes until the input has `wanted` bytes.
     More {
-        /// More than the input has.
+        /// The minimum total input length at which to decode again.
         wanted: usize,
     },
 }

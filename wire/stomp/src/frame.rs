@@ -150,7 +150,7 @@ impl Frame<'_> {
             out.truncate(start);
         }
         if command == Command::Message || !body.is_empty() {
-            // A vector takes everything.
+            // Writing to a `Vec` cannot fail.
             _ = writeln!(out, "content-length:{}", body.len());
         }
         out.push(b'\n');

@@ -243,13 +243,13 @@ impl Access for BanFilter {
     fn authenticate(
         &self,
         principal: &Principal<'_>,
-        proof: CredentialKind,
+        kind: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
         if self.bans.is_banned(principal, now) {
             return AuthDecision::Refuse(ReasonCode::Banned);
         }
-        self.rest.authenticate(principal, proof, now)
+        self.rest.authenticate(principal, kind, now)
     }
 
     fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {

@@ -74,7 +74,7 @@ impl AttributeRules {
         grant: &Grant,
     ) -> ClientAttributes {
         let username = grant.username.as_deref().or(auth.username);
-        let username = username.filter(|_| grant.is_user || auth.is_named);
+        let username = username.filter(|_| grant.is_user || auth.is_name_verified);
         let (granted, claims) = (&grant.attributes, progress.claims.as_ref());
         // Authentication may have overridden the client ID.
         let client = grant.client_id.as_deref().unwrap_or(auth.client);

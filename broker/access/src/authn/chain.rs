@@ -85,7 +85,7 @@ impl<'a> AuthRequest<'a> {
     /// The user name in the SCRAM exchange, if there is one.
     fn scram_username(&self) -> Option<String> {
         let step = self.step?;
-        match &step.memory {
+        match &step.auth_state {
             None => scram::parse_username(&step.data),
             Some(previous_state) => {
                 let exchange = previous_state.0.downcast_ref::<Exchange>();

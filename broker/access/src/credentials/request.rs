@@ -35,7 +35,7 @@ pub struct AuthRequest<'a> {
     /// The attributes computed before authentication: see [`crate::AttributeRules::claimed`].
     pub attributes: Option<&'a ClientAttributes>,
     /// Whether the transport has verified the user name.
-    pub is_named: bool,
+    pub is_name_verified: bool,
 }
 
 impl AuthRequest<'static> {
@@ -54,7 +54,7 @@ impl AuthRequest<'static> {
             certificate: None,
             user_properties: &[],
             attributes: None,
-            is_named: false,
+            is_name_verified: false,
         }
     }
 }

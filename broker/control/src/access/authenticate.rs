@@ -257,11 +257,11 @@ impl Worker {
                 Step::Done(Err(refusal)) => {
                     self.reply(&job, Some(&job.progress), Err(refusal.reason));
                 }
-                Step::Challenge(data, memory) => {
+                Step::Challenge(data, auth_state) => {
                     let challenge = ControlInput::Challenge {
                         connection: job.connection,
                         data,
-                        memory,
+                        auth_state,
                     };
                     // Fails only during shutdown.
                     _ = self.replies.blocking_send((job.shard, challenge));
@@ -335,7 +335,7 @@ impl Worker {
         }
         job.attributes.get_or_insert_with(|| {
             let (credentials, rules) = (&job.credentials, &job.access.attributes);
-            let known = credentials.known.clone();
+            let known = credentials.reauth_attributes.clone();
             known.unwrap_or_else(|| rules.claimed(&auth_request(credentials, None)))
         });
         let auth = auth_request(&job.credentials, job.attributes.as_ref());

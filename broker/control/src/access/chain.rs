@@ -54,7 +54,7 @@ impl AccessChain {
         mut grant: Grant,
     ) -> Result<Grant, ReasonCode> {
         // A client that re-authenticates keeps its attributes and permit.
-        if credentials.known.is_some() {
+        if credentials.reauth_attributes.is_some() {
             return Ok(grant);
         }
         // Another client ID would need another handover, but a QUIC connection can be handed over only once (ADR 18).
@@ -75,7 +75,7 @@ impl AccessChain {
         let principal = unauthenticated(credentials);
         if !self
             .policy
-            .is_exempt_from_authentication(&principal, credentials.proof, wall_time())
+            .is_exempt_from_authentication(&principal, credentials.kind, wall_time())
         {
             return None;
         }
@@ -84,7 +84,7 @@ impl AccessChain {
             return Some(Err(ReasonCode::BadAuthenticationMethod));
         }
         if self.chain.has_client_checks() && !self.policy.is_open(&credentials.listener) {
-            let attributes = credentials.known.clone();
+            let attributes = credentials.reauth_attributes.clone();
             let attributes = attributes
                 .unwrap_or_else(|| self.attributes.claimed(&auth_request(credentials, None)));
             if self
@@ -157,7 +157,7 @@ pub(crate) fn unauthenticated(credentials: &Credentials) -> Principal<'_> {
     Principal {
         client: credentials.client.as_str(),
         username: credentials.username.as_deref(),
-        is_user: credentials.is_named,
+        is_user: credentials.is_name_verified,
         address: credentials.peer.ip().to_canonical(),
         listener: &credentials.listener,
         zone: &credentials.zone,
@@ -181,6 +181,6 @@ pub(crate) fn auth_request<'a>(
         certificate: credentials.certificate.as_deref(),
         user_properties: &credentials.user_properties,
         attributes,
-        is_named: credentials.is_named,
+        is_name_verified: credentials.is_name_verified,
     }
 }

@@ -68,7 +68,7 @@ impl AccessChain {
         let access = self.dynamic.wrap(Arc::<Policy>::clone(&self.policy));
         let anonymous = || LoginOutcome::new(Some(true), "anonymous", "it needs no authentication");
         let principal = unauthenticated(credentials);
-        let outcome = match access.authenticate(&principal, credentials.proof, wall_time()) {
+        let outcome = match access.authenticate(&principal, credentials.kind, wall_time()) {
             AuthDecision::Accept => anonymous(),
             AuthDecision::Refuse(ReasonCode::Banned) => {
                 LoginOutcome::denied("banned", "it is banned")

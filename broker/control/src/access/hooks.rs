@@ -120,10 +120,10 @@ impl Access for Hooked {
     fn authenticate(
         &self,
         principal: &Principal<'_>,
-        proof: CredentialKind,
+        kind: CredentialKind,
         now: UnixMillis,
     ) -> AuthDecision {
-        let decision = self.rest.authenticate(principal, proof, now);
+        let decision = self.rest.authenticate(principal, kind, now);
         let is_final = decision == AuthDecision::Refuse(ReasonCode::Banned)
             || !self.authenticates
             || self.policy.is_open(principal.listener);

@@ -134,7 +134,7 @@ impl Driver {
 
     /// Whether a forged reply already replaced this one.
     pub(super) fn is_forged(&mut self, from: ShardId, answer: &RingReply) -> bool {
-        let RingReply::Known(request) = answer else {
+        let RingReply::Applied(request) = answer else {
             return false;
         };
         let place = self
@@ -148,6 +148,6 @@ impl Driver {
 const fn known(from: ShardId, request: RequestId) -> Input {
     Input::Answer {
         from,
-        answer: RingReply::Known(request),
+        answer: RingReply::Applied(request),
     }
 }

@@ -248,7 +248,7 @@ impl Grant {
 pub(crate) struct Granted {
     pub(crate) is_user: bool,
     /// The full grant, if it holds more than `is_user`.
-    pub(crate) more: Option<Arc<Grant>>,
+    pub(crate) full: Option<Arc<Grant>>,
 }
 
 impl Granted {
@@ -262,34 +262,34 @@ impl Granted {
 
     /// Returns `connect` with the effective username.
     pub(crate) fn apply<'a>(&'a self, connect: &Connect<'a>) -> Connect<'a> {
-        let more = self.more.as_deref();
-        more.map_or(*connect, |grant| grant.apply(connect))
+        let full = self.full.as_deref();
+        full.map_or(*connect, |grant| grant.apply(connect))
     }
 
     /// The client ID override, if any.
     pub(crate) fn client_id(&self) -> Option<&str> {
-        self.more.as_ref()?.client_id.as_deref()
+        self.full.as_ref()?.client_id.as_deref()
     }
 
     /// The client ID without its tenant, given the session's ID.
     pub(crate) fn own_id<'a>(&'a self, session: &'a ClientId) -> &'a str {
-        Grant::own_id(self.more.as_deref(), session.as_str())
+        Grant::own_id(self.full.as_deref(), session.as_str())
     }
 
     /// Remembers the client's own ID, because its session gets another.
     pub(crate) fn set_own_id(&mut self, client: &ClientId) {
-        Arc::make_mut(self.more.get_or_insert_default()).client_id = Some(client.as_str().into());
+        Arc::make_mut(self.full.get_or_insert_default()).client_id = Some(client.as_str().into());
     }
 
     /// The value of a client attribute.
     pub(crate) fn attribute(&self, name: &str) -> Option<&str> {
-        self.more.as_ref()?.attributes.find(name)
+        self.full.as_ref()?.attributes.find(name)
     }
 
     /// Carries over the fields that re-authentication must not change, because the client's topics
     /// depend on them.
     pub(crate) fn keep(&mut self, before: &Grant) {
-        let grant = Arc::make_mut(self.more.get_or_insert_default());
+        let grant = Arc::make_mut(self.full.get_or_insert_default());
         grant.attributes.clone_from(&before.attributes);
         grant.client_id.clone_from(&before.client_id);
         grant.tenant.clone_from(&before.tenant);
@@ -309,7 +309,7 @@ impl From<Grant> for Granted {
             || grant.tenant.is_some();
         Self {
             is_user: grant.is_user,
-            more: has_more.then(|| Arc::new(grant)),
+            full: has_more.then(|| Arc::new(grant)),
         }
     }
 }

@@ -27,7 +27,7 @@ impl Clients {
             client: granted.own_id(client),
             username: name,
             peer,
-            grant: granted.more.as_deref(),
+            grant: granted.full.as_deref(),
         };
         let settings = &self.settings;
         let mount = settings
@@ -91,7 +91,7 @@ impl Clients {
             address: connection.peer.ip(),
             listener: &listener.name,
             zone: self.listeners.zone_name(connection.zone),
-            grant: granted.more.as_deref(),
+            grant: granted.full.as_deref(),
         })
     }
 }

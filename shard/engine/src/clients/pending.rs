@@ -227,7 +227,7 @@ pub(crate) struct EnhancedAuth {
     /// Authentication Data to send to the client.
     pub(crate) answer: Option<Box<[u8]>>,
     /// The state to return to the control plane.
-    pub(crate) memory: Option<AuthState>,
+    pub(crate) auth_state: Option<AuthState>,
 }
 
 /// The outcome of authorizing a packet's actions.

@@ -72,7 +72,7 @@ impl Clients {
             client: client.as_str(),
             username: connect.username.unwrap_or(""),
             peer: connection.peer.into(),
-            grant: granted.more.as_deref(),
+            grant: granted.full.as_deref(),
         };
         let is_unverified = connect.username.is_some_and(|name| !name.is_empty());
         let is_unverified = is_unverified && !granted.is_user && {

@@ -77,7 +77,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     fn is_empty(&self) -> bool {
-        self.username.is_none() && self.mount.is_empty() && self.grant.more.is_none()
+        self.username.is_none() && self.mount.is_empty() && self.grant.full.is_none()
     }
 }
 
@@ -116,7 +116,7 @@ impl Session {
 
     /// The grant as a shared reference.
     pub(crate) fn shared_grant(&self) -> Option<&Arc<Grant>> {
-        self.extras.as_ref()?.identity.grant.more.as_ref()
+        self.extras.as_ref()?.identity.grant.full.as_ref()
     }
 
     /// The client's tenant permit, if any.

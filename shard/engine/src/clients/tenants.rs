@@ -29,7 +29,7 @@ impl Settings {
         let Some(attribute) = &self.tenant_attribute else {
             return Tenancy::Global;
         };
-        let is_superuser = granted.more.as_ref().is_some_and(|grant| grant.superuser);
+        let is_superuser = granted.full.as_ref().is_some_and(|grant| grant.superuser);
         match granted.attribute(attribute) {
             Some(tenant) if !tenant.contains(['/', '+', '#']) => {
                 let id = ClientId::of_tenant(tenant, client.as_str());

@@ -37,7 +37,7 @@ impl Clients {
             Refused::Rate => ReasonCode::ConnectionRateExceeded,
             Refused::Connections | Refused::Stopping => ReasonCode::QuotaExceeded,
         })?;
-        let grant = Arc::make_mut(granted.more.get_or_insert_default());
+        let grant = Arc::make_mut(granted.full.get_or_insert_default());
         grant.tenant = Some(Arc::new(permit.beside(grant.tenant.take())));
         Ok(granted)
     }

@@ -31,11 +31,11 @@ impl Engine {
             ControlInput::Challenge {
                 connection,
                 data,
-                memory,
+                auth_state,
             } => {
                 if let Some(connection) = self.clients.connections.get_mut(connection) {
                     let exchange = connection.pending_mut().exchange.get_or_insert_default();
-                    (exchange.answer, exchange.memory) = (Some(data), Some(memory));
+                    (exchange.answer, exchange.auth_state) = (Some(data), Some(auth_state));
                 }
                 self.clients.resume(connection, Wait::Authenticated, out);
             }

@@ -187,7 +187,10 @@ impl Engine {
             && members.is_fully_linked()
             && let Some(since) = self.cluster.members.settle()
         {
-            self.clients.latencies.settled.count(now.since(since), 1);
+            self.clients
+                .latencies
+                .interest_sync
+                .count(now.since(since), 1);
         }
     }
 

@@ -22,7 +22,7 @@ impl Engine {
         let id = match &answer {
             RingReply::Claimed(id, _)
             | RingReply::GroupBacklog(id, _)
-            | RingReply::Known(id)
+            | RingReply::Applied(id)
             | RingReply::NotStored(id, _)
             | RingReply::Retained(id, _)
             | RingReply::Route(id, _)
@@ -35,7 +35,7 @@ impl Engine {
             }
             (
                 request @ (Request::Interest(_) | Request::Ignored | Request::Stream),
-                RingReply::Claimed(..) | RingReply::Known(_),
+                RingReply::Claimed(..) | RingReply::Applied(_),
             ) => self.complete_request(request, now, out),
             (Request::Store(key, run), RingReply::Stored(_, entry)) => {
                 self.run_retained(key, run, Ok(Watermarks::on(from, entry)), out);

@@ -71,7 +71,7 @@ impl Engine {
             RingMessage::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
             RingMessage::InterestAdd(id, interested) => {
                 self.interest_handler().add_interest(&interested, from);
-                Self::answer(from, RingReply::Known(id), out);
+                Self::answer(from, RingReply::Applied(id), out);
             }
             RingMessage::InterestRemove(interested) => {
                 self.interest_handler().remove_interest(&interested, from);

@@ -62,7 +62,7 @@ pub enum ControlInput {
         /// The Authentication Data to send.
         data: Box<[u8]>,
         /// State to return with the client's next step.
-        memory: AuthState,
+        auth_state: AuthState,
     },
     /// The answer to [`ControlOutput::Hook`].
     Hooked {
@@ -255,11 +255,11 @@ pub struct Credentials {
     /// The enhanced authentication step. If present, other credentials are ignored.
     pub step: Option<AuthenticationStep>,
     /// The kind of credentials presented.
-    pub proof: CredentialKind,
+    pub kind: CredentialKind,
     /// Whether the transport has authenticated the username.
-    pub is_named: bool,
+    pub is_name_verified: bool,
     /// On re-authentication, the client's current attributes, which stay unchanged.
-    pub known: Option<ClientAttributes>,
+    pub reauth_attributes: Option<ClientAttributes>,
     /// The user properties of its CONNECT, in order, up to [`crate::limits::USER_PROPERTY_BYTES_MAX`].
     pub user_properties: Box<[(Box<str>, Box<str>)]>,
 }
@@ -283,7 +283,7 @@ pub struct AuthenticationStep {
     /// The Authentication Data.
     pub data: Box<[u8]>,
     /// The state from the last [`crate::ControlInput::Challenge`], or `None` in the first step.
-    pub memory: Option<AuthState>,
+    pub auth_state: Option<AuthState>,
 }
 
 /// Omits the authentication data.

@@ -29,7 +29,7 @@ pub enum Output {
         /// The connection.
         connection: ConnectionKey,
         /// Whether the client has sent DISCONNECT.
-        goodbye: bool,
+        got_disconnect: bool,
     },
     /// Send a message to the control plane.
     Control(Box<ControlOutput>),
@@ -111,7 +111,7 @@ impl Outputs {
     pub(crate) fn close(&mut self, connection: ConnectionKey) {
         self.actions.push(Output::Close {
             connection,
-            goodbye: false,
+            got_disconnect: false,
         });
     }
 

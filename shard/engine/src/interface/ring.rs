@@ -68,13 +68,13 @@ pub enum RingMessage {
     ExclusiveClaim(RequestId, Box<TopicFilter>, SessionIndex),
     /// Release an exclusive subscription of a session on the sender.
     ExclusiveRelease(Box<TopicFilter>, SessionIndex),
-    /// A barrier. Answered with [`RingReply::Known`] once all nodes have applied the receiver's
+    /// A barrier. Answered with [`RingReply::Applied`] once all nodes have applied the receiver's
     /// earlier updates.
     Barrier(RequestId),
     /// Redispatch the next page of what waits for absent members of a shared subscription.
     /// Answered with [`RingReply::GroupBacklog`].
     GroupBacklog(RequestId, Box<BacklogQuery>),
-    /// A session on the sender has subscribed to the filter. Answered with [`RingReply::Known`].
+    /// A session on the sender has subscribed to the filter. Answered with [`RingReply::Applied`].
     InterestAdd(RequestId, Box<Interested>),
     /// A session on the sender has unsubscribed from the filter.
     InterestRemove(Box<Interested>),
@@ -274,7 +274,7 @@ pub enum RingReply {
     /// How far a shared subscription's backlog has been redispatched.
     GroupBacklog(RequestId, Box<BacklogPage>),
     /// The request is applied, and the filter is routed from now on.
-    Known(RequestId),
+    Applied(RequestId),
     /// The message is not retained.
     NotStored(RequestId, NotRetained),
     /// The next retained messages; `None`: they are being fetched from another node, ask again.

@@ -101,9 +101,9 @@ pub struct Latencies {
     /// From the arrival of a ring entry's first message at the broker to its arrival on this shard.
     pub ring: Durations,
     /// From announcing interest to the last node's confirmation.
-    pub known: Durations,
+    pub interest_ack: Durations,
     /// From a membership change until this shard knows the other nodes' interest.
-    pub settled: Durations,
+    pub interest_sync: Durations,
 }
 
 impl Latencies {
@@ -128,8 +128,8 @@ impl Latencies {
         self.connect.add(&other.connect);
         self.delivery.add(&other.delivery);
         self.ring.add(&other.ring);
-        self.known.add(&other.known);
-        self.settled.add(&other.settled);
+        self.interest_ack.add(&other.interest_ack);
+        self.interest_sync.add(&other.interest_sync);
     }
 }
 

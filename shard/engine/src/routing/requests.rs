@@ -120,7 +120,7 @@ pub(crate) struct PinnedRoute {
 #[derive(Debug)]
 pub(crate) struct Resolving {
     pub(crate) topic: TopicName,
-    pub(crate) held: PinnedRoute,
+    pub(crate) pinned: PinnedRoute,
     /// Waiters from before the query was sent. Any reply is fresh enough for them.
     pub(crate) first: Vec<RouteWaiter>,
     /// Waiters that joined later. The reply may be stale for them.

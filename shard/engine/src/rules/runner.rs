@@ -94,13 +94,13 @@ impl RuleRunner {
         self.state.now_ns = now_ns;
     }
 
-    /// Sets what only a shard knows.
+    /// Sets the monotonic time and whether the store is lagging.
     pub(crate) const fn set_shard_state(&mut self, now: Instant, is_store_behind: bool) {
         self.state.now = now;
         self.state.is_store_behind = is_store_behind;
     }
 
-    /// Sets what only a shard of a cluster node knows.
+    /// Sets the partition count and whether partition leaders are lagging.
     pub(crate) const fn set_cluster_state(&mut self, partitions: u16, are_leaders_behind: bool) {
         (self.state.partitions, self.state.are_leaders_behind) = (partitions, are_leaders_behind);
     }

@@ -57,11 +57,11 @@ fn take_step(broker: &mut Broker) -> (ConnectionKey, AuthenticationStep) {
     (connection, credentials.step.expect("it has several"))
 }
 
-fn challenge(broker: &mut Broker, connection: ConnectionKey, memory: u32) {
+fn challenge(broker: &mut Broker, connection: ConnectionKey, auth_state: u32) {
     let challenge = ControlInput::Challenge {
         connection,
         data: b"more"[..].into(),
-        memory: AuthState(Arc::new(memory)),
+        auth_state: AuthState(Arc::new(auth_state)),
     };
     broker.control_and_settle(challenge);
 }
@@ -124,13 +124,13 @@ fn authentication_takes_several_steps() {
         let id = broker.id_on(0, "c");
         let client = broker.connect(&connect(&id));
         let mut data = "first";
-        for memory in [7, 8] {
+        for auth_state in [7, 8] {
             let (connection, step) = take_step(&mut broker);
             assert_eq!((&*step.method, &*step.data), (METHOD, data.as_bytes()));
             assert!(broker.is_paused(client) && broker.take(client).is_empty());
-            let remembered = step.memory.and_then(|it| it.0.downcast::<u32>().ok());
-            assert_eq!(remembered.map(|it| *it), (memory == 8).then_some(7));
-            challenge(&mut broker, connection, memory);
+            let remembered = step.auth_state.and_then(|it| it.0.downcast::<u32>().ok());
+            assert_eq!(remembered.map(|it| *it), (auth_state == 8).then_some(7));
+            challenge(&mut broker, connection, auth_state);
             let expected = with_method(ReasonCode::ContinueAuthentication, "more");
             assert_eq!(reply(&mut broker, client), expected);
             data = "next";
@@ -233,7 +233,7 @@ fn a_connected_client_can_reauthenticate() {
     for _ in 0..2 {
         broker.send(client, &auth(ReasonCode::ReAuthenticate, METHOD, b"again"));
         let (connection, step) = take_step(&mut broker);
-        assert_eq!((&*step.data, step.memory), (&b"again"[..], None));
+        assert_eq!((&*step.data, step.auth_state), (&b"again"[..], None));
         challenge(&mut broker, connection, 7);
         reply(&mut broker, client);
         // Traffic continues during re-authentication.
@@ -249,7 +249,7 @@ fn a_connected_client_can_reauthenticate() {
             &auth(ReasonCode::ContinueAuthentication, METHOD, b"next"),
         );
         let (connection, step) = take_step(&mut broker);
-        assert!(step.memory.is_some());
+        assert!(step.auth_state.is_some());
         grant(&mut broker, connection, "alice");
         assert_eq!(
             reply(&mut broker, client),

@@ -36,7 +36,7 @@ fn multi_stream_subscriber(broker: &mut Broker) -> Client {
     let client = broker.connect(&connect);
     broker.subscribe(client, "#", Qos::AtLeastOnce);
     let stream_info = broker.enable_multi_stream(client).expect("it is connected");
-    assert_eq!(stream_info.aside.window, 2);
+    assert_eq!(stream_info.blocked_limits.window, 2);
     broker.take(client);
     client
 }

@@ -18,7 +18,7 @@ use crate::{Context, Counter};
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
     pending: Vec<Request>,
-    /// QoS 2 publishes, of which the network may still deliver a copy, with their end.
+    /// Completed QoS 2 publishes, kept to detect late duplicates, each with its expiry time.
     completed: VecDeque<(Request, Instant)>,
 }
 
@@ -250,7 +250,7 @@ impl Uplink {
         }
     }
 
-    /// Makes the ids of completed publishes free at once: a client that connects or sleeps may count anew.
+    /// Makes the ids of completed publishes free at once: a client that connects or sleeps may restart its message ids.
     pub(super) fn forget_completed(&mut self) {
         self.completed = VecDeque::new();
     }

@@ -25,7 +25,7 @@ pub(super) struct Dialog {
     pub(super) keep_alive_s: u16,
     /// The Will flag.
     pub(super) has_will: bool,
-    /// Until then, the will is not asked for.
+    /// The gateway requests the will only after authentication.
     pub(super) is_authenticated: bool,
     pub(super) will: Option<Box<Will>>,
 }

@@ -19,7 +19,7 @@ struct Entry {
     awaits: Option<PacketId>,
     error: Option<String>,
     /// It is part of a transaction, whose COMMIT follows and is answered in its place.
-    is_committed: bool,
+    is_in_transaction: bool,
 }
 
 /// Answers that cannot be sent yet.
@@ -38,10 +38,10 @@ pub(super) struct Receipts {
 }
 
 impl Receipts {
-    pub(super) fn limit(&mut self, terms: &ConnackProperties<'_>) {
-        let allowed = terms.receive_maximum.map_or(u16::MAX, Into::into);
+    pub(super) fn limit(&mut self, connack: &ConnackProperties<'_>) {
+        let allowed = connack.receive_maximum.map_or(u16::MAX, Into::into);
         self.window = OUTSTANDING_MAX.min(allowed);
-        self.is_qos_0_only = terms.maximum_qos == Some(Qos::AtMostOnce);
+        self.is_qos_0_only = connack.maximum_qos == Some(Qos::AtMostOnce);
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -82,7 +82,7 @@ impl Receipts {
         {
             let error = self.commit_error.take().or(entry.error.map(Into::into));
             match (error, entry.receipt.as_deref()) {
-                (error, _) if entry.is_committed => self.commit_error = error,
+                (error, _) if entry.is_in_transaction => self.commit_error = error,
                 (Some(message), receipt) => send_error(&message, receipt, version, context),
                 (None, Some(receipt)) => context.send_with(|out| {
                     Frame::write(
@@ -108,7 +108,7 @@ impl Receipts {
             receipt,
             awaits,
             error,
-            is_committed: self.is_committing,
+            is_in_transaction: self.is_committing,
         });
     }
 }

@@ -71,7 +71,9 @@ impl Endpoint {
             | quinn_proto::ConnectError::CidsExhausted
             | quinn_proto::ConnectError::NoDefaultClientConfig
             | quinn_proto::ConnectError::UnsupportedVersion => {
-                unreachable!("ids are long, and both versions are known: {error}")
+                unreachable!(
+                    "connection IDs cannot run out, and both versions are supported: {error}"
+                )
             }
         })?;
         let key = self.insert_connection(handle, quic, now);

@@ -64,7 +64,7 @@ pub struct Partition {
     pub min_isr: usize,
     /// `None` while no in-sync replica is live.
     pub leader: Option<Leader>,
-    /// Grows with a move, when the in-sync replicas change, or the state of a replica's node does.
+    /// Fences stale ISR proposals. Incremented by a move, an ISR change, or a state change of a replica's node.
     pub revision: u64,
     /// The replicas that were dropped in this leader epoch.
     #[serde(default, with = "encoding::node_ids")]

@@ -62,7 +62,7 @@ impl ReplicatedStore {
             },
             Purpose::State(id) => Read::LogState { partition: id.0 },
             Purpose::Entries(..) | Purpose::Journal(_) | Purpose::Snapshot(_) => {
-                unreachable!("these come with their read")
+                unreachable!("callers submit these reads directly")
             }
         };
         self.disk.read(purpose, read);

@@ -101,7 +101,7 @@ const fn in_unit(time_ns: i128, unit_ns: i128) -> Value<'static> {
     Value::Integer(time_ns.div_euclid(unit_ns))
 }
 
-/// The time at `at` in nanoseconds, or the current time if it was left out.
+/// The time in argument number `at`, in nanoseconds, or the current time if it was left out.
 fn time_ns(call: &Call<'_>, at: usize, unit_ns: i128) -> Result<i128> {
     if !call.has(at) {
         return Ok(now_ns(call));

@@ -92,10 +92,10 @@ impl MultiStream {
         let StreamInfo {
             version,
             topic_alias_max,
-            aside,
+            blocked_limits,
             ..
         } = info;
-        let mut streams = Streams::new(version, topic_alias_max, aside);
+        let mut streams = Streams::new(version, topic_alias_max, blocked_limits);
         streams.begin(outgoing.left());
         self.streams = Some(streams);
         self.packet_bytes_max = info.packet_bytes_max;

@@ -47,8 +47,8 @@ impl Shard {
             Output::Ask(request, read) => self.port().request_read(request, read),
             Output::Close {
                 connection,
-                goodbye,
-            } => self.close(connection, goodbye),
+                got_disconnect,
+            } => self.close(connection, got_disconnect),
             Output::Control(output) => self.send_control(output),
             Output::Durable { to, through } => self.rings_to(to).durable(through),
             Output::HandOver {
@@ -140,8 +140,8 @@ impl Shard {
         self.queue(connection);
     }
 
-    /// Closes a connection after its queued output. `goodbye` means that the client will send no more packets.
-    pub(super) fn close(&mut self, connection: ConnectionKey, goodbye: bool) {
+    /// Closes a connection after its queued output. `got_disconnect` means that the client will send no more packets.
+    pub(super) fn close(&mut self, connection: ConnectionKey, got_disconnect: bool) {
         self.close_layers(connection);
         if let Some(io) = self.state.connections.remove(connection) {
             debug!(
@@ -154,7 +154,7 @@ impl Shard {
                 self.linger_client(connection);
             } else {
                 // With layers, the client's TLS or WebSocket close message is still to come.
-                self.linger(io.socket, io.finished || goodbye && !io.layered);
+                self.linger(io.socket, io.finished || got_disconnect && !io.layered);
             }
         }
     }

@@ -125,11 +125,8 @@ impl Shard {
             if multi_stream.arm_stall_timer() {
                 state.stalled.push_back((now + STALL_TIMEOUT, connection));
             }
-            if let Some(aside) = multi_stream.take_blocked().map(Box::new) {
-                self.handle_input(Input::StreamReport {
-                    connection,
-                    report: aside,
-                });
+            if let Some(report) = multi_stream.take_blocked().map(Box::new) {
+                self.handle_input(Input::StreamReport { connection, report });
             }
         }
         match written {

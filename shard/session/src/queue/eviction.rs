@@ -17,10 +17,10 @@ impl Queue {
         limits: &QueueLimits,
         evicted: &mut impl FnMut(Delivery),
     ) -> bool {
-        let is_acknowledged = qos != Qos::AtMostOnce;
-        let highest = if is_acknowledged { u8::MAX } else { priority };
-        let mut victims = self.take_qos0(highest, is_acknowledged, limits);
-        if victims.is_empty() && is_acknowledged {
+        let needs_ack = qos != Qos::AtMostOnce;
+        let highest = if needs_ack { u8::MAX } else { priority };
+        let mut victims = self.take_qos0(highest, needs_ack, limits);
+        if victims.is_empty() && needs_ack {
             victims.extend(self.take_oldest(priority, limits));
         }
         let is_any = !victims.is_empty();

@@ -171,7 +171,7 @@ fn qos_0_far_behind_others_is_found() {
         push(&mut queue, qos0("a", 640), &limits),
         (Pushed::Queued, oldest)
     );
-    assert_eq!(queue.acknowledged().0, 600);
+    assert_eq!(queue.qos12_totals().0, 600);
 }
 
 #[test]

@@ -78,14 +78,14 @@ fn what_is_in_flight_is_measured_apart() {
     let Answer::Measured {
         entries,
         bytes,
-        flying,
-        flying_bytes,
+        inflight,
+        inflight_bytes,
     } = rig.ask(Read::Measure { session })
     else {
         panic!("a measure was asked for");
     };
-    assert!(flying_bytes > 0);
-    assert_eq!((entries, flying, bytes), (2, 1, 2 * flying_bytes));
+    assert!(inflight_bytes > 0);
+    assert_eq!((entries, inflight, bytes), (2, 1, 2 * inflight_bytes));
 }
 
 #[test]

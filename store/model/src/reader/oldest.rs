@@ -30,9 +30,9 @@ impl<S: Source> Reader<'_, S> {
             self.quarantine(Family::Queue, &last);
             return Ok(Vec::new());
         };
-        let flying = self.flying(session)?;
+        let inflight = self.inflight(session)?;
         let is_wanted = |number: Number, entry: &Entry<'_>| {
-            let is_sent = entry.packet_id.is_some() || flying.contains(&number);
+            let is_sent = entry.packet_id.is_some() || inflight.contains(&number);
             !is_sent && (!only_qos0 || entry.qos == Qos::AtMostOnce)
         };
         for priority in lowest.priority..=max_priority {
@@ -97,7 +97,7 @@ impl<S: Source> Reader<'_, S> {
     }
 
     /// The numbers of entries that were sent after they were stored, and are not acknowledged.
-    pub(super) fn flying(&mut self, session: Number) -> Result<BTreeSet<Number>, S::Error> {
+    pub(super) fn inflight(&mut self, session: Number) -> Result<BTreeSet<Number>, S::Error> {
         let flights = self.flights(session)?.into_iter();
         let number = |stage| match stage {
             FlightStage::Released => None,

@@ -21,7 +21,7 @@ pub(super) fn write(version: u8, key: &[u8], value: &impl Archived, out: &mut Ve
     begin(version, out);
     let buffer = core::mem::take(out);
     *out = rkyv::api::high::to_bytes_in::<_, Failure>(value, buffer)
-        .expect("a vector takes all bytes and lengths are below 4 GiB");
+        .expect("writing to a Vec cannot fail, and lengths are below 4 GiB");
     finish(key, out);
 }
 

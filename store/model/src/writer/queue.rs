@@ -47,7 +47,7 @@ impl Writer {
         self.releases
     }
 
-    /// Whether enough references were released to sweep [`Family::Holders`] even in a busy store.
+    /// Whether enough references were released to sweep the reference counts ([`Family::Holders`]) even in a busy store.
     #[must_use]
     pub const fn is_sweep_due(&self) -> bool {
         self.releases >= SWEEP_RELEASES

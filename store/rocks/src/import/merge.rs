@@ -25,7 +25,7 @@ pub(super) struct Merge<'a> {
     /// The current due time, and a count of each existing delayed message due then.
     delayed: (Option<UnixMillis>, BTreeMap<Vec<u8>, usize>),
     /// Whether the archive has another seed, so that the homes in its dedup records do not apply.
-    is_foreign: bool,
+    has_other_seed: bool,
     /// Dedup records of the current message, until it is known whether they are complete.
     receipts: Vec<StoredReceipt>,
     imported: Imported,
@@ -38,7 +38,7 @@ impl<'a> Merge<'a> {
         view: View<'a>,
         added: u64,
         existing: Existing,
-        is_foreign: bool,
+        has_other_seed: bool,
     ) -> Result<Self, ImportError> {
         let clients = clients(&view)?;
         let imported = Imported {
@@ -50,7 +50,7 @@ impl<'a> Merge<'a> {
             existing,
             clients,
             delayed: (None, BTreeMap::new()),
-            is_foreign,
+            has_other_seed,
             receipts: Vec::new(),
             imported,
             key: Vec::new(),
@@ -66,7 +66,7 @@ impl<'a> Merge<'a> {
         group: &mut Group<'_>,
     ) -> Result<(), ImportError> {
         if let Stored::Receipt(key, receipt) = stored
-            && self.is_foreign
+            && self.has_other_seed
         {
             return self.receipt(*key, *receipt, group);
         }

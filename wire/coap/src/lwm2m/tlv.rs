@@ -17,7 +17,7 @@ pub(super) fn decode(
     Ok(records)
 }
 
-/// Reads the entries in a container at depth `outer`. Each level is deeper, so three is the most.
+/// Reads the entries in a container at depth `outer`. Each recursion increases the depth, which is at most three.
 fn read(
     base: Path,
     outer: usize,

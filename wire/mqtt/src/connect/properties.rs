@@ -2,7 +2,7 @@
 
 use core::num::{NonZeroU16, NonZeroU32};
 
-use crate::property::{Carrier, PropertyId, decode, put};
+use crate::property::{PropertyId, Scope, decode, put};
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, UserProperties};
 
@@ -41,7 +41,7 @@ impl<'a> ConnectProperties<'a> {
     pub(crate) fn decode(section: &'a [u8]) -> Result<Self, DecodeError> {
         use PropertyId as Id;
         let mut set = Self::default();
-        decode(section, Carrier::CONNECT, |property, value| {
+        decode(section, Scope::CONNECT, |property, value| {
             match property {
                 Id::SessionExpiryInterval => set.session_expiry_interval_s = value.number(),
                 Id::ReceiveMaximum => {

@@ -2,7 +2,7 @@
 
 use wire_message::{Qos, TopicRef};
 
-use crate::property::{Carrier, PropertyId, decode, put};
+use crate::property::{PropertyId, Scope, decode, put};
 use crate::publish::{payload_format, response_topic, topic};
 use crate::reader::Reader;
 use crate::sink::{Section, Sink};
@@ -87,7 +87,7 @@ impl<'a> WillProperties<'a> {
     )]
     fn decode(section: &'a [u8]) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        decode(section, Carrier::WILL, |property, value| {
+        decode(section, Scope::WILL, |property, value| {
             match property {
                 PropertyId::WillDelayInterval => set.delay_interval_s = value.number(),
                 PropertyId::PayloadFormat => set.payload_format = payload_format(value),

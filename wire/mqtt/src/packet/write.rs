@@ -72,7 +72,7 @@ impl<'a> Packet<'a> {
     /// Appends the packet to `out` in at most `size_max` bytes: if it has more, first without its
     /// user properties, and if that is not enough, without its reason string.
     ///
-    /// Only packets whose reason explains something may lose properties: CONNACK, PUBACK, PUBREC,
+    /// Only packets that can have a Reason String may lose properties: CONNACK, PUBACK, PUBREC,
     /// PUBREL, PUBCOMP, SUBACK, UNSUBACK and DISCONNECT, and AUTH.
     ///
     /// # Errors

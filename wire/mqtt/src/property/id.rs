@@ -22,9 +22,9 @@ pub(crate) enum Kind {
 
 /// A set of packet types, plus the will, in which a property may appear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Carrier(u16);
+pub(crate) struct Scope(u16);
 
-impl Carrier {
+impl Scope {
     pub(crate) const WILL: Self = Self(1);
     pub(crate) const CONNECT: Self = Self::packet(PacketType::Connect);
     pub(crate) const CONNACK: Self = Self::packet(PacketType::Connack);
@@ -60,7 +60,7 @@ impl Carrier {
 }
 
 macro_rules! properties {
-    ($($name:ident = $id:literal, $kind:ident, $carriers:ident $(or $more:ident)?;)+) => {
+    ($($name:ident = $id:literal, $kind:ident, $scopes:ident $(or $more:ident)?;)+) => {
         /// A property; the discriminant is its identifier.
         ///
         /// # Specification
@@ -86,9 +86,9 @@ macro_rules! properties {
                 }
             }
 
-            const fn carriers(self) -> Carrier {
+            const fn scopes(self) -> Scope {
                 match self {
-                    $(Self::$name => Carrier::$carriers$(.or(Carrier::$more))?,)+
+                    $(Self::$name => Scope::$scopes$(.or(Scope::$more))?,)+
                 }
             }
         }
@@ -131,15 +131,15 @@ impl PropertyId {
         self as u8
     }
 
-    /// Whether `carrier` may carry this property at all.
-    pub(crate) const fn fits(self, carrier: Carrier) -> bool {
-        self.carriers().contains(carrier)
+    /// Whether this property may appear in `scope` at all.
+    pub(crate) const fn fits(self, scope: Scope) -> bool {
+        self.scopes().contains(scope)
     }
 
-    /// Whether `carrier` may carry this property more than once.
-    pub(crate) const fn repeats(self, carrier: Carrier) -> bool {
+    /// Whether this property may appear in `scope` more than once.
+    pub(crate) const fn repeats(self, scope: Scope) -> bool {
         // [v5 3.3.4-3]: a delivery names each subscription that it matched.
         matches!(self, Self::UserProperty)
-            || matches!(self, Self::SubscriptionId) && carrier.contains(Carrier::PUBLISH)
+            || matches!(self, Self::SubscriptionId) && scope.contains(Scope::PUBLISH)
     }
 }

@@ -1,6 +1,6 @@
 //! The properties of acknowledgements.
 
-use super::{Carrier, PropertyId, UserProperties, decode, put};
+use super::{PropertyId, Scope, UserProperties, decode, put};
 use crate::DecodeError;
 use crate::sink::{Section, Sink};
 
@@ -20,7 +20,7 @@ pub struct ReasonProperties<'a> {
 impl<'a> ReasonProperties<'a> {
     pub(crate) fn decode(section: &'a [u8]) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        decode(section, Carrier::ACK, |property, value| {
+        decode(section, Scope::ACK, |property, value| {
             if property == PropertyId::ReasonString {
                 set.reason_string = value.text();
             }

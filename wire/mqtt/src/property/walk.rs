@@ -1,6 +1,6 @@
 //! Iterates over and validates a property section.
 
-use super::id::{Carrier, Kind, PropertyId};
+use super::id::{Kind, PropertyId, Scope};
 use crate::DecodeError;
 use crate::reader::Reader;
 
@@ -145,7 +145,7 @@ impl<'a> Iterator for Walk<'a> {
     }
 }
 
-/// Checks a section that `carrier` carries, and gives each property to `take`.
+/// Checks that the properties of a section are valid in `scope`, and gives each property to `take`.
 ///
 /// # Specification
 ///
@@ -153,19 +153,19 @@ impl<'a> Iterator for Walk<'a> {
 /// protocol error.
 pub(crate) fn decode<'a>(
     section: &'a [u8],
-    carrier: Carrier,
+    scope: Scope,
     mut take: impl FnMut(PropertyId, Value<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let mut seen = 0_u64;
     for item in Walk::new(section) {
         let (property, value) = item?;
-        if !property.fits(carrier) {
+        if !property.fits(scope) {
             return Err(DecodeError::PropertyMisplaced {
                 property: property.byte(),
             });
         }
         let bit = 1 << property.byte();
-        if seen & bit != 0 && !property.repeats(carrier) {
+        if seen & bit != 0 && !property.repeats(scope) {
             return Err(DecodeError::PropertyTwice {
                 property: property.byte(),
             });

@@ -5,7 +5,7 @@ use core::num::NonZeroU16;
 use wire_message::TopicRef;
 
 use super::alias;
-use crate::property::{Carrier, PropertyId, Value, Walk, decode, put};
+use crate::property::{PropertyId, Scope, Value, Walk, decode, put};
 use crate::sink::{Section, Sink};
 use crate::{DecodeError, PayloadFormat, Side, SubscriptionIds, UserProperties};
 
@@ -55,7 +55,7 @@ impl<'a> PublishProperties<'a> {
     )]
     pub(crate) fn decode(section: &'a [u8], side: Side) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        decode(section, Carrier::PUBLISH, |property, value| {
+        decode(section, Scope::PUBLISH, |property, value| {
             match property {
                 PropertyId::PayloadFormat => set.payload_format = payload_format(value),
                 PropertyId::MessageExpiryInterval => set.expiry_interval_s = value.number(),

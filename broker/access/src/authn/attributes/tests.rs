@@ -195,7 +195,7 @@ fn unverified_user_names_are_ignored_and_granted_attributes_win() {
     });
     assert_eq!(computed(&auth, &anonymous), pair("", "c"));
     let named = AuthRequest {
-        is_named: true,
+        is_name_verified: true,
         ..auth
     };
     assert_eq!(computed(&named, &anonymous), pair("eve", "c"));

@@ -137,10 +137,10 @@ impl Chain {
         let Some(hash) = ScramHash::named(&step.method) else {
             return self.refuse_unattributed(progress, Refusal::BAD_METHOD);
         };
-        let Some(memory) = &step.memory else {
+        let Some(auth_state) = &step.auth_state else {
             return self.scram_start(hash, &step.data, auth, progress, context);
         };
-        let Some(exchange) = memory.0.downcast_ref::<Exchange>() else {
+        let Some(exchange) = auth_state.0.downcast_ref::<Exchange>() else {
             return self.refuse_unattributed(progress, Refusal::UNKNOWN);
         };
         let grant = match self.revalidate(hash, exchange, auth, progress, context) {

@@ -187,8 +187,8 @@ fn a_backend_that_needs_a_password_is_skipped_without_one() {
 }
 
 /// Runs one step of enhanced authentication for client `c`.
-fn send(chain: &Chain, method: &str, data: &[u8], memory: Option<AuthState>) -> Step {
-    send_with(&mut Progress::default(), chain, method, data, memory)
+fn send(chain: &Chain, method: &str, data: &[u8], auth_state: Option<AuthState>) -> Step {
+    send_with(&mut Progress::default(), chain, method, data, auth_state)
 }
 
 /// Runs one step with the caller's `progress`.
@@ -197,12 +197,12 @@ fn send_with(
     chain: &Chain,
     method: &str,
     data: &[u8],
-    memory: Option<AuthState>,
+    auth_state: Option<AuthState>,
 ) -> Step {
     let step = AuthenticationStep {
         method: method.into(),
         data: data.into(),
-        memory,
+        auth_state,
     };
     let auth = AuthRequest {
         step: Some(&step),
@@ -247,8 +247,8 @@ fn a_client_final_message_without_an_exchange_is_refused() {
     let text = scram_user("bob", ScramHash::Sha256, b"b");
     let chain = Chain::from_iter([passwords(UserKey::Username, &text)]);
     let last = b"c=biws,r=xours,p=AAAA";
-    for memory in [None, Some(AuthState(Arc::new(7)))] {
-        let step = send(&chain, "SCRAM-SHA-256", last, memory);
+    for auth_state in [None, Some(AuthState(Arc::new(7)))] {
+        let step = send(&chain, "SCRAM-SHA-256", last, auth_state);
         assert!(
             matches!(step, Step::Done(Err(Refusal::UNKNOWN))),
             "{step:?}"
@@ -268,11 +268,11 @@ fn a_user_deleted_or_changed_during_an_exchange_is_refused() {
         source: UserSource::Dynamic,
         scram_only: false,
     })]);
-    let send = |data: &[u8], memory, dynamic: &dyn Fn(&str) -> Option<User>| {
+    let send = |data: &[u8], auth_state, dynamic: &dyn Fn(&str) -> Option<User>| {
         let step = AuthenticationStep {
             method: hash.method().into(),
             data: data.into(),
-            memory,
+            auth_state,
         };
         let auth = AuthRequest {
             step: Some(&step),
@@ -291,13 +291,14 @@ fn a_user_deleted_or_changed_during_an_exchange_is_refused() {
         (None, Err(Refusal::STALE)),
         (user(b"other"), Err(Refusal::STALE)),
     ] {
-        let Step::Challenge(challenge, memory) = send(first.as_bytes(), None, &|_| user(b"b"))
+        let Step::Challenge(challenge, auth_state) = send(first.as_bytes(), None, &|_| user(b"b"))
         else {
             panic!("expected a challenge");
         };
         let challenge = core::str::from_utf8(&challenge).expect("text");
         let last = scram::tests::prove(hash, b"b", first, challenge);
-        let Step::Done(verdict) = send(last.as_bytes(), Some(memory), &|_| later.clone()) else {
+        let Step::Done(verdict) = send(last.as_bytes(), Some(auth_state), &|_| later.clone())
+        else {
             panic!("expected a final result");
         };
         assert_eq!(verdict.map(|grant| grant.superuser), expected);
@@ -309,7 +310,7 @@ fn failures_count_against_the_claimed_name() {
     let step = AuthenticationStep {
         method: "SCRAM-SHA-256".into(),
         data: b"n,,n=bob,r=x"[..].into(),
-        memory: None,
+        auth_state: None,
     };
     let mut auth = auth(Some("alice"), None);
     assert_eq!((&*auth.name(), auth.has_secret()), ("alice", false));
@@ -474,7 +475,7 @@ fn preconditions_use_the_scram_user_name() {
         let step = AuthenticationStep {
             method: hash.method().into(),
             data: format!("n,,n={name},r=x").into_bytes().into(),
-            memory: None,
+            auth_state: None,
         };
         for username in [None, Some("bob"), Some("admin")] {
             let auth = AuthRequest {

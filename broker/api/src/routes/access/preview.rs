@@ -174,15 +174,15 @@ impl Comparison {
         }
         // A connection does not record which credentials it presented.
         let has_certificate = client.grant.is_some_and(|it| it.certificate.is_some());
-        let proof = match (has_certificate, client.username.is_some()) {
+        let kind = match (has_certificate, client.username.is_some()) {
             (true, true) => CredentialKind::Both,
             (true, false) => CredentialKind::Transport,
             (false, true) => CredentialKind::Password,
             (false, false) => CredentialKind::Nothing,
         };
         let now = time::now();
-        let before = self.before.authenticate(client, proof, now);
-        let after = self.after.authenticate(client, proof, now);
+        let before = self.before.authenticate(client, kind, now);
+        let after = self.after.authenticate(client, kind, now);
         let chain = self.changed_chain(client.listener);
         let is_refused = match after {
             AuthDecision::Accept => return,
@@ -191,7 +191,7 @@ impl Comparison {
             // A gateway's own chain gets the anonymous clients too.
             AuthDecision::Defer => {
                 after != before
-                    && matches!(proof, CredentialKind::Nothing)
+                    && matches!(kind, CredentialKind::Nothing)
                     && self.after.has_own_chain(client.listener)
                     && chain.is_some_and(needs_credentials)
             }

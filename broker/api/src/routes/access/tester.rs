@@ -201,7 +201,7 @@ pub(crate) async fn check_login(
     )?;
     let password = non_empty(test.password);
     let credentials = Credentials {
-        proof: if password.is_some() {
+        kind: if password.is_some() {
             CredentialKind::Password
         } else {
             CredentialKind::Nothing
@@ -216,8 +216,8 @@ pub(crate) async fn check_login(
         process: None,
         certificate: None,
         step: None,
-        is_named: false,
-        known: None,
+        is_name_verified: false,
+        reauth_attributes: None,
         user_properties: Box::default(),
     };
     let access = broker.access_chain().await;

@@ -29,10 +29,10 @@ impl HookProgress {
             let principal = unauthenticated(credentials);
             access
                 .policy
-                .authenticate(&principal, credentials.proof, wall_time())
+                .authenticate(&principal, credentials.kind, wall_time())
         };
         // Without hooks, every other job that a shard submits needs the chain.
-        let is_hooked = access.hooks.is_some() && credentials.known.is_none();
+        let is_hooked = access.hooks.is_some() && credentials.reauth_attributes.is_none();
         let without_chain = match is_hooked.then(verdict) {
             _ if is_accepted => Some(Ok(())),
             // [v5 4.12.0-1]: no authenticator runs, so the method is unsupported.

@@ -55,9 +55,9 @@ pub(in crate::access) fn credentials(password: &str) -> Credentials {
         process: None,
         certificate: None,
         step: None,
-        proof: CredentialKind::Password,
-        is_named: false,
-        known: None,
+        kind: CredentialKind::Password,
+        is_name_verified: false,
+        reauth_attributes: None,
         user_properties: Box::default(),
     }
 }
@@ -182,11 +182,11 @@ fn authenticated_and_anonymous_clients_get_attributes() {
     let anonymous = Credentials {
         username: None,
         password: None,
-        proof: CredentialKind::Nothing,
+        kind: CredentialKind::Nothing,
         ..known.clone()
     };
     let reauthenticating = Credentials {
-        known: Some(ClientAttributes::default()),
+        reauth_attributes: Some(ClientAttributes::default()),
         ..known.clone()
     };
     let mut grants = Vec::new();

@@ -229,7 +229,7 @@ pub(crate) fn authentication_event(
     } else {
         "no authenticator recognizes it".to_owned()
     };
-    let is_connected = credentials.known.is_some();
+    let is_connected = credentials.reauth_attributes.is_some();
     DenialEvent {
         at: wall_time(),
         action: if is_connected { "stay" } else { "connect" },
@@ -237,7 +237,7 @@ pub(crate) fn authentication_event(
         username: reportable_username(
             access,
             credentials.username.as_deref(),
-            credentials.is_named,
+            credentials.is_name_verified,
         ),
         address: Some(credentials.peer.ip().to_canonical()),
         listener: credentials.listener.clone(),

@@ -72,10 +72,10 @@ pub fn of_cluster(view: &ClusterView, latencies: &Latencies) -> Vec<Family> {
     }
     let help = "Time from announcing subscriptions to other nodes to the last acknowledgement";
     let name = "skein_cluster_subscription_seconds";
-    histogram(name, help, &latencies.known, &mut all);
+    histogram(name, help, &latencies.interest_ack, &mut all);
     let help = "Time for a shard to converge after a membership change";
     let name = "skein_cluster_settling_seconds";
-    histogram(name, help, &latencies.settled, &mut all);
+    histogram(name, help, &latencies.interest_sync, &mut all);
     partitions(view, &mut all);
     all.0
 }

@@ -72,7 +72,7 @@ impl Clients {
     ) -> Option<OwnedPrincipal> {
         let who = self.connecting_principal(key, connect, client, granted)?;
         let peer = self.connections.get(key)?.peer.into();
-        let grant = granted.more.as_ref();
+        let grant = granted.full.as_ref();
         Some(OwnedPrincipal::new(client, &who, peer, grant))
     }
 

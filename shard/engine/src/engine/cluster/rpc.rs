@@ -171,7 +171,10 @@ impl Engine {
             return;
         };
         if let Some(begun_at) = completed.begun_at {
-            self.clients.latencies.known.count(now.since(begun_at), 1);
+            self.clients
+                .latencies
+                .interest_ack
+                .count(now.since(begun_at), 1);
         }
         if completed.has_next {
             self.begin_barrier(now, out);
@@ -199,7 +202,7 @@ impl Engine {
                 let request = self.rings.requests_mut().take(id);
                 self.complete_request(request, now, out);
             }
-            AfterBarrier::Reply(shard, id) => Self::answer(shard, RingReply::Known(id), out),
+            AfterBarrier::Reply(shard, id) => Self::answer(shard, RingReply::Applied(id), out),
             AfterBarrier::Measure => {}
         }
     }

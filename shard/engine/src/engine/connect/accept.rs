@@ -230,7 +230,7 @@ impl Engine {
             self.clients.latencies.connect.count(took, 1);
         }
         let zone = self.clients.zone_at(key);
-        let grant = identity.grant.more.as_ref();
+        let grant = identity.grant.full.as_ref();
         if let Some(tenant) = grant.and_then(|grant| grant.tenant.as_ref())
             && let Some(connection) = self.clients.connections.get_mut(key)
         {

@@ -163,7 +163,7 @@ impl AuthHandler<'_> {
         out: &mut Outputs,
     ) -> Option<Result<Granted, ReasonCode>> {
         let time = self.info.clock.at(self.clients.now);
-        let is_named = transport_info.is_some_and(|known| known.username.is_some());
+        let is_name_verified = transport_info.is_some_and(|known| known.username.is_some());
         let pending = self.clients.connections.get(key)?.pending.as_ref();
         match pending.and_then(|it| it.authenticated.clone()) {
             None => {}
@@ -171,7 +171,7 @@ impl AuthHandler<'_> {
             Some(Ok(mut granted)) => {
                 // The transport vouches for the user only if it supplied the username, not just a
                 // client ID.
-                granted.is_user |= is_named;
+                granted.is_user |= is_name_verified;
                 // Check bans again: one may have been added, or authentication may have changed the
                 // identity.
                 let connect = &granted.apply(connect);
@@ -199,12 +199,12 @@ impl AuthHandler<'_> {
             }
         }
         let unverified = Granted {
-            is_user: is_named,
+            is_user: is_name_verified,
             ..Granted::default()
         };
         let method = connect.properties.authentication_method;
         let has_password = connect.password.is_some() || method.is_some();
-        let proof = CredentialKind::new(has_password, transport_info.is_some());
+        let kind = CredentialKind::new(has_password, transport_info.is_some());
         let principal = self
             .clients
             .connecting_principal(key, connect, client, &unverified)?;
@@ -212,7 +212,7 @@ impl AuthHandler<'_> {
             .clients
             .authorizer
             .policy()
-            .authenticate(&principal, proof, time)
+            .authenticate(&principal, kind, time)
         {
             // [v5 4.12.0-1]: no authenticator is consulted, so the method is unsupported.
             AuthDecision::Accept if method.is_some() => {
@@ -223,7 +223,7 @@ impl AuthHandler<'_> {
             AuthDecision::Accept => {
                 let certificate = self.clients.certificate_of(key);
                 return Some(Ok(Granted {
-                    is_user: is_named,
+                    is_user: is_name_verified,
                     ..Granted::of(certificate)
                 }));
             }
@@ -233,7 +233,7 @@ impl AuthHandler<'_> {
             }
             AuthDecision::Defer => {}
         }
-        self.request_authentication(key, connect, client, (proof, is_named), out);
+        self.request_authentication(key, connect, client, (kind, is_name_verified), out);
         None
     }
 
@@ -255,7 +255,7 @@ impl AuthHandler<'_> {
         counters.authentication_success += 1;
         counters.authentication_success_anonymous += u64::from(!is_known);
         let names = (client.as_str(), connect.username);
-        let verdict = (granted.more.as_deref(), !is_known);
+        let verdict = (granted.full.as_deref(), !is_known);
         self.clients.raise_authentication(key, names, Ok(verdict));
     }
 
@@ -265,7 +265,7 @@ impl AuthHandler<'_> {
         key: ConnectionKey,
         connect: &Connect<'_>,
         client: &ClientId,
-        (proof, is_named): (CredentialKind, bool),
+        (kind, is_name_verified): (CredentialKind, bool),
         out: &mut Outputs,
     ) {
         self.clients.counters.client_authenticate += 1;
@@ -293,9 +293,9 @@ impl AuthHandler<'_> {
             process: pending.process,
             certificate,
             step,
-            proof,
-            is_named,
-            known: None,
+            kind,
+            is_name_verified,
+            reauth_attributes: None,
             user_properties,
         };
         out.control(ControlOutput::Authenticate {

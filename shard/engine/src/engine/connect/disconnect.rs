@@ -54,7 +54,7 @@ impl Engine {
         }
         out.actions.push(Output::Close {
             connection: key,
-            goodbye: true,
+            got_disconnect: true,
         });
         let why = ("normal", Some(&disconnect.properties));
         self.end_connection(key, Detach::Lost, why, now, out);
@@ -273,7 +273,7 @@ impl Engine {
             return;
         };
         let (connection, is_stored) = (session.connection, session.is_stored());
-        let acknowledged = session.queue.acknowledged().0 + session.outbound.len() as u64;
+        let acknowledged = session.queue.qos12_totals().0 + session.outbound.len() as u64;
         let counters = &mut self.clients.counters;
         let ended_before = counters.delivery_dropped_session_ended;
         let (cause, counter) = match why {

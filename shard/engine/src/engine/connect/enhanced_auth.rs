@@ -84,12 +84,12 @@ impl AuthHandler<'_> {
         first: Option<&[u8]>,
     ) -> AuthenticationStep {
         let exchange = self.enhanced_auth_mut(key);
-        let later = exchange.and_then(|it| Some((it.client_data.take()?, it.memory.take())));
-        let (data, memory) = later.unwrap_or_else(|| (first.unwrap_or_default().into(), None));
+        let later = exchange.and_then(|it| Some((it.client_data.take()?, it.auth_state.take())));
+        let (data, auth_state) = later.unwrap_or_else(|| (first.unwrap_or_default().into(), None));
         AuthenticationStep {
             method: method.into(),
             data,
-            memory,
+            auth_state,
         }
     }
 
@@ -117,11 +117,11 @@ impl AuthHandler<'_> {
             step: Some(AuthenticationStep {
                 method,
                 data: Box::default(),
-                memory: None,
+                auth_state: None,
             }),
-            proof: CredentialKind::Password,
-            is_named: false,
-            known: Some(session.grant()?.attributes.clone()),
+            kind: CredentialKind::Password,
+            is_name_verified: false,
+            reauth_attributes: Some(session.grant()?.attributes.clone()),
             user_properties: Box::default(),
         })
     }
@@ -243,10 +243,13 @@ impl Engine {
             return Step::Gone;
         };
         let pending = connection.pending_mut();
-        let memory = pending.exchange.take().and_then(|exchange| exchange.memory);
+        let auth_state = pending
+            .exchange
+            .take()
+            .and_then(|exchange| exchange.auth_state);
         // Starting over abandons the exchange in progress.
         let is_first = auth.reason == ReasonCode::ReAuthenticate;
-        if !is_first && memory.is_none() {
+        if !is_first && auth_state.is_none() {
             self.clients.counters.packets_auth_received += 1;
             self.disconnect(key, ReasonCode::ProtocolError, now, out);
             return Step::Last;
@@ -255,7 +258,7 @@ impl Engine {
         if let Some(step) = &mut credentials.step {
             let client_data = auth.properties.authentication_data;
             step.data = client_data.unwrap_or_default().into();
-            step.memory = memory.filter(|_| !is_first);
+            step.auth_state = auth_state.filter(|_| !is_first);
         }
         self.clients.counters.client_authenticate += 1;
         out.control(ControlOutput::Authenticate {
@@ -283,7 +286,7 @@ impl Engine {
             return Step::Gone;
         };
         let named = |grant: &Grant| grant.username.clone();
-        let grant = granted.more.as_deref();
+        let grant = granted.full.as_deref();
         // The authenticated username must not change: the session, will and mount point belong to
         // it.
         let is_same = match grant.and_then(named) {

@@ -97,7 +97,7 @@ impl ResumeHandler<'_> {
             client: granted.own_id(client),
             username: connect.username.unwrap_or(""),
             peer: self.clients.connections.get(key)?.peer.into(),
-            grant: granted.more.as_deref(),
+            grant: granted.full.as_deref(),
         };
         let automatic = self
             .clients

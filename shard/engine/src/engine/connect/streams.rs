@@ -21,7 +21,7 @@ pub struct StreamInfo {
     /// Largest packet that it may send.
     pub packet_bytes_max: u32,
     /// Limits on the deliveries buffered for blocked streams.
-    pub aside: BlockedLimits,
+    pub blocked_limits: BlockedLimits,
 }
 
 impl Engine {
@@ -46,7 +46,7 @@ impl Engine {
         let (topic_alias_max, packet_bytes_max) = (limits.topic_alias_max, limits.packet_bytes_max);
         let zone = self.clients.connections.get(connection)?.zone;
         let queue = &self.clients.settings.zone(zone).queue;
-        let mut aside = BlockedLimits {
+        let mut blocked_limits = BlockedLimits {
             window: 1,
             unsent_bytes_max: 0,
             messages_max: queue.messages_max.min(STREAM_BLOCKED_MAX),
@@ -56,17 +56,17 @@ impl Engine {
         let connection = self.clients.connections.get_mut(connection)?;
         let (version, session) = (connection.version, connection.session?);
         connection.topic_alias_max = 0;
-        aside.unsent_bytes_max = connection.unsent_max;
+        blocked_limits.unsent_bytes_max = connection.unsent_max;
         if let Some(session) = self.clients.sessions.get_mut(session) {
             // Keep in-flight messages, to resend them if their stream is lost.
             session.outbound.set_keeps(true);
-            aside.window = session.outbound.window();
+            blocked_limits.window = session.outbound.window();
         }
         Some(StreamInfo {
             version,
             topic_alias_max,
             packet_bytes_max,
-            aside,
+            blocked_limits,
         })
     }
 

@@ -34,7 +34,7 @@ impl Clients {
             |amount: u64, bound: u64| amount >= bound - if is_blocking { bound / 16 } else { 0 };
         match limits.overflow {
             Overflow::Backpressure => {
-                let (_, bytes) = session.queue.acknowledged();
+                let (_, bytes) = session.queue.qos12_totals();
                 // Pages of a stored queue are in memory whatever the pressure.
                 let mark = limits.memory_bytes_max;
                 let mark = if session.is_stored() {

@@ -82,8 +82,8 @@ impl Engine {
         let message = *envelope.message();
         envelope.dedup = self.clients.dedup_tag_for(session, publish, now);
         envelope.is_urgent = self.clients.is_strict(key);
-        let held = self.take_pinned_route(key);
-        match self.route(envelope, held.as_deref(), Scope::All, now, out) {
+        let pinned = self.take_pinned_route(key);
+        match self.route(envelope, pinned.as_deref(), Scope::All, now, out) {
             Routed::Sent(any, mut waits) => {
                 self.clients.count_published(&message, any);
                 waits.join(retained);
@@ -97,13 +97,13 @@ impl Engine {
             }
             Routed::Behind => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.pending_mut().route = held;
+                    connection.pending_mut().route = pinned;
                 }
                 self.clients.park_for_store(key, now)
             }
             Routed::NoRoom(shard) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.pending_mut().route = held;
+                    connection.pending_mut().route = pinned;
                 }
                 self.rings.wait(shard, key);
                 self.clients.park(key, Wait::Room);

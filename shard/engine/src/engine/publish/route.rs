@@ -44,11 +44,11 @@ pub(crate) enum Routed {
 impl Engine {
     /// Routes a message to all its destinations or to none.
     ///
-    /// `held` is the result of a route query for this message.
+    /// `pinned` is the result of a route query for this message.
     pub(super) fn route(
         &mut self,
         envelope: &mut Envelope<'_>,
-        held: Option<&PinnedRoute>,
+        pinned: Option<&PinnedRoute>,
         scope: Scope,
         now: Instant,
         out: &mut Outputs,
@@ -56,11 +56,11 @@ impl Engine {
         let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
         // A barrier invalidates a pinned route.
-        let is_good = |held: &&PinnedRoute| held.barriers == self.cluster.barriers_passed();
-        let routed = match held.filter(is_good) {
-            Some(held) => {
+        let is_good = |pinned: &&PinnedRoute| pinned.barriers == self.cluster.barriers_passed();
+        let routed = match pinned.filter(is_good) {
+            Some(pinned) => {
                 matches.extend_from_slice(self.router.local_matches(key));
-                self.send_on_route(envelope, held.pending.route(), &matches, scope, now, out)
+                self.send_on_route(envelope, pinned.pending.route(), &matches, scope, now, out)
             }
             None => match self.router.lookup(key, &self.info) {
                 Lookup::Ask(_) => Routed::Unknown,

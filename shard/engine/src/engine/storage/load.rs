@@ -277,8 +277,8 @@ impl Engine {
                 Answer::Measured {
                     entries,
                     bytes,
-                    flying: inflight,
-                    flying_bytes: inflight_bytes,
+                    inflight,
+                    inflight_bytes,
                 },
             ) => {
                 let (waiting, inflight) = ((entries, bytes), (inflight, inflight_bytes));

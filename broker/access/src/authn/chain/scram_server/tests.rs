@@ -47,13 +47,13 @@ fn chain(on_timeout: OnTimeout) -> Chain {
 fn send(
     chain: &Chain,
     data: &str,
-    memory: Option<AuthState>,
+    auth_state: Option<AuthState>,
     (answer, now): (Option<Answer>, u64),
 ) -> (usize, Step) {
     let step = AuthenticationStep {
         method: HASH.method().into(),
         data: data.as_bytes().into(),
-        memory,
+        auth_state,
     };
     let auth = AuthRequest {
         username: Some("somebody"),
@@ -89,14 +89,14 @@ fn connect(
     elapsed_ms: u64,
 ) -> Result<(String, Result<Grant, Refusal>), Refusal> {
     let first = format!("n,,n={name},r=x");
-    let (challenge, memory) = match send(chain, &first, None, (answer, 0)) {
-        (1, Step::Challenge(challenge, memory)) => (challenge, memory),
+    let (challenge, auth_state) = match send(chain, &first, None, (answer, 0)) {
+        (1, Step::Challenge(challenge, auth_state)) => (challenge, auth_state),
         (1, Step::Done(Err(refusal))) => return Err(refusal),
         other => panic!("{other:?}"),
     };
     let challenge = String::from_utf8(challenge.into()).expect("text");
     let last = prove(HASH, password, &first, &challenge);
-    match send(chain, &last, Some(memory), (None, elapsed_ms)) {
+    match send(chain, &last, Some(auth_state), (None, elapsed_ms)) {
         (0, Step::Done(verdict)) => Ok((challenge, verdict)),
         other => panic!("expected a result without a request: {other:?}"),
     }

@@ -212,8 +212,8 @@ fn a_token_in_the_user_name_is_not_reported() {
         let credentials = Credentials {
             username: Some("eve".into()),
             password: None,
-            proof: CredentialKind::Nothing,
-            is_named: is_user,
+            kind: CredentialKind::Nothing,
+            is_name_verified: is_user,
             ..credentials("")
         };
         let event = authentication_event(&access, &credentials, None, ReasonCode::ServerBusy);

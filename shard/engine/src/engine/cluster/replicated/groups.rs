@@ -47,7 +47,8 @@ impl Cluster {
         group.within(|id| view.destination(id).is_some())
     }
 
-    /// Routes another node's picks that have no member left here to a shard with an outbox, or else to this one.
+    /// Adds the groups for which a peer picked this node, but which no longer have a member here.
+    /// They are routed to a shard with an outbox, or else to this one.
     pub(crate) fn add_missing_groups(&mut self, picked: &[u64], route: &mut Route) {
         for &hash in picked {
             if route.groups.iter().all(|it| it.hash != hash) {

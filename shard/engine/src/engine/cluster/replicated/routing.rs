@@ -286,9 +286,9 @@ impl Engine {
 
     /// Returns the current route, or begins to query it. Every retransmission needs it, since a fallback hides groups.
     fn retransmission_route(&mut self, topic: TopicRef<'_>, out: &mut Outputs) -> Option<Route> {
-        let held = self.cluster.replication().producer.take_route();
-        if let Some(held) = held.filter(|it| it.barriers == self.cluster.barriers_passed()) {
-            return Some(held.pending.route().clone());
+        let pinned = self.cluster.replication().producer.take_route();
+        if let Some(pinned) = pinned.filter(|it| it.barriers == self.cluster.barriers_passed()) {
+            return Some(pinned.pending.route().clone());
         }
         let key = TopicKey::new(topic, self.info.seed);
         if let Lookup::Known { route, .. } = self.router.lookup(key, &self.info) {

@@ -20,11 +20,11 @@ pub(crate) struct LocalScope<'a> {
 impl Engine {
     /// Routes a message to all its destinations on this node or to none.
     ///
-    /// `held` is the result of a route query for this message.
+    /// `pinned` is the result of a route query for this message.
     pub(crate) fn route_locally(
         &mut self,
         envelope: &mut Envelope<'_>,
-        held: Option<&Pending>,
+        pinned: Option<&Pending>,
         near: &LocalScope<'_>,
         now: Instant,
         out: &mut Outputs,
@@ -33,9 +33,9 @@ impl Engine {
         let mut matches = self.router.take_matches();
         let shards = self.info.shards;
         let part = |route: &Route| near.part(route, shards);
-        let route = if let Some(held) = held {
+        let route = if let Some(pinned) = pinned {
             matches.extend_from_slice(self.router.local_matches(key));
-            Some(part(held.route()))
+            Some(part(pinned.route()))
         } else {
             match self.router.lookup(key, &self.info) {
                 Lookup::Ask(_) => None,

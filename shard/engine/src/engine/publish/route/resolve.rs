@@ -44,7 +44,7 @@ impl Engine {
         let barriers = self.cluster.barriers_passed();
         let resolving = Resolving {
             topic: topic.clone(),
-            held: PinnedRoute { pending, barriers },
+            pinned: PinnedRoute { pending, barriers },
             first,
             later: Vec::new(),
         };
@@ -74,7 +74,7 @@ impl Engine {
         let Some(resolving) = self.rings.requests_mut().resolving_by_key(key) else {
             unreachable!("a route query exists until every owner has replied");
         };
-        if resolving.held.pending.merge(from, route) {
+        if resolving.pinned.pending.merge(from, route) {
             let resolving = self.rings.requests_mut().remove_resolving(key);
             self.resolved(resolving, out);
         }
@@ -84,21 +84,21 @@ impl Engine {
     fn resolved(&mut self, resolving: Resolving, out: &mut Outputs) {
         let Resolving {
             topic,
-            held,
+            pinned,
             first,
             later,
         } = resolving;
         let key = TopicKey::new(topic.as_ref(), self.info.seed);
         let (routes, index) = self.router.routes_mut();
-        routes.store(key, held.pending.clone(), index);
+        routes.store(key, pinned.pending.clone(), index);
         let lookup = self.router.lookup(key, &self.info);
         let current = matches!(lookup, Lookup::Known { .. });
         for waiter in first {
-            self.send_route(waiter, &held, out);
+            self.send_route(waiter, &pinned, out);
         }
         if current {
             for waiter in later {
-                self.send_route(waiter, &held, out);
+                self.send_route(waiter, &pinned, out);
             }
         } else if !later.is_empty() {
             let pending = self.router.begin_resolving(key, &self.info);
@@ -114,19 +114,19 @@ impl Engine {
         }
     }
 
-    fn send_route(&mut self, waiter: RouteWaiter, held: &PinnedRoute, out: &mut Outputs) {
+    fn send_route(&mut self, waiter: RouteWaiter, pinned: &PinnedRoute, out: &mut Outputs) {
         match waiter {
             RouteWaiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.pending_mut().route = Some(Box::new(held.clone()));
+                    connection.pending_mut().route = Some(Box::new(pinned.clone()));
                 }
                 self.resume_if_routed(key, out);
             }
             RouteWaiter::InboundLink(key) => {
-                self.inbound_routed(key, Box::new(held.pending.clone()));
+                self.inbound_routed(key, Box::new(pinned.pending.clone()));
             }
-            RouteWaiter::Internal(key) => self.item_routed(key, Box::new(held.clone())),
-            RouteWaiter::Retransmission => self.cluster.retransmission_routed(held.clone()),
+            RouteWaiter::Internal(key) => self.item_routed(key, Box::new(pinned.clone())),
+            RouteWaiter::Retransmission => self.cluster.retransmission_routed(pinned.clone()),
         }
     }
 }

@@ -190,10 +190,10 @@ impl Engine {
             Response::Close { .. } if proxied.client == ClientState::AwaitsConnack => {
                 self.end_proxied(key, ReasonCode::ServerBusy, now, out);
             }
-            Response::Close { goodbye } => {
+            Response::Close { got_disconnect } => {
                 out.actions.push(Output::Close {
                     connection: key,
-                    goodbye,
+                    got_disconnect,
                 });
                 self.connection_lost(key, now, out);
             }

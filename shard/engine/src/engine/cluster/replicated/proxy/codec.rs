@@ -84,7 +84,7 @@ pub(super) enum Response<'a> {
     /// This many more bytes were consumed.
     Credit(u32),
     Close {
-        goodbye: bool,
+        got_disconnect: bool,
     },
 }
 
@@ -160,7 +160,7 @@ impl<'a> Frame<'a> {
             LEADER_PACKETS => Self::Response(Response::Packets(mem::take(rest))),
             CREDIT => Self::Response(Response::Credit(read(rest)?)),
             CLOSE => Self::Response(Response::Close {
-                goodbye: read(rest)?,
+                got_disconnect: read(rest)?,
             }),
             _ => return Err(MalformedFrame),
         };
@@ -197,7 +197,7 @@ impl Response<'_> {
             }
             Self::Packets(packets) => begin(LEADER_PACKETS, frame).extend_from_slice(packets),
             Self::Credit(bytes) => bytes.write(begin(CREDIT, frame)),
-            Self::Close { goodbye } => goodbye.write(begin(CLOSE, frame)),
+            Self::Close { got_disconnect } => got_disconnect.write(begin(CLOSE, frame)),
         }
     }
 }

@@ -109,7 +109,12 @@ impl Engine {
             return;
         };
         if is_stopping {
-            return stream.respond(&Response::Close { goodbye: false }, channels);
+            return stream.respond(
+                &Response::Close {
+                    got_disconnect: false,
+                },
+                channels,
+            );
         }
         let Some(listener) = listener else {
             return stream.respond(&Response::ListenerMismatch, channels);

@@ -89,10 +89,10 @@ impl Tunnels {
             let Some(tunnel) = self.by_key.get_mut(&key) else {
                 continue;
             };
-            if let Output::Close { goodbye, .. } = run[0] {
+            if let Output::Close { got_disconnect, .. } = run[0] {
                 closed.push(key);
                 if let Some(stream) = self.detach(key) {
-                    stream.respond(&Response::Close { goodbye }, channels);
+                    stream.respond(&Response::Close { got_disconnect }, channels);
                 }
             } else if matches!(run[0], Output::Resume { .. }) {
                 tunnel.is_paused = false;

@@ -64,7 +64,7 @@ structs! {
     TransportInfo { peer, username, client_id, process, certificate, tls, is_foreign }
     Certificate { common_name, subject, alternative_names, fingerprint }
     PeerProcess { pid, uid, gid }
-    StreamInfo { version, topic_alias_max, packet_bytes_max, aside }
+    StreamInfo { version, topic_alias_max, packet_bytes_max, blocked_limits }
     BlockedLimits { window, unsent_bytes_max, messages_max, bytes_max, drops_oldest }
     StreamReport { blocked, dropped, dropped_qos0, recalled }
 }

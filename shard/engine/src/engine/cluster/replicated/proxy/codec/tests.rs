@@ -48,7 +48,7 @@ fn delimited_frames() -> impl Iterator<Item = Frame<'static>> {
         version: Version::V5,
         topic_alias_max: 1,
         packet_bytes_max: 2,
-        aside: BlockedLimits {
+        blocked_limits: BlockedLimits {
             window: 3,
             unsent_bytes_max: 4,
             messages_max: 5,
@@ -79,7 +79,9 @@ fn delimited_frames() -> impl Iterator<Item = Frame<'static>> {
         Response::ListenerMismatch,
         Response::MultiStream(info, vec![PacketId::MIN]),
         Response::Credit(32_768),
-        Response::Close { goodbye: true },
+        Response::Close {
+            got_disconnect: true,
+        },
     ];
     requests
         .into_iter()
