@@ -145,7 +145,7 @@ impl fmt::Display for Fault {
             Kind::Kill => write!(f, "node {node} killed")?,
             Kind::Restart => write!(f, "node {node} stopped")?,
             Kind::KillAndRedirect => {
-                write!(f, "node {node} killed, its clients sent to node {other},")?
+                write!(f, "node {node} killed, its clients sent to node {other},")?;
             }
             Kind::Wipe => write!(f, "node {node} and then node {other} lost with their disks")?,
         }
