@@ -32,7 +32,7 @@ pub use choice::{
     AnonymousClients, CertificateName, DenyAction, Durability, HashFunction, HttpMethod,
     LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, NodeRole, OnMissing,
     Overlapping, PasswordBackend, Permission, PskFormat, QueueOverflow, RedisType, RewriteAction,
-    SaltPosition, SharedStrategy, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys,
+    SaltPosition, SharedStrategy, SlowTime, SourceType, StatsdFormat, SubscribeWait, TicketKeys,
     TlsVersion, TokenField, UserIdType, Verdict, Verify, WhenStopped,
 };
 pub use choice::{CoapQos, NodeIo, NotifyType, UpdateCondition, ValidateAddress};

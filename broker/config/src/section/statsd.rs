@@ -1,7 +1,7 @@
 //! `statsd`: metric export over UDP.
 
 use crate::field::section;
-use crate::value::{Interval, Pairs, StatsdForm};
+use crate::value::{Interval, Pairs, StatsdFormat};
 
 section! {
     /// Settings of the `StatsD` exporter.
@@ -13,7 +13,7 @@ section! {
         /// Export interval.
         interval: Interval = "10s" => AtReload; in "1s..1h",
         /// How labels such as `shard` are encoded: as tags (`datadog`), or as parts of the metric name (`plain`).
-        form: StatsdForm = "datadog" => AtReload,
+        form: StatsdFormat = "datadog" => AtReload,
         /// Prefix of all metric names.
         prefix: String = "" => AtReload,
         /// Tags added to all metrics with `form = datadog`, such as `{env = production}`.

@@ -212,7 +212,7 @@ choice! {
     }
 
     /// The encoding of metric labels for `StatsD`.
-    pub enum StatsdForm {
+    pub enum StatsdFormat {
         /// Datadog tags.
         Datadog = "datadog",
         /// Part of the metric name.
