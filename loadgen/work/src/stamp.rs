@@ -17,6 +17,7 @@
 //! the receiver verifies it by comparison.
 
 mod filler;
+mod legacy;
 mod series;
 
 use wire_message::Instant;

@@ -3,7 +3,7 @@
 use loadgen_plan::random::mix;
 
 use super::series::OFFSETS;
-use super::{Series, Stamp};
+use super::{Series, Stamp, legacy};
 
 /// Writes and reads payloads.
 #[derive(Debug)]
@@ -42,7 +42,9 @@ impl Filler {
     pub fn read(&self, payload: &[u8], run: u32) -> Option<Stamp> {
         let stamp = Stamp::parse(payload, run)?;
         let series = self.series(payload.len(), &stamp);
-        let filler = series.strip_stamp(payload, stamp.sequence)?;
+        let Some(filler) = series.strip_stamp(payload, stamp.sequence) else {
+            return (stamp.run != run && legacy::is_valid(payload)).then_some(stamp);
+        };
         (stamp.run != run || series.filler(stamp.sequence) == Some(filler)).then_some(stamp)
     }
 
