@@ -187,7 +187,7 @@ pub(crate) fn checks(checks: &Checks) -> Table {
         }
     }
     let mut table = Table::new("whole run").columns(columns.iter().map(|column| column.0));
-    table.row("messages", columns.into_iter().map(|column| column.1));
+    table.row("  messages", columns.into_iter().map(|column| column.1));
     table
 }
 
