@@ -71,8 +71,9 @@ impl ShardSet {
 
     /// Whether there is no member.
     #[must_use]
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|word| *word == 0)
+        *self == Self::EMPTY
     }
 
     /// Whether `shard` is a member and no other is.
@@ -104,16 +105,17 @@ impl ShardSet {
     /// The members in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = ShardId> + use<> {
         // `flat_map` would be simpler, but takes several times as many instructions.
-        let mut words = self.0.into_iter();
-        let (mut word, mut end) = (0_u64, 0);
+        let (mut words, mut start) = (self.0, 0);
         core::iter::from_fn(move || {
-            while word == 0 {
-                word = words.next()?;
-                end += 64;
+            while let [0, second, third, fourth] = words {
+                if second | third | fourth == 0 {
+                    return None;
+                }
+                (words, start) = ([second, third, fourth, 0], start + 64);
             }
-            let bit = word.trailing_zeros() as usize;
-            word &= word - 1;
-            u8::try_from(end - 64 + bit).ok().map(ShardId)
+            let bit = words[0].trailing_zeros();
+            words[0] &= words[0] - 1;
+            u8::try_from(start + bit).ok().map(ShardId)
         })
     }
 }

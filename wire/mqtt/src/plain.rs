@@ -154,10 +154,13 @@ fn are_forwardable(section: &[u8]) -> bool {
 #[expect(clippy::inline_always, reason = "as above")]
 #[inline(always)]
 fn split_counted(input: &[u8]) -> Option<(&[u8], u32, &[u8])> {
-    let (count, size) = varint::decode(input).ok()??;
-    if size != varint_size(count) {
-        return None;
-    }
+    let (count, size) = match *input {
+        [low @ ..0x80, ..] => (u32::from(low), 1),
+        [low, high @ 1..0x80, ..] => (u32::from(low & 0x7f) | u32::from(high) << 7, 2),
+        _ => varint::decode(input)
+            .ok()?
+            .filter(|(count, size)| *size == varint_size(*count))?,
+    };
     let (counted, rest) = input
         .get(size as usize..)?
         .split_at_checked(count as usize)?;

@@ -315,6 +315,8 @@ impl Flight {
     }
 
     /// Drops leading empty slots, and keeps the ring's size proportional to its entries.
+    #[expect(clippy::inline_always, reason = "every acknowledgement passes here")]
+    #[inline(always)]
     fn compact(&mut self) {
         loop {
             match self.ring.front() {
@@ -338,6 +340,7 @@ impl Flight {
     }
 
     /// Removes the first slot and moves its entry, if any, to `stragglers`.
+    #[cold]
     fn move_front_to_stragglers(&mut self) {
         let entry = self.ring.front_mut().and_then(Option::take);
         if let (Some(id), Some(entry)) = (self.first, entry) {
