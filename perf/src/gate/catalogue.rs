@@ -56,11 +56,12 @@ const MESSAGES: &[&str] = &[
     "stored-qos2 --stored 1 --qos 2",
     "stored-qos1-to-other-shard --stored 1 --shards 2 --qos 1",
     // Messages with more than a topic and a payload.
-    "general-qos0 --kind expiry",
-    "general-qos1 --kind expiry --qos 1",
-    "general-batch-of-20-to-other-shard --kind expiry --batch 20 --shards 2",
+    "general-qos0 --kind general",
+    "general-qos1 --kind general --qos 1",
+    "general-batch-of-20-to-other-shard --kind general --batch 20 --shards 2",
     "shared-batch-of-20-qos1-to-other-shard --kind shared --qos 1 --batch 20 --shards 2",
     "retained-batch-of-20 --kind retained --batch 20 --spread 2",
+    "expiry-qos0 --kind expiry",
     "property-qos0 --kind property",
     "alias-qos0 --kind alias",
     // Route cache misses.

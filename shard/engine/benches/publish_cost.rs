@@ -20,7 +20,7 @@
 //! | `--publishers N` | 1 | several: each with its topic, below one wildcard filter (fan-in) |
 //! | `--subscribers N` | 1 | of one filter (fan-out) |
 //! | `--topics KIND` | | `pairs`: a subscriber for each publisher; `new`: the same, never twice the same topic; `scattered`: new topics for one subscriber after the other |
-//! | `--kind KIND` | | of messages: `expiry` (the general path), `alias`, `property`, `retained`, `shared` |
+//! | `--kind KIND` | | of messages: `general` (without the fast path), `expiry`, `alias`, `property`, `retained`, `shared` |
 //! | `--batch N` | 1 | packets per read |
 //! | `--stored 0\|1` | 0 | 1: sessions outlive connections, in a store that takes no time |
 //! | `--has_cached_acl 0\|1` | 0 | 1: an external ACL with cached decisions |

@@ -27,7 +27,7 @@ use wire_message::{Instant, ShardId};
 use self::admin::Tracer;
 use self::authorize::Recheck;
 use self::cluster::Cluster;
-use self::fast_path::Expanded;
+use self::fast_path::FastPathBuffers;
 use self::publish::{Delayed, GroupBacklog, InternalPublishes, Shedding};
 use self::shutdown::Stopping;
 use self::subscribe::{RetainedStore, Subscribing};
@@ -74,7 +74,7 @@ pub struct Engine {
     refused: Vec<SessionKey>,
     /// Scratch buffer for [`Receivers`](crate::routing::Receivers).
     receivers: Vec<Subscriber>,
-    expanded: Expanded,
+    fast_path: FastPathBuffers,
     /// Scratch buffer for the shards picked for a message's shared subscriptions.
     picks: Vec<(ShardId, GroupPick)>,
 }
@@ -109,7 +109,7 @@ impl Engine {
             tracer: None,
             refused: Vec::new(),
             receivers: Vec::new(),
-            expanded: Expanded::default(),
+            fast_path: FastPathBuffers::default(),
             picks: Vec::new(),
             clients: Clients::new(settings, &info, now),
             info,
@@ -120,7 +120,7 @@ impl Engine {
         engine
     }
 
-    /// Excludes the topics that rules and hooks select from the fast paths.
+    /// Excludes the topics that rules and hooks select from the fast path.
     fn update_tapped_topics(&mut self) {
         let (routes, _) = self.router.routes_mut();
         routes.set_tapped(self.clients.rules.filters());

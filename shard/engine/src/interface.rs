@@ -19,7 +19,10 @@ pub use self::admin::{
     SubscriptionFilter, SubscriptionView,
 };
 pub use self::batch::PublishBatch;
-pub(crate) use self::batch::{BatchBuffer, BatchOrigin, PublishBatchRef, QOS_BITS, simple_message};
+pub(crate) use self::batch::{
+    BatchBuffer, BatchOrigin, EXPIRY_PROPERTY, PublishBatchRef, QOS_BITS, Recipients,
+    simple_message, split_expiry,
+};
 pub use self::cause::Cause;
 pub use self::cluster::{Address, Evacuation, InterestUpdate, PeerIncarnation, RpcEnvelope};
 pub use self::control::{

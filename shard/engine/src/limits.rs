@@ -211,7 +211,7 @@ pub const LOOKAHEAD_PACKETS_MAX: usize = 128;
 pub const PUMP_MESSAGES_MAX: usize = 256;
 
 /// Payload bytes from which receivers share one copy instead of having their own. Full: shared.
-pub const SHARED_PAYLOAD_MIN: usize = 4096;
+pub const SHARED_PAYLOAD_MIN: usize = 8192;
 
 /// Internal publishes (wills, delayed and redispatched messages) that wait for a route or a ring
 /// slot. Full: timers that would add more are postponed.

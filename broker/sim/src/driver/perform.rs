@@ -138,7 +138,7 @@ impl Driver {
     ) -> Checked {
         match &entry {
             RingMessage::Packets(packets) => {
-                context.stats.guessed += u64::from(packets.has_guess);
+                context.stats.guessed += u64::from(packets.is_speculative);
                 context.stats.retained_ahead += u64::from(packets.messages().any(|it| it.retain));
                 for message in packets.messages() {
                     context.stats.entries += 1;

@@ -134,7 +134,8 @@ impl Bench {
             subscribed: false,
             unsubscribed: false,
         };
-        let defaults = Settings::default();
+        let mut defaults = Settings::default();
+        defaults.mqtt.message_expiry_max_s = (settings.kind == Kind::General).then_some(3_600);
         let engine_settings = Arc::new(Settings {
             route_cache_topics: Self::routes_cached(&settings)
                 .unwrap_or(defaults.route_cache_topics),

@@ -52,6 +52,8 @@ pub(crate) enum Kind {
     Plain,
     Alias,
     Expiry,
+    /// An expiry interval, and a setting that turns the fast path off.
+    General,
     Property,
     Retained,
     /// Plain messages to a shared subscription.
@@ -63,6 +65,7 @@ impl Kind {
         match name {
             "alias" => Some(Self::Alias),
             "expiry" => Some(Self::Expiry),
+            "general" => Some(Self::General),
             "property" => Some(Self::Property),
             "retained" => Some(Self::Retained),
             "shared" => Some(Self::Shared),
@@ -159,7 +162,7 @@ impl Bench {
                 self.feed(client, &Packet::Publish(publish));
                 publish.topic = None;
             }
-            Kind::Expiry => publish.properties.expiry_interval_s = Some(60),
+            Kind::Expiry | Kind::General => publish.properties.expiry_interval_s = Some(60),
             Kind::Property => {
                 publish.properties.user_properties = UserProperties::new(&[("site", "plant7")]);
             }

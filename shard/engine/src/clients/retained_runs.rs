@@ -22,7 +22,7 @@ pub(crate) struct Run {
     pub(crate) packets: u32,
     /// Of those that are not consumed yet.
     pub(crate) bytes: u32,
-    /// Whether nothing is left to do but deliver them: they have QoS 0, and a payload.
+    /// Whether nothing is left to do but deliver and acknowledge them: they have a payload.
     pub(crate) is_forwardable: bool,
 }
 
@@ -65,10 +65,11 @@ impl RetainedRuns {
         self.runs.front()?.1.as_ref()
     }
 
-    /// The bytes at the front whose messages are stored, if they [are forwardable](Run::is_forwardable).
-    pub(crate) fn forwardable_bytes(&self) -> Option<usize> {
+    /// The bytes at the front whose messages are stored, and the position of that write, if they [are forwardable](Run::is_forwardable).
+    pub(crate) fn forwardable(&self) -> Option<(usize, &Watermarks)> {
         let (run, outcome) = self.runs.front()?;
-        (run.is_forwardable && matches!(outcome, Some(Ok(_)))).then_some(run.bytes as usize)
+        let waits = outcome.as_ref()?.as_ref().ok()?;
+        run.is_forwardable.then_some((run.bytes as usize, waits))
     }
 
     /// Packets of the front run have been consumed.

@@ -45,6 +45,8 @@ pub(crate) struct TapState {
     hook_context: HookContext,
     /// The rules that select the current topic.
     selected: Vec<u32>,
+    /// The last topic that any rule selected, and those rules. A burst on one topic is matched once.
+    last_match: (String, Vec<u32>),
     filters: Vec<FilterId>,
     /// The effects of events. They arise in the middle of other work, and are applied at the end of the call.
     pub(crate) pending: RuleEffects,
@@ -68,6 +70,7 @@ impl Tap {
                 ..HookContext::default()
             },
             selected: Vec::new(),
+            last_match: Default::default(),
             filters: Vec::new(),
             pending: RuleEffects::default(),
             has_event_job: false,
@@ -89,6 +92,7 @@ impl Tap {
         self.hooks = HookPoints::of(&set.options.hooks);
         self.had_publish_hooks |= self.hooks.publish;
         self.state.selected.clear();
+        self.state.last_match.0.clear();
         core::mem::replace(&mut self.state.set, set)
     }
 
@@ -129,9 +133,18 @@ impl Tap {
     pub(crate) fn select(&mut self, topic: TopicRef<'_>) -> bool {
         let state = &mut *self.state;
         let (set, selected, filters) = (&state.set, &mut state.selected, &mut state.filters);
+        let (last_topic, last_rules) = &mut state.last_match;
+        if last_topic == topic.as_str() {
+            selected.clone_from(last_rules);
+            return true;
+        }
         set.topics.owners(topic, filters, selected);
         if !set.options.sees_system && topic.as_str().starts_with("$SYS/") {
             selected.clear();
+        }
+        if !selected.is_empty() {
+            topic.as_str().clone_into(last_topic);
+            last_rules.clone_from(selected);
         }
         !selected.is_empty()
     }

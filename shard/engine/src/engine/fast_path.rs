@@ -1,61 +1,47 @@
-//! The fast paths: for simple publishes (no DUP, expiry or shared subscriptions) and plain acknowledgements.
+//! The fast path: PUBLISH packets that are forwarded without being decoded, and four-byte acknowledgements.
 //!
-//! They bypass `publish.rs`, `publish/route.rs`, `publish/delivery_ack.rs` and `clients/deliver.rs`, and leave any other packet
-//! to those before changing anything. The results of one call are batched: the acknowledgements to the client, and the
-//! publishes for each other shard.
+//! Its unit is a [run](run): consecutive publishes that differ only in packet ID and payload. A run is checked, authorized, looked
+//! up and acknowledged once. It is delivered as one block, unless its route needs a decision for each message. Any other
+//! packet is left to the general path before anything has changed.
 
-mod alias;
-mod batch;
+mod ack;
 mod check;
-mod delivery_ack;
-mod forward;
-mod persistent;
-mod publish;
+mod deliver;
+mod normalize;
+mod run;
 mod transit;
 
-use core::ops::Range;
-use std::sync::Arc;
+use shard_topics::{FilterId, Route};
+use wire_message::{Qos, ShardId, TopicRef};
+use wire_mqtt::{RawPublish, ReasonCode, Version};
 
-use shard_session::{Delivery, InflightMetadata};
-use shard_topics::Subscriber;
-use wire_message::{Instant, Message, MessageRef, Qos, TopicRef, append};
-use wire_mqtt::{PacketId, RawPublish, Version};
-
+use self::check::Admitted;
+use self::deliver::FanOut;
+use self::normalize::Normalizer;
+use self::run::packets;
 use super::Engine;
+use super::publish::{Routed, Scope};
 use crate::clients::Clients;
-use crate::interface::{BatchOrigin, MemoryPressure, Outputs, simple_message};
-use crate::key::{ConnectionKey, SessionKey};
-use crate::metrics::Traffic;
+use crate::interface::{MemoryPressure, Outputs, simple_message};
+use crate::key::ConnectionKey;
+use crate::limits::LOOKAHEAD_PACKETS_MAX;
+use crate::persistence::Watermarks;
 use crate::routing::{Envelope, Receivers, index};
 use crate::settings::Settings;
 
-pub(super) use self::alias::Expanded;
+pub(super) use self::run::{RunLimits, measure_run};
 
-/// A simple publish or a [batch](batch) of them, with the progress of its fan-out.
-struct FastPublish<'m, 'a> {
-    packet: &'a [u8],
-    /// The first publish in `packet`.
-    plain: &'m RawPublish<'a>,
-    sender: &'m BatchOrigin,
-    topic: TopicRef<'a>,
-    /// The topic hash.
-    hash: u64,
-    /// When the message came to this node.
-    arrived_at: Instant,
-    /// The packet's range in the output buffer, set on the first verbatim delivery.
-    copy: Option<Range<u32>>,
-    /// Created when a receiver needs the message re-encoded, queued or kept.
-    envelope: Option<Envelope<'a>>,
-    /// Whether at most one receiver keeps it.
-    is_for_one: bool,
-    /// The publishes in `packet`.
-    count: u32,
-    /// Receivers of the copy.
-    sent: u64,
+/// Buffers that the fast path keeps for their allocations.
+#[derive(Debug, Default)]
+pub(super) struct FastPathBuffers {
+    normalizer: Normalizer,
+    normalized: Vec<u8>,
+    /// The local filters that match the topic of the run being routed.
+    matches: Vec<FilterId>,
 }
 
 impl Settings {
-    /// Whether these settings are compatible with the fast paths.
+    /// Whether these settings are compatible with the fast path.
     pub(crate) fn allows_fast_path(&self) -> bool {
         let mqtt = &self.mqtt;
         self.rewrite.is_empty()
@@ -65,9 +51,19 @@ impl Settings {
     }
 }
 
+impl Clients {
+    /// Turns the fast path off while anything needs to see every publish.
+    pub(crate) fn update_fast_path(&mut self) {
+        self.fast = self.settings.allows_fast_path()
+            && !self.cluster.has_outbox()
+            && self.memory.pressure() < MemoryPressure::Critical
+            && !self.authorizer.is_traced()
+            && !self.rules.needs_general_path();
+    }
+}
+
 impl Engine {
-    /// Handles the first packet of `input` on a fast path and returns the bytes consumed. `None`
-    /// leaves it, unapplied, to the general path.
+    /// Handles packets at the start of `input` and returns the bytes consumed. `None` leaves the first one to the general path.
     #[inline]
     pub(super) fn take_fast(
         &mut self,
@@ -75,41 +71,17 @@ impl Engine {
         input: &[u8],
         out: &mut Outputs,
     ) -> Option<usize> {
-        if self.rings.has_run() {
-            let size = self.extend_batch_fast(key, input);
-            if size.is_some() {
-                return size.map(|size| size as usize);
+        let size = if let 0x30..=0x3f = input.first()? {
+            let size = self.publish_run(key, input, None, out);
+            size.or_else(|| self.publish_prepared(key, input, out))?
+        } else {
+            let (size, backlogged) = self.clients.take_acks(key, input, self.router.routes())?;
+            if let Some(session) = backlogged {
+                self.pump(session, self.clients.now, out);
             }
-        }
-        let size = match input.first()? {
-            0x30..=0x3f => {
-                let size = self.publish_fast::<false>(key, input, out);
-                size.or_else(|| self.publish_uncommon(key, input, out))
-            }
-            _ => self.acknowledge_fast(key, input, out),
+            size
         };
-        size.map(|size| size as usize)
-    }
-
-    /// Tries the less common fast paths, which are out of line to keep the common one cheap.
-    #[cold]
-    fn publish_uncommon(
-        &mut self,
-        key: ConnectionKey,
-        input: &[u8],
-        out: &mut Outputs,
-    ) -> Option<u32> {
-        let connection = self.clients.connections.get(key)?;
-        if connection.pending.is_some() {
-            return self.publish_retained(key, input, out);
-        }
-        if connection.aliases.is_some()
-            && let Some(size) = self.publish_aliased(key, input, out)
-        {
-            return Some(size);
-        }
-        let is_in_cluster = self.info.epochs.is_in_cluster();
-        is_in_cluster.then(|| self.forward_fast(key, input, out))?
+        Some(size as usize)
     }
 
     /// Flushes batched publishes and acknowledgements. Must precede any work on the general path.
@@ -120,203 +92,221 @@ impl Engine {
             self.clients.flush_acks(key, out);
         }
     }
-}
 
-impl Clients {
-    /// Turns the fast paths off while anything needs to see every publish.
-    pub(crate) fn update_fast_path(&mut self) {
-        self.fast = self.settings.allows_fast_path()
-            && !self.cluster.has_outbox()
-            && self.memory.pressure() < MemoryPressure::Critical
-            && !self.authorizer.is_traced()
-            && !self.rules.needs_general_path();
-    }
-
-    /// Delivers to one subscriber. Returns its session if that must be disconnected for a full
-    /// queue.
+    /// Publishes the run at the start of `input`, and returns the bytes consumed.
     ///
-    /// With `SEVERAL`, a subscriber that cannot take the batch verbatim is added to a list for
-    /// individual delivery instead.
-    #[expect(
-        clippy::inline_always,
-        reason = "the call would take 25 of the thousand instructions of a simple publish"
-    )]
-    #[inline(always)]
-    fn deliver_fast<const SEVERAL: bool>(
+    /// A run with the RETAIN flag must be in the retained store already; `retained` is the position of that write.
+    fn publish_run(
         &mut self,
-        fast: &mut FastPublish<'_, '_>,
-        subscriber: &Subscriber,
+        key: ConnectionKey,
+        input: &[u8],
+        retained: Option<&Watermarks>,
         out: &mut Outputs,
-    ) -> Option<SessionKey> {
-        let subscription = &subscriber.subscription;
-        let qos = fast.plain.qos.min(subscription.qos);
-        if let Some((_, session)) = self.sessions.at_mut(subscriber.session.0)
-            && let Some(connection_key) = session.connection
-            && let Some(connection) = self.connections.get_mut(connection_key)
-            && connection.plain
-            && connection.acks.is_none()
-            && !connection.congested
-            && session.is_drained()
-            && qos == fast.plain.qos
-            && !(fast.plain.retain && (subscription.retain_as_published || session.has_replays()))
-            && !(subscription.no_local && session.publisher == fast.sender.publisher)
-            && have_same_encoding(connection.version, fast.sender.version)
-            && (subscription.identifier.is_none() || fast.sender.version != Version::V5)
-            && (qos == Qos::AtMostOnce || !session.is_stored() && session.outbound.has_room())
+    ) -> Option<u32> {
+        let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
+        let (mut check, first) = clients.check_fast(key, input, retained.is_some())?;
+        let allows = |it: TopicRef<'_>| check.allows(it);
+        let (current, filters) = self
+            .router
+            .current(first.topic, info, (first.qos, allows))?;
+        let (here, route) = (info.shard, current.route);
+
+        let is_local = info.epochs.is_alone() || route.shards.is_only(here);
+        let is_stored = first.qos != Qos::AtMostOnce && !route.persistent.is_empty();
+        if !is_local && !rings.have_room(&route.shards, here)
+            || is_stored && (self.cluster.is_replicated() || !check.can_store(first.qos))
         {
-            let outbound = &mut session.outbound;
-            let id = if qos == Qos::AtMostOnce {
-                None
-            } else if outbound.keeps() {
-                let delivery = Delivery::new(fast.kept(self.now), qos, false);
-                outbound.push(delivery, self.now)
-            } else {
-                outbound.push_metadata(fast.metadata(), self.now)
+            return None;
+        }
+
+        let is_here = is_local || route.shards.contains(here);
+        let local = if is_here { current.local } else { &[] };
+        let receivers = if takes_blocks(route, &first, (is_local, is_stored), info.shards) {
+            Receivers::of(local, filters, &mut self.receivers)
+        } else {
+            None
+        };
+        let receivers = receivers.filter(|it| !is_local || !it.is_empty());
+        // QoS 2 may need a dedup record, and a route to this shard without a local match is stale.
+        if receivers.is_none()
+            && (first.qos == Qos::ExactlyOnce || local.is_empty() && route.shards.contains(here))
+        {
+            return None;
+        }
+        let run = check.admit(input, &first, &current)?;
+        let Some(receivers) = receivers else {
+            local.clone_into(&mut self.fast_path.matches);
+            let route = route.clone();
+            return self.route_run(run, &route, retained, out);
+        };
+        check.count_received(&run);
+        if !is_local {
+            let others = route.shards.iter().filter(|to| *to != here);
+            let shards = rings.collect(others, run.origin, run.packets, out);
+            clients.counters.messages_forward += shards * u64::from(run.count);
+            if current.is_speculative {
+                rings.mark_speculative(&route.shards);
+            }
+        }
+        let topic = (current.topic, current.hash);
+        let mut fan_out = FanOut::new((run.packets, run.count), &first, &run.origin, topic);
+        clients.counters.messages_publish += u64::from(run.count);
+        run.count_in(&mut clients.counters, first.qos);
+        if !(is_stored && is_local) {
+            clients.deliver_run(&mut fan_out, receivers, &mut self.refused, out);
+        }
+        if is_stored || retained.is_some() || run.has_ack_queue {
+            let mut waits = retained.cloned().unwrap_or_default();
+            if is_stored && is_local {
+                waits.join(&clients.store_run(&fan_out, receivers, &mut self.refused, out));
+            } else if is_stored && clients.is_strict(key) {
+                rings.await_collected(&route.persistent, &mut waits);
+            }
+            clients.acknowledge_run_after(run, ReasonCode::Success, waits, out);
+        } else {
+            clients.acknowledge_run(&run, &first);
+        }
+        Some(index(run.packets.len()))
+    }
+
+    /// Routes the messages of a run one by one, up to the first that has to wait. Returns the bytes consumed.
+    #[inline(never)]
+    fn route_run(
+        &mut self,
+        mut run: Admitted<'_>,
+        route: &Route,
+        retained: Option<&Watermarks>,
+        out: &mut Outputs,
+    ) -> Option<u32> {
+        let (origin, now) = (run.origin, run.origin.now);
+        let (first, _) = RawPublish::parse(run.packets, origin.version)?;
+        // Checked before picking members: the general path would pick again, and so skip one.
+        let mut members = route.groups.iter().flat_map(|group| &group.shards);
+        let is_open =
+            |to| to == self.info.shard || self.rings.has_room(to) && !self.rings.is_behind(to);
+        let is_blocked =
+            self.cluster.is_replicated() || self.clients.store.journal().is_congested();
+        if is_blocked && first.qos != Qos::AtMostOnce || !members.all(|it| is_open(it.shard)) {
+            return None;
+        }
+        let topic = TopicRef::from_bytes(first.topic).ok()?;
+        let matches = core::mem::take(&mut self.fast_path.matches);
+        let is_urgent = self.clients.is_strict(run.connection);
+        let mut waits = retained.cloned().unwrap_or_default();
+        let (mut size, mut count, mut reason) = (0, 0, ReasonCode::Success);
+        // A batch with recipients holds one run only.
+        self.rings.send_packets(out);
+        for (publish, packet) in packets(run.packets, origin.version) {
+            let message = simple_message(&publish, topic, origin.publisher, now);
+            let mut envelope = Envelope::borrowed(message, now);
+            envelope.is_urgent = is_urgent;
+            envelope.packet = (run.count > 1).then_some((packet, origin.version));
+            self.clients.store.journal_mut().begin();
+            let routed = self.send_on_route(&mut envelope, route, &matches, Scope::All, now, out);
+            let Routed::Sent(any, written) = routed else {
+                break;
             };
-            let (bytes, count) = (
-                index(fast.packet.len()),
-                if SEVERAL { fast.count } else { 1 },
-            );
-            fast.send(connection_key, id, out);
-            if connection.unsent + bytes <= connection.unsent_max {
-                connection.unsent += bytes;
-                connection.sent.add(bytes, count, 0);
-                self.counters.bytes_sent += u64::from(bytes);
-            } else {
-                self.add_unsent(connection_key, bytes, Traffic::of_messages(count));
+            waits.join(&written);
+            self.clients.count_published(&message, any);
+            if !any {
+                reason = ReasonCode::NoMatchingSubscribers;
             }
+            (size, count) = (size + packet.len(), count + 1);
+            if self.budget.is_spent() {
+                break;
+            }
+        }
+        self.rings.send_packets(out);
+        self.fast_path.matches = matches;
+        (run.packets, run.count) = (&run.packets[..size], count);
+        let connection = self.clients.connections.get_mut(run.connection);
+        connection.filter(|_| count > 0)?.count_run(&run);
+        run.count_in(&mut self.clients.counters, first.qos);
+        self.clients.acknowledge_run_after(run, reason, waits, out);
+        Some(index(size))
+    }
+
+    /// Publishes a run that needs a step before it: its retained message was stored ahead, or it must be [normalized](normalize).
+    #[cold]
+    fn publish_prepared(
+        &mut self,
+        key: ConnectionKey,
+        input: &[u8],
+        out: &mut Outputs,
+    ) -> Option<u32> {
+        let connection = self.clients.connections.get_mut(key)?;
+        if let Some(pending) = connection.pending.take_if(|it| it.waiting.is_none()) {
+            let size = pending.retained.forwardable().and_then(|(bytes, waits)| {
+                self.publish_run(key, input.get(..bytes)?, Some(waits), out)
+            });
+            let connection = self.clients.connections.get_mut(key)?;
+            connection.pending = Some(pending);
+            connection.consume(size?);
+            return size;
+        }
+        if connection.version != Version::V5 || !normalize::is_needed(input) {
             return None;
         }
-        if SEVERAL {
-            self.apart.push(*subscriber);
-            return None;
+        // One first: normalizing many would be wasted on a topic that the fast path declines.
+        let first = self.publish_normalized(key, input, 1, out)?;
+        let rest = &input[first as usize..];
+        if !normalize::is_repeated(input, rest) || self.budget.is_spent() {
+            return Some(first);
         }
-        self.deliver_on_general_path(fast, subscriber, out)
+        let more = self.publish_normalized(key, rest, LOOKAHEAD_PACKETS_MAX, out);
+        Some(first + more.unwrap_or(0))
     }
 
-    /// Delivers on the general path, for a subscriber that needs re-encoding or queueing.
-    #[inline(never)]
-    fn deliver_on_general_path(
+    fn publish_normalized(
         &mut self,
-        fast: &mut FastPublish<'_, '_>,
-        subscriber: &Subscriber,
+        key: ConnectionKey,
+        input: &[u8],
+        packets_max: usize,
         out: &mut Outputs,
-    ) -> Option<SessionKey> {
-        let now = self.now;
-        self.deliver_to(subscriber, fast.envelope(now), now, out)
-    }
-
-    /// Delivers to all receivers, adding sessions that must be disconnected to `refused`.
-    #[inline(never)]
-    fn deliver_to_all(
-        &mut self,
-        fast: &mut FastPublish<'_, '_>,
-        receivers: Receivers<'_>,
-        refused: &mut Vec<SessionKey>,
-        out: &mut Outputs,
-    ) {
-        fast.is_for_one = fast.plain.qos != Qos::AtMostOnce && receivers.only().is_some();
-        receivers.for_each(|subscriber| {
-            refused.extend(self.deliver_fast::<false>(fast, &subscriber, out));
-        });
-    }
-
-    /// Counts the receivers of a simple publish's copy.
-    fn count_fast_deliveries(&mut self, fast: &FastPublish<'_, '_>) {
-        let counters = &mut self.counters;
-        counters.messages_delivered += fast.sent;
-        counters.packets_sent += fast.sent;
-        counters.packets_publish_sent += fast.sent;
-        counters.messages_sent += fast.sent;
-        *match fast.plain.qos {
-            Qos::AtMostOnce => &mut counters.messages_qos0_sent,
-            Qos::AtLeastOnce => &mut counters.messages_qos1_sent,
-            Qos::ExactlyOnce => &mut counters.messages_qos2_sent,
-        } += fast.sent;
+    ) -> Option<u32> {
+        let connection = self.clients.connections.get(key)?;
+        let limits = &self.clients.settings.zone(connection.zone).connect;
+        let aliases = connection.aliases.as_ref();
+        let topic_of = |alias| aliases?.inbound.get(alias, limits.topic_alias_max).ok();
+        let bounds = (packets_max, limits.packet_bytes_max);
+        let buffers = &mut self.fast_path;
+        let mut size =
+            buffers
+                .normalizer
+                .encode(input, bounds, topic_of, &mut buffers.normalized)?;
+        let normalized = core::mem::take(&mut buffers.normalized);
+        let taken = self.publish_run(key, &normalized, None, out);
+        self.fast_path.normalized = normalized;
+        let (taken, normalized) = (taken?, &self.fast_path.normalized);
+        if taken as usize != normalized.len() {
+            let pairs = packets(input, Version::V5)
+                .zip(packets(&normalized[..taken as usize], Version::V5));
+            size = pairs.map(|((_, packet), _)| index(packet.len())).sum();
+        }
+        // Count the bytes as received, not as normalized.
+        let connection = self.clients.connections.get_mut(key)?;
+        for bytes in [
+            &mut connection.received.bytes,
+            &mut self.clients.counters.bytes_received,
+        ] {
+            *bytes = *bytes - u64::from(taken) + u64::from(size);
+        }
+        Some(size)
     }
 }
 
-/// Whether two versions encode a simple publish identically.
+/// Whether all messages of a run go to the same places, and no other shard stores them. Other nodes take only plain packets so.
 #[inline]
-const fn have_same_encoding(one: Version, other: Version) -> bool {
-    one as u8 == other as u8 || !matches!(one, Version::V5) && !matches!(other, Version::V5)
-}
-
-impl<'m, 'a> FastPublish<'m, 'a> {
-    fn new(
-        packet: &'a [u8],
-        plain: &'m RawPublish<'a>,
-        sender: &'m BatchOrigin,
-        (topic, hash): (TopicRef<'a>, u64),
-    ) -> Self {
-        Self {
-            packet,
-            plain,
-            sender,
-            topic,
-            hash,
-            arrived_at: sender.now,
-            copy: None,
-            envelope: None,
-            is_for_one: false,
-            count: 1,
-            sent: 0,
-        }
-    }
-
-    /// Sends the packet verbatim, except for its packet ID and RETAIN flag.
-    #[inline]
-    fn send(&mut self, connection: ConnectionKey, id: Option<PacketId>, out: &mut Outputs) {
-        self.sent += 1;
-        let mut patch = self.plain.packet_id.and_then(|(at, _)| Some((at, id?)));
-        let range = self.copy.get_or_insert_with(|| {
-            let start = out.bytes.len();
-            append(&mut out.bytes, self.packet);
-            if self.plain.retain {
-                RawPublish::clear_retain(&mut out.bytes[start..], self.sender.version);
-            }
-            // The first receiver has its packet id in the copy itself.
-            if let Some((at, id)) = patch.take() {
-                let place = start + at as usize;
-                out.bytes[place..place + 2].copy_from_slice(&id.value().to_be_bytes());
-            }
-            index(start)..index(out.bytes.len())
-        });
-        let range = range.clone();
-        out.send(connection, range, patch);
-    }
-
-    /// The metadata kept for an in-flight message that will never be resent.
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "the payload of a simple publish is small"
-    )]
-    const fn metadata(&self) -> InflightMetadata {
-        InflightMetadata {
-            topic_hash: self.hash,
-            received_at: self.arrived_at,
-            payload_bytes: self.plain.payload.len() as u32,
-            qos: self.plain.qos,
-        }
-    }
-
-    const fn message(&self) -> MessageRef<'a> {
-        let BatchOrigin { publisher, now, .. } = *self.sender;
-        simple_message(self.plain, self.topic, publisher, now)
-    }
-
-    /// An owned message for a session that keeps it in flight.
-    fn kept(&mut self, now: Instant) -> Arc<Message> {
-        if self.is_for_one {
-            return Arc::new(self.message().to_message().with_arrival(self.arrived_at));
-        }
-        self.envelope(now).owned().clone()
-    }
-
-    /// The envelope for general path deliveries, created on first use.
-    fn envelope(&mut self, now: Instant) -> &mut Envelope<'a> {
-        let (message, arrived_at) = (self.message(), self.arrived_at);
-        self.envelope
-            .get_or_insert_with(|| Envelope::borrowed(message, now).arrived(arrived_at))
-    }
+fn takes_blocks(
+    route: &Route,
+    first: &RawPublish<'_>,
+    (is_local, is_stored): (bool, bool),
+    shards: usize,
+) -> bool {
+    let is_node = |to: ShardId| to.index() >= shards;
+    route.groups.is_empty()
+        && (is_local
+            || !route.shards.is_empty()
+                && (!is_stored || route.persistent.iter().all(is_node))
+                && (first.is_plain() || !route.shards.iter().any(is_node)))
 }

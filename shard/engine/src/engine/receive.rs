@@ -76,6 +76,10 @@ impl Engine {
             let rest = &bytes[consumed..];
             if let Some(size) = self.take_fast(key, rest, out) {
                 consumed += size;
+                if self.budget.is_spent() {
+                    self.budget.renew();
+                    break;
+                }
                 if consumed == bytes.len() {
                     // A fixed header has two bytes at the least.
                     let next = Next::More { wanted: 2 };
@@ -127,9 +131,7 @@ impl Engine {
             self.close(key, now, out);
             return Err(Next::Gone);
         }
-        if let Some(size) = self.store_fast(key, rest, out) {
-            return Ok(size);
-        }
+
         let limit = self.clients.mqtt_at(key).connect.packet_bytes_max;
         let size = match frame(rest, limit) {
             Ok(Frame::Whole { size }) => size as usize,
@@ -201,7 +203,10 @@ impl Engine {
             return Step::Gone;
         };
         let (version, connected) = (connection.version, connection.session.is_some());
+        let is_limited =
+            connection.congested || connection.acks.is_some() || connection.throttle.is_some();
         if connected
+            && is_limited
             && (!self.clients.has_reply_room(key)
                 || !self.clients.charge_rate_limits(key, bytes, now))
         {

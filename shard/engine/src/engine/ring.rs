@@ -1,11 +1,14 @@
 //! Applying what another shard has sent.
 
+use shard_topics::TopicKey;
 use wire_message::{Instant, ShardId};
 
 use super::Engine;
 use super::cluster::AfterBarrier;
-use crate::interface::{Outputs, Publish, PublishBatch, RingMessage, RingReply};
-use crate::routing::{EntryRest, Written};
+use crate::interface::{
+    Outputs, Publish, PublishBatch, Recipients, RingMessage, RingReply, simple_message,
+};
+use crate::routing::{EntryRest, Envelope, Written};
 
 impl Engine {
     /// Whether the ring from a shard has spent its budget for this turn.
@@ -123,9 +126,16 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let sent = self.clients.counters.messages_sent;
-        let (unwanted, done) =
-            self.packets_forwarded(&packets.borrowed(), done, packets.has_guess, now, out);
-        if packets.has_guess {
+        let (unwanted, done) = match &packets.recipients {
+            None => {
+                self.packets_forwarded(&packets.borrowed(), done, packets.is_speculative, now, out)
+            }
+            Some(recipients) => (
+                0,
+                self.deliver_addressed(from, (&packets, recipients), done, out),
+            ),
+        };
+        if packets.is_speculative {
             self.clients.counters.messages_dropped += unwanted;
             self.clients.counters.messages_dropped_no_subscribers += unwanted;
         }
@@ -136,6 +146,58 @@ impl Engine {
             self.budget
                 .defer_entry(from, EntryRest::Packets(packets, done));
         }
+    }
+
+    /// Delivers a batch to the recipients that its sender chose, from byte `done` on. Returns where the budget ended.
+    #[inline(never)]
+    fn deliver_addressed(
+        &mut self,
+        from: ShardId,
+        (batch, recipients): (&PublishBatch, &Recipients),
+        mut done: usize,
+        out: &mut Outputs,
+    ) -> usize {
+        let (packets, now) = (batch.borrowed(), self.clients.now);
+        let topic = batch
+            .messages()
+            .next()
+            .expect("a batch has a valid publish")
+            .topic;
+        let mut matches = self.router.take_matches();
+        if recipients.plain {
+            matches.extend_from_slice(
+                self.router
+                    .local_matches(TopicKey::new(topic, self.info.seed)),
+            );
+        }
+        let mut next = recipients
+            .offsets
+            .partition_point(|at| (*at as usize) < done);
+        while let Some((publish, packet)) = packets.parse(done) {
+            let offsets = recipients.offsets[next..].iter();
+            let picks =
+                &recipients.picks[next..][..offsets.take_while(|at| **at as usize == done).count()];
+            let message = simple_message(&publish, topic, batch.publisher, batch.received_at);
+            let flags = (recipients.plain, recipients.stored);
+            self.deliver_here(
+                &mut Envelope::borrowed(message, now),
+                &matches,
+                flags,
+                picks,
+                now,
+                out,
+            );
+            (next, done) = (next + picks.len(), done + packet.len());
+            if self.budget.is_spent() {
+                break;
+            }
+        }
+        self.router.return_matches(matches);
+        // With a spent budget, the entry is deferred and comes here again.
+        if recipients.stored && !self.budget.is_spent() {
+            self.clients.store.note_written(from, batch.is_awaited);
+        }
+        done
     }
 
     /// Delivers the messages of one entry, as far as the budget goes.

@@ -4,6 +4,8 @@ use cluster_link::link::PacketsPayload;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef, append};
 use wire_mqtt::{RawPublish, Version};
 
+use super::GroupPick;
+
 /// Concatenated raw packets. Only a single packet may exceed [`crate::PACKETS_BYTES_MAX`].
 ///
 /// The buffer starts with headroom for a cluster frame header, so that it can become a frame
@@ -84,6 +86,11 @@ impl<'a> PublishBatchRef<'a> {
         }
     }
 
+    /// Whether the batch has waited so long that expiry intervals have changed, \[v5 3.3.2-6\].
+    pub(crate) fn has_aged(&self, now: Instant) -> bool {
+        now.since(self.sender.now).as_millis() >= 999
+    }
+
     /// Parses the packet at byte offset `at`, and also returns its raw bytes.
     #[expect(clippy::inline_always, reason = "its result must stay in registers")]
     #[inline(always)]
@@ -138,8 +145,22 @@ impl BatchOrigin {
 /// The QoS mask for the first byte of a PUBLISH.
 pub(crate) const QOS_BITS: u8 = 6;
 
-/// Simple publishes of one client for the receiver's sessions, in order: without expiry and topic alias, and
-/// for no shared subscription. Those for another node have neither RETAIN nor properties.
+/// The identifier of the Message Expiry Interval property.
+pub(crate) const EXPIRY_PROPERTY: u8 = 0x02;
+
+/// Splits a leading expiry interval, in seconds, from encoded properties.
+#[inline]
+pub(crate) const fn split_expiry(properties: &[u8]) -> (Option<u32>, &[u8]) {
+    match properties.split_first_chunk::<5>() {
+        Some(([EXPIRY_PROPERTY, interval @ ..], rest)) => {
+            (Some(u32::from_be_bytes(*interval)), rest)
+        }
+        _ => (None, properties),
+    }
+}
+
+/// Publishes of one client for the receiver's sessions, in order. They have no topic alias, and an expiry interval only as
+/// their first property. Those for another node have neither RETAIN nor properties.
 #[derive(Clone, Debug)]
 pub struct PublishBatch {
     /// The publisher.
@@ -155,9 +176,24 @@ pub struct PublishBatch {
     /// Whether an acknowledgement waits for the receiver to confirm the batch.
     pub is_awaited: bool,
     /// Whether some were sent without knowing that they have a subscriber. The receiver counts those that have none as dropped.
-    pub has_guess: bool,
+    pub is_speculative: bool,
     /// The packets.
     pub(crate) buffer: BatchBuffer,
+    /// Set if the messages were routed one by one. They then have one topic.
+    pub(crate) recipients: Option<Box<Recipients>>,
+}
+
+/// The sessions of the receiving shard that a batch is for.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Recipients {
+    /// Whether non-shared subscriptions get the messages.
+    pub(crate) plain: bool,
+    /// Whether they may include stored sessions, so that the sender needs a durability notification.
+    pub(crate) stored: bool,
+    /// The shared subscriptions for which the receiver picks one member each.
+    pub(crate) picks: Vec<GroupPick>,
+    /// For each pick, the offset of its packet in the batch.
+    pub(crate) offsets: Vec<u32>,
 }
 
 impl PublishBatch {
@@ -180,19 +216,21 @@ impl PublishBatch {
 }
 
 /// The message of a simple publish.
-pub(crate) const fn simple_message<'a>(
+#[inline]
+pub(crate) fn simple_message<'a>(
     plain: &RawPublish<'a>,
     topic: TopicRef<'a>,
     publisher: PublisherId,
     received_at: Instant,
 ) -> MessageRef<'a> {
+    let (interval_s, properties) = split_expiry(plain.properties);
     MessageRef {
         topic,
         payload: plain.payload,
-        properties: plain.properties,
+        properties,
         qos: plain.qos,
         retain: plain.retain,
-        expiry: Expiry::NEVER,
+        expiry: Expiry::after(interval_s, received_at),
         received_at,
         publisher,
     }

@@ -145,7 +145,12 @@ impl AckQueue {
 
     /// Whether reading from the client must pause.
     pub(crate) fn is_full(&self) -> bool {
-        self.packets.len() + self.joined >= ACK_QUEUE_PACKETS_MAX
+        self.room() == 0
+    }
+
+    /// The number of packets that can be added before the queue is full.
+    pub(crate) fn room(&self) -> usize {
+        ACK_QUEUE_PACKETS_MAX.saturating_sub(self.packets.len() + self.joined)
     }
 
     /// Whether a delivery is in the ack queue, so that later ones must queue behind it.

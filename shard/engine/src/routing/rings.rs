@@ -8,7 +8,7 @@ use wire_message::{Seed, ShardId, ShardSet};
 
 use self::batch::OpenBatch;
 use super::requests::{Request, Requests};
-use crate::interface::{BatchBuffer, Output, Outputs, Publish, RequestId, RingMessage};
+use crate::interface::{BatchBuffer, Output, Outputs, Publish, Recipients, RequestId, RingMessage};
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_BYTES_MAX, REQUESTS_PER_PEER_MAX, RING_RESERVE};
 
@@ -30,7 +30,9 @@ struct Ring {
     /// Whether an acknowledgement waits for the receiver to confirm the batch.
     is_awaited: bool,
     /// Whether any packet of the batch was routed speculatively.
-    has_guess: bool,
+    is_speculative: bool,
+    /// The recipients of the batch, if its messages are routed one by one.
+    recipients: Option<Box<Recipients>>,
     /// Entries pushed so far, without handovers: the number of the last one.
     pushed: u64,
     /// The last entry that [`Rings::push_publish`] made.
@@ -52,7 +54,7 @@ struct LastPublish {
 #[derive(Debug)]
 pub(crate) struct Rings {
     peers: Vec<Ring>,
-    run: OpenBatch,
+    batch: OpenBatch,
     requests: Requests,
 }
 
@@ -60,7 +62,7 @@ impl Rings {
     pub(crate) fn new(shards: usize, seed: Seed) -> Self {
         Self {
             peers: (0..shards).map(|_| Ring::default()).collect(),
-            run: OpenBatch::default(),
+            batch: OpenBatch::default(),
             requests: Requests::new(seed),
         }
     }
@@ -94,9 +96,9 @@ impl Rings {
         ring.is_some_and(|ring| ring.outbox.is_empty() && ring.room > RING_RESERVE)
     }
 
-    /// Whether `shards` is non-empty and all of them except `here` have room for a publish.
+    /// Whether all `shards` except `here` have room for a publish.
     pub(crate) fn have_room(&self, shards: &ShardSet, here: ShardId) -> bool {
-        !shards.is_empty() && shards.iter().all(|to| to == here || self.has_room(to))
+        shards.iter().all(|to| to == here || self.has_room(to))
     }
 
     /// Whether a handover may be pushed now. Handovers use half of the reserve, so that publishes

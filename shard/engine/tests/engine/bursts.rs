@@ -51,7 +51,7 @@ fn outcome(
 
 #[test]
 fn a_burst_is_equivalent_to_separate_reads() {
-    let large = "x".repeat(5000);
+    let large = "x".repeat(shard_engine::limits::SHARED_PAYLOAD_MIN);
     let many = "y".repeat(3000);
     let publishes = [
         ("a/b", "1", Qos::AtMostOnce),

@@ -1,27 +1,32 @@
-//! The admission check that all fast paths share: whether the packet is a simple PUBLISH, and the client may send it now.
+//! The admission check: whether a PUBLISH can be forwarded as received, and the client may send it now.
 
-use shard_session::{InboundLimits, InboundOutcome};
+use shard_session::InboundOutcome;
 use shard_topics::{Current, TopicKey};
 use wire_message::{Instant, Qos, TopicRef};
-use wire_mqtt::{RawPublish, Version};
+use wire_mqtt::{PacketId, RawPublish, Version};
 
+use super::run::{RunLimits, may_continue, measure_run};
 use crate::access::{AclAction, Authorizer, DecisionReason, Permission};
 use crate::clients::{Backpressure, Clients, Connection, Listeners, Session, is_within_limits};
-use crate::interface::BatchOrigin;
+use crate::interface::{BatchOrigin, split_expiry};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::SHARED_PAYLOAD_MIN;
+use crate::limits::{PACKETS_PER_TURN_MAX, SHARED_PAYLOAD_MIN};
+use crate::metrics::Counters;
+use crate::persistence::Journal;
+use crate::routing::index;
 use crate::settings::{MqttSettings, Settings};
 
-/// A PUBLISH whose connection and form suit a fast path. The path looks at its route, and then calls [`Self::admit`].
+/// A PUBLISH whose connection and form suit the fast path. The caller looks at its route, and then calls [`Self::admit`].
 pub(super) struct FastCheck<'a> {
     keys: (ConnectionKey, SessionKey),
     connection: &'a mut Connection,
-    pub(super) session: &'a mut Session,
-    pub(super) mqtt: &'a MqttSettings,
+    session: &'a mut Session,
+    mqtt: &'a MqttSettings,
     settings: &'a Settings,
     listeners: &'a Listeners,
     authorizer: &'a mut Authorizer,
     backpressure: &'a mut Backpressure,
+    journal: &'a Journal,
     size: u32,
     now: Instant,
 }
@@ -35,9 +40,35 @@ struct Acl<'a> {
     listeners: &'a Listeners,
 }
 
+/// A run that the client may publish.
+#[derive(Clone, Copy)]
+pub(super) struct Admitted<'a> {
+    pub(super) connection: ConnectionKey,
+    pub(super) session: SessionKey,
+    pub(super) origin: BatchOrigin,
+    pub(super) packets: &'a [u8],
+    /// The number of publishes in `packets`.
+    pub(super) count: u32,
+    /// Whether earlier packets to the client wait for durability.
+    pub(super) has_ack_queue: bool,
+    acl_reason: DecisionReason,
+}
+
+impl Admitted<'_> {
+    /// Counts the run as received, authorized and looked up.
+    #[inline]
+    pub(super) fn count_in(&self, counters: &mut Counters, qos: Qos) {
+        let count = u64::from(self.count);
+        counters.count_allowed(self.acl_reason, self.count);
+        counters.bytes_received += self.packets.len() as u64;
+        counters.packets_received += count;
+        counters.count_publishes_received(qos, count);
+        counters.route_hits += count;
+    }
+}
+
 impl Clients {
-    /// Parses the PUBLISH at the start of `input`, if it is a simple one with this RETAIN flag and the connection `is_ready`.
-    /// Changes nothing.
+    /// Parses the PUBLISH at the start of `input`, if it has this RETAIN flag and suits the fast path. Changes nothing.
     #[expect(
         clippy::inline_always,
         reason = "the references must stay in registers"
@@ -46,17 +77,21 @@ impl Clients {
     pub(super) fn check_fast<'p>(
         &mut self,
         key: ConnectionKey,
-        (input, retain): (&'p [u8], bool),
-        is_ready: impl FnOnce(&Connection) -> bool,
-    ) -> Option<(FastCheck<'_>, RawPublish<'p>, &'p [u8])> {
+        input: &'p [u8],
+        retain: bool,
+    ) -> Option<(FastCheck<'_>, RawPublish<'p>)> {
         let connection = self.connections.get_mut(key)?;
         let session = connection.session?;
-        if !connection.is_free() || !is_ready(connection) || connection.mounted || !self.fast {
+        if !connection.is_free() || connection.mounted || !self.fast {
             return None;
         }
-        let (plain, size) = RawPublish::parse(input, connection.version)?;
+        let (first, size) = RawPublish::parse(input, connection.version)?;
         let mqtt = self.settings.zone(connection.zone);
-        if plain.retain != retain || is_special(&plain, size, mqtt) {
+        if first.retain != retain
+            || size > mqtt.connect.packet_bytes_max
+            || first.payload.len() >= SHARED_PAYLOAD_MIN
+            || first.topic.first().is_none_or(|byte| *byte == b'$')
+        {
             return None;
         }
         let check = FastCheck {
@@ -68,10 +103,11 @@ impl Clients {
             listeners: &self.listeners,
             authorizer: &mut self.authorizer,
             backpressure: &mut self.backpressure,
+            journal: self.store.journal(),
             size,
             now: self.now,
         };
-        Some((check, plain, input.get(..size as usize)?))
+        Some((check, first))
     }
 
     /// Whether the ACL allows a retained publish without asking the control plane. Nothing is counted.
@@ -107,28 +143,23 @@ impl FastCheck<'_> {
         is_within_limits(topic.as_str(), &self.settings.mqtt)
     }
 
-    /// Whether a subscriber to the topic blocks publishers.
-    #[inline]
-    pub(super) fn is_blocked(&mut self, current: &Current<'_>) -> bool {
-        self.backpressure.block_of(current.topic).is_some()
+    /// Whether a message for stored sessions can be written now. QoS 2 may need a dedup record, which only the general path writes.
+    pub(super) fn can_store(&self, qos: Qos) -> bool {
+        qos == Qos::AtLeastOnce && !self.journal.is_congested()
     }
 
-    /// Whether acknowledgements wait until the message is durable.
-    pub(super) const fn is_strict(&self) -> bool {
-        self.connection.strict
-    }
-
-    /// Accepts the PUBLISH if the ACL allows it and the receive window has room. The ACL decision is still to be counted.
+    /// Admits the run that begins with `first`, as far as the ACL and flow control allow. Changes nothing, except that it
+    /// registers the packet ID of a QoS 2 publish.
     #[expect(clippy::inline_always, reason = "as above")]
     #[inline(always)]
-    pub(super) fn admit(
-        self,
-        plain: &RawPublish<'_>,
+    pub(super) fn admit<'p>(
+        &mut self,
+        input: &'p [u8],
+        first: &RawPublish<'_>,
         current: &Current<'_>,
-    ) -> Option<(SessionKey, BatchOrigin, DecisionReason)> {
-        let (session, connection, now) = (self.session, self.connection, self.now);
-        if !plain.properties.is_empty()
-            && (self.mqtt.payload_format_validated || !plain.is_forwardable())
+    ) -> Option<Admitted<'p>> {
+        if !first.properties.is_empty()
+            && (self.mqtt.payload_format_validated || !is_forwardable(*first))
         {
             return None;
         }
@@ -139,31 +170,86 @@ impl FastCheck<'_> {
                 authorizer: self.authorizer,
                 listeners: self.listeners,
             };
-            session.may_publish(
-                (current.topic, plain.qos, plain.retain),
-                connection,
-                &mut acl,
-                now,
-            )?
+            let publish = (current.topic, first.qos, first.retain);
+            self.session
+                .may_publish(publish, self.connection, &mut acl, self.now)?
         } else {
             DecisionReason::Unrestricted
         };
-        if !session.admits(plain, connection, self.mqtt, now) {
+        let packets_max = match first.packet_id {
+            None => PACKETS_PER_TURN_MAX,
+            Some((_, id)) => self.receive_quota(current.topic, first.qos, id)?,
+        };
+        let version = self.connection.version;
+        let ((mut packets, next), mut count) = (input.split_at_checked(self.size as usize)?, 1);
+        if may_continue(first, next) {
+            let packet_bytes_max = self.mqtt.connect.packet_bytes_max;
+            let limits = RunLimits {
+                packets_max,
+                packet_bytes_max,
+                ..RunLimits::BATCH
+            };
+            let (last, all) = measure_run(input, version, &limits);
+            (packets, count) = (&input[..last.end], all);
+        }
+        Some(Admitted {
+            connection: self.keys.0,
+            session: self.keys.1,
+            origin: BatchOrigin::new(self.session.publisher, version, self.now),
+            packets,
+            count,
+            has_ack_queue: self.connection.acks.is_some(),
+            acl_reason,
+        })
+    }
+
+    /// How many QoS 1 or 2 publishes on `topic` can be accepted now, or `None` for none.
+    #[expect(clippy::inline_always, reason = "as above")]
+    #[inline(always)]
+    fn receive_quota(&mut self, topic: TopicRef<'_>, qos: Qos, id: PacketId) -> Option<usize> {
+        let (connection, session, mqtt) = (&*self.connection, &mut *self.session, self.mqtt);
+        let acks = connection.acks.as_ref();
+        let room = acks.map_or(PACKETS_PER_TURN_MAX, |it| {
+            it.room().min(PACKETS_PER_TURN_MAX)
+        });
+        if room == 0
+            || connection.congested
+            || qos > mqtt.connect.qos_max
+            || self.backpressure.block_of(topic).is_some()
+        {
             return None;
         }
-        connection.keep_alive.packet_received(now);
-        connection.received.add(self.size, 1, 0);
-        let sender = BatchOrigin::new(session.publisher, connection.version, now);
-        Some((self.keys.1, sender, acl_reason))
+        let mut limits = mqtt.inbound;
+        if connection.version != Version::V5 {
+            // MQTT 3.x has no Receive Maximum.
+            limits.receive_max = u16::MAX;
+        }
+        if qos == Qos::AtLeastOnce {
+            let quota = usize::from(session.inbound.quota(&limits));
+            return (quota > 0).then_some(quota.min(room));
+        }
+        // That of a replicated session goes through the outbox.
+        let is_new = session.number.partition().is_none()
+            && session.inbound.publish_qos2(id, &limits, self.now) == InboundOutcome::New;
+        is_new.then_some(1)
+    }
+
+    /// Counts the whole run as traffic of the connection.
+    #[inline]
+    pub(super) fn count_received(self, run: &Admitted<'_>) {
+        self.connection.count_run(run);
     }
 }
 
-/// Whether a publish is too large for the fast path, to a topic of the broker, or by alias.
-#[inline]
-pub(super) fn is_special(plain: &RawPublish<'_>, size: u32, mqtt: &MqttSettings) -> bool {
-    size > mqtt.connect.packet_bytes_max
-        || plain.payload.len() >= SHARED_PAYLOAD_MIN
-        || plain.topic.first().is_none_or(|first| *first == b'$')
+/// Whether the properties are valid, and subscribers get them unchanged as long as the message does not wait.
+fn is_forwardable(publish: RawPublish<'_>) -> bool {
+    let (interval_s, properties) = split_expiry(publish.properties);
+    interval_s != Some(0)
+        && RawPublish {
+            properties,
+            ..publish
+        }
+        .is_forwardable()
 }
 
 impl Connection {
@@ -171,6 +257,13 @@ impl Connection {
     #[inline]
     pub(crate) const fn is_free(&self) -> bool {
         self.pending.is_none() && self.throttle.is_none()
+    }
+
+    /// Counts a run as traffic, and as activity for keep-alive.
+    #[inline]
+    pub(super) fn count_run(&mut self, run: &Admitted<'_>) {
+        self.keep_alive.packet_received(run.origin.now);
+        self.received.add(index(run.packets.len()), run.count, 0);
     }
 }
 
@@ -209,42 +302,6 @@ impl Session {
                 Some(DecisionReason::Cached)
             }
             (Permission::Deny | Permission::Disconnect | Permission::Undecided, _) => None,
-        }
-    }
-
-    /// Whether the receive window admits the publish as new. Registers the packet ID for QoS 2.
-    #[expect(clippy::inline_always, reason = "as above")]
-    #[inline(always)]
-    pub(super) fn admits(
-        &mut self,
-        plain: &RawPublish<'_>,
-        connection: &Connection,
-        mqtt: &MqttSettings,
-        now: Instant,
-    ) -> bool {
-        let Some((_, id)) = plain.packet_id else {
-            return true;
-        };
-        // The general path handles acknowledgements to a congested client.
-        if connection.congested || plain.qos > mqtt.connect.qos_max {
-            return false;
-        }
-        // MQTT 3.x has no Receive Maximum.
-        let receive_max = if connection.version == Version::V5 {
-            mqtt.inbound.receive_max
-        } else {
-            u16::MAX
-        };
-        let limits = InboundLimits {
-            receive_max,
-            ..mqtt.inbound
-        };
-        if plain.qos == Qos::AtLeastOnce {
-            self.inbound.allows_qos1(&limits)
-        } else {
-            // That of a replicated session goes through the outbox.
-            self.number.partition().is_none()
-                && self.inbound.publish_qos2(id, &limits, now) == InboundOutcome::New
         }
     }
 }

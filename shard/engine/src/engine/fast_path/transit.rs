@@ -3,7 +3,8 @@
 use wire_message::{Instant, Qos, ShardId, TopicRef};
 use wire_mqtt::RawPublish;
 
-use super::FastPublish;
+use super::deliver::FanOut;
+use super::run::{RunLimits, may_continue, measure_run};
 use crate::clients::is_within_limits;
 use crate::engine::Engine;
 use crate::interface::{Outputs, PublishBatchRef, SampledDrop};
@@ -11,63 +12,64 @@ use crate::routing::{Envelope, Receivers};
 
 impl Engine {
     /// Delivers a batch from another shard, from offset `done` until the budget is spent. Returns
-    /// the number of unmatched publishes and the new offset. With `has_guess`, those are drops.
+    /// the number of unmatched publishes and the new offset. With `is_speculative`, those are drops.
     pub(crate) fn packets_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
         mut done: usize,
-        has_guess: bool,
+        is_speculative: bool,
         now: Instant,
         out: &mut Outputs,
     ) -> (u64, usize) {
-        let mut unwanted = 0;
-        while let Some((plain, packet)) = packets.parse(done) {
+        let mut unmatched = 0;
+        while let Some((publish, packet)) = packets.parse(done) {
             if let Some((size, dropped)) =
-                self.packet_forwarded(packets, done, (packet, &plain), out)
+                self.packet_forwarded(packets, done, (packet, &publish), out)
             {
                 done += size;
                 if dropped > 0 {
-                    unwanted += u64::from(dropped);
-                    if has_guess {
+                    unmatched += u64::from(dropped);
+                    if is_speculative {
                         let client = packets.sender.publisher;
                         self.clients
-                            .sample_drop(SampledDrop::NoSubscribers, client, plain.topic);
+                            .sample_drop(SampledDrop::NoSubscribers, client, publish.topic);
                     }
                 }
             } else {
-                self.forwarded_on_general_path(packets, &plain, now, out);
+                self.forwarded_on_general_path(packets, &publish, now, out);
                 done += packet.len();
                 if self.budget.is_spent() {
                     break;
                 }
             }
         }
-        (unwanted, done)
+        (unmatched, done)
     }
 
     /// Delivers the run of similar publishes at offset `at`. Returns its size and the number of
-    /// unmatched publishes, or `None` without delivering if a session's subscriptions overlap.
+    /// unmatched publishes, or `None` without delivering if a session's subscriptions overlap
+    /// or an expiry interval may have to be reduced.
     #[inline]
     fn packet_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
         at: usize,
-        (packet, plain): (&[u8], &RawPublish<'_>),
+        (packet, publish): (&[u8], &RawPublish<'_>),
         out: &mut Outputs,
     ) -> Option<(usize, u32)> {
         let (clients, refused) = (&mut self.clients, &mut self.refused);
+        if !publish.properties.is_empty() && packets.has_aged(clients.now) {
+            return None;
+        }
         let (routes, index) = self.router.routes_mut();
-        let local = routes.current_local(plain.topic, plain.qos, index)?;
+        let local = routes.current_local(publish.topic, publish.qos, index)?;
         let receivers = Receivers::of(local.matches, index, &mut self.receivers)?;
         let sender = packets.sender;
-        let mut fast = FastPublish::new(packet, plain, &sender, (local.topic, local.hash));
-        fast.arrived_at = packets.arrived_at(clients.now);
-        fast.gather(&packets.bytes[at..], u32::MAX);
-        clients.deliver_gathered(&mut fast, receivers, refused, out);
-        Some((
-            fast.packet.len(),
-            if receivers.is_empty() { fast.count } else { 0 },
-        ))
+        let run @ (bytes, count) = run_at(packets, at, publish, packet);
+        let mut fan_out = FanOut::new(run, publish, &sender, (local.topic, local.hash));
+        fan_out.arrived_at = packets.arrived_at(clients.now);
+        clients.deliver_run(&mut fan_out, receivers, refused, out);
+        Some((bytes.len(), if receivers.is_empty() { count } else { 0 }))
     }
 
     /// Routes a batch from another node locally, advancing `done` up to the first publish that
@@ -78,9 +80,9 @@ impl Engine {
         done: &mut usize,
         out: &mut Outputs,
     ) {
-        while let Some((plain, _)) = packets.parse(*done)
+        while let Some((publish, _)) = packets.parse(*done)
             && self
-                .topic_from_node(packets, (plain.topic, plain.qos), done, out)
+                .topic_from_node(packets, (publish.topic, publish.qos), done, out)
                 .is_some()
         {}
     }
@@ -103,10 +105,10 @@ impl Engine {
             return None;
         }
         // Local shards only: the sender forwards to the other nodes itself.
-        let is_near = |to: &ShardId| to.index() < info.shards;
-        let others = || route.shards.iter().filter(|to| *to != here && is_near(to));
+        let is_shard = |to: &ShardId| to.index() < info.shards;
+        let others = || route.shards.iter().filter(|to| *to != here && is_shard(to));
         let has_others = others().next().is_some();
-        let is_stored = route.persistent.iter().any(|to| is_near(&to));
+        let is_stored = route.persistent.iter().any(|to| is_shard(&to));
         let local = if route.shards.contains(here) {
             current.local
         } else {
@@ -114,25 +116,25 @@ impl Engine {
         };
         let receivers = Receivers::of(local, index, &mut self.receivers)?;
         let sender = packets.sender;
-        while let Some((plain, packet)) = packets.parse(*done) {
-            let is_acknowledged = plain.qos != Qos::AtMostOnce;
+        while let Some((publish, packet)) = packets.parse(*done) {
+            let is_acknowledged = publish.qos != Qos::AtMostOnce;
             let has_room = !has_others || others().all(|to| rings.has_room(to));
-            if plain.topic != topic {
+            if publish.topic != topic {
                 break;
             }
             if is_stored && is_acknowledged || !has_room {
                 return None;
             }
-            let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, current.hash));
-            fast.arrived_at = packets.arrived_at(clients.now);
-            fast.gather(&packets.bytes[*done..], u32::MAX);
-            *done += fast.packet.len();
-            clients.count_from_node(has_others || !receivers.is_empty(), fast.count);
+            let run @ (bytes, count) = run_at(packets, *done, &publish, packet);
+            let mut fan_out = FanOut::new(run, &publish, &sender, (current.topic, current.hash));
+            fan_out.arrived_at = packets.arrived_at(clients.now);
+            *done += bytes.len();
+            clients.count_from_node(has_others || !receivers.is_empty(), count);
             if has_others {
-                let shards = rings.collect(others(), sender, fast.packet, out);
-                clients.counters.messages_forward += shards * u64::from(fast.count);
+                let shards = rings.collect(others(), sender, bytes, out);
+                clients.counters.messages_forward += shards * u64::from(count);
             }
-            clients.deliver_gathered(&mut fast, receivers, refused, out);
+            clients.deliver_run(&mut fan_out, receivers, refused, out);
         }
         Some(())
     }
@@ -141,14 +143,30 @@ impl Engine {
     fn forwarded_on_general_path(
         &mut self,
         packets: &PublishBatchRef<'_>,
-        plain: &RawPublish<'_>,
+        publish: &RawPublish<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(message) = packets.checked(plain) else {
+        let Some(message) = packets.checked(publish) else {
             return;
         };
         let mut envelope = Envelope::borrowed(message, now).arrived(packets.arrived_at(now));
         self.deliver_forwarded(&mut envelope, (true, false), &[], now, out);
     }
+}
+
+/// The run that begins with `packet` at offset `at` of a batch, and the number of its publishes.
+#[inline]
+fn run_at<'a>(
+    batch: &PublishBatchRef<'a>,
+    at: usize,
+    first: &RawPublish<'_>,
+    packet: &'a [u8],
+) -> (&'a [u8], u32) {
+    let rest = &batch.bytes[at..];
+    if !may_continue(first, &rest[packet.len()..]) {
+        return (packet, 1);
+    }
+    let (last, count) = measure_run(rest, batch.sender.version, &RunLimits::BATCH);
+    (&rest[..last.end], count)
 }

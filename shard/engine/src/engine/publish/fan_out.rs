@@ -59,7 +59,9 @@ impl Engine {
             }
             receivers.for_each(|subscriber| {
                 any = true;
-                refused.extend(clients.deliver_to(&subscriber, envelope, now, out));
+                if let Some(session) = clients.deliver_to(&subscriber, envelope, now, out) {
+                    refused.push(session);
+                }
             });
             if stored {
                 clients.end_message(envelope);

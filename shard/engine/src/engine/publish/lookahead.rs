@@ -6,10 +6,11 @@ use wire_mqtt::{Frame, Publish, Side, Version, frame};
 
 use crate::clients::{Prefetching, Run, Wait, is_within_limits};
 use crate::engine::Engine;
+use crate::engine::fast_path::{RunLimits, measure_run};
 use crate::interface::{MemoryPressure, Outputs, RingMessage};
 use crate::key::ConnectionKey;
 use crate::limits::LOOKAHEAD_PACKETS_MAX;
-use crate::routing::Request;
+use crate::routing::{Request, index};
 use crate::settings::RewriteAction;
 
 /// The whole packets at the start of `input`, with their sizes; `None` for one that is not a valid PUBLISH.
@@ -159,7 +160,11 @@ impl Engine {
         let payload_bytes_max = clients.settings.retained.payload_bytes_max as usize;
         let packet_bytes_max = clients.mqtt_at(key).connect.packet_bytes_max;
         let kind = |it: &Publish<'p>| (it.topic, it.qos, it.payload.is_empty());
-        for (publish, bytes) in packets(input, version, packet_bytes_max).map_while(|it| it) {
+        let decode = |input| packets(input, version, packet_bytes_max).next().flatten();
+        let (mut rest, mut left) = (input, LOOKAHEAD_PACKETS_MAX);
+        while left > 0
+            && let Some((mut publish, bytes)) = decode(rest)
+        {
             let Some(topic) = publish.topic else { break };
             if !publish.retain
                 || publish.qos == Qos::ExactlyOnce
@@ -169,25 +174,34 @@ impl Engine {
             {
                 break;
             }
+            let mut new = Run {
+                packets: 1,
+                bytes,
+                is_forwardable: !publish.payload.is_empty(),
+            };
+            // The checks of the first packet hold for its whole run, unless they depend on the payload.
+            if new.is_forwardable && !self.clients.mqtt_at(key).payload_format_validated {
+                let limits = RunLimits {
+                    packets_max: left,
+                    bytes_max: usize::MAX,
+                    packet_bytes_max,
+                    payload_bytes: 1..payload_bytes_max + 1,
+                };
+                if let (last, count @ 2..) = measure_run(rest, version, &limits)
+                    && let Some((latest, _)) = decode(&rest[last.start..])
+                {
+                    (publish, new.packets, new.bytes) = (latest, count, index(last.end));
+                }
+            }
             match runs.last_mut() {
                 Some((last, run)) if kind(last) == kind(&publish) => {
                     *last = publish;
-                    (run.packets, run.bytes) = (run.packets + 1, run.bytes + bytes);
+                    (run.packets, run.bytes) = (run.packets + new.packets, run.bytes + new.bytes);
                 }
-                _ if self.may_retain_ahead(key, topic, publish.qos) => {
-                    let is_forwardable =
-                        publish.qos == Qos::AtMostOnce && !publish.payload.is_empty();
-                    runs.push((
-                        publish,
-                        Run {
-                            packets: 1,
-                            bytes,
-                            is_forwardable,
-                        },
-                    ));
-                }
+                _ if self.may_retain_ahead(key, topic, publish.qos) => runs.push((publish, new)),
                 _ => break,
             }
+            (rest, left) = (&rest[new.bytes as usize..], left - new.packets as usize);
         }
         runs
     }

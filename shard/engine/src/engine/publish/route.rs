@@ -12,7 +12,9 @@ use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
 
 use crate::clients::served;
 use crate::engine::Engine;
-use crate::interface::{GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply};
+use crate::interface::{
+    BatchOrigin, GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply,
+};
 use crate::persistence::Watermarks;
 use crate::routing::{Envelope, PinnedRoute};
 
@@ -88,7 +90,7 @@ impl Engine {
     }
 
     /// Sends a message along a known route.
-    fn send_on_route(
+    pub(crate) fn send_on_route(
         &mut self,
         envelope: &mut Envelope<'_>,
         route: &Route,
@@ -165,12 +167,34 @@ impl Engine {
                 waits.join(&self.clients.waits_since(before));
                 continue;
             }
-            let number = self.forward(shard, envelope, (plain, stored), picked.collect(), out);
+            let number = self.forward_packet(shard, envelope, (plain, stored), picked, out);
             if stored {
                 waits.add(shard, number);
             }
         }
         Routed::Sent(any, waits)
+    }
+
+    /// Like [`Self::forward`], but another shard gets the packet's bytes if the envelope has them. It then allocates and frees
+    /// its own copy of the message, if it needs one.
+    #[inline]
+    fn forward_packet(
+        &mut self,
+        to: ShardId,
+        envelope: &mut Envelope<'_>,
+        (plain, stored): (bool, bool),
+        picked: impl Iterator<Item = GroupPick>,
+        out: &mut Outputs,
+    ) -> u64 {
+        let Some((packet, version)) = envelope.packet.filter(|_| !self.is_node(to)) else {
+            return self.forward(to, envelope, (plain, stored), picked.collect(), out);
+        };
+        self.clients.counters.messages_forward += 1;
+        let message = envelope.message();
+        let origin = BatchOrigin::new(message.publisher, version, message.received_at);
+        let flags = (plain, stored, envelope.is_urgent);
+        self.rings
+            .collect_for(to, (origin, packet), flags, picked, out)
     }
 
     /// Sends a message to another shard or node, for which there is room, and returns the number of its entry.
@@ -201,7 +225,7 @@ impl Engine {
     }
 
     /// Delivers to this shard's sessions, and writes a dedup record if the message needs one.
-    fn deliver_here(
+    pub(crate) fn deliver_here(
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[shard_topics::FilterId],

@@ -257,7 +257,8 @@ impl DecodedPayload {
             // Unused: the batch is never forwarded to another node.
             qos_max: Qos::AtMostOnce,
             is_awaited: false,
-            has_guess: false,
+            recipients: None,
+            is_speculative: false,
             buffer: BatchBuffer::copied(packets.bytes),
         };
         Self::Packets { packets, done }

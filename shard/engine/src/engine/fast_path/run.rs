@@ -1,0 +1,86 @@
+//! Runs: consecutive QoS 0 or QoS 1 publishes of one client with the same topic, flags and properties.
+
+use core::ops::Range;
+
+use wire_message::Qos;
+use wire_mqtt::{RawPublish, Version};
+
+use crate::limits::{PACKETS_BYTES_MAX, PACKETS_PER_TURN_MAX, SHARED_PAYLOAD_MIN};
+
+/// The bounds of a run. They do not apply to its first packet.
+#[derive(Debug)]
+pub(crate) struct RunLimits {
+    pub(crate) packets_max: usize,
+    pub(crate) bytes_max: usize,
+    pub(crate) packet_bytes_max: u32,
+    pub(crate) payload_bytes: Range<usize>,
+}
+
+impl RunLimits {
+    /// What fits one ring entry.
+    pub(super) const BATCH: Self = Self {
+        packets_max: PACKETS_PER_TURN_MAX,
+        bytes_max: PACKETS_BYTES_MAX,
+        packet_bytes_max: u32::MAX,
+        payload_bytes: 0..SHARED_PAYLOAD_MIN,
+    };
+}
+
+/// The publishes at the start of `input`, each with its bytes.
+#[inline]
+pub(super) fn packets(
+    mut input: &[u8],
+    version: Version,
+) -> impl Iterator<Item = (RawPublish<'_>, &[u8])> {
+    core::iter::from_fn(
+        #[inline(always)]
+        move || {
+            let (publish, size) = RawPublish::parse(input, version)?;
+            let packet;
+            (packet, input) = input.split_at(size as usize);
+            Some((publish, packet))
+        },
+    )
+}
+
+/// A cheap test for whether `next` can continue the run of `first`: the topic's last byte is in its place. Packets of 16 KiB and
+/// more fail it, and would not fit a batch.
+#[expect(
+    clippy::inline_always,
+    reason = "the call would cost more than the test"
+)]
+#[inline(always)]
+pub(super) fn may_continue(first: &RawPublish<'_>, next: &[u8]) -> bool {
+    let Some(places) = next.get(first.topic.len() + 3..) else {
+        return false;
+    };
+    let is_short = next.get(1).is_some_and(|length| *length < 0x80);
+    first.qos != Qos::ExactlyOnce && places.get(usize::from(!is_short)) == first.topic.last()
+}
+
+/// The byte range of the last packet of the run at the start of `input`, and the number of its packets.
+#[inline(never)]
+pub(crate) fn measure_run(
+    input: &[u8],
+    version: Version,
+    limits: &RunLimits,
+) -> (Range<usize>, u32) {
+    let Some((first, size)) = RawPublish::parse(input, version) else {
+        return (0..0, 0);
+    };
+    let (mut last, mut count) = (0..size as usize, 1);
+    let input = &input[..input.len().min(limits.bytes_max.max(last.end))];
+    while let Some((next, size)) = RawPublish::parse(&input[last.end..], version)
+        && input[last.end] == input[0]
+        && next.topic == first.topic
+        && next.properties.len() == first.properties.len()
+        && (next.properties.is_empty() || next.properties == first.properties)
+        && size <= limits.packet_bytes_max
+        && limits.payload_bytes.contains(&next.payload.len())
+        && (count as usize) < limits.packets_max
+    {
+        last = last.end..last.end + size as usize;
+        count += 1;
+    }
+    (last, count)
+}
