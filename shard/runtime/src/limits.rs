@@ -21,7 +21,10 @@ pub(crate) const EARLY_SEND_BYTES: usize = 256 * 1024;
 /// or ring entry.
 pub(crate) const LARGE_SEND_BYTES: usize = 64 * 1024;
 
-/// Time budget per turn for new connections. Full: the rest stay queued.
+/// Time budget for new connections in a turn with little other work. Full: the rest stay queued.
+pub(crate) const NEW_CONNECTIONS_TIME_MIN: Duration = Duration::from_micros(200);
+
+/// Time budget for new connections in a busy turn. Full: the rest stay queued.
 pub(crate) const NEW_CONNECTIONS_TIME_MAX: Duration = Duration::from_millis(10);
 
 /// Each turn serves at least the number of pending connections divided by this, regardless of the time budget. Full:

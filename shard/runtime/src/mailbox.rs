@@ -99,9 +99,9 @@ impl Mailbox {
 pub(crate) struct ShardMailbox {
     from_control: Consumer<Box<ControlInput>>,
     to_control: Producer<Box<ControlOutput>>,
-    /// Output that did not fit into the ring, oldest first.
+    /// Output that is not in the ring yet, oldest first.
     #[allow(clippy::vec_box, reason = "messages arrive and leave boxed")]
-    overflow: Vec<Box<ControlOutput>>,
+    buffered: Vec<Box<ControlOutput>>,
     notifier: Notifier,
     turns: Arc<Turns>,
 }
@@ -118,7 +118,7 @@ pub(crate) fn pair(
     let shard = ShardMailbox {
         from_control,
         to_control,
-        overflow: Vec::new(),
+        buffered: Vec::new(),
         notifier: notifier.clone(),
         turns: Arc::clone(&turns),
     };
@@ -147,24 +147,23 @@ impl ShardMailbox {
         self.from_control.is_empty()
     }
 
-    /// Sends to the control plane, buffering the message if the ring is full.
+    /// Buffers a message for the control plane until [`Self::flush`], so that a turn wakes it only once.
     pub(crate) fn send(&mut self, output: Box<ControlOutput>) {
-        self.overflow.push(output);
-        self.flush();
+        self.buffered.push(output);
     }
 
     /// Moves buffered messages into the ring and notifies the control plane.
     pub(crate) fn flush(&mut self) {
-        if self.overflow.is_empty() {
+        if self.buffered.is_empty() {
             return;
         }
-        let room = self.to_control.slots().min(self.overflow.len());
-        for output in self.overflow.drain(..room) {
+        let room = self.to_control.slots().min(self.buffered.len());
+        for output in self.buffered.drain(..room) {
             // Cannot fail: a slot is free, and this is the only producer.
             _ = self.to_control.push(output);
         }
         if self.to_control.is_abandoned() {
-            self.overflow.clear();
+            self.buffered.clear();
         }
         self.notifier.notify();
     }

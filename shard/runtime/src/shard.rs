@@ -172,6 +172,7 @@ impl Shard {
                 self.flush_channels();
                 self.send_datagrams();
                 self.send_gateway_datagrams();
+                self.mailbox.flush();
                 _ = self.driver.submit();
                 return;
             }
@@ -197,6 +198,7 @@ impl Shard {
         self.serve_ready();
         self.poll_rings();
         self.serve_nodes();
+        self.serve_pending();
         self.poll_listener_commands();
         self.poll_control();
         self.run_timers();

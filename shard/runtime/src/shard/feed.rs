@@ -39,7 +39,6 @@ impl Shard {
             self.poll_early_sends();
         }
         self.state.serving = serving;
-        self.serve_pending();
     }
 
     /// Reads from a connection and watches its socket for more input.

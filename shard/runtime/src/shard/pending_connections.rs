@@ -6,14 +6,14 @@ use std::collections::VecDeque;
 use shard_engine::ConnectionKey;
 
 use super::Shard;
-use crate::limits::{NEW_CONNECTIONS_DIVISOR, NEW_CONNECTIONS_TIME_MAX};
+use crate::limits::{NEW_CONNECTIONS_DIVISOR, NEW_CONNECTIONS_TIME_MAX, NEW_CONNECTIONS_TIME_MIN};
 
 /// New connections that have not been served yet, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct PendingConnections(VecDeque<ConnectionKey>);
 
 /// Connections served between two clock reads.
-const CLOCK_CHECK_INTERVAL: usize = 16;
+const CLOCK_CHECK_INTERVAL: usize = 4;
 
 impl PendingConnections {
     pub(super) fn is_empty(&self) -> bool {
@@ -38,12 +38,17 @@ impl Shard {
         if waiting == 0 {
             return;
         }
+        // Output for connected clients does not wait for the new ones.
+        self.seal_staged();
+        self.wake_peers();
+        self.driver.flush();
         let (started, mut served) = (self.clock.now(), 0);
+        let budget = time_budget(started.since(self.state.now));
         while let Some(connection) = self.state.pending_connections.0.pop_front() {
             self.serve(connection);
             served += 1;
             if served % CLOCK_CHECK_INTERVAL == 0
-                && is_budget_spent(served, waiting, self.clock.now().since(started))
+                && is_budget_spent(served, waiting, self.clock.now().since(started), budget)
             {
                 return;
             }
@@ -52,14 +57,25 @@ impl Shard {
 }
 
 /// Whether the time is used up and the minimum fraction of the queue has been served.
-const fn is_budget_spent(served: usize, waiting: usize, took: Duration) -> bool {
-    served >= waiting / NEW_CONNECTIONS_DIVISOR
-        && took.as_nanos() >= NEW_CONNECTIONS_TIME_MAX.as_nanos()
+const fn is_budget_spent(served: usize, waiting: usize, took: Duration, budget: Duration) -> bool {
+    served >= waiting / NEW_CONNECTIONS_DIVISOR && took.as_nanos() >= budget.as_nanos()
+}
+
+/// The time for new connections in a turn that has been `busy` with connected clients. It grows with the load, so that
+/// traffic cannot starve them.
+fn time_budget(busy: Duration) -> Duration {
+    (busy * 4).clamp(NEW_CONNECTIONS_TIME_MIN, NEW_CONNECTIONS_TIME_MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_time_budget_follows_the_load() {
+        let budgets = [0, 500, 50_000].map(|us| time_budget(Duration::from_micros(us)).as_micros());
+        assert_eq!(budgets, [200, 2_000, 10_000]);
+    }
 
     #[test]
     fn the_time_budget_is_extended_for_a_long_queue() {
@@ -73,7 +89,7 @@ mod tests {
             (1008, 64_000, ms(41), true),
         ] {
             assert_eq!(
-                is_budget_spent(served, waiting, took),
+                is_budget_spent(served, waiting, took, ms(10)),
                 expected,
                 "{served} {waiting} {took:?}"
             );
