@@ -43,12 +43,12 @@ impl RetainedRuns {
         self.runs.len() - 1
     }
 
-    /// Sets the outcome of the run at `place`, and returns its number of packets.
-    pub(crate) fn complete(&mut self, place: usize, outcome: RetainOutcome) -> u32 {
+    /// Sets the outcome of the run at `place`, and returns the run.
+    pub(crate) fn complete(&mut self, place: usize, outcome: RetainOutcome) -> Run {
         self.awaited -= 1;
         let (run, unknown) = &mut self.runs[place];
         *unknown = Some(outcome);
-        run.packets
+        *run
     }
 
     /// Whether every run has its outcome.

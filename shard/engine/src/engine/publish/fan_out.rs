@@ -196,7 +196,8 @@ impl Engine {
     ) -> Option<(GroupId, Member)> {
         let id = self.router.index().group_by_hash(pick.hash)?;
         let group = self.router.index().group(id);
-        if group.online() == 0 && pick.online {
+        // The routes of a sole shard do not follow presence, and no other shard could take the message.
+        if group.online() == 0 && pick.online && !self.info.epochs.is_alone() {
             return None;
         }
         let strategy = self.clients.settings.shared.strategy_of(group.name());

@@ -148,7 +148,7 @@ impl Engine {
             .connections
             .get(key)
             .filter(|it| it.is_free() && !it.mounted);
-        let Some(version) = connection.map(|it| it.version) else {
+        let Some((version, Some(session))) = connection.map(|it| (it.version, it.session)) else {
             return runs;
         };
         if !clients.fast
@@ -161,7 +161,12 @@ impl Engine {
         let packet_bytes_max = clients.mqtt_at(key).connect.packet_bytes_max;
         let kind = |it: &Publish<'p>| (it.topic, it.qos, it.payload.is_empty());
         let decode = |input| packets(input, version, packet_bytes_max).next().flatten();
-        let (mut rest, mut left) = (input, LOOKAHEAD_PACKETS_MAX);
+        // A packet beyond the Receive Maximum is refused, so it must not be retained.
+        let quota = clients
+            .sessions
+            .get(session)
+            .map_or(0, |it| it.inbound.quota(&clients.inbound_limits(session)));
+        let (mut rest, mut left) = (input, LOOKAHEAD_PACKETS_MAX.min(quota.into()));
         while left > 0
             && let Some((mut publish, bytes)) = decode(rest)
         {

@@ -142,8 +142,13 @@ impl Engine {
             return;
         };
         let (runs, is_stored) = (&mut connection.pending_mut().retained, outcome.is_ok());
-        // The owner has counted the last one.
-        let superseded = runs.complete(run, outcome) - 1;
+        // The owner has counted the last one, and deletions do not count.
+        let run = runs.complete(run, outcome);
+        let superseded = if run.is_forwardable {
+            run.packets - 1
+        } else {
+            0
+        };
         let counters = &mut self.clients.counters;
         if is_stored {
             counters.messages_retained += u64::from(superseded);

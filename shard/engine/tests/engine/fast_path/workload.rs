@@ -351,7 +351,7 @@ impl Workload {
     fn payload(&mut self) -> Vec<u8> {
         let size = if self.uses(Feature::LargePayloads) && self.rng.chance(300) {
             self.rng
-                .pick(&[3_000, 4_104, 4_104, 9_000, 16_384, 16_384, 65_540, 100_000])
+                .pick(&[3_000, 8_200, 8_200, 9_000, 16_384, 16_384, 65_540, 100_000])
                 - self.rng.below(16)
         } else {
             self.rng.pick(&[0, 8, 16, 16, 110, 120, 600]) + self.rng.pick(&[0, 0, 1, 2, 7])
