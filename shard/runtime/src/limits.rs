@@ -17,6 +17,9 @@ pub(crate) const READ_PACKETS: usize = 128;
 /// with many publishers is not treated as slow.
 pub(crate) const EARLY_SEND_BYTES: usize = 256 * 1024;
 
+/// Bytes of one output for a plain TCP connection. Full: they are sent at once, which saves copying them to a send buffer.
+pub(crate) const DIRECT_SEND_BYTES: usize = 24 * 1024;
+
 /// Bytes queued for a connection when the last ones are a shared payload. Full: they are flushed after the current read
 /// or ring entry.
 pub(crate) const LARGE_SEND_BYTES: usize = 64 * 1024;

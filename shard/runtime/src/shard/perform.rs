@@ -8,7 +8,7 @@ use tracing::{debug, error};
 use wire_message::{Message, ShardId, append};
 
 use super::Shard;
-use crate::limits::{EARLY_SEND_BYTES, LARGE_SEND_BYTES};
+use crate::limits::{DIRECT_SEND_BYTES, EARLY_SEND_BYTES, LARGE_SEND_BYTES};
 use crate::rings::{PeerRings, RingItem, Transfer};
 use crate::unread::Unread;
 
@@ -97,10 +97,17 @@ impl Shard {
         if io.layered {
             return self.stage_packets(connection, range, packet_id);
         }
-        let Some(outbox) = self.driver.outbox(io.socket, range.len()) else {
+        let mut packets = &self.state.out.bytes[range];
+        if packets.len() >= DIRECT_SEND_BYTES && packet_id.is_none() {
+            packets = &packets[self.driver.send_now(io.socket, packets)..];
+            self.state.has_sent_early = true;
+            if packets.is_empty() {
+                return;
+            }
+        }
+        let Some(outbox) = self.driver.outbox(io.socket, packets.len()) else {
             return;
         };
-        let packets = &self.state.out.bytes[range];
         let index = outbox.push_with(|copied| {
             let index = copied.len();
             append(copied, packets);

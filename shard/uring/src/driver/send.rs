@@ -4,6 +4,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
 use io_uring::types::Fd;
 use io_uring::{opcode, squeue};
+use nix::sys::socket::{MsgFlags, send};
 
 use super::Driver;
 use crate::limits::CALLS_PER_FLUSH_MAX;
@@ -59,6 +60,28 @@ impl Driver {
             let by_call = self.settings.send_path != SendPath::Entry;
             self.flush_one(socket.index, by_call);
         }
+    }
+
+    /// Sends from the caller's buffer with one system call, unless the socket has earlier output. Returns the number of bytes
+    /// sent. The caller must put the rest into the [outbox](Self::outbox), whose send also reports any error.
+    pub fn send_now(&mut self, socket: SocketKey, bytes: &[u8]) -> usize {
+        let flags = MsgFlags::MSG_NOSIGNAL | MsgFlags::MSG_DONTWAIT;
+        if let Some(slot) = self.slots.open(socket)
+            && self.settings.send_path != SendPath::Entry
+            && slot.queued.is_none()
+            && matches!(slot.in_flight, InFlight::Idle)
+            && let Some(descriptor) = &slot.descriptor
+            && let Ok(sent @ 1..) = send(descriptor.as_raw_fd(), bytes, flags)
+        {
+            self.events.push(Event::Sent {
+                socket,
+                tag: slot.tag,
+                bytes: sent,
+                left: bytes.len() - sent,
+            });
+            return sent;
+        }
+        0
     }
 
     fn flush_one(&mut self, index: u32, by_call: bool) {
