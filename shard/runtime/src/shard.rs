@@ -215,7 +215,7 @@ impl Shard {
         self.seal_staged();
         self.send_datagrams();
         self.send_gateway_datagrams();
-        // Wake peers first, so that they work while this thread is in the kernel.
+        // Wake peers first, so that they work while the kernel processes the sends.
         self.wake_peers();
         self.driver.flush();
         self.poll_sends();

@@ -52,7 +52,7 @@ impl Default for DriverSettings {
             completions: 8192,
             pooled_bytes_max: 4 << 20,
             send_path: SendPath::Either,
-            wake_path: WakePath::EventDescriptor,
+            wake_path: WakePath::RingMessage,
             first_reserved_descriptor: u32::MAX,
         }
     }

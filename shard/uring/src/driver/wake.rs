@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 
 use io_uring::opcode;
+use io_uring::squeue::Flags;
 use io_uring::types::Fd;
 use nix::sys::epoll::EpollFlags;
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -68,7 +69,9 @@ impl Driver {
             (WakePath::RingMessage, Some(ring)) if !self.backend.is_epoll() => {
                 let woken = Token::new(Operation::WokenByRing, 0, 0).encode();
                 let entry = opcode::MsgRingData::new(Fd(ring.as_raw_fd()), 0, woken, None);
-                self.push_plain(entry.build(), Token::new(Operation::WakePeer, peer.0, 0));
+                // A completion would wake this driver, which may be about to sleep.
+                let entry = entry.build().flags(Flags::SKIP_SUCCESS);
+                self.push_plain(entry, Token::new(Operation::WakePeer, peer.0, 0));
             }
             (WakePath::EventDescriptor | WakePath::RingMessage, _) => waker.wake(),
         }
