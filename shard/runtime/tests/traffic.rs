@@ -190,3 +190,56 @@ fn every_listener_is_served_by_every_shard() {
     shards.stop_signal().stop();
     assert_eq!(shards.join(), Ok(()));
 }
+
+/// The CONNECT arrives in two reads. Its takeover closes a connection whose unread input is discarded, while a PUBLISH still
+/// waits in the read buffer.
+#[test]
+fn input_of_a_closed_connection_never_replaces_that_of_another() {
+    let running = Running::start(&settings(1)).unwrap();
+    let mut subscriber = running.client();
+    subscriber.connect(4, "subscriber");
+    subscriber.subscribe("t");
+    let (connect, message) = (
+        b"\x10\x0d\0\x04MQTT\x04\x02\0\0\0\x01c",
+        publish("t", &[1; 300]),
+    );
+    for _ in 0..20 {
+        let (mut old, mut new) = (running.client(), running.client());
+        old.connect(4, "c");
+        new.send(&connect[..8]);
+        // A round trip, so that the first part has been read.
+        subscriber.subscribe("t");
+        old.send(&publish("unused", &[2; 4]).repeat(20_000));
+        new.send(&[&connect[8..], &message].concat());
+        new.expect(&[0x20, 2, 0, 0]);
+        subscriber.expect(&message);
+    }
+    drop(subscriber);
+    running.finish();
+}
+
+#[test]
+fn bursts_of_any_packet_size_arrive_whole_and_in_order() {
+    for shards in [1, 2] {
+        let running = Running::start(&settings(shards)).unwrap();
+        for (number, size) in [10, 700, 4_000, 8_191, 8_192, 16_000]
+            .into_iter()
+            .enumerate()
+        {
+            let (mut publisher, mut subscriber) = (running.client(), running.client());
+            publisher.connect(4, &format!("publisher-{number}"));
+            subscriber.connect(4, &format!("subscriber-{number}"));
+            subscriber.subscribe("t");
+            let burst: Vec<u8> = (0..40)
+                .flat_map(|fill| publish("t", &vec![fill; size]))
+                .collect();
+            for write_bytes in [burst.len(), 30_001, 997] {
+                burst
+                    .chunks(write_bytes)
+                    .for_each(|part| publisher.send(part));
+                subscriber.expect(&burst);
+            }
+        }
+        running.finish();
+    }
+}

@@ -1,11 +1,12 @@
 //! Reads sockets and feeds the bytes to the engine, with one read per connection and turn.
 
-use shard_engine::{ConnectionKey, Input, Next, Received};
+use shard_engine::{ConnectionKey, Input, Next, Output, Received};
 use shard_uring::{ReceiveError, SocketKey};
 use tracing::debug;
 
 use super::Shard;
 use crate::connections::Io;
+use crate::limits::READ_BYTES;
 use crate::unread::Unread;
 
 /// The location of newly received MQTT bytes.
@@ -57,7 +58,8 @@ impl Shard {
         if io.paused {
             return;
         }
-        if io.refeed {
+        let was_deferred = io.refeed;
+        if was_deferred {
             self.feed_unread(connection, Source::Buffered);
             // Read more only after the engine has processed the buffered packets.
             let Some(io) = self.state.connections.get_mut(connection) else {
@@ -82,7 +84,12 @@ impl Shard {
         if io.socket == SocketKey::VOID {
             return self.serve_stream(connection);
         }
-        let limit = io.read_limit();
+        // A connection that had to wait is likely to wait again, with all that was read.
+        let limit = if was_deferred {
+            READ_BYTES
+        } else {
+            io.read_limit()
+        };
         match self
             .driver
             .receive(io.socket, &mut self.state.buffer[..limit])
@@ -159,7 +166,10 @@ impl Shard {
                 .received(connection, unread.as_slice(), state.now, &mut state.out);
         unread.consume(consumed);
         let wants_more = matches!(next, Next::More { .. });
-        let feeds_tail = is_split && wants_more && unread.is_empty();
+        let feeds_tail = is_split
+            && wants_more
+            && unread.is_empty()
+            && state.out.actions.iter().all(keeps_read_buffer);
         if is_split && !feeds_tail {
             unread.append(tail, 0);
             if wants_more {
@@ -233,4 +243,12 @@ fn apply_next(io: &mut Io, next: Next) {
         Next::More { wanted } => io.wanted = u32::try_from(wanted).unwrap_or(u32::MAX),
         Next::Paused => io.paused = true,
     }
+}
+
+/// Whether performing an output leaves the read buffer intact. Closing a connection, for example, discards its input there.
+const fn keeps_read_buffer(output: &Output) -> bool {
+    matches!(
+        output,
+        Output::Push { .. } | Output::Send { .. } | Output::SendPayload { .. }
+    )
 }
