@@ -1,7 +1,7 @@
 //! Starts the configured `OpenTelemetry` and `StatsD` exporters.
 
 use anyhow::Context as _;
-use broker_config::value::StatsdForm as Form;
+use broker_config::value::StatsdFormat as Form;
 use broker_config::{Config, StatsdConfig};
 use broker_control::Control;
 use broker_telemetry::{Collector, LogTap, LogTapGuard, Resource, Statsd, StatsdFormat};
