@@ -1,1 +1,0 @@
-import "../../assets/index-C0ajsIf_.js";

@@ -1,0 +1,1 @@
+import "../../assets/index-ur7YG674.js";
