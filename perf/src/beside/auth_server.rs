@@ -27,7 +27,7 @@ impl AuthServer {
                     return;
                 }
                 if let Ok(stream) = stream {
-                    // It stop when the broker closes the connection.
+                    // It stops when the broker closes the connection.
                     thread::spawn(move || _ = serve(&stream));
                 }
             }
