@@ -110,7 +110,7 @@ impl Plan {
         store_settings(store.as_ref(), &mut settings);
         if defect.is_none() {
             vary_queues(seed, &mut settings.mqtt.queue);
-            // Only some runs, since rules keep messages off the fast paths.
+            // Only some runs, since rules keep messages off the fast path.
             if seed % 5 == 1 {
                 settings.rules = crate::rules::chain();
             }

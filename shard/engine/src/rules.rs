@@ -1,7 +1,7 @@
 //! The rule engine on a shard.
 //!
 //! The control plane compiles a [`RuleSet`], which shards swap whole. A message is *tapped* once, on its publisher's shard,
-//! after it has been routed; the fast paths decline the topics that rules select. A [`RuleRunner`] evaluates the rules and
+//! after it has been routed; the fast path declines the topics that rules select. A [`RuleRunner`] evaluates the rules and
 //! collects their [`RuleEffects`]. Entries for action buffers go into the turn's batch. Republished messages form a job
 //! (`engine/publish/rules.rs`), which the publisher's acknowledgement waits for. The set also carries the hooks of plugins (`clients/tap/hooks.rs`).
 

@@ -88,7 +88,7 @@ pub(super) struct Context {
     pub(super) log_bytes_max: u64,
     /// Whether one partition is larger than a snapshot chunk.
     pub(super) has_backlog: bool,
-    /// Whether a rule buffers all messages, which rules out the fast paths.
+    /// Whether a rule buffers all messages, which rules out the fast path.
     pub(super) has_rule: bool,
     pub(super) has_streams: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.

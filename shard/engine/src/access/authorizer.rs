@@ -20,7 +20,7 @@ pub(crate) struct Authorizer {
     cache_generation: u32,
     /// Whether the policy can deny anything that connected clients do.
     is_restricted: bool,
-    /// Whether an operator traces ACL decisions, which the fast paths do not report.
+    /// Whether an operator traces ACL decisions, which the fast path does not report.
     is_traced: bool,
     cache: AclCache,
 }

@@ -16,7 +16,7 @@ pub(crate) struct ClusterSessions {
     /// `Some`: clients are redirected to other nodes.
     evacuation: Option<Arc<Evacuation>>,
     filter: DeliveryFilter,
-    /// Whether the outbox holds messages, which the fast paths would overtake.
+    /// Whether the outbox holds messages, which the fast path would overtake.
     has_outbox: bool,
 }
 

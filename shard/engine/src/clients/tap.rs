@@ -108,12 +108,12 @@ impl Tap {
         self.events.contains(kind)
     }
 
-    /// Whether the fast paths must be off for all topics.
+    /// Whether the fast path must be off for all topics.
     pub(crate) fn needs_general_path(&self) -> bool {
         self.state.set.needs_general_path()
     }
 
-    /// The filters whose topics the fast paths must decline.
+    /// The filters whose topics the fast path must decline.
     pub(crate) fn filters(&self) -> Option<Arc<FilterSet>> {
         let topics = &self.state.set.tapped;
         (!topics.is_empty()).then(|| Arc::clone(topics))

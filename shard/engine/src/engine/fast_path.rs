@@ -126,7 +126,9 @@ impl Engine {
         } else {
             None
         };
-        let receivers = receivers.filter(|it| !is_local || !it.is_empty());
+        // With many stored subscribers, a whole run could overfill the journal.
+        let fits = |it: &Receivers<'_>| !it.is_empty() && (!is_stored || it.only().is_some());
+        let receivers = receivers.filter(|it| !is_local || fits(it));
         // QoS 2 may need a dedup record, and a route to this shard without a local match is stale.
         if receivers.is_none()
             && (first.qos == Qos::ExactlyOnce || local.is_empty() && route.shards.contains(here))

@@ -79,7 +79,7 @@ impl Router {
         &mut self.cursors
     }
 
-    /// The route of a topic if the fast paths may use it, with the index that has its filters. `checks` are those of
+    /// The route of a topic if the fast path may use it, with the index that has its filters. `checks` are those of
     /// [`RouteCache::current`].
     #[expect(clippy::inline_always, reason = "it only splits a borrow")]
     #[inline(always)]

@@ -272,7 +272,7 @@ impl RuleSet {
         }
     }
 
-    /// Whether a rule selects events that the fast paths do not raise.
+    /// Whether a rule selects events that the fast path does not raise.
     pub(crate) const fn needs_general_path(&self) -> bool {
         self.publishers.is_some()
             || self.events.contains(EventKind::Dropped)

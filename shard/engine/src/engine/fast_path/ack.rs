@@ -4,7 +4,7 @@ use shard_rules::EventKind;
 use shard_session::Acknowledged;
 use shard_topics::RouteCache;
 use wire_message::Qos;
-use wire_mqtt::{AckKind, PLAIN_ACK_BYTES, RawPublish, ReasonCode, Version, encode_ack, plain_ack};
+use wire_mqtt::{AckKind, PLAIN_ACK_BYTES, PacketId, RawPublish, ReasonCode, Version, plain_ack};
 
 use super::check::Admitted;
 use super::run::packets;
@@ -34,13 +34,7 @@ impl Clients {
             AckKind::Pubrec
         };
         if run.count == 1 {
-            encode_ack(
-                kind,
-                id,
-                ReasonCode::Success,
-                run.origin.version,
-                &mut self.answers,
-            );
+            encode_success(kind, id, &mut self.answers);
         } else {
             encode_pubacks(run.packets, run.origin.version, &mut self.answers);
         }
@@ -110,7 +104,10 @@ impl Clients {
                 counters.packets_puback_received += u64::from(count);
                 None
             }
-            AckKind::Pubcomp if matches!(session.outbound.pubcomp(id), Acknowledged::Done(_)) => {
+            AckKind::Pubcomp => {
+                let Acknowledged::Done(_) = session.outbound.pubcomp(id) else {
+                    return None;
+                };
                 counters.packets_pubcomp_received += 1;
                 None
             }
@@ -131,7 +128,7 @@ impl Clients {
                 counters.packets_pubcomp_sent += 1;
                 Some(AckKind::Pubcomp)
             }
-            AckKind::Puback | AckKind::Pubcomp | AckKind::Pubrec | AckKind::Pubrel => return None,
+            AckKind::Puback | AckKind::Pubrec | AckKind::Pubrel => return None,
         };
         let size = count * PLAIN_ACK_BYTES;
         connection.keep_alive.packet_received(now);
@@ -139,13 +136,7 @@ impl Clients {
         counters.bytes_received += u64::from(size);
         counters.packets_received += u64::from(count);
         if let Some(reply) = reply {
-            encode_ack(
-                reply,
-                id,
-                ReasonCode::Success,
-                connection.version,
-                &mut self.answers,
-            );
+            encode_success(reply, id, &mut self.answers);
             return Some((size, None));
         }
         counters.messages_acked += u64::from(count);
@@ -153,10 +144,23 @@ impl Clients {
     }
 }
 
+/// Appends an acknowledgement without reason code, which is the same in all protocol versions.
+#[inline]
+fn encode_success(kind: AckKind, id: PacketId, output: &mut Vec<u8>) {
+    let first = match kind {
+        AckKind::Puback => 0x40,
+        AckKind::Pubrec => 0x50,
+        AckKind::Pubrel => 0x62,
+        AckKind::Pubcomp => 0x70,
+    };
+    let [high, low] = id.value().to_be_bytes();
+    output.extend_from_slice(&[first, 2, high, low]);
+}
+
 #[inline(never)]
 fn encode_pubacks(run: &[u8], version: Version, output: &mut Vec<u8>) {
     for (_, id) in packets(run, version).filter_map(|(it, _)| it.packet_id) {
-        encode_ack(AckKind::Puback, id, ReasonCode::Success, version, output);
+        encode_success(AckKind::Puback, id, output);
     }
 }
 
