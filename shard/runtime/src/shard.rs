@@ -216,10 +216,12 @@ impl Shard {
         self.send_datagrams();
         self.send_gateway_datagrams();
         // Wake peers first, so that they work while the kernel processes the sends.
-        self.wake_peers();
+        let has_woken = self.wake_peers();
         self.driver.flush();
         self.poll_sends();
-        self.wake_peers();
+        if (self.wake_peers() || has_woken) && self.has_hellos() {
+            self.driver.submit_wakes();
+        }
         // Handshakes come last, so that they do not delay the output for connected clients.
         self.answer_hellos();
         self.answer_quic_hellos();
@@ -330,13 +332,21 @@ impl Shard {
         }
     }
 
-    /// Wakes each sleeping shard that has new work in its rings.
-    fn wake_peers(&mut self) {
+    /// Wakes each sleeping shard that has new work in its rings, with the next submission. Returns whether there was any.
+    fn wake_peers(&mut self) -> bool {
+        let mut any = false;
         for rings in &mut self.rings {
             if rings.must_wake() {
                 self.driver.wake_peer(rings.peer_id);
+                any = true;
             }
         }
+        any
+    }
+
+    /// Whether TLS or QUIC handshakes wait to be answered.
+    fn has_hellos(&self) -> bool {
+        !self.state.hellos.is_empty() || self.quic.iter().any(|it| it.endpoint.has_incoming())
     }
 
     /// Passes an input to the engine and performs the outputs.

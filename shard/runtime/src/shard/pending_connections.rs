@@ -40,8 +40,10 @@ impl Shard {
         }
         // Output for connected clients does not wait for the new ones.
         self.seal_staged();
-        self.wake_peers();
         self.driver.flush();
+        if self.wake_peers() {
+            self.driver.submit_wakes();
+        }
         let (started, mut served) = (self.clock.now(), 0);
         let budget = time_budget(started.since(self.state.now));
         while let Some(connection) = self.state.pending_connections.0.pop_front() {

@@ -12,6 +12,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use super::Driver;
 use crate::backend::Backend;
+use crate::ring::Wait;
 use crate::token::{Operation, Token};
 use crate::{Event, ProbeError, WakePath, Waker};
 
@@ -74,6 +75,14 @@ impl Driver {
                 self.push_plain(entry, Token::new(Operation::WakePeer, peer.0, 0));
             }
             (WakePath::EventDescriptor | WakePath::RingMessage, _) => waker.wake(),
+        }
+    }
+
+    /// Submits queued wake-ups now, for a caller that has long work to do before its next submission.
+    pub fn submit_wakes(&mut self) {
+        if let Backend::Ring(ring) = &mut self.backend {
+            // A broken ring fails the next submission too, which reports it.
+            _ = ring.enter(Wait::No);
         }
     }
 
