@@ -1,6 +1,7 @@
 //! The HTTP driver.
 
 use core::time::Duration;
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use std::io;
 use std::sync::Arc;
 
@@ -131,10 +132,19 @@ fn build_request(pool: &Client, request: &HttpRequest) -> RequestBuilder {
         None => pool.get(&request.url),
         Some(body) => pool.post(&request.url).body(body.clone()),
     };
+    let mut headers = HeaderMap::new();
     for (name, value) in &request.headers {
-        builder = builder.header(&**name, value.as_bytes());
+        match (
+            HeaderName::try_from(&**name),
+            HeaderValue::from_bytes(value.as_bytes()),
+        ) {
+            (Ok(name), Ok(value)) => _ = headers.append(name, value),
+            // The builder reports the error.
+            _ => builder = builder.header(&**name, value.as_bytes()),
+        }
     }
-    builder
+    // A configured `Authorization` header replaces the one for credentials in the URL.
+    builder.headers(headers)
 }
 
 impl From<Error> for Failure {

@@ -589,3 +589,27 @@ fn an_idle_backend_runs_health_checks() {
         "health checks are not counted"
     );
 }
+
+#[test]
+fn a_configured_authorization_header_replaces_credentials_in_the_url() {
+    let address = server(|request| {
+        let headers = request
+            .lines()
+            .filter(|line| line.starts_with("authorization:"));
+        Some(response(if headers.eq(["authorization: Bearer t"]) {
+            ALLOW
+        } else {
+            DENY
+        }))
+    });
+    let request = HttpRequest {
+        url: format!("http://user:secret@{address}/"),
+        headers: vec![("Authorization".into(), "Bearer t".to_owned())],
+        body: None,
+    };
+    let backend = backend_with_trust(Trust::default());
+    assert_eq!(
+        submit(&backend, Request::Http(request)).recv().unwrap().0,
+        "allow"
+    );
+}
