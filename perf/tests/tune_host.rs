@@ -84,7 +84,7 @@ fn the_default_is_a_dry_run() {
     assert!(row(&printed, "accept backlog").contains("would be set"));
     assert!(row(&printed, "governor of cpu1").contains("powersave"));
     assert!(row(&printed, "interrupts").contains("would be moved"));
-    assert!(row(&printed, "largest send buffer").contains("unavailable"));
+    assert!(row(&printed, "largest send buffer").contains("not here"));
     assert_eq!(values(machine.path()), before);
 }
 
