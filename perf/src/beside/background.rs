@@ -26,7 +26,7 @@ listeners.ssl.default {
 }
 api.key_file = "{data}/keys"
 authentication = [
-  { file = "{data}/users", listeners = ["tcp:file"] }
+  { file = "{data}/passwords", listeners = ["tcp:file"] }
   { backend = http, listeners = ["tcp:http"], http.url = "http://BACKEND/" }
 ]
 "#;
@@ -78,7 +78,7 @@ pub(super) struct Throughput {
 /// A broker that serves all background loads, with `backend` as its HTTP authenticator.
 pub(super) fn adapter(backend: SocketAddr) -> Result<Adapter> {
     let mut adapter = skein(&CONFIG.replace("BACKEND", &backend.to_string()))?;
-    adapter.set_file("users", USERS);
+    adapter.set_file("passwords", USERS);
     adapter.set_file("keys", format!("{}:administrator\n", ApiClient::KEY));
     Ok(adapter)
 }
