@@ -3,7 +3,7 @@
 use shard_rules::EventKind;
 use shard_session::Acknowledged;
 use shard_topics::RouteCache;
-use wire_message::Qos;
+use wire_message::{Instant, Qos};
 use wire_mqtt::{AckKind, PLAIN_ACK_BYTES, PacketId, RawPublish, ReasonCode, Version, plain_ack};
 
 use super::check::Admitted;
@@ -12,6 +12,7 @@ use crate::clients::{Clients, Session};
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::PACKETS_PER_TURN_MAX;
+use crate::metrics::Counters;
 use crate::persistence::Watermarks;
 
 impl Clients {
@@ -71,7 +72,7 @@ impl Clients {
         }
     }
 
-    /// Applies the acknowledgement at the start of `input`, or several PUBACKs. Returns the bytes consumed, and the session if
+    /// Applies the acknowledgements at the start of `input`. Returns the bytes consumed, and the session if
     /// messages wait for the room that this made in its window.
     #[inline]
     pub(super) fn take_acks(
@@ -80,7 +81,7 @@ impl Clients {
         input: &[u8],
         routes: &RouteCache,
     ) -> Option<(u32, Option<SessionKey>)> {
-        let (kind, id) = plain_ack(input)?;
+        let (mut kind, mut id) = plain_ack(input)?;
         let is_measured = self.diagnostics.slow().is_some();
         if is_measured && matches!(kind, AckKind::Puback | AckKind::Pubrec) {
             self.measure_ack(key, id, routes);
@@ -95,57 +96,47 @@ impl Clients {
         {
             return None;
         }
-        let (counters, now, mut count) = (&mut self.counters, self.now, 1);
-        let reply = match kind {
-            AckKind::Puback if matches!(session.outbound.puback(id), Acknowledged::Done(_)) => {
-                if input.len() > PLAIN_ACK_BYTES as usize && !is_measured {
-                    count += session.take_pubacks(&input[PLAIN_ACK_BYTES as usize..]);
-                }
-                counters.packets_puback_received += u64::from(count);
-                None
-            }
-            AckKind::Pubcomp => {
-                let Acknowledged::Done(_) = session.outbound.pubcomp(id) else {
-                    return None;
-                };
-                counters.packets_pubcomp_received += 1;
-                None
-            }
+        let (counters, now) = (&mut self.counters, self.now);
+        let (mut size, mut backlogged) = (0, None);
+        loop {
             // The general path handles replies to a congested client.
-            AckKind::Pubrec | AckKind::Pubrel if connection.congested => return None,
-            AckKind::Pubrec
-                if matches!(
-                    session.outbound.pubrec(id, false, now),
-                    Acknowledged::SendPubrel
-                ) =>
+            if connection.congested && matches!(kind, AckKind::Pubrec | AckKind::Pubrel)
+                || !session.apply_ack((kind, id), now, counters, &mut self.answers)
             {
-                counters.packets_pubrec_received += 1;
-                counters.packets_pubrel_sent += 1;
-                Some(AckKind::Pubrel)
+                break;
             }
-            AckKind::Pubrel if !session.inbound.pubrel(id).is_error() => {
-                counters.packets_pubrel_received += 1;
-                counters.packets_pubcomp_sent += 1;
-                Some(AckKind::Pubcomp)
+            size += PLAIN_ACK_BYTES;
+            if matches!(kind, AckKind::Puback | AckKind::Pubcomp) && session.has_backlog() {
+                backlogged = Some(session_key);
+                break;
             }
-            AckKind::Puback | AckKind::Pubrec | AckKind::Pubrel => return None,
-        };
-        let size = count * PLAIN_ACK_BYTES;
-        connection.keep_alive.packet_received(now);
-        connection.received.add(size, 0, count);
-        counters.bytes_received += u64::from(size);
-        counters.packets_received += u64::from(count);
-        if let Some(reply) = reply {
-            encode_success(reply, id, &mut self.answers);
-            return Some((size, None));
+            match plain_ack(&input[size as usize..]) {
+                Some(next)
+                    if !is_measured
+                        && ((size / PLAIN_ACK_BYTES) as usize) < PACKETS_PER_TURN_MAX =>
+                {
+                    (kind, id) = next
+                }
+                _ => break,
+            }
         }
-        counters.messages_acked += u64::from(count);
-        Some((size, session.has_backlog().then_some(session_key)))
+        if size == 0 {
+            return None;
+        }
+        connection.keep_alive.packet_received(now);
+        connection.received.add(size, 0, size / PLAIN_ACK_BYTES);
+        counters.bytes_received += u64::from(size);
+        counters.packets_received += u64::from(size / PLAIN_ACK_BYTES);
+        Some((size, backlogged))
     }
 }
 
 /// Appends an acknowledgement without reason code, which is the same in all protocol versions.
-#[inline]
+#[expect(
+    clippy::inline_always,
+    reason = "the call would cost more than the four bytes"
+)]
+#[inline(always)]
 fn encode_success(kind: AckKind, id: PacketId, output: &mut Vec<u8>) {
     let first = match kind {
         AckKind::Puback => 0x40,
@@ -165,25 +156,43 @@ fn encode_pubacks(run: &[u8], version: Version, output: &mut Vec<u8>) {
 }
 
 impl Session {
-    /// Applies the PUBACKs at the start of `input`, unless each must make room for a waiting message. Returns their number.
-    #[inline(never)]
-    fn take_pubacks(&mut self, input: &[u8]) -> u32 {
-        let mut count = 0;
-        if !self.has_backlog() {
-            for packet in input
-                .chunks_exact(PLAIN_ACK_BYTES as usize)
-                .take(PACKETS_PER_TURN_MAX)
-            {
-                let Some((AckKind::Puback, id)) = plain_ack(packet) else {
-                    break;
-                };
+    /// Applies and counts an acknowledgement, and appends any reply to `replies`. Returns false if it was not expected.
+    #[inline]
+    fn apply_ack(
+        &mut self,
+        (kind, id): (AckKind, PacketId),
+        now: Instant,
+        counters: &mut Counters,
+        replies: &mut Vec<u8>,
+    ) -> bool {
+        match kind {
+            AckKind::Puback => {
                 let Acknowledged::Done(_) = self.outbound.puback(id) else {
-                    break;
+                    return false;
                 };
-                count += 1;
+                counters.packets_puback_received += 1;
+                counters.messages_acked += 1;
             }
+            AckKind::Pubcomp => {
+                let Acknowledged::Done(_) = self.outbound.pubcomp(id) else {
+                    return false;
+                };
+                counters.packets_pubcomp_received += 1;
+                counters.messages_acked += 1;
+            }
+            AckKind::Pubrec if self.outbound.pubrec(id, false, now) == Acknowledged::SendPubrel => {
+                counters.packets_pubrec_received += 1;
+                counters.packets_pubrel_sent += 1;
+                encode_success(AckKind::Pubrel, id, replies);
+            }
+            AckKind::Pubrel if !self.inbound.pubrel(id).is_error() => {
+                counters.packets_pubrel_received += 1;
+                counters.packets_pubcomp_sent += 1;
+                encode_success(AckKind::Pubcomp, id, replies);
+            }
+            AckKind::Pubrec | AckKind::Pubrel => return false,
         }
-        count
+        true
     }
 
     /// Whether something waits for room in the client's window.
