@@ -478,3 +478,34 @@ async fn a_bind_error_names_the_address() {
     };
     assert_eq!(Some(address), first.api);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_does_not_get_a_report_that_was_requested_before_its_call() {
+    let (to_shards, mut inputs) = mpsc::channel(16);
+    let (outputs, from_shards) = mpsc::unbounded_channel();
+    let mailboxes = Mailboxes {
+        shards: 1,
+        to_shards,
+        from_shards,
+        turns: vec![Arc::default()],
+    };
+    let control = Control::start(settings(), mailboxes).await.unwrap();
+    // The shard replies to the first request after the second call, and then never again.
+    let second = async {
+        let Some((shard, ControlInput::Report(id))) = inputs.recv().await else {
+            unreachable!("only reports are requested");
+        };
+        let reply = async {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            let report = ControlOutput::Report {
+                id,
+                counters: Box::default(),
+                gauges: Gauges::default(),
+                latencies: Box::default(),
+            };
+            outputs.send((shard, report)).unwrap();
+        };
+        tokio::join!(control.are_shards_responsive(), reply).0
+    };
+    assert!(!tokio::join!(control.are_shards_responsive(), second).1);
+}

@@ -1,7 +1,7 @@
 //! The task through which the control plane talks to the shards.
 //!
-//! At most one request for metrics is outstanding, and concurrent callers share its result. Admin queries are forwarded to
-//! the shard that they name.
+//! At most one request for metrics is outstanding. Callers that arrive meanwhile share the next one, so metrics are never
+//! older than the call. Admin queries are forwarded to the shard that they name.
 
 mod reports;
 mod rules;
@@ -73,10 +73,8 @@ impl DispatcherHandle {
     /// Sends a request for all shards, and waits until each has processed it or has timed out.
     async fn announce(&self, request: Request) {
         self.send(request).await;
-        // Shards process inputs in order, so a report is a barrier. The first one may predate the request.
-        for _ in 0..2 {
-            self.reports().await;
-        }
+        // Shards process inputs in order, so a report is a barrier.
+        self.reports().await;
     }
 
     /// The metrics of all shards; empty during shutdown, when the dispatcher is gone.
@@ -147,6 +145,7 @@ pub(crate) fn start(
             denials,
             report_id: ControlRequestId(0),
             pending: None,
+            next_callers: Vec::new(),
             last: Arc::default(),
             last_query: ControlRequestId(0),
             queries: BTreeMap::new(),
@@ -168,6 +167,8 @@ struct Dispatcher {
     denials: Denials,
     report_id: ControlRequestId,
     pending: Option<PendingReport>,
+    /// Callers that wait for the next request for metrics, one per API request or task.
+    next_callers: Vec<oneshot::Sender<Arc<Reports>>>,
     /// The result of the last request for metrics.
     last: Arc<Reports>,
     /// The ID of the last admin query. Requests for metrics are numbered separately.
@@ -188,6 +189,7 @@ struct PendingReport {
 impl Dispatcher {
     async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         loop {
+            self.request_reports().await;
             let deadline = self.pending.as_ref().map(|pending| pending.deadline);
             let expired = async {
                 match deadline {
@@ -227,7 +229,7 @@ impl Dispatcher {
                     }
                     Some(Request::Report(caller)) => {
                         self.update_traces().await;
-                        self.request_reports(caller).await;
+                        self.next_callers.push(caller);
                     }
                     Some(Request::Trace(target, caller)) => {
                         // If the caller is gone, its slot is freed with the next update.
@@ -248,9 +250,9 @@ impl Dispatcher {
         }
     }
 
-    async fn request_reports(&mut self, caller: oneshot::Sender<Arc<Reports>>) {
-        if let Some(pending) = &mut self.pending {
-            pending.callers.push(caller);
+    /// Requests metrics if callers wait and no request is outstanding.
+    async fn request_reports(&mut self) {
+        if self.pending.is_some() || self.next_callers.is_empty() {
             return;
         }
         self.report_id.0 += 1;
@@ -259,7 +261,7 @@ impl Dispatcher {
         self.pending = Some(PendingReport {
             deadline,
             reports,
-            callers: vec![caller],
+            callers: core::mem::take(&mut self.next_callers),
         });
         let id = self.report_id;
         self.broadcast(|| ControlInput::Report(id)).await;
