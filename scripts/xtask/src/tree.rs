@@ -162,20 +162,20 @@ impl Tree {
     }
 }
 
-fn read_folder(root: &Path, below: &str, files: &mut Vec<File>) -> anyhow::Result<()> {
-    let folder = root.join(below);
+fn read_folder(root: &Path, parent: &str, files: &mut Vec<File>) -> anyhow::Result<()> {
+    let folder = root.join(parent);
     let entries = fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))?;
     for entry in entries {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let path = if below.is_empty() {
+        let path = if parent.is_empty() {
             name.clone()
         } else {
-            format!("{below}/{name}")
+            format!("{parent}/{name}")
         };
         let kind = entry.file_type()?;
         if kind.is_dir() {
-            if !is_ignored(below, &name) {
+            if !is_ignored(parent, &name) {
                 read_folder(root, &path, files)?;
             }
         } else if kind.is_file() {
@@ -203,10 +203,10 @@ pub(crate) fn resolve(folder: &str, target: &str) -> String {
     parts.join("/")
 }
 
-fn is_ignored(below: &str, name: &str) -> bool {
-    let output = below.is_empty() || below.ends_with("/fuzz");
+fn is_ignored(parent: &str, name: &str) -> bool {
+    let output = parent.is_empty() || parent.ends_with("/fuzz");
     // The dashboard's bundles are checked by building them again.
-    let is_bundle = (below, name) == ("broker/dashboard", "dist");
+    let is_bundle = (parent, name) == ("broker/dashboard", "dist");
     IGNORED_ANYWHERE.contains(&name) || is_bundle || output && IGNORED_OUTPUT.contains(&name)
 }
 
