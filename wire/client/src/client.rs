@@ -33,7 +33,7 @@ pub struct Client {
     pub(crate) pinged: Option<Instant>,
     pub(crate) settings: Settings,
     /// What the client announced in CONNECT.
-    pub(crate) own: Limits,
+    pub(crate) own_limits: Limits,
     /// What the broker announced in CONNACK.
     pub(crate) broker: Limits,
     /// Inbound messages that count against the client's Receive Maximum.
@@ -83,7 +83,7 @@ impl Client {
             last_sent: Instant::ZERO,
             pinged: None,
             settings,
-            own: Limits::default(),
+            own_limits: Limits::default(),
             broker: Limits::default(),
             unacknowledged: 0,
             in_flight: 0,
@@ -144,7 +144,7 @@ impl Client {
         self.version = connect.version;
         self.clean_start = connect.clean_start;
         self.keep_alive_s = connect.keep_alive_s;
-        self.own = Limits {
+        self.own_limits = Limits {
             packet_size_max: packet_size_max.map_or(defaults.packet_size_max, Into::into),
             receive_maximum: properties.receive_maximum.map_or(u16::MAX, Into::into),
             topic_alias_maximum: properties.topic_alias_maximum.unwrap_or(0),

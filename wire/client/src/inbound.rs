@@ -16,7 +16,7 @@ impl Client {
         let alias = publish.properties.topic_alias.map(u16::from);
         if let Some(alias) = alias {
             // [v5 3.3.2-11]
-            if alias > self.own.topic_alias_maximum {
+            if alias > self.own_limits.topic_alias_maximum {
                 return Err(ClientError::TopicAlias(alias));
             }
             if let Some(topic) = publish.topic {
@@ -62,7 +62,7 @@ impl Client {
             }
         }
         // [v5 3.3.4-9]
-        if self.unacknowledged >= self.own.receive_maximum {
+        if self.unacknowledged >= self.own_limits.receive_maximum {
             return Err(ClientError::ReceiveMaximumExceeded);
         }
         self.unacknowledged += 1;

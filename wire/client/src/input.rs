@@ -63,7 +63,7 @@ impl Client {
         events: &mut impl FnMut(Event<'_>),
     ) -> Result<&'a [u8], ClientError> {
         while self.state != State::Closed {
-            let Frame::Whole { size } = frame(bytes, self.own.packet_size_max)? else {
+            let Frame::Whole { size } = frame(bytes, self.own_limits.packet_size_max)? else {
                 break;
             };
             let Some((packet, rest)) = bytes.split_at_checked(size as usize) else {

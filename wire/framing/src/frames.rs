@@ -39,7 +39,7 @@ pub(crate) struct Limits {
     /// Payload bytes of a message.
     pub(crate) message: u64,
     /// Bytes of a message after decompression.
-    pub(crate) unpacked: u64,
+    pub(crate) decompressed: u64,
     /// Whether text messages count as binary ones.
     pub(crate) text_allowed: bool,
 }
@@ -48,7 +48,7 @@ impl Limits {
     pub(crate) const NONE: Self = Self {
         frame: u64::MAX,
         message: u64::MAX,
-        unpacked: u64::MAX,
+        decompressed: u64::MAX,
         text_allowed: false,
     };
 }
@@ -243,7 +243,7 @@ impl Frames {
         self.remaining = head.payload;
         self.is_fragmented = !head.is_final;
         if head.is_compressed && !self.is_closing {
-            self.decompressor = Some(Box::new(Decompressor::new(limits.unpacked)));
+            self.decompressor = Some(Box::new(Decompressor::new(limits.decompressed)));
         }
         Ok(())
     }

@@ -109,7 +109,7 @@ impl WebSocket {
             let limits = Limits {
                 frame: settings.frame_bytes_max,
                 message: settings.message_bytes_max,
-                unpacked: settings.unpacked_bytes_max,
+                decompressed: settings.unpacked_bytes_max,
                 text_allowed: settings.text_allowed,
             };
             let result = frames.receive(&mut bytes, limits, None, plain, reply);

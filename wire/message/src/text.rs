@@ -51,7 +51,7 @@ const CHUNK: usize = 16;
 /// Whether there is nothing but printable ASCII, as in nearly all strings.
 #[inline]
 fn is_plain(bytes: &[u8]) -> bool {
-    none(bytes, is_special)
+    none(bytes, is_not_printable_ascii)
 }
 
 /// Whether `bytes` hold neither `+` nor `#`.
@@ -62,11 +62,13 @@ pub(crate) fn is_without_wildcards(bytes: &[u8]) -> bool {
 
 /// Whether there is nothing but printable ASCII without `+` and `#`, as in nearly all topics.
 pub(crate) fn is_plain_topic(bytes: &[u8]) -> bool {
-    none(bytes, |byte| is_special(byte) | is_wildcard(byte))
+    none(bytes, |byte| {
+        is_not_printable_ascii(byte) | is_wildcard(byte)
+    })
 }
 
 #[inline]
-const fn is_special(byte: u8) -> bool {
+const fn is_not_printable_ascii(byte: u8) -> bool {
     byte.wrapping_sub(b' ') >= 0x7f - b' '
 }
 
