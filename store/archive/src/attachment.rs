@@ -7,7 +7,7 @@ use crate::header::take;
 pub(crate) const ENTRY: u8 = 0xfd;
 pub(crate) const FILE: u8 = 0xfe;
 
-/// A piece of the broker's other state. `path` is relative to the data directory; a reader must validate it.
+/// Broker state from outside the store. `path` is relative to the data directory; a reader must validate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attachment<'a> {
     /// An entry of a key-value database, such as that of the users.

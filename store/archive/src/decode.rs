@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::attachment::{ENTRY, FILE};
 use crate::encode::END;
-use crate::header::{RECORDS_ONLY, families, sum, take};
+use crate::header::{RECORDS_ONLY, checksum, families, take};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::{ARCHIVE, Attachment, HEADER_BYTES, Header};
 
@@ -88,7 +88,7 @@ pub enum ArchiveError {
 /// What a frame holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item<'a> {
-    /// A piece of the broker's other state.
+    /// Broker state from outside the store.
     Attachment(Attachment<'a>),
     /// The end frame: the archive is complete.
     End,
@@ -110,7 +110,7 @@ pub enum Item<'a> {
 #[derive(Debug)]
 pub struct Decoder {
     version: u32,
-    sum: u32,
+    checksum: u32,
     frame: u64,
     records: [u64; Family::ALL.len()],
     /// The previous record's index in [`crate::FAMILIES`] and its key.
@@ -125,10 +125,10 @@ impl Decoder {
     ///
     /// [`ArchiveError`].
     pub fn new(header: &[u8; HEADER_BYTES]) -> Result<(Self, Header), ArchiveError> {
-        let (header, version, sum) = Header::decode(header)?;
+        let (header, version, checksum) = Header::decode(header)?;
         let decoder = Self {
             version,
-            sum,
+            checksum,
             frame: 0,
             records: [0; Family::ALL.len()],
             last: None,
@@ -170,11 +170,11 @@ impl Decoder {
         let (content, stored) = bytes
             .split_last_chunk::<4>()
             .ok_or(ArchiveError::Truncated)?;
-        let found = sum(crc32c::crc32c_append(self.sum, &self.prefix), bytes);
+        let found = checksum(crc32c::crc32c_append(self.checksum, &self.prefix), bytes);
         if *stored != found.to_be_bytes() {
             return Err(ArchiveError::Checksum { frame });
         }
-        self.sum = found;
+        self.checksum = found;
         let ([tag], rest) = take::<1>(content)?;
         if tag == END {
             return self.end(rest).map(|()| Item::End);
@@ -183,14 +183,14 @@ impl Decoder {
             return Attachment::decode(tag, rest, frame).map(Item::Attachment);
         }
         let unknown = ArchiveError::Unknown { frame, tag };
-        let place = families(self.version).position(|family| family.tag() == tag);
-        let place = place.ok_or(unknown)?;
+        let family_index = families(self.version).position(|family| family.tag() == tag);
+        let family_index = family_index.ok_or(unknown)?;
         let family = Family::from_tag(tag).ok_or(unknown)?;
         let (length, rest) = take::<4>(rest)?;
         let length = u32::from_be_bytes(length);
         let key = rest.split_at_checked(length as usize);
         let (key, value) = key.ok_or(ArchiveError::Length { frame, length })?;
-        self.follows(place, key)?;
+        self.check_order(family_index, key)?;
         if let Some(records) = self.records.get_mut(usize::from(tag)) {
             *records += 1;
         }
@@ -204,12 +204,12 @@ impl Decoder {
         })
     }
 
-    fn follows(&mut self, place: usize, key: &[u8]) -> Result<(), ArchiveError> {
-        let (last_place, last) = self.last.get_or_insert_with(|| (0, Vec::new()));
-        if (*last_place, last.as_slice()) >= (place, key) {
+    fn check_order(&mut self, family_index: usize, key: &[u8]) -> Result<(), ArchiveError> {
+        let (last_family, last) = self.last.get_or_insert_with(|| (0, Vec::new()));
+        if (*last_family, last.as_slice()) >= (family_index, key) {
             return Err(ArchiveError::Order { frame: self.frame });
         }
-        *last_place = place;
+        *last_family = family_index;
         last.clear();
         last.extend_from_slice(key);
         Ok(())

@@ -12,7 +12,7 @@ pub(crate) const END: u8 = 0xff;
 #[derive(Debug)]
 pub struct Encoder {
     version: u32,
-    sum: u32,
+    checksum: u32,
     records: [u64; Family::ALL.len()],
 }
 
@@ -28,7 +28,7 @@ impl Encoder {
         out.extend_from_slice(&bytes);
         Self {
             version,
-            sum: crate::header::sum(0, &bytes),
+            checksum: crate::header::checksum(0, &bytes),
             records: [0; Family::ALL.len()],
         }
     }
@@ -82,7 +82,7 @@ impl Encoder {
         if let Some(first) = frame.first_chunk_mut::<4>() {
             *first = length.to_be_bytes();
         }
-        self.sum = crc32c::crc32c_append(self.sum, frame);
-        out.extend_from_slice(&self.sum.to_be_bytes());
+        self.checksum = crc32c::crc32c_append(self.checksum, frame);
+        out.extend_from_slice(&self.checksum.to_be_bytes());
     }
 }

@@ -115,7 +115,7 @@ fn records<S: Source, W>(
         let (mut read_error, mut write_error) = (None, None);
         let walked = source.walk(family, &[], Bound::Unbounded, &mut |key, value| {
             let disposition = match Stored::decode(family, key, value) {
-                Ok(stored) => selector.of(&stored),
+                Ok(stored) => selector.classify(&stored),
                 Err(_) => Ok(Disposition::Damaged),
             };
             match disposition {
@@ -197,27 +197,27 @@ impl<'a, S: Source> Selector<'a, S> {
         }
     }
 
-    fn of(&mut self, stored: &Stored<'_>) -> Result<Disposition, S::Error> {
+    fn classify(&mut self, stored: &Stored<'_>) -> Result<Disposition, S::Error> {
         match stored {
             Stored::Session(session, _)
             | Stored::Stream(session, _)
             | Stored::Subscription(session, ..)
             | Stored::Will(session, _) => self.session(*session),
-            Stored::Entry(place, entry) => {
-                let session = self.session(place.session)?;
-                let is_intact = entry.body.is_some() || self.has_body(place.number)?;
+            Stored::Entry(record_key, entry) => {
+                let session = self.session(record_key.session)?;
+                let is_intact = entry.body.is_some() || self.has_body(record_key.number)?;
                 Ok(if is_intact {
                     session
                 } else {
                     Disposition::Damaged
                 })
             }
-            Stored::Flight(place, flight) => {
-                let session = self.session(place.session)?;
+            Stored::Flight(record_key, flight) => {
+                let session = self.session(record_key.session)?;
                 let is_intact = match flight.stage {
                     FlightStage::Released => true,
                     FlightStage::Sent { priority, number } => self.has_entry(EntryKey {
-                        session: place.session,
+                        session: record_key.session,
                         priority,
                         number,
                     })?,
@@ -230,9 +230,11 @@ impl<'a, S: Source> Selector<'a, S> {
                 })
             }
             // Peers never retransmit to the store that imports the archive.
-            Stored::Receipt(place, _) if place.origin.is_of_link() => Ok(Disposition::Ended),
+            Stored::Receipt(record_key, _) if record_key.origin.is_of_link() => {
+                Ok(Disposition::Ended)
+            }
             // The origin may be an internal publish, which needs no session record.
-            Stored::Receipt(place, _) => Ok(match self.session(place.origin)? {
+            Stored::Receipt(record_key, _) => Ok(match self.session(record_key.origin)? {
                 Disposition::Ended => Disposition::Ended,
                 Disposition::Damaged | Disposition::Included => Disposition::Included,
             }),
@@ -280,14 +282,16 @@ impl<'a, S: Source> Selector<'a, S> {
         Ok(disposition)
     }
 
-    fn has_entry(&mut self, place: EntryKey) -> Result<bool, S::Error> {
+    fn has_entry(&mut self, record_key: EntryKey) -> Result<bool, S::Error> {
         let mut key = Vec::new();
-        place.write_to(&mut key);
+        record_key.write_to(&mut key);
         let Some(value) = self.source.value(Family::Queue, &key)? else {
             return Ok(false);
         };
         match Stored::decode(Family::Queue, &key, &value) {
-            Ok(Stored::Entry(_, entry)) => Ok(entry.body.is_some() || self.has_body(place.number)?),
+            Ok(Stored::Entry(_, entry)) => {
+                Ok(entry.body.is_some() || self.has_body(record_key.number)?)
+            }
             _ => Ok(false),
         }
     }

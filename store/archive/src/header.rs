@@ -70,9 +70,9 @@ impl Header {
             .iter_mut()
             .zip(parts)
             .for_each(|(to, byte)| *to = byte);
-        let sum = sum(0, &bytes);
+        let checksum = checksum(0, &bytes);
         if let Some(end) = bytes.last_chunk_mut::<4>() {
-            *end = sum.to_be_bytes();
+            *end = checksum.to_be_bytes();
         }
         bytes
     }
@@ -92,8 +92,8 @@ impl Header {
         let (seed, rest) = take::<8>(rest)?;
         let (next, rest) = take::<8>(rest)?;
         let (stored, _) = take::<4>(rest)?;
-        let sum = sum(0, bytes);
-        if stored != sum.to_be_bytes() {
+        let checksum = checksum(0, bytes);
+        if stored != checksum.to_be_bytes() {
             return Err(ArchiveError::Checksum { frame: 0 });
         }
         store_model::check_format(&format)?;
@@ -101,12 +101,12 @@ impl Header {
             next: Number(u64::from_be_bytes(next)),
             seed: Seed(u64::from_be_bytes(seed)),
         };
-        Ok((header, version, sum))
+        Ok((header, version, checksum))
     }
 }
 
 /// Extends the checksum `before` over `bytes`, excluding their four-byte checksum field.
-pub(crate) fn sum(before: u32, bytes: &[u8]) -> u32 {
+pub(crate) fn checksum(before: u32, bytes: &[u8]) -> u32 {
     let (content, _) = bytes.split_at(bytes.len().saturating_sub(4));
     crc32c::crc32c_append(before, content)
 }

@@ -25,7 +25,7 @@ use crate::{
 
 /// A write batch of the database or the simulator.
 ///
-/// All calls for one group form one atomic write, in which the last write to a key wins.
+/// All calls for one group commit form one atomic write, in which the last write to a key wins.
 pub trait Sink {
     /// Adds `refcount` to the number at `key`, which is zero if it is not there.
     fn add(&mut self, family: Family, key: &[u8], refcount: Refcount);
@@ -100,11 +100,11 @@ impl Writer {
             } => self.delay(*due, *number, message, sink),
             Operation::DropDelayed { due, number } => self.drop_delayed(*due, *number, sink),
             Operation::DropFlight { session, packet_id } => {
-                self.begin_flight(*session, *packet_id);
+                self.set_flight_key(*session, *packet_id);
                 sink.delete(Family::Flight, &self.key);
             }
             Operation::DropReceipt { origin, part } => {
-                self.begin_receipt(*origin, *part);
+                self.set_receipt_key(*origin, *part);
                 sink.delete(Family::Receipts, &self.key);
             }
             Operation::DropRetained(topic) => {
@@ -133,7 +133,7 @@ impl Writer {
             } => self.put_receipt(*origin, *part, *receipt, sink),
             Operation::PutReplica { message, stamp } => self.put_replica(message, *stamp, sink),
             Operation::PutRetained(message) => {
-                self.begin(|key| RetainedKey(message.topic().as_str()).write_to(key));
+                self.set_key(|key| RetainedKey(message.topic().as_str()).write_to(key));
                 self.put_message(Family::Retained, message, sink);
             }
             Operation::PutSequence(put) => self.put_sequence(put, sink),
@@ -154,21 +154,22 @@ impl Writer {
         }
     }
 
-    /// Ends a group by storing the applied indexes, and the next free number so that none is reused.
+    /// Ends the writes of a group commit by storing the applied indexes, and the next free number
+    /// so that none is reused.
     pub fn finish_group(&mut self, sink: &mut impl Sink) {
         self.write_applied(sink);
         if self.next == self.next_written {
             return;
         }
         self.next_written = self.next;
-        self.begin(|key| MetaKey::Next.write_to(key));
+        self.set_key(|key| MetaKey::Next.write_to(key));
         write_number(&self.key, self.next.0, &mut self.value);
         sink.put(Family::Meta, &self.key, &self.value);
     }
 
     /// Moves a damaged record into quarantine, unmodified.
     pub fn quarantine(&mut self, family: Family, key: &[u8], value: &[u8], sink: &mut impl Sink) {
-        self.begin(|out| QuarantineKey { family, key }.write_to(out));
+        self.set_key(|out| QuarantineKey { family, key }.write_to(out));
         sink.put(Family::Quarantine, &self.key, value);
         sink.delete(family, key);
     }
@@ -177,7 +178,7 @@ impl Writer {
         let action = &*append.action;
         let place = BufferKey { action, position };
         self.mark_used(position);
-        self.begin(|key| place.write_to(key));
+        self.set_key(|key| place.write_to(key));
         append.entry().write(&self.key, &mut self.value);
         sink.put(place.family(), &self.key, &self.value);
     }
@@ -186,7 +187,7 @@ impl Writer {
         let action = &*release.action;
         for &position in &release.positions {
             let place = BufferKey { action, position };
-            self.begin(|key| place.write_to(key));
+            self.set_key(|key| place.write_to(key));
             sink.delete(place.family(), &self.key);
         }
     }
@@ -199,21 +200,21 @@ impl Writer {
         sink: &mut impl Sink,
     ) {
         self.mark_used(number);
-        let family = self.begin_delayed(DelayedKey { due, number });
+        let family = self.set_delayed_key(DelayedKey { due, number });
         self.put_message(family, message, sink);
     }
 
     fn drop_delayed(&mut self, due: UnixMillis, number: Number, sink: &mut impl Sink) {
-        let family = self.begin_delayed(DelayedKey { due, number });
+        let family = self.set_delayed_key(DelayedKey { due, number });
         sink.delete(family, &self.key);
     }
 
-    fn begin_delayed(&mut self, key: DelayedKey) -> Family {
+    fn set_delayed_key(&mut self, key: DelayedKey) -> Family {
         if key.number.partition().is_some() {
-            self.begin(|out| key.write_outbox(out));
+            self.set_key(|out| key.write_outbox(out));
             Family::Outbox
         } else {
-            self.begin(|out| key.write_to(out));
+            self.set_key(|out| key.write_to(out));
             Family::Delayed
         }
     }
@@ -224,7 +225,7 @@ impl Writer {
                 partition,
                 producer: put.producer,
             };
-            self.begin(|out| key.write_to(out));
+            self.set_key(|out| key.write_to(out));
             write_number(&self.key, put.sequence, &mut self.value);
             sink.put(Family::Producers, &self.key, &self.value);
         }
@@ -238,7 +239,7 @@ impl Writer {
         sink: &mut impl Sink,
     ) {
         self.mark_used(flight.rank);
-        self.begin_flight(session, packet_id);
+        self.set_flight_key(session, packet_id);
         flight.write(&self.key, &mut self.value);
         sink.put(Family::Flight, &self.key, &self.value);
     }
@@ -247,14 +248,14 @@ impl Writer {
         self.mark_used(session);
         // The purge deletes the rest key by key, because many range deletions would slow down reads.
         self.delete_part(session, SessionPart::Head, sink);
-        self.begin(|key| BodyKey(session).write_to(key));
+        self.set_key(|key| BodyKey(session).write_to(key));
         write_number(&self.key, session.0, &mut self.value);
         sink.put(Family::Dropped, &self.key, &self.value);
     }
 
     fn put_session(&mut self, put: &PutSession, sink: &mut impl Sink) {
         self.mark_used(put.session);
-        self.begin_part(put.session, SessionPart::Head);
+        self.set_session_key(put.session, SessionPart::Head);
         let stays = put.stays.as_ref().map(Stays::to_bytes);
         let session = Session {
             client: put.client.as_str(),
@@ -272,21 +273,22 @@ impl Writer {
         sink.put(Family::Sessions, &self.key, &self.value);
     }
 
+    /// Writes a replicated retained message with its last-writer-wins timestamp.
     fn put_replica(&mut self, message: &Arc<Message>, stamp: LwwTimestamp, sink: &mut impl Sink) {
-        self.begin(|key| RetainedKey(message.topic().as_str()).write_to(key));
+        self.set_key(|key| RetainedKey(message.topic().as_str()).write_to(key));
         let body = Body::of(&message.as_ref().as_ref(), self.clock);
         body.write_stamped(stamp, &self.key, &mut self.value);
         sink.put(Family::Retained, &self.key, &self.value);
     }
 
     fn put_subscription(&mut self, put: &PutSubscription, sink: &mut impl Sink) {
-        self.begin_part(put.session, SessionPart::Subscription(&put.filter));
+        self.set_session_key(put.session, SessionPart::Subscription(&put.filter));
         put.subscription.write(&self.key, &mut self.value);
         sink.put(Family::Sessions, &self.key, &self.value);
     }
 
     fn put_will(&mut self, put: &PutWill, sink: &mut impl Sink) {
-        self.begin_part(put.session, SessionPart::Will);
+        self.set_session_key(put.session, SessionPart::Will);
         let will = Will {
             body: Body::of(&put.message.as_ref().as_ref(), self.clock),
             expiry_s: put.expiry_s,
@@ -296,11 +298,13 @@ impl Writer {
         sink.put(Family::Sessions, &self.key, &self.value);
     }
 
+    /// Writes the QoS 2 dedup record of the shard `part`.
+    /// Its ticket is the cluster-wide dedup key of versions 0.1 and 0.2.
     fn put_receipt(&mut self, origin: Origin, part: Home, receipt: Receipt, sink: &mut impl Sink) {
         if let Some(ticket) = receipt.ticket.filter(|_| !origin.number.is_of_link()) {
             self.mark_used(ticket.number);
         }
-        self.begin_receipt(origin, part);
+        self.set_receipt_key(origin, part);
         receipt.write(&self.key, &mut self.value);
         sink.put(Family::Receipts, &self.key, &self.value);
     }
@@ -312,29 +316,29 @@ impl Writer {
     }
 
     fn delete_part(&mut self, session: Number, part: SessionPart<'_>, sink: &mut impl Sink) {
-        self.begin_part(session, part);
+        self.set_session_key(session, part);
         sink.delete(Family::Sessions, &self.key);
     }
 
-    fn begin_flight(&mut self, session: Number, packet_id: PacketId) {
-        self.begin(|key| FlightKey { session, packet_id }.write_to(key));
+    fn set_flight_key(&mut self, session: Number, packet_id: PacketId) {
+        self.set_key(|key| FlightKey { session, packet_id }.write_to(key));
     }
 
-    fn begin_receipt(&mut self, origin: Origin, part: Home) {
+    fn set_receipt_key(&mut self, origin: Origin, part: Home) {
         let Origin { number, packet_id } = origin;
         let key = ReceiptKey {
             origin: number,
             packet_id,
             part,
         };
-        self.begin(|out| key.write_to(out));
+        self.set_key(|out| key.write_to(out));
     }
 
-    fn begin_part(&mut self, session: Number, part: SessionPart<'_>) {
-        self.begin(|key| SessionKey { session, part }.write_to(key));
+    fn set_session_key(&mut self, session: Number, part: SessionPart<'_>) {
+        self.set_key(|key| SessionKey { session, part }.write_to(key));
     }
 
-    fn begin(&mut self, write_key: impl FnOnce(&mut Vec<u8>)) {
+    fn set_key(&mut self, write_key: impl FnOnce(&mut Vec<u8>)) {
         self.key.clear();
         write_key(&mut self.key);
     }

@@ -36,7 +36,7 @@ impl Writer {
             sink.delete(family, key);
         }
         if purged == Purged::All {
-            self.begin(|key| BodyKey(session).write_to(key));
+            self.set_key(|key| BodyKey(session).write_to(key));
             sink.delete(Family::Dropped, &self.key);
         }
     }
@@ -81,7 +81,7 @@ impl Writer {
             [one] => self.put_entry(number, one, (Some(body), 0), sink),
             several @ [first, ..] => {
                 let shared = number.body_for(first.session);
-                self.begin(|key| BodyKey(shared).write_to(key));
+                self.set_key(|key| BodyKey(shared).write_to(key));
                 body.write(&self.key, &mut self.value);
                 sink.put(Family::Bodies, &self.key, &self.value);
                 let refcount = u32::try_from(several.len()).unwrap_or(u32::MAX);
@@ -116,7 +116,7 @@ impl Writer {
             priority: queued.priority,
             number,
         };
-        self.begin(|out| key.write_to(out));
+        self.set_key(|out| key.write_to(out));
         let entry = Entry {
             qos: queued.qos,
             retain: queued.retain,
@@ -142,7 +142,7 @@ impl Writer {
             priority,
             number,
         };
-        self.begin(|out| key.write_to(out));
+        self.set_key(|out| key.write_to(out));
         sink.delete(Family::Queue, &self.key);
         if !is_shared {
             return;
@@ -156,12 +156,12 @@ impl Writer {
             Released::Others => {}
             Released::Unknown => self.releases += 1,
         }
-        self.begin(|out| BodyKey(number).write_to(out));
+        self.set_key(|out| BodyKey(number).write_to(out));
         sink.add(Family::Holders, &self.key, Refcount(-1));
     }
 
     fn delete_body(&mut self, number: Number, sink: &mut impl Sink) {
-        self.begin(|key| BodyKey(number).write_to(key));
+        self.set_key(|key| BodyKey(number).write_to(key));
         sink.delete(Family::Bodies, &self.key);
         sink.delete(Family::Holders, &self.key);
     }

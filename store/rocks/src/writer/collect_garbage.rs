@@ -1,4 +1,4 @@
-//! Runs garbage collection on the writer thread, between groups.
+//! Runs garbage collection on the writer thread, between group commits.
 
 use std::sync::Arc;
 use std::time::Instant;
