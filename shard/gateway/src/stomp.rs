@@ -31,7 +31,7 @@ use crate::{Context, Counter, Gateway, Translator};
 pub struct Stomp {
     /// What a client's frame may have.
     pub limits: Limits,
-    /// Bytes of frames in all open transactions of a client. More: ERROR, and the connection ends.
+    /// Byte limit for all open transactions of a client. Exceeding it sends ERROR and disconnects.
     pub transaction_bytes_max: usize,
 }
 

@@ -157,7 +157,7 @@ pub(crate) fn checked_topic(bytes: &[u8]) -> Result<TopicRef<'_>, String> {
     Ok(topic)
 }
 
-/// The start of a message of the plugin's own.
+/// Converts log or error text from a plugin to a string, truncated to [`LOG_BYTES_MAX`] input bytes.
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(LOG_BYTES_MAX)]).into_owned()
 }
@@ -168,7 +168,9 @@ fn charge(caller: &mut Caller<'_, Host>, bytes: usize) -> Result<(), Error> {
     caller.set_fuel(left.ok_or(TrapCode::OutOfFuel)?)
 }
 
-fn parts<'a>(caller: &'a mut Caller<'_, Host>) -> Result<(&'a mut [u8], &'a mut Host), Error> {
+fn memory_and_host<'a>(
+    caller: &'a mut Caller<'_, Host>,
+) -> Result<(&'a mut [u8], &'a mut Host), Error> {
     // A start function runs before the instance is known.
     let exported = || caller.get_export("memory").and_then(Extern::into_memory);
     let memory = caller.data().memory.or_else(exported);
@@ -201,6 +203,7 @@ fn copy_out(
     Ok((i32::try_from(value.len()).unwrap_or(i32::MAX), count))
 }
 
+/// Copies a value out of the module's memory. Fails above [`OUTPUT_BYTES_MAX`].
 fn output(memory: &[u8], at: u32, length: u32) -> Result<Box<[u8]>, Error> {
     if length as usize > OUTPUT_BYTES_MAX {
         let why = format!("it has written more than {OUTPUT_BYTES_MAX} bytes");
@@ -210,7 +213,7 @@ fn output(memory: &[u8], at: u32, length: u32) -> Result<Box<[u8]>, Error> {
 }
 
 fn read(mut caller: Caller<'_, Host>, field: u32, at: u32, capacity: u32) -> Result<i32, Error> {
-    let (memory, host) = parts(&mut caller)?;
+    let (memory, host) = memory_and_host(&mut caller)?;
     if let Some(peer) = host.input.peer.take_if(|_| field == field::PEER_HOST) {
         let text = peer.to_canonical().to_string();
         host.input.set(field, text.as_bytes());
@@ -225,7 +228,7 @@ fn write(mut caller: Caller<'_, Host>, field: u32, at: u32, length: u32) -> Resu
     if ![TOPIC, PAYLOAD, RETAIN, DATA].contains(&field) {
         return Err(Error::new(format!("field {field} can't be written")));
     }
-    let (memory, host) = parts(&mut caller)?;
+    let (memory, host) = memory_and_host(&mut caller)?;
     let value = output(memory, at, length)?;
     host.take_written(field);
     host.written.push((field, value));
@@ -239,7 +242,7 @@ fn setting(
     at: u32,
     capacity: u32,
 ) -> Result<i32, Error> {
-    let (memory, host) = parts(&mut caller)?;
+    let (memory, host) = memory_and_host(&mut caller)?;
     let name = str::from_utf8(slice(memory, name, name_length)?).ok();
     let value = name.and_then(|name| host.settings.config.get(name));
     let (length, copied) = copy_out(memory, (at, capacity), value.map(String::as_bytes))?;
@@ -248,7 +251,7 @@ fn setting(
 
 fn log(mut caller: Caller<'_, Host>, level: u32, at: u32, length: u32) -> Result<(), Error> {
     charge(&mut caller, LOG_BYTES_MAX)?;
-    let (memory, host) = parts(&mut caller)?;
+    let (memory, host) = memory_and_host(&mut caller)?;
     let level = match level {
         0 => LogLevel::Debug,
         1 => LogLevel::Info,
@@ -262,7 +265,7 @@ fn log(mut caller: Caller<'_, Host>, level: u32, at: u32, length: u32) -> Result
 
 fn count(mut caller: Caller<'_, Host>, name: u32, length: u32, amount: u32) -> Result<(), Error> {
     charge(&mut caller, length as usize)?;
-    let (memory, host) = parts(&mut caller)?;
+    let (memory, host) = memory_and_host(&mut caller)?;
     let name = slice(memory, name, length)?;
     let mut declared = host.settings.counters.iter();
     let Some(index) = declared.position(|counter| counter.as_bytes() == name) else {
@@ -283,7 +286,7 @@ fn publish(
     retain: u32,
 ) -> Result<i32, Error> {
     charge(&mut caller, topic_length as usize + payload_length as usize)?;
-    let (memory, host) = parts(&mut caller)?;
+    let (memory, host) = memory_and_host(&mut caller)?;
     let topic = checked_topic(slice(memory, topic, topic_length)?);
     let qos = u8::try_from(qos).ok().and_then(Qos::from_bits);
     let has_room = host.may_publish && host.publications.len() < PUBLICATIONS_MAX;
@@ -300,6 +303,6 @@ fn publish(
 }
 
 fn fail(mut caller: Caller<'_, Host>, at: u32, length: u32) -> Result<(), Error> {
-    let (memory, _) = parts(&mut caller)?;
+    let (memory, _) = memory_and_host(&mut caller)?;
     Err(Error::new(text(slice(memory, at, length)?)))
 }

@@ -49,7 +49,7 @@ struct Waiting {
     /// Deliveries with the default priority.
     ordinary: VecDeque<Delivery>,
     /// The non-empty queues of other priorities, highest first.
-    special: Vec<PriorityLevel>,
+    non_default: Vec<PriorityLevel>,
     len: u32,
     bytes: u64,
     /// The part of `len` and of `bytes` that has QoS 0.
@@ -211,7 +211,9 @@ impl Queue {
                 }
             }
         }
-        waiting.special.retain(|level| !level.deliveries.is_empty());
+        waiting
+            .non_default
+            .retain(|level| !level.deliveries.is_empty());
         for delivery in &taken {
             self.subtract(delivery);
         }
@@ -271,14 +273,14 @@ impl Waiting {
             return &mut self.ordinary;
         }
         let position = self
-            .special
+            .non_default
             .partition_point(|level| level.priority > priority);
         if self
-            .special
+            .non_default
             .get(position)
             .is_none_or(|level| level.priority != priority)
         {
-            self.special.insert(
+            self.non_default.insert(
                 position,
                 PriorityLevel {
                     priority,
@@ -286,18 +288,18 @@ impl Waiting {
                 },
             );
         }
-        &mut self.special[position].deliveries
+        &mut self.non_default[position].deliveries
     }
 
-    /// Number of leading queues in `special` that outrank the default priority.
+    /// Number of leading queues in `non_default` that outrank the default priority.
     fn above(&self, limits: &QueueLimits) -> usize {
         let ordinary = limits.priorities.ordinary();
-        self.special
+        self.non_default
             .partition_point(|level| level.priority > ordinary)
     }
 
     fn levels(&self, limits: &QueueLimits) -> impl Iterator<Item = &VecDeque<Delivery>> {
-        let (above, below) = self.special.split_at(self.above(limits));
+        let (above, below) = self.non_default.split_at(self.above(limits));
         let above = above.iter().map(|level| &level.deliveries);
         let below = below.iter().map(|level| &level.deliveries);
         above.chain([&self.ordinary]).chain(below)
@@ -308,7 +310,7 @@ impl Waiting {
         limits: &QueueLimits,
     ) -> impl DoubleEndedIterator<Item = &mut VecDeque<Delivery>> {
         let above = self.above(limits);
-        let (above, below) = self.special.split_at_mut(above);
+        let (above, below) = self.non_default.split_at_mut(above);
         let above = above.iter_mut().map(|level| &mut level.deliveries);
         let below = below.iter_mut().map(|level| &mut level.deliveries);
         above.chain([&mut self.ordinary]).chain(below)
@@ -316,20 +318,20 @@ impl Waiting {
 
     fn pop(&mut self, limits: &QueueLimits) -> Option<Delivery> {
         if self.above(limits) > 0 {
-            return self.pop_special(0);
+            return self.pop_non_default(0);
         }
         match self.ordinary.pop_front() {
             Some(delivery) => Some(delivery),
-            None if self.special.is_empty() => None,
-            None => self.pop_special(0),
+            None if self.non_default.is_empty() => None,
+            None => self.pop_non_default(0),
         }
     }
 
-    fn pop_special(&mut self, position: usize) -> Option<Delivery> {
-        let level = &mut self.special[position].deliveries;
+    fn pop_non_default(&mut self, position: usize) -> Option<Delivery> {
+        let level = &mut self.non_default[position].deliveries;
         let delivery = level.pop_front();
         if level.is_empty() {
-            self.special.remove(position);
+            self.non_default.remove(position);
         }
         delivery
     }

@@ -66,7 +66,7 @@ impl Flows {
         self.deliveries.get(&id).copied()
     }
 
-    /// The stream for which a delivery was recalled.
+    /// The stream of a recalled delivery: one that the engine was asked to resend because it was not buffered here.
     pub(crate) fn recalled_to(&self, id: PacketId) -> Option<Stream> {
         self.recalled.get(&id).map(|(stream, _)| *stream)
     }

@@ -73,6 +73,7 @@ impl Streams {
         let Ok(publish) = Publish::decode(packet, self.version, Side::Client) else {
             return (Stream::CONTROL, Kind::Control);
         };
+        // A delivery that the engine resends on request returns to the stream that it was waiting for.
         let recalled = publish.packet_id.and_then(|id| self.flows.recalled_to(id));
         let stream = recalled.unwrap_or_else(|| self.subscriptions.find(&publish));
         (

@@ -14,7 +14,7 @@ use crate::{FilterId, Group, GroupId, Member, SessionIndex, Subscriber, Subscrip
 
 /// A 4-byte subscription handle, valid until the session unsubscribes.
 ///
-/// It identifies the filter of a plain subscription, or the group of a shared one.
+/// It identifies the filter of a non-shared subscription, or the group of a shared one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SubscriptionId(u32);
 
@@ -114,7 +114,7 @@ impl Index {
 
     /// Adds or replaces the subscription of `session` to `target`.
     ///
-    /// A shared subscription's new member is `online`; plain subscriptions don't care.
+    /// A shared subscription's new member is `online`; non-shared subscriptions don't care.
     pub fn subscribe(
         &mut self,
         target: FilterTarget<'_>,
@@ -342,31 +342,31 @@ impl<'a> Entry<'a> {
         self.index.filters.text(self.id)
     }
 
-    /// The plain subscribers, in ascending order of sessions.
+    /// The non-shared subscribers, in ascending order of sessions.
     pub fn subscribers(self) -> impl Iterator<Item = Subscriber> + 'a {
         self.index.filters.get(self.id).iter()
     }
 
-    /// The only subscriber, if the filter has exactly one plain subscription and no shared one.
+    /// The only subscriber, if the filter has exactly one non-shared subscription and no shared one.
     #[must_use]
     #[inline]
     pub fn only_subscriber(self) -> Option<Subscriber> {
         self.index.filters.get(self.id).only()
     }
 
-    /// Visits the plain subscribers in session order. Faster than iterating [`Self::subscribers`].
+    /// Visits the non-shared subscribers in session order. Faster than iterating [`Self::subscribers`].
     #[inline]
     pub fn for_each_subscriber(self, each: impl FnMut(Subscriber)) {
         self.index.filters.get(self.id).for_each(each);
     }
 
-    /// Number of plain subscribers.
+    /// Number of non-shared subscribers.
     #[must_use]
     pub fn subscribers_count(self) -> usize {
         self.index.filters.get(self.id).plain()
     }
 
-    /// Whether a plain subscriber's session is stored.
+    /// Whether a non-shared subscriber's session is stored.
     #[must_use]
     pub fn has_persistent(self) -> bool {
         self.index.filters.get(self.id).has_persistent()

@@ -8,7 +8,7 @@ use wire_message::{ShardId, ShardSet};
 /// The shards that want a topic's messages. 72 bytes and its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// Shards with a plain subscriber, online or not.
+    /// Shards with a non-shared subscriber, online or not.
     pub shards: ShardSet,
     /// Those of them where a persistent session subscribes: an acknowledgement waits for them.
     pub persistent: ShardSet,
@@ -97,7 +97,7 @@ pub struct GroupShard {
 }
 
 impl Route {
-    /// The route to plain subscribers of one shard.
+    /// The route to non-shared subscribers of one shard.
     pub(crate) fn to(shard: ShardId) -> Self {
         Self {
             shards: ShardSet::one(shard),

@@ -10,7 +10,7 @@ use crate::{BUCKETS, Bucket};
 pub(crate) enum Summary {
     #[default]
     Empty,
-    /// Only plain subscriptions of this shard.
+    /// Only non-shared subscriptions of this shard.
     Only(ShardId),
     /// Several shards, a shared subscription, or other nodes.
     Mixed,

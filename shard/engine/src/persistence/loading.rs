@@ -59,7 +59,7 @@ impl Loading {
     }
 }
 
-/// The key of an in-flight record's queue entry, unless it is released.
+/// The key of an in-flight record's queue entry; `None` at the PUBREL stage, which has no entry.
 const fn entry_key_of(one: &StoredFlight) -> Option<EntryKey> {
     match one.flight.stage {
         FlightStage::Released => None,
@@ -73,6 +73,7 @@ const fn entry_key_of(one: &StoredFlight) -> Option<EntryKey> {
 
 /// A packet id in use.
 pub(crate) struct Inflight {
+    /// The position in the retransmission order.
     rank: Number,
     pub(crate) id: PacketId,
     pub(crate) entry: InflightKind,

@@ -68,9 +68,9 @@ struct Entry {
 }
 
 impl Topics {
-    /// For a resumed session, whose client may still use the ids of a table that is gone: ids
-    /// begin elsewhere, so that an old one is rejected and does not name another topic.
-    pub(super) fn displaced(random: u16) -> Self {
+    /// An empty table for a resumed session, whose client may still use the ids of its previous table.
+    /// Ids start at a random offset, so that a stale one is rejected and does not name another topic.
+    pub(super) fn with_random_offset(random: u16) -> Self {
         Self {
             offset: 1024 + random % 29_000,
             ..Self::default()
@@ -96,6 +96,7 @@ impl Topics {
             Ok(at) => return Some(self.first() + self.by_name[at]),
             Err(at) => at,
         };
+        // A client whose address is validated has unlimited anti-amplification credit.
         let bytes_max = if context.credit == usize::MAX {
             TOPIC_BYTES_MAX
         } else {

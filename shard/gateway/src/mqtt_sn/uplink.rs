@@ -44,7 +44,7 @@ impl Handler<'_> {
     pub(super) fn register(&mut self, message_id: u16, topic: &str, context: &mut Context<'_>) {
         let id = TopicRef::from_bytes(topic.as_bytes())
             .ok()
-            .and_then(|topic| self.announce(topic, context));
+            .and_then(|topic| self.register_topic(topic, context));
         let code = id.map_or(ReturnCode::NOT_SUPPORTED, |_| ReturnCode::ACCEPTED);
         send(
             Packet::Regack {
@@ -150,7 +150,7 @@ impl Handler<'_> {
         let topic_id = match (filter, TopicRef::new(name)) {
             (Filter::Predefined(id), _) => id,
             (Filter::Name(_), Ok(topic)) => self
-                .announce(topic, context)
+                .register_topic(topic, context)
                 .ok_or(ReturnCode::NOT_SUPPORTED)?,
             (Filter::Name(_) | Filter::Short(_), _) => 0,
         };
@@ -178,8 +178,8 @@ impl Handler<'_> {
         }
     }
 
-    /// The id that the client is about to be told.
-    fn announce(&mut self, topic: TopicRef<'_>, context: &Context<'_>) -> Option<u16> {
+    /// Finds or assigns a topic's id and marks it as known to the client. The caller sends it in REGACK or SUBACK.
+    fn register_topic(&mut self, topic: TopicRef<'_>, context: &Context<'_>) -> Option<u16> {
         let id = self
             .predefined
             .id(topic.as_str())

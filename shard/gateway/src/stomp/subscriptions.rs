@@ -15,7 +15,7 @@ use super::{Refusal, is_reserved, required};
 use crate::upstream::is_filter;
 use crate::{Context, Counter};
 
-/// Subscriptions of one client. More: ERROR.
+/// Limit on subscriptions per client. Exceeding it sends ERROR.
 const SUBSCRIPTIONS_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::Refusal;
 
-/// Open transactions of one client. More: ERROR, and the connection ends.
+/// Limit on open transactions per client. Exceeding it sends ERROR and disconnects.
 const OPEN_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Has [`Self::next_step`] give out a transaction. No other frame is handled before it is done.
+    /// Commits a transaction, whose frames [`Self::next_step`] then returns. They are handled before any other frame.
     pub(super) fn commit(&mut self, name: &str, receipt: Option<&str>) -> Result<(), Refusal> {
         let transaction = self.open.swap_remove(self.find(name)?);
         self.committed = Some(Box::new((transaction, receipt.map(Into::into))));

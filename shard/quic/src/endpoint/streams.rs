@@ -158,6 +158,7 @@ impl Endpoint {
         });
     }
 
+    /// Runs `act` on a connection that has not ended, and queues the connection for sending.
     fn act(&mut self, connection: QuicKey, act: impl FnOnce(&mut quinn_proto::Connection)) {
         if let Some(quic) = self.live(connection) {
             act(quic);

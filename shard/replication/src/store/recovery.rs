@@ -36,7 +36,8 @@ pub(super) enum Cursor {
 }
 
 impl ReplicatedStore {
-    /// Begins to load a partition, whose writes come in batches after `after`. Returns the lowest number that they may use.
+    /// Begins to load a partition, whose writes come in batches after `after`. Returns the lowest
+    /// session or message ID that those writes may allocate.
     pub fn load(&mut self, id: PartitionId, after: Sequence) -> Number {
         if let Some(term) = self.slots.get_mut(&id).and_then(|it| it.term.as_mut()) {
             term.after = after;

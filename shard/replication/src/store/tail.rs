@@ -190,7 +190,7 @@ impl Transfer {
         self.header.previous.index + 1
     }
 
-    /// Sends one message with the first of `available`. Returns whether more entries are due.
+    /// Sends one message with a prefix of `available`. Returns whether entries remain to be sent.
     fn send<'a>(
         &mut self,
         partition: PartitionId,

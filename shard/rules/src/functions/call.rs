@@ -115,6 +115,7 @@ impl<'a> Call<'a> {
         Value::finite(number).ok_or_else(|| self.invalid("the result is not a finite number"))
     }
 
+    /// The error for argument `at` having the wrong type or value.
     #[cold]
     pub(super) fn wrong(&self, at: usize, expected: &'static str) -> EvalError {
         EvalError::Argument {

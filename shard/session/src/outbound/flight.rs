@@ -69,6 +69,7 @@ impl Flight {
         self.in_ring + self.stragglers.len()
     }
 
+    /// The number of entries sent on the current connection, which count against its window.
     pub(super) const fn open(&self) -> usize {
         self.open
     }

@@ -46,7 +46,9 @@ impl Queue {
             .find(|victims| !victims.is_empty())
             .unwrap_or_default();
         drop(found);
-        waiting.special.retain(|level| !level.deliveries.is_empty());
+        waiting
+            .non_default
+            .retain(|level| !level.deliveries.is_empty());
         for victim in &victims {
             self.subtract(victim);
         }
@@ -56,11 +58,13 @@ impl Queue {
     /// The oldest delivery of the lowest priority, unless that is above `priority`.
     fn take_oldest(&mut self, priority: u8, limits: &QueueLimits) -> Option<Delivery> {
         let waiting = self.0.as_mut()?;
-        let lowest = waiting.special.last().filter(|level| {
+        let lowest = waiting.non_default.last().filter(|level| {
             waiting.ordinary.is_empty() || level.priority < limits.priorities.ordinary()
         });
         let victim = match lowest.map(|level| level.priority) {
-            Some(lowest) if lowest <= priority => waiting.pop_special(waiting.special.len() - 1),
+            Some(lowest) if lowest <= priority => {
+                waiting.pop_non_default(waiting.non_default.len() - 1)
+            }
             None if limits.priorities.ordinary() <= priority => waiting.ordinary.pop_front(),
             Some(_) | None => None,
         }?;

@@ -462,11 +462,11 @@ proptest! {
 
 fn queue_topic(queue: &Queue, value: u32) -> &str {
     let waiting = queue.0.as_ref().expect("not empty");
-    let special = waiting.special.iter().flat_map(|line| &line.deliveries);
+    let non_default = waiting.non_default.iter().flat_map(|line| &line.deliveries);
     let found = waiting
         .ordinary
         .iter()
-        .chain(special)
+        .chain(non_default)
         .find(|delivery| number(delivery) == value);
     found.expect("it waits").message().topic().as_str()
 }

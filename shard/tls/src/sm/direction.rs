@@ -250,6 +250,7 @@ fn tlcp_nonce(salt: [u8; SALT_BYTES], explicit: [u8; EXPLICIT_NONCE_BYTES]) -> [
     nonce
 }
 
+/// The additional authenticated data (AAD) of a TLCP record: its sequence number and header.
 fn tlcp_additional(sequence: u64, content: u8, text_bytes: usize) -> [u8; 13] {
     let mut additional = [0; 13];
     additional[..8].copy_from_slice(&sequence.to_be_bytes());

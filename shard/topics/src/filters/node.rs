@@ -1,4 +1,6 @@
 //! An inner node of the filter trie, which follows a `+`.
+//!
+//! A run is a sequence of consecutive literal levels in a filter.
 
 use super::runs::{Hasher, Kind, Run};
 
@@ -13,7 +15,7 @@ pub(super) struct Node {
     pub(super) edges: Vec<Edge>,
 }
 
-/// Runs of one length with the same end, below one node.
+/// Runs of one length with the same terminator, below one node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Edge {
     pub(super) levels: u32,

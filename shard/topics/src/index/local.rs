@@ -35,7 +35,7 @@ impl Local {
         matches!(self, Self::None)
     }
 
-    /// Number of plain subscribers.
+    /// Number of non-shared subscribers.
     pub(super) const fn plain(&self) -> usize {
         match self {
             Self::Many(many) => many.plain.len(),
@@ -44,7 +44,7 @@ impl Local {
         }
     }
 
-    /// Whether a plain subscriber's session is stored.
+    /// Whether a non-shared subscriber's session is stored.
     pub(super) const fn has_persistent(&self) -> bool {
         match self {
             Self::Many(many) => many.plain.has_persistent(),
@@ -119,7 +119,7 @@ impl Local {
         self.shrink();
     }
 
-    /// The plain subscribers, in ascending order of sessions.
+    /// The non-shared subscribers, in ascending order of sessions.
     pub(super) fn iter(&self) -> impl Iterator<Item = Subscriber> + '_ {
         let many = match self {
             Self::Many(many) => Some(many),
@@ -129,7 +129,7 @@ impl Local {
         self.only().into_iter().chain(many)
     }
 
-    /// Visits the plain subscribers in session order.
+    /// Visits the non-shared subscribers in session order.
     #[inline]
     pub(super) fn for_each(&self, each: impl FnMut(Subscriber)) {
         match self {
@@ -138,7 +138,7 @@ impl Local {
         }
     }
 
-    /// The plain subscriber, if the filter has no other subscription.
+    /// The non-shared subscriber, if the filter has no other subscription.
     #[inline]
     pub(super) fn only(&self) -> Option<Subscriber> {
         match self {
@@ -177,7 +177,7 @@ impl Local {
         }
     }
 
-    /// Converts back to the inline representation if at most one plain subscriber remains.
+    /// Converts back to the inline representation if at most one non-shared subscriber remains.
     fn shrink(&mut self) {
         if let Self::Many(many) = self
             && many.groups.is_empty()

@@ -68,13 +68,13 @@ impl Interest {
         let remote = self.remote_mut();
         let unknown = remote.filters.unknown();
         let needs_repair = remote.filters.handle_delta(peer, shard, delta);
-        let mut is_common = remote.filters.unknown() != unknown;
+        let mut affects_all_topics = remote.filters.unknown() != unknown;
         for (_, interest_entry) in &delta.changes {
             match self.key_of(interest_entry) {
                 Some(FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _)) => {
                     self.epochs.bump(bucket);
                 }
-                Some(FilterKey::Everywhere) => is_common = true,
+                Some(FilterKey::Everywhere) => affects_all_topics = true,
                 None => {}
             }
         }
@@ -84,7 +84,7 @@ impl Interest {
                 .iter()
                 .map(|(_, interest_entry)| interest_entry),
         );
-        if is_common {
+        if affects_all_topics {
             self.epochs.bump_all();
         }
         needs_repair
@@ -219,6 +219,7 @@ impl Interest {
             .is_some_and(|remote| remote.is_announcing)
     }
 
+    /// Whether this shard announces the filters that start with a wildcard. Every shard holds them, so only one does.
     pub(super) fn announces_everywhere(&self) -> bool {
         self.shard == ShardId(0)
     }

@@ -27,7 +27,7 @@ impl Congestion {
     /// Marks a connection as congested.
     pub(crate) fn begin(&mut self, key: ConnectionKey, now: Instant) {
         if self.0.len() >= CONGESTED_MAX && !self.0.contains_key(&key) {
-            self.0.retain(|_, period| period.is_on(now));
+            self.0.retain(|_, period| period.is_ongoing(now));
             if self.0.len() >= CONGESTED_MAX {
                 return;
             }
@@ -37,7 +37,7 @@ impl Congestion {
             until: None,
         };
         let period = self.0.entry(key).or_insert_with(fresh);
-        if !period.is_on(now) {
+        if !period.is_ongoing(now) {
             *period = fresh();
         }
         period.until = None;
@@ -57,13 +57,13 @@ impl Congestion {
 
     /// The number of connections congested for at least `threshold`.
     pub(crate) fn count(&self, threshold: Duration, now: Instant) -> u64 {
-        let is_long = |it: &&Period| it.is_on(now) && it.since + threshold <= now;
+        let is_long = |it: &&Period| it.is_ongoing(now) && it.since + threshold <= now;
         self.0.values().filter(is_long).count() as u64
     }
 }
 
 impl Period {
-    fn is_on(&self, now: Instant) -> bool {
+    fn is_ongoing(&self, now: Instant) -> bool {
         self.until.is_none_or(|until| now < until + RECOVERY_TIME)
     }
 }

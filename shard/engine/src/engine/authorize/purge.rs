@@ -94,6 +94,7 @@ impl Clients {
         !self.authorizer.is_restricted() || self.permission(key, &action) == Permission::Allow
     }
 
+    /// Cancels the retransmission of an in-flight message. A QoS 2 exchange continues with PUBREL.
     fn withdraw(&mut self, key: SessionKey, id: PacketId) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;

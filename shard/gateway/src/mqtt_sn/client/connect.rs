@@ -90,7 +90,7 @@ impl Client {
         if request.clean_session {
             self.topics = Topics::default();
         } else if !keeps_session {
-            self.topics = Topics::displaced(random_id(context));
+            self.topics = Topics::with_random_offset(random_id(context));
         }
         (self.id, self.host, self.is_will_updated) = (request.id, Some(context.peer.ip()), false);
         let mut connect = Connect::new(Version::V5, &self.id);
