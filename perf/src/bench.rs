@@ -79,7 +79,7 @@ impl Bench {
     }
 }
 
-/// An adapter for Skein with a minimal configuration, followed by `config`.
+/// Describes how to launch Skein with a minimal configuration, followed by `config`.
 pub(crate) fn skein(config: &str) -> Result<Adapter> {
     let mut adapter = adapter::load("skein")?;
     adapter.set_file("skein.conf", format!("{CONFIG}{config}"));

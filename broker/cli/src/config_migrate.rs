@@ -8,7 +8,7 @@ use broker_migrate::{EmqxInput, emqx_variables, from_emqx, from_mosquitto};
 
 use crate::{MigrateArguments, OtherBroker, Outcome, StartCheck};
 
-/// Writes the translation to `out`, and all remarks to `errors`. If a setting can't be translated, `out` gets nothing.
+/// Writes the translation to `out`, and all diagnostics to `errors`. If a setting can't be translated, `out` gets nothing.
 pub(crate) fn config_migrate(
     arguments: &MigrateArguments,
     environment: impl IntoIterator<Item = (String, String)>,

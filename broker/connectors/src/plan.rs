@@ -106,12 +106,12 @@ impl Plan {
         actions: &BTreeMap<String, Value>,
         sources: &BTreeMap<String, Value>,
     ) -> Result<Self, Error> {
-        let connectors = each(Role::Connector, connectors, ConnectorPlan::compile)?;
+        let connectors = compile_all(Role::Connector, connectors, ConnectorPlan::compile)?;
         let plan = Self {
-            actions: each(Role::Action, actions, |id, settings| {
+            actions: compile_all(Role::Action, actions, |id, settings| {
                 ActionPlan::compile(id, settings, &connectors)
             })?,
-            sources: each(Role::Source, sources, |id, settings| {
+            sources: compile_all(Role::Source, sources, |id, settings| {
                 SourcePlan::compile(id, settings, &connectors)
             })?,
             connectors,
@@ -228,7 +228,7 @@ fn references(action: &ActionPlan) -> impl Iterator<Item = &str> {
     })
 }
 
-fn each<T>(
+fn compile_all<T>(
     role: Role,
     all: &BTreeMap<String, Value>,
     compile: impl Fn(&str, &Value) -> Result<T, Error>,

@@ -31,20 +31,21 @@ impl Roster {
         2 * self.live_voters(statuses).count() > self.voters.len()
     }
 
-    /// A follower whose rack has at least two more voters than that of `spare`.
-    fn crowded_voter(
+    /// The follower that `learner` should replace to balance the racks: one whose rack has at least
+    /// two more voters than the learner's.
+    fn voter_to_demote(
         &self,
-        spare: u64,
+        learner: u64,
         leader: &Status,
         statuses: &BTreeMap<String, Status>,
     ) -> Option<u64> {
         let voters = || statuses.values().filter(|it| self.voters.contains(&it.id));
         let in_rack = |of: &Status| voters().filter(|it| it.rack == of.rack).count();
-        let beside_spare = in_rack(statuses.values().find(|it| it.id == spare)?);
-        let crowded = voters()
+        let in_learner_rack = in_rack(statuses.values().find(|it| it.id == learner)?);
+        let voter = voters()
             .filter(|it| it.id != leader.id)
             .max_by_key(|it| in_rack(it))?;
-        (in_rack(crowded) > beside_spare + 1).then_some(crowded.id)
+        (in_rack(voter) > in_learner_rack + 1).then_some(voter.id)
     }
 
     /// The roster that should follow this one. `statuses` has the nodes that have answered lately, and the leader.
@@ -61,7 +62,7 @@ impl Roster {
                 None => peers.iter().any(|peer| peer.node == member.node),
             });
         next.voters.retain(|id| next.members.contains_key(id));
-        let mut spares = Vec::new();
+        let mut promotable = Vec::new();
         for (node, status) in statuses
             .iter()
             .filter(|(_, status)| status.group == leader.group)
@@ -71,10 +72,10 @@ impl Roster {
             if !status.is_core {
                 next.voters.remove(&status.id);
             } else if !next.voters.contains(&status.id) {
-                spares.push(status.id);
+                promotable.push(status.id);
             }
         }
-        for spare in spares {
+        for learner in promotable {
             if next.voters.len() >= VOTERS_MAX {
                 let is_down = |id: &u64| {
                     peers
@@ -82,13 +83,14 @@ impl Roster {
                         .any(|peer| peer.node == next.members[id].node && !peer.is_up)
                 };
                 let down = next.voters.iter().copied().find(is_down);
-                let Some(replaced) = down.or_else(|| next.crowded_voter(spare, leader, statuses))
+                let Some(replaced) =
+                    down.or_else(|| next.voter_to_demote(learner, leader, statuses))
                 else {
                     continue;
                 };
                 next.voters.remove(&replaced);
             }
-            next.voters.insert(spare);
+            next.voters.insert(learner);
         }
         // A voter keeps its vote while the others would have no majority.
         for id in self.live_voters(statuses) {
@@ -103,7 +105,8 @@ impl Roster {
     }
 }
 
-/// Changes the group's membership if it should be another, unless it has changed since `statuses` were polled for `current`.
+/// Changes the group's membership to the wanted roster. Does nothing if the roster is no longer
+/// `current`, for which `statuses` were polled.
 pub(crate) async fn reconcile(
     running: &Running,
     (leader, current): (&Status, &Roster),
@@ -196,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_down_stays_unless_a_spare_needs_its_place() {
+    fn a_voter_that_is_down_stays_unless_a_learner_needs_its_place() {
         assert_eq!(wanted("ccd", 3).1, [0, 1, 2]);
         assert_eq!(wanted("ccdccc", 5), ((0..6).collect(), vec![0, 1, 3, 4, 5]));
     }

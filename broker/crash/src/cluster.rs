@@ -146,7 +146,7 @@ impl Cluster {
             key: &key,
             folder,
             shards: &[(); NODES].map(|()| *rng.pick(&[1, 2])),
-            waits: rng.once_in(2),
+            suback_waits: rng.once_in(2),
         };
         let network = Network::new(NODES)?;
         let nodes = (0..NODES).map(|number| Node::new(number, &plan));

@@ -178,7 +178,7 @@ impl<'a> Round<'a> {
         self.client_set.run_number = run_number;
         if let Some((target, _)) = &self.target {
             // An outage, a backlog that drains, another outage.
-            target.set_up(run_number % 2 == 1);
+            target.set_available(run_number % 2 == 1);
         }
         let shards = self.launch.shards;
         self.client_set.log.record(Event::Started { shards });
@@ -337,7 +337,7 @@ impl<'a> Round<'a> {
         })?;
         self.client_set.mode = Mode::Pause;
         if let Some((target, _)) = &self.target {
-            target.set_up(true);
+            target.set_available(true);
         }
         let until = Instant::now() + FINISH_TIMEOUT;
         while Instant::now() < until

@@ -54,7 +54,7 @@ rule_engine.rules.all {{ sql = "SELECT payload FROM \"t/+\"", actions = ["http:t
         )
     }
 
-    pub(crate) fn set_up(&self, is_up: bool) {
+    pub(crate) fn set_available(&self, is_up: bool) {
         self.state.is_up.store(is_up, Ordering::Relaxed);
     }
 

@@ -3,7 +3,7 @@
 use broker_connectors::{Bridges, Metrics, Role, Status};
 use broker_control::metrics::{Family, Kind, Sample};
 
-/// Name, help text, and where it stands. A counter's name ends in `_total`.
+/// Name, help text, and the function that reads the value. A counter's name ends in `_total`.
 type Series = (&'static str, &'static str, fn(&Metrics) -> u64);
 
 const ACTIONS: &[Series] = &[

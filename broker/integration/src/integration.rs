@@ -21,8 +21,8 @@ pub(crate) use self::rule_sets::RuleSets;
 use crate::buffer::{Buffers, blocking};
 use crate::catalog::{Compiler, schema_error};
 use crate::dead_letters::{self, Removals};
+use crate::dry_run::DryRuns;
 use crate::host::BridgeHost;
-use crate::trial::Trials;
 use crate::{Catalog, metrics, reports, worker};
 
 pub(crate) const STOPPING: &str = "the broker is stopping";
@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     pub(crate) buffers: Arc<Buffers>,
     pub(crate) removals: Removals,
     bridges: Bridges,
-    pub(crate) trials: Trials,
+    pub(crate) dry_runs: DryRuns,
     pub(crate) broker: OnceLock<BrokerHandle>,
     /// The tasks of deferred rules by buffer name. Locked while the shards are updated, so that the latest set wins.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
@@ -92,7 +92,7 @@ impl Integration {
                 rule_sets: watch::Sender::default(),
                 buffers,
                 removals: Removals::default(),
-                trials: Trials::default(),
+                dry_runs: DryRuns::default(),
                 broker: OnceLock::new(),
                 deferred: tokio::sync::Mutex::default(),
                 editing: tokio::sync::Mutex::default(),
@@ -130,7 +130,7 @@ impl Integration {
         shared.update_rule_sets();
         self.catalog().log_warnings(&Catalog::default());
         shared.run(&self.catalog()).await;
-        // A rule may have inputs from when it called jq.
+        // Check every rule: one that no longer calls jq may still have buffered inputs.
         let (catalog, buffers) = (self.catalog(), Arc::clone(&shared.buffers));
         let waiting = blocking(move || {
             let ids = catalog.rules.values().map(|rule| Arc::clone(&rule.id));
@@ -138,7 +138,9 @@ impl Integration {
                 .filter(|id| buffers.is_stored(&deferred_buffer(id)))
                 .collect())
         });
-        shared.serve(waiting.await.unwrap_or_default()).await;
+        shared
+            .start_workers(waiting.await.unwrap_or_default())
+            .await;
     }
 
     /// Compiles `config` without changing anything, but for fetching the plugin packages that this node lacks.
@@ -274,12 +276,12 @@ impl Shared {
         }
         self.bridges.apply(catalog.plan.clone());
         let rules = catalog.rules.values().filter(|it| it.rule.needs_worker());
-        self.serve(rules.map(|it| Arc::clone(&it.id)).collect())
+        self.start_workers(rules.map(|it| Arc::clone(&it.id)).collect())
             .await;
     }
 
     /// Starts the workers of these rules. One stays when its rule no longer calls jq, to finish the inputs that wait.
-    pub(crate) async fn serve(self: &Arc<Self>, rules: Vec<Arc<str>>) {
+    pub(crate) async fn start_workers(self: &Arc<Self>, rules: Vec<Arc<str>>) {
         let mut tasks = self.deferred.lock().await;
         for id in rules {
             tasks.entry(deferred_buffer(&id)).or_insert_with(|| {

@@ -39,18 +39,19 @@ async fn begin_term(shared: &Arc<Shared>, term: Number) {
         }
         sleep(RETRY).await;
     };
-    // A rule may have inputs from when it called jq.
+    // Check every rule: one that no longer calls jq may still have buffered inputs.
     let catalog = shared.catalog();
     let ids = catalog.rules.values().map(|rule| Arc::clone(&rule.id));
     let waiting: Vec<_> = ids
         .filter(|id| names.contains(&deferred_buffer(id)))
         .collect();
     if !waiting.is_empty() {
-        shared.serve(waiting).await;
+        shared.start_workers(waiting).await;
     }
 }
 
-/// Discards what reaches a deleted buffer late: from nodes that still had its rule, or with a partition.
+/// Discards entries that reach a deleted buffer late: from nodes that still had its rule, or in a
+/// partition that this node takes over.
 pub(crate) async fn purge_late_entries(shared: Arc<Shared>, name: String) {
     for _ in 0..LATE_PURGES {
         sleep(RETRY).await;

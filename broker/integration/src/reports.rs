@@ -58,7 +58,7 @@ fn handle(shared: &Shared, report: RuleReport, changes: &mpsc::UnboundedSender<B
         }
         RuleReport::Notification(notification) => (notification.0)(),
         RuleReport::Replaced(set) => drop(tokio::task::spawn_blocking(move || drop(set))),
-        RuleReport::Sample { rule, event } => shared.trials.add_sample(&rule, event),
+        RuleReport::Sample { rule, event } => shared.dry_runs.add_sample(&rule, event),
     }
 }
 

@@ -113,8 +113,8 @@ const EXTENSIONS: [(&str, &str); 3] = [
 pub fn from_emqx(input: &EmqxInput<'_>) -> Result<Migration, MigrationError> {
     let mut draft = Draft::default();
     let (mut root, paths) = load::load(input, &mut draft)?;
-    let opened = listeners::translate(&mut root, &paths, &mut draft);
-    access::translate(&mut root, opened, &paths, &mut draft);
+    let scopes = listeners::translate(&mut root, &paths, &mut draft);
+    access::translate(&mut root, scopes, &paths, &mut draft);
     protocol(&mut root, &mut draft);
     operating::log(root.take_section("log"), &mut draft);
     operating::dashboard(root.take_section("dashboard"), &paths, &mut draft);

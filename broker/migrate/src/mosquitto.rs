@@ -61,8 +61,8 @@ const LEVELS: [(&str, &str); 7] = [
 /// If a file can't be read, or an option that might restrict access can't be translated.
 pub fn from_mosquitto(file: &Path) -> Result<Migration, MigrationError> {
     let (mut options, mut draft) = (Options::read(file)?, Draft::default());
-    let opened = listeners::translate(&mut options, &mut draft);
-    access::translate(&opened, &mut draft);
+    let translated = listeners::translate(&mut options, &mut draft);
+    access::translate(&translated, &mut draft);
     for bridge in options.bridges {
         bridges::translate(bridge, &mut draft);
     }

@@ -21,11 +21,11 @@ pub(crate) fn count_keys(value: &Value) -> usize {
 }
 
 fn member(name: &str, mut value: &Value, indent: &str, out: &mut String) {
-    out.extend([indent, &word(name)]);
+    out.extend([indent, &quote_if_needed(name)]);
     while let Some(fields) = value.as_object().filter(|fields| fields.len() == 1)
         && let Some((name, only)) = fields.iter().next()
     {
-        out.extend([".", &word(name)]);
+        out.extend([".", &quote_if_needed(name)]);
         value = only;
     }
     out.push_str(if value.is_object() { " " } else { " = " });
@@ -61,21 +61,21 @@ fn write(value: &Value, indent: &str, out: &mut String) {
             out.push(']');
         }
         Value::String(text) if is_block(text) => out.extend(["\"\"\"", text, "\"\"\""]),
-        Value::String(text) => out.push_str(&word(text)),
+        Value::String(text) => out.push_str(&quote_if_needed(text)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => {
             out.push_str(&value.to_string());
         }
     }
 }
 
-/// Whether a text has several lines, and means itself between triple quotes.
+/// Whether a text has several lines, and needs no escaping between triple quotes.
 fn is_block(text: &str) -> bool {
     let is_special = |it: char| it.is_control() && it != '\n';
     let has_quotes = text.contains("\"\"\"") || text.ends_with('"');
     text.contains('\n') && !has_quotes && !text.contains(is_special)
 }
 
-fn word(text: &str) -> String {
+fn quote_if_needed(text: &str) -> String {
     let is_plain = text.starts_with(|it: char| it.is_ascii_alphabetic())
         && text
             .chars()

@@ -54,14 +54,14 @@ impl Section {
         taken.filter(|text| !text.is_empty())
     }
 
-    /// Takes a boolean. Any other value stays, for the table to refuse.
+    /// Takes a boolean. Any other value stays, for `table::apply` to reject.
     pub(crate) fn take_flag(&mut self, name: &str) -> Option<bool> {
         let flag = flag(self.get(name))?;
         self.take(name);
         Some(flag)
     }
 
-    /// Takes an object. Any other value stays, for the table to refuse.
+    /// Takes an object. Any other value stays, for `table::apply` to reject.
     pub(crate) fn take_section(&mut self, name: &str) -> Self {
         let taken = self.get(name).is_object().then(|| self.take(name));
         let fields = match taken.flatten() {

@@ -55,9 +55,9 @@ pub(crate) struct Plan {
     pub(crate) faulty_clients: usize,
     /// Events of the faults phase.
     pub(crate) steps: usize,
-    /// Slots of a ring of entries.
+    /// Capacity of a request ring between two shards.
     pub(crate) ring_entries: usize,
-    /// Longest delay of an entry or answer.
+    /// Longest delay of a request or reply between shards.
     pub(crate) ring_delay: Duration,
     /// Bytes that a transport holds in each direction.
     pub(crate) pipe_bytes: usize,
@@ -315,6 +315,7 @@ fn settings(rng: &mut Rng) -> Settings {
         Strategy::RoundRobin,
         Strategy::Sticky,
     ]);
+    // Some runs defer authentication or authorization to the control plane.
     settings.access = Arc::new(ExternalAccess {
         connecting: rng.chance(200),
         acting: rng.chance(200),

@@ -19,7 +19,7 @@ use shard_engine::Counters;
 
 pub(crate) use self::entries::check as check_entries;
 pub(crate) use self::retained::check as check_retained;
-pub(crate) use self::rule_outputs::check as check_tapped;
+pub(crate) use self::rule_outputs::check as check_rule_outputs;
 use crate::context::SimContext;
 use crate::history::History;
 use crate::storage::Storage;

@@ -50,15 +50,15 @@ stats! {
     broken,
     /// Publishes that met a full ring.
     ring_full,
-    /// Entries with messages between shards.
+    /// Ring entries with messages between shards.
     entries,
-    /// Entries that several messages of the general path shared.
+    /// Ring entries that several messages of the general path shared.
     entries_shared,
-    /// Entries with a message whose route was a guess.
+    /// Ring entries with a message that was routed speculatively, without a known subscriber.
     guessed,
     /// Queries for several routes.
     prefetched,
-    /// Entries with retained messages that the fast path took, because they were stored ahead.
+    /// Ring entries with retained messages that took the fast path after being stored.
     retained_ahead,
     /// Deliveries dropped because a queue was full.
     queue_full,

@@ -150,7 +150,12 @@ impl Storage {
     }
 
     /// Submits a read from `shard`.
-    pub(crate) fn ask(&mut self, shard: ShardId, request: RequestId, read: Read) -> Checked {
+    pub(crate) fn submit_read(
+        &mut self,
+        shard: ShardId,
+        request: RequestId,
+        read: Read,
+    ) -> Checked {
         let queues = &mut self.shard_states[shard.index()];
         queues.pending_reads += 1;
         self.is_idle = false;

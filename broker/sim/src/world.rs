@@ -101,7 +101,7 @@ impl World {
         let owed = crate::property::check(&self.context.history, &self.context, &counters)?;
         self.context.stats.owed = owed;
         self.context.stats.tapped =
-            crate::property::check_tapped(&self.context.history, &self.context)?;
+            crate::property::check_rule_outputs(&self.context.history, &self.context)?;
         Ok(())
     }
 

@@ -147,7 +147,7 @@ impl Patterns {
     }
 
     /// Whether any filter begins with a wildcard.
-    pub(super) fn has_everywhere(&self) -> bool {
+    pub(super) fn has_leading_wildcard(&self) -> bool {
         let Some(first) = self.entries.first() else {
             return false;
         };
@@ -190,7 +190,7 @@ impl Patterns {
                 continue;
             }
             if name == PERSISTENT_GROUP.as_bytes() {
-                wanted.marked.insert(peer);
+                wanted.persistent.insert(peer);
                 continue;
             }
             let (name, filter) = (text(name), text(&prefix[..prefix.len() - 1]));

@@ -21,8 +21,8 @@ pub struct Wanted {
     pub peers: PeerSet,
     /// Shared subscriptions, for each of which one member in the cluster gets the message.
     pub groups: Vec<Group>,
-    /// Nodes with a persistence mark on a matching pattern.
-    pub(super) marked: PeerSet,
+    /// Nodes that have marked a matching pattern as persistent.
+    pub(super) persistent: PeerSet,
 }
 
 /// Replication state of the stream from one remote shard.
@@ -177,8 +177,8 @@ impl RemoteInterest {
     #[must_use]
     pub fn persistent(&self, hash: u64, wanted: &Wanted) -> PeerSet {
         let exact = self.subscribed_peers(&InterestEntry::Exact(hash).persistence_mark());
-        let marked = exact.union(wanted.marked).union(self.unknown);
-        let transient = wanted.peers.without(marked);
+        let persistent = exact.union(wanted.persistent).union(self.unknown);
+        let transient = wanted.peers.without(persistent);
         wanted.peers.without(transient)
     }
 
@@ -215,8 +215,8 @@ impl RemoteInterest {
 
     /// Whether any peer has a filter or a group that begins with a wildcard.
     #[must_use]
-    pub fn has_everywhere(&self) -> bool {
-        self.patterns.has_everywhere()
+    pub fn has_leading_wildcard(&self) -> bool {
+        self.patterns.has_leading_wildcard()
     }
 
     /// Whether no peer wants anything.

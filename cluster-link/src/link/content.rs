@@ -21,7 +21,7 @@ pub enum Content {
     Status(Status),
     /// Confirms that a tagged message is committed.
     Confirm(DeliveryTag),
-    /// Other content with the sender's generation. Nested stamps are malformed.
+    /// Other content with the sender's fencing token. Nested stamps are malformed.
     Stamped(u64, Box<Self>),
 }
 
@@ -51,9 +51,9 @@ impl Content {
                 out.push(4);
                 tag.write(out);
             }
-            Self::Stamped(generation, content) => {
+            Self::Stamped(stamp, content) => {
                 out.push(STAMPED);
-                out.extend(generation.to_le_bytes());
+                out.extend(stamp.to_le_bytes());
                 content.write(out);
             }
         }
@@ -73,12 +73,12 @@ impl Content {
             3 => Some(Self::Status(owned(body)?)),
             4 => Some(Self::Confirm(DeliveryTag::read(body)?.0)),
             STAMPED => {
-                let (generation, inner) = body.split_first_chunk().ok_or(LinkError::Malformed)?;
+                let (stamp, inner) = body.split_first_chunk().ok_or(LinkError::Malformed)?;
                 if inner.first() == Some(&STAMPED) {
                     return Err(LinkError::Malformed);
                 }
-                let generation = u64::from_le_bytes(*generation);
-                Self::read(inner)?.map(|inner| Self::Stamped(generation, Box::new(inner)))
+                let stamp = u64::from_le_bytes(*stamp);
+                Self::read(inner)?.map(|inner| Self::Stamped(stamp, Box::new(inner)))
             }
             _ => None,
         })

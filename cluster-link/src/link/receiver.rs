@@ -13,7 +13,7 @@ use crate::NodeId;
 #[derive(Debug)]
 pub struct Receiver {
     node: NodeId,
-    run: u64,
+    incarnation: u64,
     /// The number of the next frame.
     next: u64,
     /// All frames up to this one are fully processed.
@@ -35,7 +35,7 @@ impl Receiver {
     pub const fn new(hello: &Hello, window: u64) -> Self {
         Self {
             node: hello.node,
-            run: hello.run,
+            incarnation: hello.run,
             next: hello.first,
             settled: hello.first - 1,
             last_progress: None,
@@ -49,7 +49,7 @@ impl Receiver {
     /// Whether `hello` comes from the node and incarnation that this receiver serves.
     #[must_use]
     pub fn is_for(&self, hello: &Hello) -> bool {
-        (self.node, self.run) == (hello.node, hello.run)
+        (self.node, self.incarnation) == (hello.node, hello.run)
     }
 
     /// Accepts a new connection that began with `hello`, and appends the reply.

@@ -34,7 +34,7 @@ enum Connection {
 #[derive(Debug)]
 pub struct Sender {
     node: NodeId,
-    run: u64,
+    incarnation: u64,
     shard: u8,
     shards: u16,
     /// Encoded frames, starting at sequence number `first`.
@@ -55,12 +55,18 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Creates the sender for one shard in incarnation `run`, with a buffer limit of `bytes_max`.
+    /// Creates the sender for one shard in `incarnation`, with a buffer limit of `bytes_max`.
     #[must_use]
-    pub const fn new(node: NodeId, run: u64, shard: u8, shards: u16, bytes_max: usize) -> Self {
+    pub const fn new(
+        node: NodeId,
+        incarnation: u64,
+        shard: u8,
+        shards: u16,
+        bytes_max: usize,
+    ) -> Self {
         Self {
             node,
-            run,
+            incarnation,
             shard,
             shards,
             frames: VecDeque::new(),
@@ -138,7 +144,7 @@ impl Sender {
         self.connection = Connection::Handshaking;
         let hello = Hello {
             node: self.node,
-            run: self.run,
+            run: self.incarnation,
             shard: self.shard,
             shards: self.shards,
             first: self.first,

@@ -168,7 +168,8 @@ impl Coordinator<'_> {
         (0..index).any(|before| self.stops(before))
     }
 
-    fn is_stopped(&mut self) -> bool {
+    /// Checks the stop flag. Returns true only the first time that it is found set.
+    fn poll_interrupt(&mut self) -> bool {
         let stopped = self.interrupted.is_none() && self.stop.load(Ordering::Relaxed);
         if stopped {
             self.interrupted = Some(clock::now());

@@ -19,7 +19,8 @@ pub(crate) enum Command {
     Progress,
     /// Requests [`Notice::Sampled`] for the interval that ends at `at_ns`.
     Sample { at_ns: u64 },
-    /// Answer with [`Notice::Uncertain`].
+    /// Requests [`Notice::Uncertain`]: the messages whose delivery is optional, because the broker
+    /// rejected them or they were in flight at a disconnect.
     Uncertain,
 }
 

@@ -70,7 +70,8 @@ impl Names {
         Ok(())
     }
 
-    /// Creates a set from the regular expression in a record field, using the pattern cache.
+    /// Creates a set from a regular expression in a rule record (a JSON object, or a database or
+    /// CSV row), using the pattern cache.
     pub(crate) fn from_record(pattern: &str) -> Result<Self, NamesError> {
         let cached = COMPILED.with_borrow(|compiled| {
             let cached = compiled.iter().find(|(text, _)| **text == *pattern);

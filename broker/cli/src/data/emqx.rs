@@ -29,7 +29,7 @@ struct Emqx {
     authorization: String,
 }
 
-/// Copies the data, and writes a table of counts to `out` and the remarks to `errors`.
+/// Copies the data, and writes a table of counts to `out` and warnings and errors to `errors`.
 pub(super) fn import_emqx(
     arguments: &ImportArguments,
     environment: impl IntoIterator<Item = (String, String)>,

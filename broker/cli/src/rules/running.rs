@@ -211,7 +211,7 @@ fn parse_acl(text: &str) -> Result<(Lists, Vec<String>), CliError> {
         refused(errors.join("; "))
     })?;
     let (mut lists, mut warnings) = (Lists::new(), Vec::new());
-    // The last line of each kind of owner and effect.
+    // The last line of each combination of scope and effect.
     let mut last = BTreeMap::new();
     for rule in rules {
         let line = rule.origin.as_ref().map_or(0, |origin| origin.line);

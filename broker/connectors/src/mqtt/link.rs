@@ -96,10 +96,10 @@ impl Link {
     /// Calls a method of the client that writes a packet. Later turns send it.
     pub(super) fn write<T>(
         &mut self,
-        verb: impl FnOnce(&mut Client, Instant, &mut Vec<u8>) -> Result<T, VerbError>,
+        operation: impl FnOnce(&mut Client, Instant, &mut Vec<u8>) -> Result<T, VerbError>,
     ) -> Result<T, VerbError> {
         let now = self.now();
-        verb(&mut self.client, now, &mut self.packets)
+        operation(&mut self.client, now, &mut self.packets)
     }
 
     /// Whether the transport keeps up with what is written.

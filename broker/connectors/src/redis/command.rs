@@ -70,8 +70,10 @@ impl Settings for RedisParameters {
 /// The action.
 #[derive(Debug)]
 pub(crate) struct RedisAction {
+    /// The command name and its arguments.
     words: Vec<Templated>,
-    /// Whether it sets fields of a hash, and lacks a word unless an array gives fields and values.
+    /// Whether it is an `HSET` or `HMSET` with an unpaired argument, which must expand to
+    /// field-value pairs.
     takes_pairs: bool,
     inflight: usize,
     min_replicas: u8,
@@ -195,7 +197,7 @@ impl RedisAction {
     }
 }
 
-/// The fields and values in turn, if `word` is an array of strings.
+/// Alternating hash fields and values, if `word` evaluates to an array of strings.
 fn pairs<'a>(word: &'a Templated, output: &Output<'a>) -> Result<Option<Vec<&'a [u8]>>, String> {
     let value = word.template().value(output).map_err(|it| it.to_string())?;
     let shard_rules::Value::Array(items) = value else {

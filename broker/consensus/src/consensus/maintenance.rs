@@ -1,4 +1,4 @@
-//! Whether the group can spare a node, and the handover before a node stops.
+//! Waiting for the membership to converge, and transferring the leadership before a node stops.
 
 use core::sync::atomic::Ordering;
 use core::time::Duration;
@@ -30,7 +30,8 @@ impl Consensus {
         nodes.iter().any(|node| statuses.contains_key(node)) && self.has_converged(&statuses)
     }
 
-    /// Waits up to 5 seconds until the membership has converged. A draining node has given up its vote by then, if it can be spared.
+    /// Waits up to 5 seconds until the membership has converged. A draining node has given up its
+    /// vote by then, unless the group needs it for a majority.
     pub async fn until_converged(&self) {
         self.poll_until_converged().await;
     }

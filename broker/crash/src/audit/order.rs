@@ -18,7 +18,7 @@ struct Progress {
     newest: Option<MessageId>,
     /// The last message and its connection.
     last: Option<(MessageId, usize)>,
-    /// Rewinds on this connection.
+    /// Deliveries on this connection whose message was not newer than the previous one.
     rewinds: usize,
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Plan<'a> {
     /// The shards of each node.
     pub(super) shards: &'a [u32],
     /// Whether SUBACK waits for all nodes.
-    pub(super) waits: bool,
+    pub(super) suback_waits: bool,
 }
 
 /// The command line of a node.
@@ -65,7 +65,7 @@ impl Node {
             .map(|node| format!("\"{}:{GOSSIP_PORT}\"", address(node)))
             .collect();
         let (own, shards) = (address(number), plan.shards[number]);
-        let wait = if plan.waits { "cluster" } else { "node" };
+        let wait = if plan.suback_waits { "cluster" } else { "node" };
         let config = format!(
             "listeners.tcp.default.bind = \"{own}:{PORT}\"\n\
              node.name = node{number}\nnode.data_dir = \"{}\"\nnode.shards = {shards}\n\

@@ -59,7 +59,10 @@ impl Shared {
             counters: Arc::new(RuleCounters::new(1)),
         });
         let rules = enabled().map(|rule| self.entry(catalog, rule, is_for_shards));
-        let entries = births.chain(rules).chain(self.trials.samplers()).collect();
+        let entries = births
+            .chain(rules)
+            .chain(self.dry_runs.samplers())
+            .collect();
         let actions = catalog.plan.actions().map(|(name, _)| name.to_owned());
         let deferred = enabled().filter(|it| it.rule.needs_worker());
         let levels = actions

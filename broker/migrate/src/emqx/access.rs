@@ -6,7 +6,7 @@ use broker_access::{Condition, Effect, parse_rules, rules_of_emqx};
 use serde_json::{Value, json};
 
 use super::backend;
-use super::listeners::{Entrances, Opened};
+use super::listeners::{AuthScopes, ListenerAuth};
 use super::load::Paths;
 use super::syntax::read;
 use crate::draft::Draft;
@@ -34,7 +34,7 @@ const UNAUTHENTICATED_DENY: &str = "denies a user name, but some listener does n
     would not apply the rule there. Configure authentication, or deny by client ID or address";
 
 /// Translates `authentication` everywhere, and `authorization`.
-pub(super) fn translate(root: &mut Section, all: Entrances, paths: &Paths<'_>, draft: &mut Draft) {
+pub(super) fn translate(root: &mut Section, all: AuthScopes, paths: &Paths<'_>, draft: &mut Draft) {
     let authenticates_usernames = authentication(root, all, paths, draft);
     let mut section = root.take_section("authorization");
     section.set_default("no_match", "allow");
@@ -87,7 +87,7 @@ fn chain(entries: Vec<Section>, paths: &Paths<'_>, draft: &mut Draft) -> Vec<Val
 /// Tells whether every client's user name is authenticated.
 fn authentication(
     root: &mut Section,
-    all: Entrances,
+    all: AuthScopes,
     paths: &Paths<'_>,
     draft: &mut Draft,
 ) -> bool {
@@ -148,7 +148,7 @@ fn admit_anonymous(is_open: bool, listeners: &[String], draft: &mut Draft) {
 }
 
 /// Refuses what would admit more clients than in EMQX, and tells whether the listener authenticates user names.
-fn check(listener: &Opened, chain: &[Value], draft: &mut Draft) -> bool {
+fn check(listener: &ListenerAuth, chain: &[Value], draft: &mut Draft) -> bool {
     let authenticates = !chain.is_empty() && flag(&listener.enable_authn) != Some(false);
     if chain.is_empty() && listener.enable_authn == "quick_deny_anonymous" {
         let why = "Skein can't require a user name without an authenticator";

@@ -12,7 +12,7 @@ use crate::section::{Section, flag, text};
 use crate::shape::{IGNORED, TLS_FILES, add_entry_defaults, nested_entry};
 use crate::table::NO_SETTING;
 
-/// Keys that select a variant, and so are not lost when they go.
+/// Keys that only select a variant, and so are not reported as dropped.
 const SELECTORS: [&str; 4] = ["algorithm", "bootstrap_type", "mongo_type", "use_jwks"];
 
 const MYSQL: &str = "the query must also select the `username` or `clientid` that it looks up, \

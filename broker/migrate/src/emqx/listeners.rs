@@ -58,7 +58,7 @@ const GATEWAY: &[Row] = &[
 ];
 
 /// What authentication must know of an enabled listener.
-pub(super) struct Opened {
+pub(super) struct ListenerAuth {
     /// Its key in both brokers, such as `listeners.tcp.default`.
     pub(super) key: String,
     /// Such as `tcp:default`.
@@ -74,8 +74,8 @@ pub(super) struct Opened {
 
 /// The enabled listeners, and the authenticators of each gateway.
 #[derive(Default)]
-pub(super) struct Entrances {
-    pub(super) listeners: Vec<Opened>,
+pub(super) struct AuthScopes {
+    pub(super) listeners: Vec<ListenerAuth>,
     pub(super) gateways: Vec<(&'static str, Vec<Section>)>,
 }
 
@@ -84,16 +84,16 @@ struct Listeners<'a> {
     psk: Psk,
     /// `mqtt` and `zones`, which say what a certificate stands for.
     protocol: Value,
-    entrances: Entrances,
+    scopes: AuthScopes,
 }
 
 /// Translates `listeners`, `gateway`, and the settings elsewhere that are a listener's in Skein.
-pub(super) fn translate(root: &mut Section, paths: &Paths<'_>, draft: &mut Draft) -> Entrances {
+pub(super) fn translate(root: &mut Section, paths: &Paths<'_>, draft: &mut Draft) -> AuthScopes {
     let mut all = Listeners {
         paths,
         psk: Psk::new(root.take_section("psk_authentication"), draft),
         protocol: json!({"mqtt": root.get("mqtt"), "zones": root.get("zones")}),
-        entrances: Entrances::default(),
+        scopes: AuthScopes::default(),
     };
     let (mut mqtt, mut zones) = (root.take_section("mqtt"), root.take_section("zones"));
     let own = zones.fields.values_mut();
@@ -113,7 +113,7 @@ pub(super) fn translate(root: &mut Section, paths: &Paths<'_>, draft: &mut Draft
     }
     refuse_rest(&gateways, draft);
     all.psk.finish(draft);
-    all.entrances
+    all.scopes
 }
 
 impl Listeners<'_> {
@@ -178,7 +178,7 @@ impl Listeners<'_> {
             draft.drop_keys(&mut section, "xml_dir", why);
         }
         apply(GATEWAY, &section, &section.name(), draft);
-        self.entrances.gateways.push((gateway, chain));
+        self.scopes.gateways.push((gateway, chain));
     }
 
     fn listener(
@@ -237,7 +237,7 @@ impl Listeners<'_> {
             Some(_) => Vec::new(),
         };
         apply(LISTENER, &listener, &key, draft);
-        self.entrances.listeners.push(Opened {
+        self.scopes.listeners.push(ListenerAuth {
             key,
             id,
             gateway,

@@ -6,11 +6,11 @@ use std::path::Path;
 use broker_access::rules_of_mosquitto;
 use serde_json::json;
 
-use super::listeners::Opened;
+use super::listeners::ListenerAuth;
 use crate::draft::Draft;
 use crate::emqx::syntax::read;
 
-pub(super) fn translate(listeners: &[Opened], draft: &mut Draft) {
+pub(super) fn translate(listeners: &[ListenerAuth], draft: &mut Draft) {
     authentication(listeners, draft);
     let files: BTreeSet<_> = listeners.iter().map(|it| it.acl_file.as_deref()).collect();
     if files.iter().all(Option::is_none) {
@@ -37,7 +37,7 @@ pub(super) fn translate(listeners: &[Opened], draft: &mut Draft) {
     draft.set("authorization.no_match", "deny", "acl_file");
 }
 
-fn authentication(listeners: &[Opened], draft: &mut Draft) {
+fn authentication(listeners: &[ListenerAuth], draft: &mut Draft) {
     let is_uniform = listeners.windows(2).all(|pair| {
         let [one, other] = [&pair[0], &pair[1]].map(|it| (it.allows_anonymous, &it.password_file));
         one == other
@@ -83,7 +83,7 @@ fn authentication(listeners: &[Opened], draft: &mut Draft) {
         draft.set("authentication", chain, "password_file");
     }
     let is_closed =
-        |it: &&Opened| !it.allows_anonymous && !it.has_identity && it.password_file.is_none();
+        |it: &&ListenerAuth| !it.allows_anonymous && !it.has_identity && it.password_file.is_none();
     for listener in listeners.iter().filter(is_closed) {
         draft.note(
             &listener.key,
@@ -93,7 +93,7 @@ fn authentication(listeners: &[Opened], draft: &mut Draft) {
 }
 
 /// The rules of an ACL file that `listeners` use.
-fn acl(file: &str, listeners: &[&Opened], draft: &mut Draft) -> String {
+fn acl(file: &str, listeners: &[&ListenerAuth], draft: &mut Draft) -> String {
     let text = read(Path::new(file)).map_err(|why| draft.error(file, &why));
     let translation = match rules_of_mosquitto(&text.unwrap_or_default()) {
         Ok(translation) => translation,
@@ -108,7 +108,7 @@ fn acl(file: &str, listeners: &[&Opened], draft: &mut Draft) -> String {
         draft.differs(file, &warning.to_string());
     }
     let is_unproved =
-        |it: &&Opened| it.allows_anonymous && !it.has_identity && it.password_file.is_none();
+        |it: &&ListenerAuth| it.allows_anonymous && !it.has_identity && it.password_file.is_none();
     let mut rules = translation.rules.lines();
     if listeners.iter().any(is_unproved) && rules.any(|rule| rule.starts_with("deny user ")) {
         let why = "denies a user name, but without `password_file` Skein would not apply the rule";

@@ -30,7 +30,7 @@ const SECURITY: &[Row] = &[
 ];
 
 /// What authentication and the ACL must know of a listener.
-pub(super) struct Opened {
+pub(super) struct ListenerAuth {
     /// Such as `listeners.tcp.default`.
     pub(super) key: String,
     /// Such as `tcp:default`.
@@ -42,7 +42,7 @@ pub(super) struct Opened {
     pub(super) acl_file: Option<String>,
 }
 
-pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Opened> {
+pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<ListenerAuth> {
     let mut all = core::mem::take(&mut options.listeners);
     let mut default = core::mem::take(&mut options.default_listener);
     let is_named = default.has("port") || default.has("bind_address");
@@ -73,11 +73,11 @@ pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Opened>
             "no listener has `psk_hint`",
         );
     }
-    let mut opened: Vec<Opened> = Vec::new();
+    let mut translated: Vec<ListenerAuth> = Vec::new();
     for mut listener in all {
         let mut security = options.security_of(&mut listener);
         let kind = kind(&mut listener, draft);
-        let earlier = opened
+        let earlier = translated
             .iter()
             .filter(|it| it.id.split(':').next() == Some(kind));
         let name = match earlier.count() {
@@ -98,7 +98,7 @@ pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Opened>
         security.take("psk_file");
         let password_file = security.take_text("password_file");
         let allows_anonymous = security.take_flag("allow_anonymous");
-        opened.push(Opened {
+        translated.push(ListenerAuth {
             id: format!("{kind}:{name}"),
             key,
             allows_anonymous: allows_anonymous.unwrap_or(is_local && password_file.is_none()),
@@ -106,14 +106,14 @@ pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Opened>
             password_file,
             acl_file: security.take_text("acl_file"),
         });
-        if !security.prefix.is_empty() || opened.len() == 1 {
+        if !security.prefix.is_empty() || translated.len() == 1 {
             apply(SECURITY, &security, "", draft);
         }
     }
-    if !opened.iter().any(|it| it.id == "tcp:default") {
+    if !translated.iter().any(|it| it.id == "tcp:default") {
         draft.set("listeners.tcp.default.enable", false, "listener");
     }
-    opened
+    translated
 }
 
 fn kind(listener: &mut Section, draft: &mut Draft) -> &'static str {

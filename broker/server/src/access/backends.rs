@@ -197,7 +197,7 @@ impl BackendBuilder<'_> {
             "" => default_query(kind, purpose),
             query => query,
         };
-        let hash = hash.map_or_else(HashSettings::default, hash_form);
+        let hash = hash.map_or_else(HashSettings::default, to_hash_settings);
         let template = match kind {
             Database::MySql => {
                 SqlTemplate::new(query, Dialect::MySql, purpose, hash).map(QueryTemplate::Sql)
@@ -287,7 +287,7 @@ fn pairs(pairs: &Pairs) -> Vec<(String, String)> {
 }
 
 /// The settings for hashes that do not name their own algorithm.
-pub(super) fn hash_form(config: &HashConfig) -> HashSettings {
+pub(super) fn to_hash_settings(config: &HashConfig) -> HashSettings {
     HashSettings {
         function: match config.name {
             HashFunction::Auto => None,

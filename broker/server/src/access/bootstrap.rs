@@ -10,7 +10,7 @@ use broker_config::{AuthenticationConfig, Config};
 use broker_control::{UserChange, UserStore, random_bytes};
 use tracing::{info, warn};
 
-use super::backends::hash_form;
+use super::backends::to_hash_settings;
 
 /// Maximum number of users in all files, which are written in one batch. Full: the broker does not start.
 const USERS_MAX: usize = 100_000;
@@ -39,7 +39,7 @@ fn built_in_authenticators(
 /// The hash settings of the built-in database, from the first authenticator that uses it.
 pub(super) fn hash_settings(config: &Config) -> HashSettings {
     let first = built_in_authenticators(config).next();
-    let settings = first.map(|(_, entry)| hash_form(&entry.password_hash_algorithm));
+    let settings = first.map(|(_, entry)| to_hash_settings(&entry.password_hash_algorithm));
     let settings = settings.unwrap_or_default();
     let by_scram =
         built_in_authenticators(config).any(|(_, entry)| entry.mechanism == Mechanism::Scram);

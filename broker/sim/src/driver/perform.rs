@@ -28,7 +28,7 @@ impl Driver {
             context.progress += 1;
             match output {
                 Output::Answer { to, answer } => self.answer(to, answer, context)?,
-                Output::Ask(request, read) => self.ask(request, read, context)?,
+                Output::Ask(request, read) => self.submit_read(request, read, context)?,
                 Output::Close { connection, .. } => self.close(connection, context)?,
                 Output::Control(control) => self.handle_control(*control, context),
                 Output::Durable { to, through } => self.send_watermark(to, through, context),

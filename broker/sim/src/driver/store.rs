@@ -80,7 +80,7 @@ impl Driver {
     }
 
     /// Submits a read to the store.
-    pub(super) fn ask(
+    pub(super) fn submit_read(
         &mut self,
         request: RequestId,
         read: Read,
@@ -93,7 +93,7 @@ impl Driver {
         context.stats.questions += 1;
         self.reads.record_read(request, &read);
         let storage = context.storage.as_mut().ok_or_else(no_store)?;
-        storage.ask(self.shard, request, read)
+        storage.submit_read(self.shard, request, read)
     }
 
     /// Queues a durability watermark for another shard, unless the defect drops it.

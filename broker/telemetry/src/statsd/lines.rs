@@ -125,7 +125,7 @@ fn add(datagrams: &mut Vec<String>, line: &str) {
 
 #[expect(
     clippy::cast_precision_loss,
-    reason = "a server that reads this counts in the same way"
+    reason = "StatsD servers also count in floating point"
 )]
 const fn real(value: u64) -> f64 {
     value as f64

@@ -202,7 +202,7 @@ impl Coordinator<'_> {
     ) -> Result<WaitOutcome, RunError> {
         loop {
             let now = clock::now();
-            if self.is_stopped() {
+            if self.poll_interrupt() {
                 return Ok(WaitOutcome::Stop);
             }
             let all = self.settled >= self.worker_set.workers();

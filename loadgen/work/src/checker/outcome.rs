@@ -1,4 +1,7 @@
 //! End-of-run queries on the checker.
+//!
+//! A *stream* is the messages of one publisher, and a *lane* is an independently ordered part of
+//! it, such as one QUIC stream. An *entry* of the [`Audience`] is a filter with its subscribers.
 
 use core::ops::Range;
 

@@ -83,7 +83,7 @@ impl RemoteNodes {
     /// Adds the fallback, and the shared subscriptions of other nodes that every shard holds.
     pub(super) fn everywhere(&self, key: TopicKey<'_>, route: &mut Route) {
         self.add_fallback(key, route);
-        if !self.filters.has_everywhere() {
+        if !self.filters.has_leading_wildcard() {
             return;
         }
         let wanted = self.wanted(key);

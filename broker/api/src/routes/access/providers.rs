@@ -226,7 +226,7 @@ impl SourceView {
     }
 }
 
-async fn node_condition(context: &Context, provider: &Provider) -> NodeCondition {
+async fn node_health(context: &Context, provider: &Provider) -> NodeCondition {
     let access = context.broker.access_chain().await;
     let health = access.backends.named(&provider.key).map(Backend::health);
     let checked = health.as_ref().map(|health| health.is_checked);
@@ -304,17 +304,17 @@ pub(crate) async fn authenticator_status(
         rate_last5m: rates.last_five_minutes,
         rate_max: rates.highest,
     };
-    let condition = node_condition(&context, &provider).await;
+    let health = node_health(&context, &provider).await;
     Ok(Json(AuthenticatorStatus {
-        status: condition.status,
-        status_reason: condition.status_reason.clone(),
+        status: health.status,
+        status_reason: health.status_reason.clone(),
         metrics,
         resource_metrics: backend.map(Into::into),
         node_metrics: [NodeAuthenticatorMetrics {
-            node: condition.node.clone(),
+            node: health.node.clone(),
             metrics,
         }],
-        node_status: [condition],
+        node_status: [health],
     }))
 }
 
@@ -354,18 +354,18 @@ pub(crate) async fn source_status(
         rate_last5m: rates.last_five_minutes,
         rate_max: rates.highest,
     };
-    let condition = node_condition(&context, &provider).await;
+    let health = node_health(&context, &provider).await;
     let metrics = backend.is_some().then_some(metrics);
     let of_node = |metrics| NodeSourceMetrics {
-        node: condition.node.clone(),
+        node: health.node.clone(),
         metrics,
     };
     Ok(Json(SourceStatus {
-        status: condition.status,
-        status_reason: condition.status_reason.clone(),
+        status: health.status,
+        status_reason: health.status_reason.clone(),
         metrics,
         resource_metrics: backend.map(Into::into),
         node_metrics: metrics.map(of_node).into_iter().collect(),
-        node_status: [condition],
+        node_status: [health],
     }))
 }

@@ -1,4 +1,4 @@
-//! Finds the messages that a stream of another map shares with the current one, because the two maps were once the same.
+//! Finds the messages that a stream of another partition map shares with the current one, because the two maps were once the same.
 
 use std::sync::Arc;
 
@@ -51,7 +51,9 @@ impl SharedHistory {
     }
 }
 
-/// `None` if the stream is not declared, or the map is new and has not opened yet.
+/// Reads a page of the current stream from `offset`, retrying while it is unavailable.
+///
+/// `None` if the stream is not declared, or the partition map is new and still waits for imports.
 async fn read(transfer: Transfer, map: MapId, name: Arc<str>, offset: u64) -> Option<StreamPage> {
     while transfer.map(map).ok()?.importing().next().is_none() {
         let read = StreamQuery::Read {

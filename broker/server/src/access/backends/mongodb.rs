@@ -6,7 +6,7 @@ use broker_backends::Service;
 use broker_config::{DatabaseConfig, HashConfig};
 use broker_net::mongodb::MongoServers;
 
-use super::{BackendBuilder, database_trust, hash_form, login};
+use super::{BackendBuilder, database_trust, login, to_hash_settings};
 use crate::access::addresses::parse_servers;
 
 const fn default_collection(purpose: Purpose) -> &'static str {
@@ -33,7 +33,7 @@ impl BackendBuilder<'_> {
                 "`{path}.database.query` is for other databases; MongoDB has `filter`"
             ));
         }
-        let hash = hash.map_or_else(HashSettings::default, hash_form);
+        let hash = hash.map_or_else(HashSettings::default, to_hash_settings);
         let collection = or(&config.collection, default_collection(purpose));
         let template = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
         let template = template.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;

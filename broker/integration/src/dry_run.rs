@@ -53,30 +53,30 @@ pub struct DryRun {
 
 /// The dry runs under way, by the ID of the hidden rule that samples their inputs.
 #[derive(Debug, Default)]
-pub(crate) struct Trials {
-    running: Mutex<BTreeMap<Arc<str>, Trial>>,
+pub(crate) struct DryRuns {
+    running: Mutex<BTreeMap<Arc<str>, ActiveDryRun>>,
     started: AtomicU64,
 }
 
 #[derive(Debug)]
-struct Trial {
+struct ActiveDryRun {
     sampler: RuleEntry,
     samples: Vec<Box<[u8]>>,
 }
 
-impl Trials {
+impl DryRuns {
     pub(crate) fn samplers(&self) -> Vec<RuleEntry> {
         lock(&self.running)
             .values()
-            .map(|trial| trial.sampler.clone())
+            .map(|run| run.sampler.clone())
             .collect()
     }
 
     pub(crate) fn add_sample(&self, id: &str, event: Box<[u8]>) {
-        if let Some(trial) = lock(&self.running).get_mut(id)
-            && trial.samples.len() < DRY_RUN_SAMPLES_MAX
+        if let Some(run) = lock(&self.running).get_mut(id)
+            && run.samples.len() < DRY_RUN_SAMPLES_MAX
         {
-            trial.samples.push(event);
+            run.samples.push(event);
         }
     }
 
@@ -103,7 +103,7 @@ impl Trials {
         }
         running.insert(
             Arc::clone(&id),
-            Trial {
+            ActiveDryRun {
                 sampler,
                 samples: Vec::new(),
             },
@@ -251,20 +251,16 @@ impl Integration {
         })
         .await?;
         let shared = &self.0;
-        let id = shared.trials.start([&rule.rule, &changed])?;
+        let id = shared.dry_runs.start([&rule.rule, &changed])?;
         shared.distribute().await;
         tokio::time::sleep(span).await;
-        let trial = lock(&shared.trials.running).remove(&id);
+        let run = lock(&shared.dry_runs.running).remove(&id);
         shared.distribute().await;
-        let (trial, catalog) = (trial.ok_or("the dry run has ended")?, self.catalog());
+        let (run, catalog) = (run.ok_or("the dry run has ended")?, self.catalog());
         blocking(move || {
             Ok(DryRun {
-                inputs: trial.sampler.counters.total(RuleCount::Passed),
-                ..catalog.compare(
-                    [&rule.rule, &changed],
-                    &trial.samples,
-                    Instant::now() + span,
-                )
+                inputs: run.sampler.counters.total(RuleCount::Passed),
+                ..catalog.compare([&rule.rule, &changed], &run.samples, Instant::now() + span)
             })
         })
         .await
