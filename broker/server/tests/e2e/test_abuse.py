@@ -122,7 +122,7 @@ def test_nothing_is_left_of_those_who_went(broker):
     wave(400)
     files, memory = open_files(broker), resident(broker)
     wave(1200)
-    assert open_files(broker) <= files + 2
+    until(lambda: open_files(broker) <= files + 2, "the sockets are closed")
     assert resident(broker) - memory < 4 * MB
 
 

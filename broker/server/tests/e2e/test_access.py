@@ -328,6 +328,7 @@ def test_checks_refuse_clients_that_need_not_prove_anything(start):
     broker.dial().connect("test-1", code=BAD_USER_NAME_OR_PASSWORD)
 
 
+@pytest.mark.serial
 def test_who_waits_for_a_password_keeps_nobody_else_waiting(start, idle, tmp_path):
     made = subprocess.run([idle.command()[0], "users", "hash", "alice"], input="right", capture_output=True, text=True, check=True)
     (tmp_path / "users").write_text(made.stdout + "bob:$plain$builder\n")
@@ -348,6 +349,7 @@ def test_who_waits_for_a_password_keeps_nobody_else_waiting(start, idle, tmp_pat
         assert client.expect(wire.CONNACK, 60).code == 0
 
 
+@pytest.mark.serial
 def test_a_client_that_is_not_checked_in_time_is_told_to_come_again(start, idle, tmp_path):
     made = subprocess.run([idle.command()[0], "users", "hash", "alice"], input="right", capture_output=True, text=True, check=True)
     (tmp_path / "users").write_text(made.stdout)

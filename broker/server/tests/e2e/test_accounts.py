@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from broker import HOST
+from broker import HOST, until
 from test_api import api, run
 
 pytestmark = pytest.mark.skein
@@ -69,6 +69,7 @@ def test_the_printed_link_creates_the_first_administrator_once(broker):
     status, answer = set_up(broker, link, "ada")
     assert (status, answer["role"]) == (200, "administrator")
     assert set_up(broker, link, "eve")[0] == 401
+    until(lambda: api(broker, "GET", "/audit?source=ada")[1]["data"], "the audit entry is written")
     restart(broker)
     assert broker.log().count("/setup#") == 1
     assert call(broker, None, "GET", "/setup") == (200, {"required": False})

@@ -250,7 +250,7 @@ def test_delayed_messages_are_listed_and_forgotten(broker):
     client = broker.client("c")
     client.subscribe("later/#")
     for number in range(3):
-        client.publish(f"$delayed/{number + 2}/later/{number}", str(number), 1)
+        client.publish(f"$delayed/{number + 5}/later/{number}", str(number), 1)
     rows = api(broker, "GET", "/mqtt/delayed/messages?limit=2")[1]
     assert [row["topic"] for row in rows["data"]] == ["later/0", "later/1"] and rows["meta"]["count"] == 3
     more = api(broker, "GET", f"/mqtt/delayed/messages?cursor={rows['meta']['cursor']}")[1]["data"]

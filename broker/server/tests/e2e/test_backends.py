@@ -41,7 +41,7 @@ def by_password(fields):
         return {"result": "deny"}
     return {
         "root": allow(is_superuser=True),
-        "soon": allow(expire_at=time.time() + 2),
+        "soon": allow(expire_at=time.time() + 4),
         "bound": allow(acl=[{"permission": "allow", "action": "publish", "topic": "up/${clientid}"}]),
         "plain": 204,
         "other": allow(clientid_override="device-7"),
@@ -129,7 +129,7 @@ def test_a_backend_that_hangs_costs_nobody_else_anything(start, http, tmp_path):
 def test_who_guesses_at_many_passwords_at_once_learns_of_few(start, http):
     server = http(by_password)
     settings = {"authentication": [{"backend": "http", "http": {"url": server.url()}}], "authentication_settings.wrong_passwords.free": 2}
-    broker = start(settings)
+    broker = start(settings | {"authentication_settings.wrong_passwords.delay": "1m"})
     crowd = [broker.dial() for _ in range(200)]
     for number, client in enumerate(crowd):
         password = b"alice" if number == 199 else b"%d" % number

@@ -140,6 +140,7 @@ def test_an_archive_of_a_single_broker_restores_into_a_node(source, start, tmp_p
     agree(nodes, state)
     # Another node serves it.
     until(lambda: api(nodes[0], "GET", "/mqtt/retainer/message/a%2F1")[0] == 200, "replicated", 30)
+    until(lambda: api(nodes[0], "GET", "/clients/device")[0] == 200, "the session is imported", 30)
     assert_messages(nodes[0])
 
 

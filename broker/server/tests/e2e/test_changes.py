@@ -39,7 +39,7 @@ def test_a_limit_changes_at_once_and_stays(broker):
     first, second = broker.client("first"), broker.client("second")
     first.quiet()
     second.quiet()
-    assert "/api/v5/configs" in run(broker, "audit")
+    until(lambda: "/api/v5/configs" in run(broker, "audit"), "the audit entry is written")
 
 
 def test_what_can_not_be_changes_nothing(start):

@@ -1,8 +1,10 @@
 """Three brokers as one, each on a loopback address of its own."""
 
+import base64
 import json
 import signal
 import threading
+from contextlib import suppress
 from urllib.parse import quote
 
 import pytest
@@ -112,7 +114,7 @@ def test_a_group_spans_nodes(nodes):
             except Timeout:
                 return payloads
 
-    publisher, shares = nodes[1].client("p"), []
+    publisher, shares = nodes[1].client("p"), [[] for _ in members]
 
     def everybody_works():
         publisher.publish_many([("work/x", "probe")] * 9, 1)
@@ -120,7 +122,13 @@ def test_a_group_spans_nodes(nodes):
 
     until(everybody_works, "every node knows all members", 30)
     publisher.publish_many([(f"work/{number}", str(number)) for number in range(60)], 1)
-    shares = [[int(payload) for payload in rest(member)] for member in members]
+
+    def all_arrived():
+        for share, member in zip(shares, members):
+            share.extend(int(payload) for payload in rest(member) if payload != b"probe")
+        return sum(map(len, shares)) >= 60
+
+    until(all_arrived, "all messages arrive")
     assert all(shares), "every node has a share"
     assert sorted(sum(shares, [])) == list(range(60))
 
@@ -285,8 +293,11 @@ def test_a_client_that_wanders_under_load(nodes):
             publisher.publish_many([("load/x", payload) for payload in payloads], 1)
             sent += payloads
         got += drain(client, 0.05)
-    got += drain(client, 1)
-    assert set(sent) <= set(got), sorted(set(sent) - set(got))[:10]
+    missing = set(sent) - set(got)
+    with suppress(Timeout):
+        while missing:
+            missing.discard(client.message().payload.decode())
+    assert not missing, sorted(missing)[:10]
 
 
 @pytest.mark.parametrize("role", ["leader", "proxy"])
@@ -342,6 +353,13 @@ def test_a_node_that_was_away_gets_what_is_retained(nodes):
     publisher.publish_many([(f"state/{number}", b"") for number in range(5)], retain=True)
     publisher.publish_many([(f"state/{number}", "after") for number in range(9, 1000)], retain=True)
     victim.start()
+
+    def has_changes(broker):
+        *removed, replaced = (api(broker, "GET", f"/mqtt/retainer/message/state%2F{number}") for number in (*range(5), 9))
+        return all(code == 404 for code, _ in removed) and base64.b64decode(replaced[1].get("payload", "")) == b"after"
+
+    # The count alone can be right while a node is still catching up.
+    until(lambda: all(map(has_changes, nodes)), "all have the removals and the replacement", 40, 0.1)
     all_have(nodes, 995)
     assert retained(victim, "s") == retained(one, "s")
 

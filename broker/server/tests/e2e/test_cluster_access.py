@@ -196,6 +196,7 @@ def test_a_node_that_joins_gets_everything(nodes, start, tmp_path):
     port = nodes[0].settings["cluster.bind"].rpartition(":")[2]
     new = start(shared | {"node.name": "new", "cluster.bind": f"127.0.0.{NODES + 1}:{port}"})
     new.expect_log("A node is down")
+    until(lambda: api(nodes[1], "GET", f"{USERS}?limit=1")[1]["meta"]["count"] == 2500, "the import is replicated", 30, 0.1)
     exported = run(nodes[1], "users", "export")
     assert len(exported.splitlines()) == 2500
     until(lambda: run(new, "users", "export") == exported, "all users are there", 30, 0.1)

@@ -50,7 +50,7 @@ def test_a_restarted_node_remembers_one_that_is_down(start, tmp_path, idle):
     assert states(other)["n2"] == "down"
     assert other.client("p").publish("away/x", "new", 1).code == 0
     run(other, "cluster", "remove", "n2")
-    assert "n2" not in states(other), "it need not have been there since the start"
+    until(lambda: "n2" not in states(other), "it is forgotten, though it has been down since the start")
     assert collect(away.start(), name, 2) == ["kept", "new"]
 
 

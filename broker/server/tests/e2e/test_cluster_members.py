@@ -60,10 +60,10 @@ def test_a_node_that_leaves_goes_on_alone_until_it_is_started_again(nodes):
     publishers = {broker: broker.client(f"p{number}") for number, broker in enumerate(nodes)}
     for subscriber in (near, far):
         subscriber.subscribe(("leave/#", 1))
-    reach(publishers[leaving], near, "leave/x")
-    reach(publishers[one], far, "leave/x")
-    drain(near)
-    drain(far)
+    for broker, remote, local in ((leaving, near, far), (one, far, near)):
+        reach(publishers[broker], remote, "leave/x")
+        while local.message().payload != b"last probe":
+            pass
     run(leaving, "cluster", "leave")
     assert status(leaving)["has_left"] and connected(leaving) == 0
     assert "has left" in refused(leaving, "leave")

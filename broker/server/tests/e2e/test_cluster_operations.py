@@ -15,7 +15,7 @@ import transports
 import wire
 from bridges import call, ok, rule
 from broker import HOST, binary, free_port, until
-from replicated import client_led_by, connect, form, join, start_all, status, wait_until_replicated
+from replicated import client_led_by, collect, connect, form, join, start_all, status, wait_until_replicated
 from test_api import run
 from test_cluster_management import change, group, settle
 from test_replication import crash
@@ -82,8 +82,7 @@ def fill(node):
 
 def check(node, names):
     for name in names:
-        client = connect(node, name)
-        assert client.resumed and client.message().payload == b"kept"
+        assert collect(node, name, 1) == ["kept"]
 
 
 def share(node):
@@ -142,7 +141,7 @@ def test_a_node_is_replaced_as_the_guide_says(nodes):
     assert "failed_nodes" not in change(nodes[0], "info")[1]
     assert "replaced" in run(nodes[0], "cluster", "status")
     follow("cluster.md", "Replace a node", nodes[0], {"north-2": "n2"})
-    assert "replaced" not in run(nodes[0], "cluster", "status")
+    until(lambda: "replaced" not in run(nodes[0], "cluster", "status"), "the old node is forgotten")
     nodes[1].stop()
     check(nodes[2], names)
     assert change(nodes[0], "warning")[0] == 200
@@ -203,7 +202,7 @@ def test_a_rolling_restart_needs_no_failover_timeout(start, tmp_path, idle):
             client.close()
     for node in (*nodes[:2], nodes[0]):
         run(node, "cluster", "rebalance", "--wait", "0", "--until-done")
-    assert share(nodes[2])["leaders"] > 75
+    until(lambda: share(nodes[2])["leaders"] > 75, "its map has the moves")
     check(nodes[2], names)
 
 

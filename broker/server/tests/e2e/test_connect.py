@@ -86,7 +86,7 @@ def test_unknown_protocol_level(broker, level):
     assert answer in (b"", bytes.fromhex("20020001")) or answer[:1] + answer[2:4] == bytes.fromhex("200084")
 
 
-@pytest.mark.config({"mqtt.idle_timeout": "1s"})
+@pytest.mark.config({"mqtt.idle_timeout": "3s"})
 def test_silent_connection_is_closed(broker):
     silent, half = broker.dial(), broker.dial()
     half.send(wire.connect(wire.V5, "half")[:7])

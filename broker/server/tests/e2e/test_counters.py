@@ -70,7 +70,7 @@ def check(broker, action, expected):
         return {name: count for name, count in risen(broker, before).items() if name not in SUMS and not name.startswith(APART)}
 
     try:
-        until(lambda: told() == wanted, action.__name__, 5)
+        until(lambda: told() == wanted, action.__name__)
     except AssertionError:
         pytest.fail(f"{action.__name__}: {told()} instead of {wanted}")
     rose = risen(broker, before)
@@ -111,7 +111,7 @@ def ping(broker):
 
 
 def be_silent(broker):
-    client = broker.client("c", keep_alive=1)
+    client = broker.client("c", keep_alive=3)
     yield
     client.expect_disconnect(0x8D)
 
@@ -226,12 +226,18 @@ def miss_what_is_not_kept(broker):
     publisher.publish("a", "x", 0)
 
 
+def wait_until_queued(broker, count):
+    """Without a store, PUBACK does not wait for the subscriber's shard."""
+    until(lambda: api(broker, "GET", "/clients/c")[1].get("mqueue_len") == count, "the messages are queued")
+
+
 def come_back_too_late(broker):
     client, publisher = broker.client("c", props={"session_expiry": 60}), broker.client("p")
     client.subscribe(("a", 1))
     client.disconnect()
-    publisher.publish("a", "x", 1, props={"message_expiry": 1})
-    time.sleep(1.1)
+    publisher.publish("a", "x", 1, props={"message_expiry": 3})
+    wait_until_queued(broker, 1)
+    time.sleep(3.1)
     yield
     broker.client("c", clean=False, props={"session_expiry": 60}).quiet()
 
@@ -242,6 +248,7 @@ def begin_anew(broker):
     client.disconnect()
     for _ in range(2):
         publisher.publish("a", "x", 1)
+    wait_until_queued(broker, 2)
     yield
     broker.client("c")
 
@@ -343,8 +350,8 @@ TIMES = {
 
 
 def test_what_takes_too_long(start):
-    rate = {"listeners.tcp.default.messages_rate": "1/s", "listeners.tcp.default.messages_burst": 1}
-    broker = start(QUIET | {"mqtt.idle_timeout": "1s", "mqtt.await_rel_timeout": "1s"} | rate)
+    rate = {"listeners.tcp.default.messages_rate": "1/3s", "listeners.tcp.default.messages_burst": 1}
+    broker = start(QUIET | {"mqtt.idle_timeout": "4s", "mqtt.await_rel_timeout": "3s"} | rate)
     for action, expected in TIMES.items():
         check(broker, action, expected)
 
@@ -444,6 +451,8 @@ def test_everybody_is_told_the_same(start):
         assert 0 not in parts or name in ("messages_forward", "ring_full"), (name, parts)
     before = api(broker, "GET", "/metrics?aggregate=true")[1]
     watcher.subscribe("$SYS/brokers/+/metrics/#")
+    # The first round may come from a snapshot older than `before`.
+    watcher.payloads(len(before))
     told = {}
     while told.keys() != before.keys():
         message = watcher.message()
