@@ -115,7 +115,7 @@ impl Clients {
                     if !is_measured
                         && ((size / PLAIN_ACK_BYTES) as usize) < PACKETS_PER_TURN_MAX =>
                 {
-                    (kind, id) = next
+                    (kind, id) = next;
                 }
                 _ => break,
             }
