@@ -52,6 +52,9 @@ fn expect_messages(running: &Running) {
         assert_eq!(rest[..id], packet[1..=id]);
         assert_eq!(rest[id + 2..], packet[id + 3..]);
         client.send(&[0x40, 2, rest[id], rest[id + 1]]);
+        // The PINGRESP proves that the PUBACK was processed: a stopping shard ignores input.
+        client.send(&[0xc0, 0]);
+        client.expect(&[0xd0, 0]);
     }
 }
 
