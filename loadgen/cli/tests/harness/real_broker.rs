@@ -1,6 +1,7 @@
 //! Runs the `skein` binary with a temporary directory and free ports.
 
 use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -25,6 +26,8 @@ impl RealBroker {
         let folder = scratch("broker");
         // Retry, because another process may take a port before the broker binds it.
         for _ in 0..10 {
+            // Dropping the broker of a failed attempt removes the directory.
+            fs::create_dir_all(&folder).unwrap();
             let (port, api) = (free_address().port(), free_address().port());
             let config = folder.join("skein.conf");
             let data = folder.join("data");
@@ -75,13 +78,21 @@ impl RealBroker {
         self.child.id()
     }
 
+    /// The kernel accepts connections before the broker serves them, so only a response proves readiness.
+    fn await_connack(&self) -> io::Result<()> {
+        let mut stream = TcpStream::connect(self.tcp_address)?;
+        stream.set_read_timeout(Some(Duration::from_secs(20)))?;
+        stream.write_all(b"\x10\x0d\0\x04MQTT\x04\x02\0\0\0\x01r")?;
+        stream.read_exact(&mut [0; 4])
+    }
+
     fn listens(&mut self) -> bool {
         let deadline = Instant::now() + Duration::from_secs(20);
         while Instant::now() < deadline && matches!(self.child.try_wait(), Ok(None)) {
-            if TcpStream::connect(self.tcp_address).is_ok() {
+            if self.await_connack().is_ok() {
                 return true;
             }
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(5));
         }
         false
     }

@@ -225,7 +225,8 @@ fn lost_connections_come_back_at_once() {
 
 #[test]
 fn connections_cycle() {
-    let report = run("connect -c 5 --mode cycle");
+    // A run fails if its first stage has no connection, so this one has no short warm-up.
+    let report = run_verbatim("connect -c 5 --mode cycle --json - --warm-up 2s -d 1s");
     let cycle = &stage(&report, "cycle")["connections"];
     let connected = number(&cycle["connected"]);
     assert!(
