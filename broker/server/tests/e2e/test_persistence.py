@@ -104,6 +104,10 @@ def test_a_qos_2_message_comes_once(broker, lost):
 
 @LOST
 def test_retained_and_delayed_messages(broker, lost):
+    # A stored session, because the restart may take longer than the delay.
+    waiting = broker.client("waiting", **kept(wire.V5))
+    waiting.subscribe(("d", 1))
+    waiting.disconnect()
     publisher = broker.client("p")
     for number in range(20):
         publisher.publish(f"r/{number}", str(number), 1, retain=True)
@@ -111,10 +115,11 @@ def test_retained_and_delayed_messages(broker, lost):
     publisher.publish("$delayed/3/d", "later", 1)
     again(broker, lost)
     client = broker.client("c")
-    client.subscribe(("r/#", 1), ("d", 1))
+    client.subscribe(("r/#", 1))
     found = sorted(int(payload) for payload in client.payloads(19))
     assert found == [number for number in range(20) if number != 7]
-    assert client.message().payload == b"later"
+    assert broker.client("waiting", **kept(wire.V5)).message().payload == b"later"
+    client.quiet()
     until(lambda: broker.counter("delayed.count") == 0, "nothing is delayed any more")
 
 

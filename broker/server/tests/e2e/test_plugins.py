@@ -228,7 +228,7 @@ def test_an_install_and_an_upgrade_reach_all_nodes_and_those_that_join_later(sta
     nodes.append(join(start, nodes[0], "n3"))
     until(lambda: stored(nodes[3]) and ok(nodes[3], "GET", "/plugins?node=n3"), "the new node has the plugin", 30, 0.1)
     clients.append(subscriber(nodes[3], "t", "c3"))
-    assert list(marks()) == ["two"] * 4
+    until(lambda: list(marks()) == ["two"] * 4, "the new node's shards run the plugin")
     (plugin,) = ok(nodes[0], "GET", "/plugins")
     assert sorted((it["node"], it["rel_vsn"]) for it in plugin["running_status"]) == [
         (f"n{number}", "2.0.0") for number in range(4)

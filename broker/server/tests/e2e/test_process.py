@@ -246,6 +246,8 @@ def test_log_in_files_that_stay_within_bounds(start, tmp_path):
     broker = start({f"log.file.{name}": value for name, value in file.items()} | {"log.console.enable": False, "log.level": "debug"})
     for number in range(1500):
         broker.dial().close()
+    # Connections are accepted in order.
+    broker.client("last").disconnect()
     broker.terminate()
     assert broker.log() == ""
     files = sorted(path.parent.iterdir())

@@ -164,5 +164,10 @@ def test_an_idle_broker_takes_clients_again_when_those_that_held_its_memory_have
     grow_until_refused(broker, send_half_packets)
     for client in broker.clients:
         client.close()
-    until(lambda: "Memory is well below" in broker.log(), "the pressure ends", 30, pause=0.2)
+    until(
+        lambda: re.findall("Memory is (near|well below)", broker.log())[-1:] == ["well below"],
+        "the pressure ends",
+        30,
+        pause=0.2,
+    )
     assert broker.client("new").publish("u", "x", 1).code == 0x10

@@ -97,7 +97,11 @@ def test_what_is_said_right_before_leaving_counts(listening):
     for number in range(10):
         client = listening.dial()
         will = wire.Will("will", b"!")
-        client.send(wire.connect(client_id=f"brief-{number}", will=will) + wire.publish("brief", f"{number}") + wire.disconnect())
+        data = wire.connect(client_id=f"brief-{number}", will=will) + wire.publish("brief", f"{number}") + wire.disconnect()
+        sender = client.socket.connection.quic._streams[client.socket.number].sender
+        client.send(data)
+        # Closing discards what the connection's thread has not sent yet.
+        until(lambda: sender.highest_offset == len(data), "the packets are sent")
         time.sleep(0.05)
         client.socket.connection.close()
         assert observer.message().payload == f"{number}".encode()
@@ -204,10 +208,10 @@ def test_rules_on_addresses_hold_before_the_handshake_and_after_a_move(start):
     listening = Listening(start, {f"{PATH}.access_rules": ["deny 127.0.0.2", "allow 127.0.0.0/30", "deny all"]})
     for source in ("127.0.0.2", "127.0.0.9"):
         assert quic.Connection(listening.address, wait=False, source=source).is_refused()
-    # Each packet of a hello counts.
+    client = listening.client("mover")
+    # Each packet of a hello counts. All were read before this client's.
     denied = listening.broker.counter("client.denied")
     assert denied >= 2
-    client = listening.client("mover")
     client.socket.connection.rebind("127.0.0.3")
     client.quiet()
     client.socket.connection.rebind("127.0.0.9")
@@ -261,7 +265,7 @@ def test_a_listener_comes_and_goes_and_moves_while_its_clients_stay(start):
 
 
 def test_silence_after_the_handshake_ends(start):
-    listening = Listening(start, {"mqtt.idle_timeout": "1s"})
+    listening = Listening(start, {"mqtt.idle_timeout": "3s"})
     silent = quic.Connection(listening.address)
     assert silent.close_code() == DONE
     half = listening.dial()
@@ -290,9 +294,9 @@ def test_clients_of_a_killed_broker_learn_it_when_another_is_there(idle):
 
 
 def test_idle_connections_are_kept_or_given_up(start):
-    listening = Listening(start, {f"{PATH}.quic_options.idle_timeout": "2s", f"{PATH}.quic_options.keep_alive_interval": "1s"})
+    listening = Listening(start, {f"{PATH}.quic_options.idle_timeout": "4s", f"{PATH}.quic_options.keep_alive_interval": "1s"})
     client = listening.client("idle")
-    time.sleep(4)
+    time.sleep(8)
     client.quiet()
     client.socket.connection.vanish()
     until(lambda: listening.broker.counter("live_connections.count") == 0, "the client is given up")
@@ -333,7 +337,7 @@ def test_strange_datagrams_harm_nobody(listening):
 
 
 def test_half_open_handshakes_are_forgotten_and_retry_proves_the_others(start):
-    listening = Listening(start, {f"{PATH}.quic_options.handshake_timeout": "1s", f"{PATH}.quic_options.retry_handshakes": 10, f"{PATH}.quic_options.max_handshakes": 20})
+    listening = Listening(start, {f"{PATH}.quic_options.handshake_timeout": "3s", f"{PATH}.quic_options.retry_handshakes": 10, f"{PATH}.quic_options.max_handshakes": 20})
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as plain:
         for _ in range(100):
             hello = quic.QuicConnection(configuration=quic.configuration())
@@ -342,7 +346,7 @@ def test_half_open_handshakes_are_forgotten_and_retry_proves_the_others(start):
                 plain.sendto(data, listening.address)
         # Others have to prove their address first, and do.
         listening.client("honest").quiet()
-    time.sleep(1.5)
+    time.sleep(3.5)
     listening.client("later").quiet()
 
 
@@ -370,6 +374,8 @@ def test_certificates_are_read_again(start, tmp_path):
     listening = Listening(start, {f"{PATH}.ssl_options.{key}": str(own / name) for key, name in (("certfile", "server.pem"), ("keyfile", "server.key"))})
     before = listening.client("before")
     subprocess.run([transports.ROOT / "scripts" / "dev-certs", str(tmp_path / "new")], check=True, capture_output=True, timeout=60)
+    # The broker may look while only one of the files is new.
+    listening.broker.expect_log("Changed certificates can't be used")
     for name in ("server.pem", "server.key"):
         shutil.copy(tmp_path / "new" / name, own / name)
     listening.broker.process.send_signal(1)

@@ -163,7 +163,8 @@ def test_a_fault_ends_its_stream_only(listening, data):
     faulty, good = several.open(), several.open()
     good.subscribe(("t", 1))
     faulty.send(data)
-    assert faulty.socket.recv(100) == b"" and faulty.socket.number in several.connection.stopped
+    assert faulty.socket.recv(100) == b""
+    until(lambda: faulty.socket.number in several.connection.stopped, "the stream is stopped")
     several.first.publish("t", b"on", qos=1)
     assert good.message().payload == b"on"
     several.first.quiet()

@@ -1,5 +1,7 @@
 """Retained messages: set, clear, replace, expiry, and whether a new subscription gets them."""
 
+import time
+
 import pytest
 
 import wire
@@ -12,7 +14,9 @@ RETAIN_AS_PUBLISHED = 8
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_retained_is_sent_at_subscribe(broker, version, qos):
-    broker.client("p", version).publish("r/a", "kept", qos, retain=True)
+    publisher = broker.client("p", version)
+    publisher.publish("r/a", "kept", qos, retain=True)
+    publisher.quiet()
     client = broker.client("s", version)
     client.subscribe(("r/+", 2))
     message = client.message()
@@ -116,6 +120,7 @@ def test_retained_expires(broker):
     publisher = broker.client("p")
     publisher.publish("r", "short", 1, retain=True, props={"message_expiry": 1})
     publisher.publish("r2", "long", 1, retain=True, props={"message_expiry": 100})
+    begin = time.monotonic()
 
     def gone():
         with broker.client("s") as client:
@@ -127,6 +132,7 @@ def test_retained_expires(broker):
             return False
 
     until(gone, "the retained message expires", 8, 0.1)
+    until(lambda: time.monotonic() - begin > 1.1, "the other is a second old", 5, 0.1)
     client = broker.client("t")
     client.subscribe("r2")
     assert 90 <= client.message().get("message_expiry") <= 99

@@ -61,18 +61,20 @@ def test_the_guides_rule_works_from_the_configuration_file(start, version):
 def test_a_change_holds_for_the_next_message(broker):
     out, sensors = subscriber(broker), [broker.client(f"s{number}") for number in range(4)]
 
-    def outputs():
+    def outputs(count=0):
         for sensor in sensors:
             sensor.publish("t", "{}", 1)
+        # The marker could overtake the outputs of another shard.
+        first = out.payloads(count)
         ok(broker, "POST", "/publish", {"topic": "out/end", "payload": "end", "qos": 1})
-        return list(iter(lambda: out.message().payload, b"end"))
+        return first + list(iter(lambda: out.message().payload, b"end"))
 
     assert outputs() == []
     created = rule(broker, 'SELECT 1 AS n FROM "t"', republish("out/1", payload="${n}"))
     assert (created["from"], created["enable"], created["warnings"]) == (["t"], True, [])
-    assert outputs() == [b"1"] * 4
+    assert outputs(4) == [b"1"] * 4
     ok(broker, "PUT", "/rules/r", created | {"sql": 'SELECT 2 AS n FROM "t"'})
-    assert outputs() == [b"2"] * 4
+    assert outputs(4) == [b"2"] * 4
     ok(broker, "PUT", "/rules/r", {"enable": False})
     assert outputs() == []
     assert ok(broker, "GET", "/rules/r/metrics")["metrics"]["passed"] == 8
@@ -281,7 +283,7 @@ def test_a_dry_run_shows_where_two_statements_differ(broker):
     rule(broker, HOT, republish("out/1", payload="${t}"))
     out, sensor, rounds = subscriber(broker), broker.client("s1"), 0
     with ThreadPoolExecutor() as pool:
-        body = {"sql": HOT.replace("> 40", "> 30"), "seconds": 1}
+        body = {"sql": HOT.replace("> 40", "> 30"), "seconds": 3}
         dry_run = pool.submit(ok, broker, "POST", "/rules/r/dry_run", body)
         while not dry_run.done():
             for temperature in (20, 35, 50):

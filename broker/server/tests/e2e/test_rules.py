@@ -46,8 +46,11 @@ def test_rules_hold_as_soon_as_they_are_there(broker):
         return [row["reason"] for row in api(broker, "GET", "/audit?kind=denial")[1]["data"]]
 
     until(lambda: "built_in_database: `deny all publish secret`" in reasons(), "the rule is named")
-    changes = api(broker, "GET", "/audit?kind=change")[1]["data"]
-    assert "deny publish secret" in [name for change in changes for name in change.get("names", [])]
+
+    def names():
+        return [name for change in api(broker, "GET", "/audit?kind=change")[1]["data"] for name in change.get("names", [])]
+
+    until(lambda: "deny publish secret" in names(), "the change is recorded")
 
 
 def test_rules_outlast_the_process_and_go_to_another(broker, start):

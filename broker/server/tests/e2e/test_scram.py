@@ -89,6 +89,7 @@ def test_who_does_not_know_the_password_stays_outside(idle):
 
 def test_guessing_by_scram_is_slow_as_well(idle):
     idle.settings["authentication_settings.wrong_passwords.free"] = 2
+    idle.settings["authentication_settings.wrong_passwords.delay"] = "30s"
     broker = users(idle)
     method, codes = "SCRAM-SHA-256", []
     for _ in range(3):
@@ -184,7 +185,7 @@ def test_a_server_elsewhere_keeps_what_proves_users(idle):
                 "backend": "http",
                 "http": {"url": server.url("/keys")},
                 "password_hash_algorithm": {"iterations": 5000, "salt_bytes": 20},
-                "questions": {"timeout": "500ms"},
+                "questions": {"timeout": "2s"},
             }
         ],
         "authorization.sources": [{"path": str(idle.folder / "acl")}],

@@ -68,7 +68,7 @@ def test_expiry_zero_ends_with_the_connection(broker):
 
 
 def test_session_expires(broker):
-    client = broker.client("s", clean=False, props={"session_expiry": 1})
+    client = broker.client("s", clean=False, props={"session_expiry": 3})
     client.subscribe(("a", 1))
     client.disconnect()
     publisher = broker.client("p")

@@ -55,6 +55,8 @@ def test_takeover_whatever_shard_accepts(broker):
         previous.expect_disconnect(0x8E)
         publisher.publish("a", str(number), 1)
         assert client.message().payload == str(number).encode()
+        # If the takeover came before the PUBACK, the message would be sent again.
+        client.quiet()
         previous = client
 
 

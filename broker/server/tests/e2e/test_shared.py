@@ -111,6 +111,8 @@ def test_least_inflight_spares_the_slow(broker):
     fast_got = [fast.message()]
     until(lambda: slow.expect(wire.PUBLISH), "the slow one gets its first")
     for number in range(20):
+        # The broker must have read the last PUBACK.
+        fast.quiet()
         publisher.publish("s/x", str(number), 1)
         fast_got.append(fast.message())
     assert len(fast_got) == 21

@@ -10,6 +10,7 @@ import pytest
 
 import wire
 from bridges import action, call, connector, ok, republish, rule
+from broker import until
 from streams import await_stats, declare, fill, numbers, stored, subscriber
 from test_api import api, run
 from test_bridge_http import target  # noqa: F401
@@ -119,7 +120,7 @@ def test_the_file_of_the_guide_is_followed_and_reloaded(start):
 
 def test_roles_and_scopes_apply_and_changes_are_audited(broker):
     declare(broker)
-    assert ok(broker, "GET", "/audit")["data"][0]["names"] == ["s"]
+    assert until(lambda: ok(broker, "GET", "/audit")["data"], "the change is recorded")[0]["names"] == ["s"]
     requests = [
         ("GET", "/streams"),
         ("GET", "/stream/s/messages"),
@@ -134,6 +135,7 @@ def test_roles_and_scopes_apply_and_changes_are_audited(broker):
         key = "{api_key}:{api_secret}".format(**ok(broker, "POST", "/api_key", {"name": name} | rights))
         assert [api(broker, *request, key=key)[0] for request in requests] == expected
         assert api(broker, "POST", "/rules/r/replay", {"stream": "s"}, key)[0] == 403
+    until(lambda: ok(broker, "GET", "/audit?source=operator&http_method=POST")["data"], "the last request is recorded")
     purge = ok(broker, "GET", "/audit")["data"][1]
     assert (purge["source"], purge["http_request"]) == ("operator", "/api/v5/stream/s/messages")
 

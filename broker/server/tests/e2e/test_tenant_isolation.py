@@ -280,7 +280,8 @@ def test_mqtt_sn_clients_wake_in_their_own_tenant(start):
     for host in hosts:
         assert api(broker, "POST", "/publish", {"topic": f"tenants/{host}/ab", "payload": host, "qos": 1})[0] == 200
     for host in hosts:
-        (publish,) = answers(host, b"\x16dev")
+        # The answer is PINGRESP until the message has reached the client's shard.
+        (publish,) = until(lambda host=host: set(answers(host, b"\x16dev")) - {b"\x17"}, "a message waits")
         assert (publish[0], publish[6:]) == (0x0C, host.encode())
 
 

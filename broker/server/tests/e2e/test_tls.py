@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import pytest
 
@@ -148,7 +149,9 @@ def test_revoked_certificates(start, tmp_path):
     said, text = tls.s_client(*shown, "-sess_in", session)
     assert ACCEPTED in said and "\nReused, " in text, text
     authority("-revoke", certificates() / "client.pem")
-    authority("-gencrl", "-out", crl)
+    # The broker must not read a half-written file.
+    authority("-gencrl", "-out", tmp_path / "new")
+    (tmp_path / "new").replace(crl)
     tls.broker.process.send_signal(1)
 
     def is_refused():
@@ -156,6 +159,12 @@ def test_revoked_certificates(start, tmp_path):
         return ACCEPTED not in said and "certificate revoked" in text
 
     until(is_refused, "the revoked certificate is refused")
+
+
+def is_listening(port) -> bool:
+    """Checks without connecting, which a server could count as a request."""
+    rows = [line.split() for table in Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()]
+    return any(row[1].endswith(f":{port:04X}") and row[3] == "0A" for row in rows)
 
 
 def test_ocsp_responses_are_fetched_and_given_to_clients(start, tmp_path):
@@ -168,6 +177,7 @@ def test_ocsp_responses_are_fetched_and_given_to_clients(start, tmp_path):
     command = ["openssl", "ocsp", "-index", index, "-port", str(port), "-CA", authority, "-rsigner", authority, "-rkey", certificates() / "ca.key", "-ndays", "2", "-nrequest", "1"]
     responder = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
+        until(lambda: is_listening(port), "the responder listens", pause=0.1)
         options = {"certfile": str(chain), "keyfile": str(certificates() / "server.key"), "ocsp_responder": f"http://{HOST}:{port}"}
         tls = Tls(start, options)
         fetched = until(lambda: list((tls.broker.folder / "data" / "ocsp").glob("*.der")), "a response is fetched", 30)
@@ -215,6 +225,7 @@ def test_revocation_lists_are_fetched_from_where_certificates_name_them(start, t
     tls = Tls(start, options | {"cacertfile": str(certificates() / "ca.pem"), "enable_crl_check": True})
     server = subprocess.Popen([sys.executable, "-m", "http.server", "-b", HOST, "-d", tmp_path, str(port)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
+        until(lambda: is_listening(port), "the server listens", 30, 0.1)
         assert ACCEPTED not in tls.s_client(*good)[0]
         until(lambda: list((tls.broker.folder / "data" / "crl").glob("*/*.crl")), "the list is fetched", 90)
     finally:
@@ -238,7 +249,7 @@ def test_secrets_are_written_for_who_reads_recorded_traffic(start, tmp_path):
     def lines(path):
         return {line for line in path.read_text().splitlines() if line and not line.startswith("#")} if path.exists() else set()
 
-    until(lambda: lines(file), "secrets are written", 30)
+    until(lambda: lines(file) >= lines(own), "secrets are written", 30)
     assert lines(file) == lines(own) and len(lines(own)) == 5
     assert file.stat().st_mode & 0o777 == 0o600
 
@@ -288,7 +299,8 @@ def test_mosquitto_clients_with_shared_keys(start, tmp_path):
     message = observer.message()
     assert (message.topic, message.payload) == ("of/sensor 7/state", b"on")
     assert publish(OTHER_KEY, "forged") != 0
-    (tmp_path / "keys").write_text(f"sensor 7:{OTHER_KEY}\n")
+    (tmp_path / "new").write_text(f"sensor 7:{OTHER_KEY}\n")
+    (tmp_path / "new").replace(tmp_path / "keys")
     tls.broker.process.send_signal(1)
     until(lambda: publish(OTHER_KEY, "off") == 0, "the new key holds")
     assert observer.message().payload == b"off"

@@ -11,7 +11,7 @@ import pytest
 from cryptography import x509
 
 from broker import HOST, free_port, until
-from raw import RawClient
+from raw import Closed, RawClient
 from test_api import run
 from test_tls import ACCEPTED, KEY, Tls
 from transports import certificates
@@ -62,7 +62,7 @@ def connects(port, kind, context):
     try:
         with RawClient((HOST, port), kind=kind, context=context) as client:
             client.connect("device")
-    except (OSError, AssertionError):
+    except (Closed, OSError, AssertionError):
         return False
     return True
 

@@ -61,20 +61,20 @@ def test_delayed(broker):
     client = broker.client("c")
     client.subscribe(("later/#", 1))
     begin = time.monotonic()
-    assert client.publish("$delayed/1/later/a", "x", 1).code in (0, 0x10)
+    assert client.publish("$delayed/3/later/a", "x", 1).code in (0, 0x10)
     client.publish("later/b", "now")
     assert client.message().topic == "later/b"
     message = client.message()
     assert (message.topic, message.payload) == ("later/a", b"x")
-    assert time.monotonic() - begin >= 0.95
+    assert time.monotonic() - begin >= 2.95
 
 
 @pytest.mark.skein
 def test_delayed_keeps_properties_and_order_of_time(broker):
-    client = broker.client("c")
+    client, publisher = broker.client("c"), broker.client("p")
     client.subscribe(("later/#", 1))
-    client.publish("$delayed/2/later/a", "second", 1)
-    client.publish("$delayed/1/later/b", "first", 1, props={"user": ("k", "v")})
+    publisher.publish("$delayed/4/later/a", "second", 1)
+    publisher.publish("$delayed/1/later/b", "first", 1, props={"user": ("k", "v")})
     first, second = client.message(), client.message()
     assert (first.payload, second.payload) == (b"first", b"second")
     assert first.all("user") == [("k", "v")]
@@ -84,7 +84,7 @@ def test_delayed_keeps_properties_and_order_of_time(broker):
 def test_delayed_retained(broker):
     client = broker.client("c")
     client.subscribe(("later/#", 1))
-    client.publish("$delayed/1/later/a", "x", 1, retain=True)
+    broker.client("p").publish("$delayed/1/later/a", "x", 1, retain=True)
     client.message()
     late = broker.client("late")
     late.subscribe("later/a")

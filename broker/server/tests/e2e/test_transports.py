@@ -337,8 +337,8 @@ def test_frames_beyond_the_limit_are_refused_before_they_come(start):
 def test_slow_requests_end(start):
     """A request that comes byte by byte has as much time as everything else before CONNECT."""
     listeners = Listeners(start, {"mqtt.idle_timeout": "2s"})
-    slow, silent = listeners.plain("ws"), listeners.plain("ws")
     begun, said = time.monotonic(), b""
+    slow, silent = listeners.plain("ws"), listeners.plain("ws")
     slow.settimeout(0.1)
     for byte in itertools.cycle(b"GET /mqtt HTTP/1.1\r\nX: y\r\n"):
         try:

@@ -98,12 +98,12 @@ def test_empty_will_payload(broker, version):
 
 def test_will_delay(broker):
     watch = watcher(broker)
-    client = broker.client("c", props={"session_expiry": 60}, will=Will("will/c", props={"will_delay": 1}))
+    client = broker.client("c", props={"session_expiry": 60}, will=Will("will/c", props={"will_delay": 3}))
     begin = time.monotonic()
     client.reset()
     watch.quiet()
     watch.message(8)
-    assert time.monotonic() - begin >= 0.9
+    assert time.monotonic() - begin >= 2.9
 
 
 def test_will_delay_ends_with_the_session(broker):
@@ -117,11 +117,11 @@ def test_will_delay_ends_with_the_session(broker):
 def test_will_delay_is_cancelled_by_reconnecting(broker):
     watch = watcher(broker)
     for number in range(3):
-        client = broker.client("c", clean=False, props={"session_expiry": 60}, will=Will("will/c", b"%d" % number, props={"will_delay": 1}))
+        client = broker.client("c", clean=False, props={"session_expiry": 60}, will=Will("will/c", b"%d" % number, props={"will_delay": 3}))
         client.reset()
     client = broker.client("c", clean=False, props={"session_expiry": 60})
     begin = time.monotonic()
-    until(lambda: time.monotonic() - begin > 2, "longer than the delay", 5, 0.1)
+    until(lambda: time.monotonic() - begin > 4, "longer than the delay", 5, 0.1)
     broker.client("p").publish("will/end")
     assert watch.message().topic == "will/end"
 
