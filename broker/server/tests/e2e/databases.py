@@ -177,6 +177,13 @@ class MySql(Server):
         settings |= {"innodb-flush-log-at-trx-commit": 2, "skip-name-resolve": 1}
         return ["mariadbd", "--no-defaults", *(f"--{name}={value}" for name, value in settings.items())]
 
+    def is_ready(self):
+        # It listens before it has run the init file, and sends its greeting only afterwards.
+        if not super().is_ready():
+            return False
+        with socket.create_connection((HOST, self.port), 30) as stream:
+            return bool(stream.recv(1024))
+
     def place(self, tls):
         return super().place(tls) | {"name": "mqtt"}
 

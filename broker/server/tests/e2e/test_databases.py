@@ -124,7 +124,10 @@ def test_a_server_has_to_prove_who_it_is(start, running, kind, tls):
     del stranger["ldap" if kind == "ldap" else "database"]["cacertfile"]
     assert "localhost" in section.get("server", section.get("url"))
     assert code(start({"authentication": [known]}), "alice") == 0
-    assert code(start({"authentication": [stranger]}), "alice") == SERVER_UNAVAILABLE
+    broker = start({"authentication": [stranger]})
+    # Its circuit breaker opens if it runs for long enough.
+    broker.expect_log("A backend does not answer")
+    assert code(broker, "alice") == SERVER_UNAVAILABLE
 
 
 @pytest.fixture
@@ -150,7 +153,7 @@ def test_one_that_goes_and_comes_back(start, server, tmp_path):
     known = server.authenticator() | {"questions": {"timeout": "1s"}}
     broker = start({"authentication": [{"file": str(tmp_path / "users")}, known]})
     broker.expect_log("A backend does not answer")
-    assert code(broker, "alice") == 0
+    until(lambda: code(broker, "alice") == 0, "it answers within the short timeout", pause=0.2)
     server.stop()
     begin = time.monotonic()
     assert {code(broker, "alice", client=f"c{number}") for number in range(20)} <= {SERVER_UNAVAILABLE, SERVER_BUSY}
@@ -158,7 +161,8 @@ def test_one_that_goes_and_comes_back(start, server, tmp_path):
     assert code(broker, "carol", "c") == 0, "others know her"
     assert broker.metrics()['skein_backend_up{backend="authentication[1]"}'] == 0
     server.start()
-    until(lambda: code(broker, "alice") == 0, "it is asked again", pause=0.2)
+    # The circuit breaker's pause doubles while the server starts, up to 30 s.
+    until(lambda: code(broker, "alice") == 0, "it is asked again", 40, pause=0.2)
 
 
 def test_a_kept_connection_that_was_closed_costs_nobody_anything(start, server):

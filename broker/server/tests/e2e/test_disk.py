@@ -32,6 +32,7 @@ def test_a_slow_disk(broker):
     publisher, other, listener = broker.client("p"), broker.client("o"), broker.client("l")
     listener.subscribe(("live", 1))
     until(lambda: took(lambda: publisher.publish("stored", "x", 1)) > 0.4, "the disk is slow")
+    begin = time.monotonic()
     publisher.send(wire.publish("stored", b"1", 1, 1000))
 
     def live():
@@ -39,11 +40,16 @@ def test_a_slow_disk(broker):
         assert listener.message().payload == b"x"
 
     at_once = took(live)
-    stored = at_once + took(lambda: publisher.expect(wire.PUBACK))
+    publisher.expect(wire.PUBACK)
+    stored = time.monotonic() - begin
     assert at_once < 0.4 <= stored
-    metrics = broker.metrics()
-    quick = metrics['skein_store_group_latency_seconds_bucket{le="0.25"}']
-    assert metrics["skein_store_group_latency_seconds_count"] - quick >= 2
+
+    def slow_commits():
+        metrics = broker.metrics()
+        quick = metrics['skein_store_group_latency_seconds_bucket{le="0.25"}']
+        return metrics["skein_store_group_latency_seconds_count"] - quick
+
+    until(lambda: slow_commits() >= 2, "the slow commits are counted")
 
 
 def took(work) -> float:

@@ -111,6 +111,9 @@ def test_a_server_is_called_at_every_hook_point(broker, provider):
     broker.client("c", clean=False, **persistent)
     broker.client("c").disconnect()
     until(lambda: len(server.got("OnSessionTerminated")) == 2, "both sessions have ended")
+    # Events are ordered only for each client.
+    counts = {"OnClientConnect": 4, "OnClientConnack": 4, "OnClientDisconnected": 3}
+    until(lambda: all(len(server.got(method)) >= count for method, count in counts.items()), counts)
     ok(broker, "DELETE", "/exhooks/s")
     until(lambda: len({method for method, _ in server.calls}) == 21, "every method is called")
     assert all(request.meta.sysdescr == "Skein" and request.meta.node for _, request in server.calls)

@@ -14,6 +14,7 @@ import pytest
 from google.protobuf import descriptor_pb2, message_factory
 
 import transports
+from bridges import await_metrics
 from broker import until
 from test_api import api
 
@@ -112,8 +113,7 @@ def test_protobuf_and_avro_are_translated_into_each_other(broker):
     assert fastavro.schemaless_reader(io.BytesIO(out.message().payload), AVRO) == READING
     device.publish("a", avro_bytes(READING), 1)
     assert CLASSES["Reading"].FromString(out.message().payload) == reading
-    metrics = api(broker, "GET", "/rules/p/metrics")[1]["metrics"]
-    assert (metrics["passed"], metrics["failed.exception"]) == (1, 1)
+    await_metrics(broker, "/rules/p", {"passed": 1, "failed.exception": 1})
 
 
 def test_a_schema_changes_for_the_next_message_and_outlasts_a_crash(broker):
@@ -250,7 +250,7 @@ def test_a_jq_program_without_an_end_fails_alone(broker):
     assert "the process ended" in tested("def f: 1 + f; f", ", 60000")
     assert tested('"x" * 20000000 | utf8bytelength', ", 60000") == '{"v": [20000000]}'
 
-    create(broker, "/rules", {"id": "jq"} | rule("SELECT jq(payload, 1, 1000) AS v FROM 'in'"))
+    create(broker, "/rules", {"id": "jq"} | rule("SELECT jq(payload, 1, 3000) AS v FROM 'in'"))
     out, device = watcher(broker), broker.client()
     device.publish("in", "last(repeat(1))", 1)
     device.publish("in", "env", 1)

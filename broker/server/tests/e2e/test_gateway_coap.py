@@ -6,7 +6,7 @@ import aiocoap
 import pytest
 
 import transports
-from broker import DEADLINE, HOST
+from broker import DEADLINE, HOST, until
 from datagrams import acl, coap_client, gateway, on_first_node
 from test_cluster import form, reach
 
@@ -109,4 +109,4 @@ def test_across_a_cluster(start, tmp_path, idle):
     reach(peer, local, "down/x")
     base = f"coap://{HOST}:{port}"
     asyncio.run(asyncio.wait_for(publish_and_observe(peer, base), 2 * DEADLINE))
-    assert coap_client(f"{base}/ps/down/x") == "first"
+    until(lambda: coap_client(f"{base}/ps/down/x") == "first", "the retained message is replicated")

@@ -117,6 +117,7 @@ def test_an_address_follows_its_client_id_between_shards(start):
         device = Udp(port)
         for turn in range(6):
             exchange(device, mqtt, f"c{number}-{turn}")
+    until(lambda: len(api(broker, "GET", "/gateways/mqttsn/clients")[1]["data"]) == 4, "the replaced clients are gone")
     rows = api(broker, "GET", "/gateways/mqttsn/clients")[1]["data"]
     assert sorted(row["clientid"] for row in rows) == [f"c{number}-5" for number in range(4)]
     assert {row["proto_name"] for row in rows} == {"MQTT-SN"}
@@ -183,7 +184,7 @@ def test_a_stopped_gateway_drops_its_clients_and_starts_again(start):
 
 
 def test_dtls_with_a_pre_shared_key(start, tmp_path):
-    broker, port = serve_psk(start, tmp_path, idle_timeout="1s")
+    broker, port = serve_psk(start, tmp_path, idle_timeout="3s")
     mqtt = subscriber(broker)
     for number in range(4):
         with Dtls(port, *psk()) as device:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import wire
 from broker import HOST, free_port, until
 from datagrams import coap_client, gateway, on_first_node, report
 from test_api import api
@@ -58,9 +59,19 @@ def application(broker):
 
 def command(peer, kind, **data):
     """The `data` of the response."""
-    peer.publish("lwm2m/dev/dn/command", json.dumps({"reqID": 7, "msgType": kind, "data": data}), 1)
-    while (answer := report(peer))[1]["msgType"] == "ack":
-        pass
+    request = json.dumps({"reqID": 7, "msgType": kind, "data": data})
+    peer.send(wire.publish("lwm2m/dev/dn/command", request, 1, peer.next_id()))
+    # A response from another node can overtake the PUBACK.
+    answer, is_acknowledged = None, False
+    while not (answer and is_acknowledged):
+        packet = peer.recv()
+        if packet.kind == wire.PUBACK and packet.packet_id == peer.last_id:
+            is_acknowledged = True
+            continue
+        assert packet.kind == wire.PUBLISH and not answer, packet
+        peer.acknowledge(packet)
+        if (body := json.loads(packet.payload))["msgType"] != "ack":
+            answer = packet.topic, body
     assert (answer[0], answer[1]["reqID"], answer[1]["msgType"]) == ("lwm2m/dev/up/resp", 7, kind)
     return answer[1]["data"]
 

@@ -6,6 +6,7 @@ import pytest
 from mqttsn12.client.MqttSnClient import MqttSnClient, MqttSnListener
 from mqttsn12.client.MqttSnClientException import MqttSnClientException
 
+from bridges import ok
 from broker import DEADLINE, HOST, until
 from datagrams import acl, gateway, on_first_node
 from test_cluster import form, reach
@@ -110,12 +111,19 @@ def test_the_will_of_a_silent_client(start, device, updated):
 
 def test_a_sleeping_client_wakes_at_another_port(start, device):
     settings, port = gateway("mqttsn")
-    peer = start(settings | {"node.shards": 2}).client("peer")
+    broker = start(settings | {"node.shards": 2})
+    peer = broker.client("peer")
     sensor = device(port)
     sensor.send_connect()
     sensor.send_subscribe("down", 1, sensor)
     sensor.send_disconnect(600)
     peer.publish_many([("down", str(number)) for number in range(40)])
+
+    def waiting():
+        client = ok(broker, "GET", "/clients/sensor")
+        return client["inflight_cnt"] + client["mqueue_len"]
+
+    until(lambda: waiting() == 40, "the sensor's shard has all messages")
     with socket.socket(type=socket.SOCK_DGRAM) as awake:
         awake.settimeout(DEADLINE)
         awake.connect((HOST, port))

@@ -170,8 +170,8 @@ def test_a_subscriber_gets_more_than_the_high_watermark(start):
 
 def test_heart_beats_are_sent_and_a_silent_client_is_disconnected(start):
     _, port = serve(start)
-    raw = Raw(port, b"CONNECT\naccept-version:1.1,1.2\nheart-beat:500,200\n\n\0")
-    assert raw.frame().startswith("CONNECTED\nversion:1.2\nheart-beat:200,500\n")
+    raw = Raw(port, b"CONNECT\naccept-version:1.1,1.2\nheart-beat:2000,200\n\n\0")
+    assert raw.frame().startswith("CONNECTED\nversion:1.2\nheart-beat:200,2000\n")
     assert raw.file.read(2) == b"\n\n"
     assert "KeepAliveTimeout" in raw.frame()
     assert raw.frame() == ""

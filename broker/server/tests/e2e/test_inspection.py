@@ -139,7 +139,7 @@ def test_inspection_spans_the_cluster_and_admits_a_dead_node(start, tmp_path, id
     assert {(row["node"], row["clientid"]) for row in drops()["examples"]} == {("n1", c1)}
 
     with stream(first, "/watch/topics?topic=%23&duration=20") as lines:
-        lines.readline()
+        assert any(sample["node"] == "n2" for sample in map(json.loads, lines)), "its trace has started"
         nodes[2].client("p").publish("live", b"\xff" * 5000, 1)
         sample = next(sample for sample in map(json.loads, lines) if sample["topics"])
     row = sample["topics"][0]

@@ -8,16 +8,16 @@ import pytest
 import wire
 
 
-def silence(client, timeout=8):
-    """Seconds until the server ends the connection for silence."""
-    begin = time.monotonic()
+def silence(begin, client, timeout=8):
+    """Seconds from `begin`, just before the client's last bytes, until the server ends the connection for silence."""
     client.expect_disconnect(0x8D, timeout)
     return time.monotonic() - begin
 
 
 def test_silence_ends_the_connection(broker, version):
     others = [broker.client("none", version, keep_alive=0), broker.client("long", version, keep_alive=60)]
-    assert 1.4 <= silence(broker.client("short", version, keep_alive=1)) <= 4
+    begin = time.monotonic()
+    assert 1.4 <= silence(begin, broker.client("short", version, keep_alive=1)) <= 4
     for client in others:
         client.quiet()
 
@@ -29,10 +29,11 @@ def test_any_packet_counts(broker, packet):
     while time.monotonic() - begin < 2.5:
         client.send(packet)
         time.sleep(0.2)
+    begin = time.monotonic()
     client.send(wire.publish("last", "x", 1, 7))
     while client.recv().kind != wire.PUBACK:
         pass
-    assert 1.2 <= silence(client) <= 4
+    assert 1.2 <= silence(begin, client) <= 4
 
 
 def test_arriving_bytes_count(broker):
@@ -43,8 +44,9 @@ def test_arriving_bytes_count(broker):
         client.send(whole[at : at + 1])
         time.sleep(0.1)
     client.expect(wire.PUBACK)
+    begin = time.monotonic()
     client.send(whole[:10])
-    assert 1.4 <= silence(client) <= 4
+    assert 1.4 <= silence(begin, client) <= 4
 
 
 @pytest.mark.config({"mqtt.idle_timeout": "1s"})
@@ -57,10 +59,10 @@ def test_a_stalled_packet_ends_the_connection(broker):
 
 @pytest.mark.skein
 def test_sockets_are_read_after_a_pause(broker):
-    clients = [broker.client(f"c{number}", keep_alive=1) for number in range(20)]
+    clients = [broker.client(f"c{number}", keep_alive=3) for number in range(20)]
     broker.process.send_signal(signal.SIGSTOP)
     try:
-        time.sleep(2.5)
+        time.sleep(5.5)
         for client in clients:
             client.send(wire.PING)
     finally:
@@ -71,9 +73,9 @@ def test_sockets_are_read_after_a_pause(broker):
 
 def test_deliveries_do_not_count(broker):
     """What the client receives does not show that it lives."""
-    client, publisher = broker.client("c", keep_alive=1), broker.client("p")
-    client.subscribe("a")
+    publisher, client = broker.client("p"), broker.client("c", keep_alive=1)
     begin = time.monotonic()
+    client.subscribe("a")
     while time.monotonic() - begin < 8:
         publisher.publish("a", "x")
         packet = client.recv()
@@ -86,11 +88,13 @@ def test_deliveries_do_not_count(broker):
 
 @pytest.mark.config({"mqtt.server_keepalive": "1s"})
 def test_server_keep_alive_is_the_one_that_counts(broker):
+    begin = time.monotonic()
     client = broker.client("c", keep_alive=1000)
     assert client.connack.get("server_keep_alive") == 1
-    assert 1.4 <= silence(client) <= 4
+    assert 1.4 <= silence(begin, client) <= 4
 
 
 @pytest.mark.config({"mqtt.keepalive_multiplier": 3.0})
 def test_multiplier(broker):
-    assert 2.8 <= silence(broker.client("c", keep_alive=1)) <= 6
+    begin = time.monotonic()
+    assert 2.8 <= silence(begin, broker.client("c", keep_alive=1)) <= 6

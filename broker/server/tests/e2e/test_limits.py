@@ -5,6 +5,7 @@ import time
 import pytest
 
 import wire
+from broker import until
 from raw import Closed
 
 KB = 1024
@@ -230,7 +231,7 @@ def test_queue_bytes(broker):
     publisher = broker.client("p")
     for number in range(20):
         publisher.publish("a", str(number).rjust(4 * KB), 1)
-    assert broker.counter("delivery.dropped.queue_full") >= 15
+    until(lambda: broker.counter("delivery.dropped.queue_full") >= 15, "the oldest are evicted")
     client = broker.client("s", clean=False)
     assert int(client.message().payload) >= 15
 

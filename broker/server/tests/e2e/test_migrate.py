@@ -71,6 +71,10 @@ class Mosquitto(Server):
     def command(self):
         return ["mosquitto", "-c", "mosquitto.conf"]
 
+    def is_ready(self):
+        # It opens its listeners one by one.
+        return super().is_ready() and " running\n" in (self.folder / "log").read_text()
+
 
 @pytest.fixture
 def mosquitto():

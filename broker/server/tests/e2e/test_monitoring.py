@@ -106,6 +106,7 @@ def test_a_real_prometheus_shows_all_that_the_dashboard_and_the_rules_want(broke
             query = query.replace("$job", "skein").replace("$instance", ".*").replace("$__rate_interval", "10s")
             assert "$" not in query
             until(lambda: prometheus.value(query), f"there is something to show for {query}", 20, 0.2)
+        until(lambda: all(rule["health"] != "unknown" for rule in prometheus.ask("rules")["groups"][0]["rules"]), "the rules are evaluated", 20, 0.2)
         rules = prometheus.ask("rules")["groups"][0]["rules"]
         assert len(rules) > 5 and all(rule["health"] == "ok" for rule in rules), rules
         for rule in rules:
@@ -224,6 +225,8 @@ class Collector(HTTPServer):
 class Taker(BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
+        if len(body) < int(self.headers["Content-Length"]):
+            return  # The broker stopped during an export.
         assert self.headers["x-key"] == "secret"
         try:
             self.server.told.append(json_format.Parse(body, self.server.KINDS[self.path]()))
@@ -297,5 +300,7 @@ def test_a_collector_is_told_how_messages_pass(start):
         assert set(found) == {"receive followed/a", "send followed/a"}
         # The protocol has these in hexadecimal, where all others that speak of it in JSON have base64.
         assert all(span.trace_id == b64decode(trace) for span in found.values())
+        # It would warn if the collector stopped first.
+        broker.stop()
     finally:
         collector.end()

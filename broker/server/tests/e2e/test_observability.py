@@ -132,6 +132,9 @@ def test_the_state_of_the_process(broker):
 def test_sys_topics(broker):
     client = broker.client("c")
     client.subscribe("$SYS/brokers", "$SYS/brokers/#")
+    # The first round may have been sampled before the client connected.
+    while not client.message().topic.endswith("/stats/connections/count"):
+        pass
     wanted = {"version", "sysdescr", "uptime", "datetime", "stats/connections/count", "metrics/messages/received", "metrics/bytes/sent"}
     found = {}
     while not wanted <= found.keys():

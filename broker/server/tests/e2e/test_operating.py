@@ -26,6 +26,10 @@ def test_what_happened_outlasts_the_process(broker):
         return sum(step["received"] for step in api(broker, "GET", "/monitor?latest=3600")[1])
 
     until(lambda: received() == 1, "it is remembered", 20, pause=0.2)
+    # The file is written in the background, and a stop does not wait for that.
+    file = broker.folder / "data" / "history"
+    modified = file.stat().st_mtime_ns
+    until(lambda: file.stat().st_mtime_ns != modified, "it is written", 20, pause=0.2)
     assert broker.terminate() == 0
     broker.start()
     assert received() == 1
@@ -41,7 +45,8 @@ def test_alarms_begin_and_are_told(broker):
     ran = broker.cli("alarms", "--config", str(broker.config_file()))
     # It may have begun before anybody watched.
     if name not in ran.stdout:
-        assert json.loads(watcher.message(timeout=20).payload)["name"] == name
+        # A busy machine has other alarms too.
+        until(lambda: json.loads(watcher.message(timeout=20).payload)["name"] == name, "it is published", 20)
         ran = broker.cli("alarms", "--config", str(broker.config_file()))
     assert ran.returncode == 1 and name in ran.stdout, ran
     assert broker.metrics()[f'skein_alarm{{name="{name}"}}'] == 1
@@ -70,6 +75,7 @@ def test_why_a_client_gets_nothing(broker):
     until(lambda: api(broker, "GET", "/clients/c")[1]["connected"] is False, "it is away")
     for number in range(5):
         run(broker, "publish", "a/b", str(number), "--qos", "1")
+    until(lambda: broker.counter("delivery.dropped.queue_full"), "the oldest are evicted")
     text = run(broker, "why", "c", "a/b")
     assert "It has been offline since" in text and "subscription to a/# matches, with QoS 1" in text
     assert "its queue was full" in text
@@ -149,6 +155,7 @@ def traffic(broker):
 @pytest.mark.config({"node.shards": 2})
 def test_top_shows_what_happens(traffic):
     broker = traffic
+    until(lambda: broker.counter("messages.qos1.received"), "the traffic has started")
     text = run(broker, "top", "--once")
     assert "2 clients, 2 sessions, 1 subscriptions" in text
     lines = [line.split() for line in text.splitlines()]

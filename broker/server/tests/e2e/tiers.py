@@ -16,6 +16,10 @@ SLOW = (
 
 # These bind a fixed port, or depend on how fast the broker runs: no other test runs beside them.
 SERIAL = (
+    "test_disk.py::test_a_slow_disk",
+    "test_limits.py::test_messages_rate_holds_back",
+    "test_listeners.py::test_the_rate_of_connections_is_kept",
+    "test_managed.py::test_nobody_waits_for_passwords_that_are_hashed",
     "test_overload.py",
     "test_process.py::test_runs_without_any_configuration",
 )
