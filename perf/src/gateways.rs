@@ -70,7 +70,7 @@ pub(crate) fn run(options: &GatewaysOptions) -> Result<()> {
             Unit::Count.format(clients.into()),
             Unit::Bytes.format(idle_bytes(&broker, protocol, clients)?),
         ];
-        table.row(format!("{protocol:?}"), cells);
+        table.row(protocol.title(), cells);
     }
     print_table(&table);
     Ok(())

@@ -22,6 +22,16 @@ pub(super) enum Protocol {
     MqttSn,
 }
 
+impl Protocol {
+    pub(super) const fn title(self) -> &'static str {
+        match self {
+            Self::Mqtt => "MQTT",
+            Self::Stomp => "STOMP",
+            Self::MqttSn => "MQTT-SN",
+        }
+    }
+}
+
 pub(super) enum Peer {
     Mqtt(Client),
     Stomp(BufReader<TcpStream>),
