@@ -85,12 +85,13 @@ impl Write for DeadlineStream<'_> {
     }
 }
 
+/// Serves one HTTP request.
 fn answer(stream: &TcpStream, text: &Mutex<String>) -> io::Result<()> {
     let end = Instant::now() + SCRAPE_TIMEOUT;
     let mut stream = DeadlineStream { stream, end };
     let mut lines = BufReader::new(Read::by_ref(&mut stream).take(REQUEST_BYTES_MAX)).lines();
     let request = lines.next().transpose()?.unwrap_or_default();
-    // The rest of the head must be read, or closing would reset the connection.
+    // The remaining headers must be read, or closing would reset the connection.
     for line in lines {
         if line?.is_empty() {
             break;

@@ -16,7 +16,7 @@ pub(crate) fn prepare(of: &OutputOptions) -> anyhow::Result<()> {
     }
     for path in [&of.json, &of.html].into_iter().flatten() {
         if !is_stdout(path) {
-            try_file(path).with_context(|| format!("write {}", path.display()))?;
+            check_writable(path).with_context(|| format!("write {}", path.display()))?;
         }
     }
     Ok(())
@@ -50,7 +50,7 @@ fn is_stdout(path: &Path) -> bool {
 }
 
 /// Whether the file can be written; leaves everything as it was.
-fn try_file(path: &Path) -> io::Result<()> {
+fn check_writable(path: &Path) -> io::Result<()> {
     let before = fs::metadata(path);
     if before.as_ref().is_ok_and(fs::Metadata::is_dir) {
         return Err(io::ErrorKind::IsADirectory.into());
@@ -71,21 +71,21 @@ fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
 /// Writes `text` to `path`, following symlinks. An existing regular file is replaced atomically if
 /// possible.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let Ok(place) = fs::canonicalize(path) else {
+    let Ok(resolved) = fs::canonicalize(path) else {
         return fs::write(path, text);
     };
-    let before = fs::metadata(&place)?;
-    let mut name = place.clone().into_os_string();
+    let before = fs::metadata(&resolved)?;
+    let mut name = resolved.clone().into_os_string();
     name.push(format!(".{}", std::process::id()));
     // Write directly to pipes and devices, or if no temporary file can be created.
     let temporary = before.is_file().then(|| fs::File::create(&name).ok());
     let Some(mut temporary) = temporary.flatten() else {
-        return fs::write(&place, text);
+        return fs::write(&resolved, text);
     };
     let replaced = temporary
         .write_all(text.as_bytes())
         .and_then(|()| fs::set_permissions(&name, before.permissions()))
-        .and_then(|()| fs::rename(&name, &place));
+        .and_then(|()| fs::rename(&name, &resolved));
     if replaced.is_err() {
         // Best-effort cleanup; the original error is reported.
         _ = fs::remove_file(&name);

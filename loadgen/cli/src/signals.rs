@@ -21,7 +21,7 @@ pub(crate) fn stop_flag() -> anyhow::Result<Arc<AtomicBool>> {
     let mut signals = Signals::new([SIGINT, SIGTERM]).context("watch for signals")?;
     let stop = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&stop);
-    let note = move || {
+    let handle_signals = move || {
         let mut first = None;
         for _ in &mut signals {
             flag.store(true, Ordering::Relaxed);
@@ -31,6 +31,6 @@ pub(crate) fn stop_flag() -> anyhow::Result<Arc<AtomicBool>> {
         }
     };
     let thread = thread::Builder::new().name("signals".to_owned());
-    thread.spawn(note).context("watch for signals")?;
+    thread.spawn(handle_signals).context("watch for signals")?;
     Ok(stop)
 }

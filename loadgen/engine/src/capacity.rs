@@ -28,6 +28,8 @@ pub(crate) fn check(plan: &Plan, processes: u16) -> Result<(), RunError> {
     check_ports(clients, brokers, sources, ports())
 }
 
+/// Checks that each process has enough file descriptors. `room` is how many of `limit` are left for
+/// connections.
 fn check_files(clients: u64, processes: u16, room: u64, limit: u64) -> Result<(), RunError> {
     let connections = clients.div_ceil(u64::from(processes.max(1)));
     if connections <= room {

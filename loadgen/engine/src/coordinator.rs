@@ -127,7 +127,10 @@ impl Coordinator<'_> {
         self.usage = self.monitor.read(Memory::Exact);
         let mut indices = Vec::new();
         for index in 0..self.plan.stages.len() {
-            if self.interrupted.is_some() && !self.stops(index) && !self.has_stopped(index) {
+            if self.interrupted.is_some()
+                && !self.stops_publishing(index)
+                && !self.has_stopped_publishing(index)
+            {
                 continue;
             }
             let (stage, end) = self.run_stage(index, begin)?;
@@ -158,14 +161,14 @@ impl Coordinator<'_> {
     }
 
     /// Whether this stage stops publishing. An interrupted run skips ahead to it.
-    fn stops(&self, index: usize) -> bool {
+    fn stops_publishing(&self, index: usize) -> bool {
         let mut actions = self.plan.stages[index].actions.iter();
         actions.any(|action| matches!(action.verb, Verb::Stop))
     }
 
     /// Whether an earlier stage stops publishing.
-    fn has_stopped(&self, index: usize) -> bool {
-        (0..index).any(|before| self.stops(before))
+    fn has_stopped_publishing(&self, index: usize) -> bool {
+        (0..index).any(|before| self.stops_publishing(before))
     }
 
     /// Checks the stop flag. Returns true only the first time that it is found set.
@@ -209,6 +212,8 @@ impl Coordinator<'_> {
         packet_drops().saturating_sub(self.drops)
     }
 
+    /// Collects and merges the final results of all workers. The workers first exchange the *uncertain*
+    /// messages, which may not have reached the broker and so do not count as lost.
     fn totals(&mut self) -> Result<FinalResults, RunError> {
         let replies = self.query(&Command::Uncertain, |notice| {
             if let Notice::Uncertain(uncertain) = notice {

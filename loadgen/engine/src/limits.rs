@@ -13,7 +13,7 @@ pub(crate) const HANDSHAKES_PER_TURN_MAX: usize = 1;
 pub(crate) const MAIL_PER_TURN_MAX: usize = 64;
 
 /// Longest sleep of a worker; a safety net against a lost wakeup.
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
+pub(crate) const SLEEP_MAX: Duration = Duration::from_millis(250);
 
 /// How long to wait for the broker to close after DISCONNECT. The side that closes first holds its
 /// port in `TIME_WAIT` for a minute. Full: the client closes.

@@ -13,7 +13,7 @@ use crate::message::Command;
 #[derive(Debug)]
 pub(crate) enum Mail {
     Command(Command),
-    /// Deliveries at another worker that concern publishers of this one.
+    /// Delivery confirmations from another worker, which release window slots of this worker's publishers.
     Credits(Vec<Credit>),
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Mailbox {
     receiver: Receiver<Mail>,
     sleeping: Arc<AtomicBool>,
     /// A message received while preparing to sleep.
-    early: Option<Mail>,
+    peeked: Option<Mail>,
 }
 
 /// A mailbox of the worker that `waker` wakes.
@@ -61,14 +61,14 @@ pub(crate) fn mailbox(waker: Waker) -> (MailboxSender, Mailbox) {
     let mailbox = Mailbox {
         receiver,
         sleeping,
-        early: None,
+        peeked: None,
     };
     (address, mailbox)
 }
 
 impl Mailbox {
     pub(crate) fn take(&mut self) -> Option<Mail> {
-        self.early.take().or_else(|| self.receiver.try_recv().ok())
+        self.peeked.take().or_else(|| self.receiver.try_recv().ok())
     }
 
     /// Sets the sleeping flag. Returns `false` if a message is pending and the worker must stay
@@ -76,8 +76,8 @@ impl Mailbox {
     pub(crate) fn prepare_sleep(&mut self) -> bool {
         self.sleeping.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
-        self.early = self.take();
-        self.early.is_none()
+        self.peeked = self.take();
+        self.peeked.is_none()
     }
 
     /// Clears the sleeping flag.

@@ -54,7 +54,7 @@ struct Switches {
 /// How exactly resident memory is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Memory {
-    /// Page by page, which stops the process for a moment.
+    /// From `smaps_rollup`, whose page table walk briefly stalls the process.
     Exact,
     /// The kernel's counter, which may be some pages off per processor.
     Quick,
@@ -70,7 +70,7 @@ impl ProcessMonitor {
         let mut monitor = Self::default();
         for &pid in pids {
             let folder = PathBuf::from(format!("/proc/{pid}"));
-            let started = start_of(&folder).map_err(|error| (pid, error))?;
+            let started = start_time(&folder).map_err(|error| (pid, error))?;
             let mut process = Process {
                 pid,
                 folder,
@@ -106,7 +106,7 @@ impl ProcessMonitor {
     pub(crate) fn read(&mut self, memory: Memory) -> Usage {
         let mut usage = Usage::default();
         for process in &mut self.processes {
-            process.has_ended |= start_of(&process.folder).ok() != Some(process.started);
+            process.has_ended |= start_time(&process.folder).ok() != Some(process.started);
             if !process.has_ended {
                 // If the process exits now, its previous reading is kept.
                 _ = process.read_threads();
@@ -195,8 +195,8 @@ impl Switches {
     }
 }
 
-/// When the process with this folder started, in clock ticks; an error if it has ended.
-fn start_of(folder: &Path) -> Result<u64> {
+/// The start time, in clock ticks, of the process with this `/proc` directory; an error if it has exited.
+fn start_time(folder: &Path) -> Result<u64> {
     let text = fs::read_to_string(folder.join("stat"))?;
     // The command name may contain any character, so parse from the last parenthesis.
     let fields = text.rsplit_once(')').map_or("", |(_, fields)| fields);

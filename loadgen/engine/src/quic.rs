@@ -44,6 +44,7 @@ pub(crate) struct Quic {
     /// Connections with pending events, without duplicates.
     pending_events: VecDeque<u32>,
     handshakes: Handshakes,
+    /// Times from an address change to the broker's first packet at the new address.
     recoveries: Histogram,
     /// When the last datagram arrived.
     last_received: Instant,
@@ -194,7 +195,7 @@ impl Quic {
         };
         connection.socket = next(connection.socket);
         connection.began = now;
-        connection.has_moved = true;
+        connection.is_migrating = true;
         connection.quic.ping();
         self.queue(number);
     }
@@ -210,8 +211,8 @@ impl Quic {
         let Some((number, connection)) = self.find(client) else {
             return Reading::Finished;
         };
-        let (reading, has_credit) = connection.read(buffer);
-        if has_credit {
+        let (reading, should_transmit) = connection.read(buffer);
+        if should_transmit {
             self.queue(number);
         }
         reading

@@ -19,7 +19,7 @@ use shard_uring::{
 use wire_message::Instant;
 
 use crate::clock;
-use crate::limits::{HEARTBEAT, QUIC_ARRIVALS_PER_TURN_MAX, QUIC_RECEIVE_BYTES, RELAY_CLIENTS_MAX};
+use crate::limits::{QUIC_ARRIVALS_PER_TURN_MAX, QUIC_RECEIVE_BYTES, RELAY_CLIENTS_MAX, SLEEP_MAX};
 use crate::run_error::RunError;
 pub use emulator::LinkEmulator;
 use link::Link;
@@ -155,7 +155,7 @@ impl RelayLoop {
             self.take_from_clients(now);
             self.take_from_broker(now);
             let next = self.forward_due(now);
-            let rest = next.map_or(HEARTBEAT, |at| at.since(clock::now()).min(HEARTBEAT));
+            let rest = next.map_or(SLEEP_MAX, |at| at.since(clock::now()).min(SLEEP_MAX));
             if self.driver.submit_and_wait(Some(rest)).is_err() {
                 return;
             }
@@ -204,7 +204,7 @@ impl RelayLoop {
 
     /// Forwards the datagrams that are due and returns the next due time.
     fn forward_due(&mut self, now: Instant) -> Option<Instant> {
-        while let Some(datagram) = self.link.arrive(now) {
+        while let Some(datagram) = self.link.pop_due(now) {
             let header = DatagramHeader {
                 peer: datagram.peer,
                 local: None,

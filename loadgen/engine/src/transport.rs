@@ -170,9 +170,9 @@ impl Transport {
     }
 
     /// The name of the pending handshake step, if any.
-    pub(crate) fn waits_for(&self, client: ClientNumber) -> Option<&'static str> {
+    pub(crate) fn pending_handshake(&self, client: ClientNumber) -> Option<&'static str> {
         let slot = self.slots.get(client.0 as usize)?;
-        slot.layers.as_ref()?.waits_for()
+        slot.layers.as_ref()?.pending_handshake()
     }
 
     /// Moves the statistics since the last sample into `tally`.

@@ -21,7 +21,7 @@ use wire_message::Instant;
 
 use crate::clock;
 use crate::error_counts::ErrorCounts;
-use crate::limits::{HEARTBEAT, READ_BYTES};
+use crate::limits::{READ_BYTES, SLEEP_MAX};
 use crate::mailbox::{Mailbox, MailboxSender};
 use crate::message::{Command, Notice};
 use crate::sockets::Sockets;
@@ -62,7 +62,7 @@ pub(crate) struct State {
     closed: Vec<ClientNumber>,
     /// Deadlines of graceful closes, in order.
     closing: VecDeque<(Instant, ClientNumber, SocketKey)>,
-    /// Pending credits, indexed by peer.
+    /// Delivery confirmations for other workers' publishers, indexed by peer.
     credits: Vec<Vec<Credit>>,
     buffer: Box<[u8]>,
     now: Instant,
@@ -71,6 +71,7 @@ pub(crate) struct State {
     planned: VecDeque<(Instant, Command)>,
     /// The stage for which `Notice::Settled` has yet to be sent.
     unsettled: Option<u16>,
+    /// Durations of the event loop iterations.
     turns: Histogram,
     /// The thread's CPU time at the last sample; `waited_ns` is its run queue wait.
     cpu_ns: u64,
@@ -184,8 +185,8 @@ impl Worker {
             datagrams.and_then(|of| of.next_timeout()),
         ];
         let next = dues.into_iter().flatten().min();
-        let rest = next.map_or(HEARTBEAT, |due| due.since(self.state.now));
-        rest.min(HEARTBEAT)
+        let rest = next.map_or(SLEEP_MAX, |due| due.since(self.state.now));
+        rest.min(SLEEP_MAX)
             .saturating_sub(self.state.wakeup_latency.estimate())
     }
 

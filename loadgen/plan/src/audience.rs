@@ -1,4 +1,4 @@
-//! Computes the expected subscribers of every stream.
+//! Computes the expected subscribers of every stream, that is, of the messages of each publisher.
 
 mod hash;
 mod numbers;
@@ -164,11 +164,11 @@ impl Audience {
             for index in 0..group.clients {
                 let ids = self.of_stream(first + index);
                 let mut clients = ids.iter().flat_map(|id| self.entry(*id).clients.iter());
-                let away = |number: u32| {
+                let is_in_other_process = |number: u32| {
                     let found = plan.find_client(number);
                     found.is_some_and(|(_, other)| process_of(other) != process_of(index))
                 };
-                if clients.any(away) {
+                if clients.any(is_in_other_process) {
                     return Err(PlanError::LoopSpansProcesses {
                         group: group.name.clone(),
                     });
@@ -178,6 +178,7 @@ impl Audience {
         Ok(())
     }
 
+    /// Computes [`Self::copies`] for `stream`.
     fn count(&self, stream: u32) -> u32 {
         let count = |id: &EntryId| {
             let entry = self.entry(*id);
@@ -187,7 +188,7 @@ impl Audience {
     }
 
     /// Rejects overlapping subscriptions, for which a broker may deliver one copy or two, and plans
-    /// that need too many records (one per stream, subscriber and lane).
+    /// that need too many records (one per stream, subscriber and QUIC data stream).
     fn check(&self, lanes: u32) -> Result<(), PlanError> {
         let pairs = |entry: &Entry| u64::from(entry.clients.len()) * u64::from(entry.streams.len());
         let plain = self.entries.iter().filter(|entry| !entry.shared);

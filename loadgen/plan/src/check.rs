@@ -279,6 +279,7 @@ fn check_quic(group: &Group, transport: &Transport) -> Result<(), PlanError> {
     require(group, transport.quic_streams == 0 || !alias, rule)
 }
 
+/// Rejects features that need an MQTT broker, because the target of `--raw` only relays bytes.
 fn check_raw(group: &Group) -> Result<(), PlanError> {
     let publishes = group.publish.as_ref();
     if publishes.is_some_and(|publishing| publishing.qos == Qos::ExactlyOnce) {

@@ -6,11 +6,10 @@ use core::time::Duration;
 /// Full: validation fails.
 pub const CLIENTS_MAX: u32 = 16_000_000;
 
-/// Pairs of a stream and a client that receives it outside shared groups: each has a record.
-/// Full: validation fails.
+/// Publisher and subscriber pairs whose sequence numbers are tracked. Full: validation fails.
 pub const PAIRS_MAX: u64 = 100_000_000;
 
-/// Minimum payload size, which is that of the short stamp.
+/// Minimum payload size, which is that of the short stamp (the header that identifies a message).
 pub const PAYLOAD_BYTES_MIN: u32 = 16;
 
 /// Bytes of a payload, at most.

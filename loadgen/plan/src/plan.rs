@@ -168,7 +168,7 @@ impl Plan {
         publishers.map(|group| group.clients).sum()
     }
 
-    /// The stream of a group's first client, for groups that publish.
+    /// The stream (publisher number) of a group's first client, for groups that publish.
     #[must_use]
     pub fn first_stream(&self, group: u16) -> u32 {
         let before = self.groups.iter().take(group.into());
@@ -200,11 +200,11 @@ impl Plan {
             changes.collect::<Vec<_>>()
         };
         let (before, after) = self.stages.split_at(at);
-        let is_there = before.iter().flat_map(changes).last() == Some(true);
+        let is_subscribed = before.iter().flat_map(changes).last() == Some(true);
         let settles = |stage: &Stage| matches!(stage.until, Until::Settled { .. });
         let last = after.iter().position(settles);
-        is_there
-            && last.is_some_and(|last| after[..=last].iter().flat_map(changes).all(|there| there))
+        is_subscribed
+            && last.is_some_and(|last| after[..=last].iter().flat_map(changes).all(|stays| stays))
     }
 
     /// The group that publishes `stream`, and the publisher's index in it.

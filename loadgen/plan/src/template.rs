@@ -28,8 +28,8 @@ pub struct Template {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Literal(Box<str>),
-    Index(Reduce),
-    Number(Reduce),
+    Index(Arithmetic),
+    Number(Arithmetic),
     Run,
     Random(u32),
     Sequence,
@@ -37,8 +37,8 @@ enum Part {
 
 /// The arithmetic applied to a numeric variable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reduce {
-    Whole,
+enum Arithmetic {
+    Identity,
     Remainder(u32),
     Quotient(u32),
 }
@@ -126,8 +126,8 @@ impl Template {
                     let _ = write!(out, "{}", variables.run);
                     continue;
                 }
-                Part::Index(reduce) => reduce.apply(variables.index),
-                Part::Number(reduce) => reduce.apply(variables.number),
+                Part::Index(arithmetic) => arithmetic.apply(variables.index),
+                Part::Number(arithmetic) => arithmetic.apply(variables.number),
                 Part::Random(bound) => {
                     let client = u64::from(variables.number) << 8 | at;
                     (mix(variables.seed ^ mix(client)) >> 32) as u32 % bound
@@ -140,10 +140,10 @@ impl Template {
     }
 }
 
-impl Reduce {
+impl Arithmetic {
     const fn apply(self, number: u32) -> u32 {
         match self {
-            Self::Whole => number,
+            Self::Identity => number,
             Self::Remainder(by) => number % by,
             Self::Quotient(by) => number / by,
         }
@@ -153,10 +153,10 @@ impl Reduce {
 fn variable(name: &str) -> Result<Part, TemplateError> {
     let invalid = || TemplateError::Variable(name.to_owned());
     let above_zero = |text: &str| text.parse().ok().filter(|&number: &u32| number > 0);
-    let reduced = |rest: &str| match rest.split_at_checked(1) {
-        None => Some(Reduce::Whole),
-        Some(("%", by)) => above_zero(by).map(Reduce::Remainder),
-        Some(("/", by)) => above_zero(by).map(Reduce::Quotient),
+    let parse_arithmetic = |rest: &str| match rest.split_at_checked(1) {
+        None => Some(Arithmetic::Identity),
+        Some(("%", by)) => above_zero(by).map(Arithmetic::Remainder),
+        Some(("/", by)) => above_zero(by).map(Arithmetic::Quotient),
         Some(_) => None,
     };
     let part = match name {
@@ -166,9 +166,9 @@ fn variable(name: &str) -> Result<Part, TemplateError> {
             if let Some(bound) = name.strip_prefix("rand:") {
                 above_zero(bound).map(Part::Random)
             } else if let Some(rest) = name.strip_prefix('i') {
-                reduced(rest).map(Part::Index)
+                parse_arithmetic(rest).map(Part::Index)
             } else if let Some(rest) = name.strip_prefix('n') {
-                reduced(rest).map(Part::Number)
+                parse_arithmetic(rest).map(Part::Number)
             } else {
                 None
             }

@@ -236,7 +236,8 @@ impl Transport {
         self.tls.is_none() && self.web_socket.is_none() && !self.quic
     }
 
-    /// Number of independently ordered lanes per publisher. Message `n` uses lane `n` modulo this.
+    /// Number of lanes per publisher: its independently ordered QUIC data streams, or 1.
+    /// Message `n` uses lane `n` modulo this.
     #[must_use]
     pub fn lanes(&self) -> u32 {
         u32::from(self.quic_streams).max(1)

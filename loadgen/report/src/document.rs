@@ -15,7 +15,7 @@ pub(crate) use html::escape;
 #[derive(Debug, Default)]
 pub struct Document {
     title: String,
-    /// Viewport beside the title in HTML.
+    /// Shown beside the title in HTML.
     pub(crate) verdict: Option<Verdict>,
     blocks: Vec<Block>,
 }

@@ -1,4 +1,4 @@
-//! Logs in the format of the `HdrHistogram` tools: one per stage and figure, a line per interval.
+//! Logs in the format of the `HdrHistogram` tools: one per stage and metric, a line per interval.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -48,7 +48,7 @@ impl HdrLogs {
     }
 
     /// Adds the interval `tally` of `stage`, `seconds` long from `at_s` after the run's start.
-    /// Figures without a value in it get no line.
+    /// Empty histograms get no line.
     pub fn push(&mut self, stage: &str, at_s: f64, seconds: f64, tally: &Tally) {
         for (figure, histogram) in tally.histograms() {
             if !histogram.is_empty() {

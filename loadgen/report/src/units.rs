@@ -161,6 +161,7 @@ fn large(value: f64) -> String {
     format!("{sign}{}", count(size.round() as u64))
 }
 
+/// Formats `value` in the largest of the units in `names` that it reaches.
 fn scaled(value: f64, names: &[(f64, &str)]) -> String {
     // Avoid rounding 999.95 to 1,000 of the smaller unit.
     let fits = |&&(size, _): &&(f64, &str)| value.abs() >= size * 0.9995;

@@ -48,6 +48,7 @@ impl Report {
     }
 }
 
+/// Warns about refused and failed connections.
 fn connections(stage: &Stage) -> Option<String> {
     let counts = &stage.connections;
     (counts.refused + counts.failed > 0).then(|| {
@@ -107,6 +108,7 @@ fn shortfall(stage: &Stage, cause: &str) -> String {
     )
 }
 
+/// Warns if the generator's own send delay distorts the measured latency.
 fn lag(stage: &Stage) -> Option<String> {
     let lag = stage.generator.lag.as_ref()?;
     let total = stage.latency.intended.as_ref();
@@ -133,6 +135,7 @@ fn lag(stage: &Stage) -> Option<String> {
     }
 }
 
+/// Warns if a generator thread was saturated.
 fn busy(stage: &Stage) -> Option<String> {
     let counts = &stage.generator;
     let share = |time| Unit::Share.format(time / stage.seconds);

@@ -1,4 +1,7 @@
 //! Detects lost, duplicated and reordered deliveries.
+//!
+//! A *stream* is the messages of one publisher, and a *lane* is an independently ordered part of it, such as
+//! one QUIC stream. A client's *epoch* counts its connects since publishing started.
 
 mod bitmap;
 mod missing;
@@ -76,7 +79,7 @@ pub(crate) struct Checker {
     /// Records for each stream besides the first one.
     extra_lanes: u32,
     records: Vec<Record>,
-    counts: Vec<Bitmap>,
+    bitmaps: Vec<Bitmap>,
     missing: Missing,
     pub(crate) faults: Faults,
 }
@@ -139,9 +142,9 @@ impl Checker {
 
     /// Allocates `streams` bitmaps and returns the index of the first.
     pub(crate) fn allocate_bitmaps(&mut self, streams: u32) -> u32 {
-        let base = to_index(self.counts.len());
-        let end = self.counts.len() + streams as usize;
-        self.counts.resize(end, Bitmap::default());
+        let base = to_index(self.bitmaps.len());
+        let end = self.bitmaps.len() + streams as usize;
+        self.bitmaps.resize(end, Bitmap::default());
         base
     }
 
@@ -171,7 +174,7 @@ impl Checker {
     /// Records an unordered delivery. Returns `false` for a duplicate.
     #[inline]
     pub(crate) fn count(&mut self, at: u32, sequence: u32) -> bool {
-        self.counts[at as usize].insert(sequence)
+        self.bitmaps[at as usize].insert(sequence)
     }
 
     /// Fast path: advances the record and returns `true` if `sequence` is the expected one.
@@ -282,6 +285,7 @@ impl Checker {
         self.faults.example(text);
     }
 
+    /// Stores a description of a faulty delivery for the report.
     fn example(&mut self, observation: &Observation, what: &str) {
         let Observation {
             client,

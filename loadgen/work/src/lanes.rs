@@ -30,7 +30,7 @@ pub struct Lanes {
     version: Version,
     deliveries: Deliveries,
     /// The lane of each PUBREC by packet id; PUBREL must use the same lane.
-    released: BTreeMap<u16, usize>,
+    pubrel_routes: BTreeMap<u16, usize>,
     subscribing: Option<Subscribing>,
     /// Whole packets that the client has not read.
     arrived: Vec<u8>,
@@ -65,7 +65,7 @@ impl Lanes {
             requests_broker_streams: transport.quic_own_streams,
             version: Version::V5,
             deliveries: Deliveries::default(),
-            released: BTreeMap::new(),
+            pubrel_routes: BTreeMap::new(),
             subscribing: None,
             arrived: Vec::new(),
             deferred_disconnect: Vec::new(),
@@ -194,9 +194,9 @@ impl Lanes {
             Some(PacketType::Puback | PacketType::Pubcomp) => self.acknowledge(packet, true),
             Some(PacketType::Pubrec) => self.acknowledge(packet, false),
             Some(PacketType::Pubrel) => {
-                let id = body(packet).and_then(|at| id_at(packet, at));
+                let id = variable_header_at(packet).and_then(|at| u16_at(packet, at));
                 // A PUBREL left from an earlier connection may use any lane.
-                let lane = id.and_then(|id| self.released.remove(&id));
+                let lane = id.and_then(|id| self.pubrel_routes.remove(&id));
                 self.push(lane.unwrap_or(0), packet);
             }
             Some(PacketType::Disconnect) => {
@@ -213,6 +213,7 @@ impl Lanes {
         lane.unsent.extend_from_slice(packet);
     }
 
+    /// Selects the lane of a PUBLISH by the sequence number in its payload.
     fn lane_of(&self, packet: &[u8]) -> usize {
         let publish = Publish::decode(packet, self.version, Side::Server).ok();
         let stamp = publish.and_then(|publish| Stamp::parse(publish.payload, 0));
@@ -222,7 +223,9 @@ impl Lanes {
 
     /// Sends an acknowledgement on the lane of its PUBLISH, with the original packet id.
     fn acknowledge(&mut self, packet: &[u8], is_last: bool) {
-        let Some((at, id)) = body(packet).and_then(|at| Some((at, id_at(packet, at)?))) else {
+        let Some((at, id)) =
+            variable_header_at(packet).and_then(|at| Some((at, u16_at(packet, at)?)))
+        else {
             return;
         };
         let (lane, original_id) = self.deliveries.route(id, is_last);
@@ -244,17 +247,17 @@ impl Lanes {
     /// Forwards a packet to the client, making its packet id unique across lanes.
     fn take(&mut self, lane: usize, packet: &[u8]) -> Result<(), LaneError> {
         let kind = packet.first().and_then(|first| PacketType::of(*first));
-        let start = body(packet).ok_or(LaneError)?;
+        let start = variable_header_at(packet).ok_or(LaneError)?;
         let place = match kind {
             Some(PacketType::Publish) if packet[0] & 0b110 != 0 => {
-                let topic = id_at(packet, start).ok_or(LaneError)?;
+                let topic = u16_at(packet, start).ok_or(LaneError)?;
                 Some(start + 2 + usize::from(topic))
             }
             Some(PacketType::Pubrel) => Some(start),
             Some(PacketType::Pubrec) => {
                 let is_refused = packet.get(start + 2).is_some_and(|reason| *reason >= 0x80);
-                if let Some(id) = id_at(packet, start).filter(|_| !is_refused) {
-                    self.released.insert(id, lane);
+                if let Some(id) = u16_at(packet, start).filter(|_| !is_refused) {
+                    self.pubrel_routes.insert(id, lane);
                 }
                 None
             }
@@ -264,7 +267,7 @@ impl Lanes {
         let first = self.arrived.len();
         self.arrived.extend_from_slice(packet);
         if let Some(at) = place {
-            let original_id = id_at(packet, at).ok_or(LaneError)?;
+            let original_id = u16_at(packet, at).ok_or(LaneError)?;
             let id = self
                 .deliveries
                 .client_side_id(lane, original_id)
@@ -276,13 +279,13 @@ impl Lanes {
 }
 
 /// Offset of the variable header.
-fn body(packet: &[u8]) -> Option<usize> {
+fn variable_header_at(packet: &[u8]) -> Option<usize> {
     let length = packet.get(1..)?.iter().position(|byte| byte & 0x80 == 0)?;
     Some(length + 2)
 }
 
 /// Reads a big-endian `u16` at offset `at`.
-fn id_at(packet: &[u8], at: usize) -> Option<u16> {
+fn u16_at(packet: &[u8], at: usize) -> Option<u16> {
     let bytes = packet.get(at..at + 2)?.try_into().ok()?;
     Some(u16::from_be_bytes(bytes))
 }

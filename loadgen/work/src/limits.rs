@@ -26,7 +26,7 @@ pub(crate) const CHURN_PER_TURN_MAX: u32 = 16_384;
 /// Full: messages in a new gap count as lost, and as duplicates if they arrive later.
 pub(crate) const GAPS_MAX: usize = 1_000_000;
 
-/// Ranges of uncertain messages per publisher.
+/// Sequence ranges per publisher of messages that may not have reached the broker.
 /// Full: the last range is extended, which also marks the messages in between.
 pub(crate) const UNCERTAIN_RANGES_MAX: usize = 4096;
 

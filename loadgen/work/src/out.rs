@@ -63,7 +63,7 @@ impl Out {
         self.actions.clear();
     }
 
-    /// Marks all existing bytes as assigned, at the start of a call.
+    /// Treats all existing bytes as covered by send actions, at the start of a call.
     #[inline]
     pub(crate) fn begin(&mut self) {
         self.assigned = self.bytes.len();

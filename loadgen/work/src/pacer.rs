@@ -125,6 +125,7 @@ impl Pacer {
         (due as u64).saturating_sub(self.taken)
     }
 
+    /// The time of event `k`. For a Poisson schedule, each call draws the next interval.
     #[expect(clippy::cast_precision_loss, reason = "2^53 events take centuries")]
     fn at(&mut self, k: u64) -> Instant {
         let k = k as f64;

@@ -1,4 +1,8 @@
 //! All clients of one worker.
+//!
+//! Here and in the submodules, a *member* is a client of this pool, and `local` is its index in `members`. A
+//! *stream* is the messages of one publisher. A *credit* confirms a delivery to a publisher on another
+//! worker.
 
 mod acknowledge;
 mod batch;

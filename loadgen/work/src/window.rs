@@ -52,7 +52,7 @@ impl Window {
     }
 
     /// Whether any message is outstanding.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn has_outstanding(&self) -> bool {
         self.base < self.next
     }
 
@@ -99,7 +99,7 @@ impl Window {
 
     /// Whether messages are outstanding without progress since `earlier`.
     pub(crate) fn is_stalled_since(&self, earlier: Instant) -> bool {
-        self.is_open() && self.moved_at <= earlier
+        self.has_outstanding() && self.moved_at <= earlier
     }
 
     /// Abandons the outstanding messages.
@@ -130,7 +130,7 @@ mod tests {
         assert!(!window.confirm(1..2, 3, NOW) && !window.has_room());
         assert!(!window.confirm(0..1, 2, NOW) && !window.has_room());
         assert!(window.confirm(0..1, 1, NOW));
-        assert!(window.has_room() && !window.is_open());
+        assert!(window.has_room() && !window.has_outstanding());
         // Released slots start without confirmations.
         window.sent(1, NOW);
         assert!(!window.confirm(2..3, 2, NOW) && window.confirm(2..3, 1, NOW));
@@ -161,7 +161,7 @@ mod tests {
         window.sent(1, NOW);
         // Messages 0 to 2 are already confirmed, and 5 and 6 are unsent.
         assert!(window.confirm(0..7, 1, NOW) && window.room() == 3);
-        assert!(window.confirm(4..5, 1, NOW) && !window.is_open());
+        assert!(window.confirm(4..5, 1, NOW) && !window.has_outstanding());
     }
 
     #[test]

@@ -303,6 +303,7 @@ impl FromStr for ScheduleText {
     }
 }
 
+/// Parses a user property, `KEY=VALUE`.
 fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text
         .split_once('=')

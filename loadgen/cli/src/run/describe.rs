@@ -62,6 +62,7 @@ fn transport(of: &Transport) -> String {
     layers.collect::<Vec<_>>().join(" over ")
 }
 
+/// Describes what a group publishes.
 fn publishes(of: &Publishing) -> String {
     let load = match of.load {
         Load::Window(window) => format!("window {}", count(window.into())),
@@ -90,6 +91,7 @@ fn publishes(of: &Publishing) -> String {
     format!("{topic}, QoS {qos}, {size} bytes, {load}{burst}{retain}{expiry}")
 }
 
+/// Describes a group's subscriptions.
 fn subscribes(of: &[Subscription]) -> String {
     let text = |of: &Subscription| format!("{}, QoS {}", of.filter.as_str(), of.qos.bits());
     of.iter().map(text).collect::<Vec<_>>().join("; ")

@@ -23,9 +23,9 @@ pub(super) fn from_file(of: &FileArguments) -> anyhow::Result<Plan> {
         })?;
         &read
     };
-    let written = file::transport(text).with_context(|| format!("scenario {}", of.file))?;
+    let file_transport = file::transport(text).with_context(|| format!("scenario {}", of.file))?;
     let options = Options {
-        target: target(&of.broker, &of.transport, written)?,
+        target: target(&of.broker, &of.transport, file_transport)?,
         allow: allow(&of.check),
         ..Options::default()
     };

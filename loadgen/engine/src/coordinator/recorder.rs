@@ -118,7 +118,7 @@ impl StageRecorder {
 
     /// Returns the stage report and the number of closed-loop stalls.
     pub(super) fn finish(self, stage: &loadgen_plan::Stage, pids: Vec<u32>) -> (Stage, u64) {
-        let mut found = Stage {
+        let mut stage_report = Stage {
             name: stage.name.clone(),
             measured: stage.measured,
             start_s: self.begin.since(self.start).as_secs_f64(),
@@ -126,20 +126,20 @@ impl StageRecorder {
             intervals: self.intervals,
             ..Stage::default()
         };
-        self.total.fill(&mut found);
+        self.total.fill(&mut stage_report);
         let seconds = |nanoseconds| Duration::from_nanos(nanoseconds).as_secs_f64();
         let all = self.busy.values().map(|(cpu_ns, _)| cpu_ns).sum();
         let busiest = self.busy.values().max_by_key(|busy| busy.0 + busy.1);
         let (cpu_ns, waited_ns) = busiest.copied().unwrap_or_default();
-        found.generator.cpu_s = seconds(all);
-        found.generator.busiest_cpu_s = seconds(cpu_ns);
-        found.generator.busiest_waited_s = seconds(waited_ns);
-        found.broker = self.broker.map(|monitored| {
+        stage_report.generator.cpu_s = seconds(all);
+        stage_report.generator.busiest_cpu_s = seconds(cpu_ns);
+        stage_report.generator.busiest_waited_s = seconds(waited_ns);
+        stage_report.broker = self.broker.map(|monitored| {
             let mut broker = monitored.report(pids);
-            broker.set_cpu_per_message(&found.messages);
+            broker.set_cpu_per_message(&stage_report.messages);
             broker
         });
-        (found, self.stalls)
+        (stage_report, self.stalls)
     }
 }
 

@@ -69,20 +69,20 @@ impl Coordinator<'_> {
                 WaitOutcome::Time => tick,
                 WaitOutcome::Done | WaitOutcome::Stop => clock::now(),
             };
-            let over = boundary >= latest || !matches!(outcome, WaitOutcome::Time);
-            self.take_samples(&mut recorder, boundary, over)?;
+            let is_stage_over = boundary >= latest || !matches!(outcome, WaitOutcome::Time);
+            self.take_samples(&mut recorder, boundary, is_stage_over)?;
             for (former, late) in recorder.last_late() {
                 self.late.entry(*former).or_default().add(late);
             }
             self.notify_observer(stage, begin, length, &recorder);
-            if over {
+            if is_stage_over {
                 if boundary >= latest {
-                    self.note_unfinished(stage, &settling)?;
+                    self.warn_if_unfinished(stage, &settling)?;
                 }
                 break;
             }
         }
-        self.note_ended(index);
+        self.warn_of_exited_brokers(index);
         let end = recorder.last();
         let (found, stalls) = recorder.finish(stage, self.monitor.pids());
         self.stalls += stalls;
@@ -90,7 +90,7 @@ impl Coordinator<'_> {
     }
 
     /// Warns about broker processes that exited before the last measured stage ended.
-    fn note_ended(&mut self, index: usize) {
+    fn warn_of_exited_brokers(&mut self, index: usize) {
         let mut rest = self.plan.stages[index..].iter();
         if !rest.any(|stage| stage.measured) {
             return;
@@ -107,7 +107,7 @@ impl Coordinator<'_> {
     }
 
     /// Warns if a stage timed out with work pending.
-    fn note_unfinished(
+    fn warn_if_unfinished(
         &mut self,
         stage: &PlannedStage,
         settling: &Settling,
@@ -144,7 +144,7 @@ impl Coordinator<'_> {
         &mut self,
         recorder: &mut StageRecorder,
         boundary: Instant,
-        over: bool,
+        is_stage_over: bool,
     ) -> Result<(), RunError> {
         let command = Command::Sample {
             at_ns: boundary.as_nanos(),
@@ -156,7 +156,11 @@ impl Coordinator<'_> {
             Err(notice)
         })?;
         if !self.monitor.is_empty() {
-            let memory = if over { Memory::Exact } else { Memory::Quick };
+            let memory = if is_stage_over {
+                Memory::Exact
+            } else {
+                Memory::Quick
+            };
             self.usage = self.monitor.read(memory);
         }
         self.cpu_ns += recorder.end_interval(boundary, samples, self.usage);

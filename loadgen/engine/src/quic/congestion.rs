@@ -13,11 +13,11 @@ use quinn_proto::congestion::{Controller, ControllerFactory, NewReno, NewRenoCon
 
 /// Creates the congestion controller of each connection.
 #[derive(Default)]
-pub(super) struct Windows(Arc<NewRenoConfig>);
+pub(super) struct MinimumWindowFactory(Arc<NewRenoConfig>);
 
-impl ControllerFactory for Windows {
+impl ControllerFactory for MinimumWindowFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
-        Box::new(Window {
+        Box::new(MinimumWindow {
             reno: NewReno::new(Arc::clone(&self.0), now, current_mtu),
             is_recovering: false,
         })
@@ -27,13 +27,13 @@ impl ControllerFactory for Windows {
 /// `NewReno` (RFC 9002 section 7) with the initial window as a floor, except after persistent
 /// congestion (section 7.6).
 #[derive(Clone)]
-struct Window {
+struct MinimumWindow {
     reno: NewReno,
     /// Set from persistent congestion until the window regains its initial size.
     is_recovering: bool,
 }
 
-impl Controller for Window {
+impl Controller for MinimumWindow {
     fn on_ack(
         &mut self,
         now: Instant,
@@ -94,7 +94,7 @@ mod tests {
     fn only_persistent_congestion_shrinks_the_initial_window() {
         let start = crate::clock::start();
         let at = |second| start + Duration::from_secs(second);
-        let mut window = Arc::new(Windows::default()).build(start, 1200);
+        let mut window = Arc::new(MinimumWindowFactory::default()).build(start, 1200);
         let first = window.window();
         for second in 1..=10 {
             window.on_congestion_event(at(second), at(second), false, 1200);

@@ -28,9 +28,9 @@ pub(super) struct Connection {
     pub(super) socket: u16,
     pub(super) phase: Phase,
     /// Whether the broker presented a certificate, which means a full handshake.
-    pub(super) is_full: bool,
+    pub(super) is_full_handshake: bool,
     /// The broker has not answered at the new address.
-    pub(super) has_moved: bool,
+    pub(super) is_migrating: bool,
     /// Whether it is in the send queue.
     pub(super) queued: bool,
     /// Whether it is in the event queue.
@@ -66,7 +66,7 @@ pub(super) enum Phase {
     Over,
 }
 
-/// The first stream that a client opens.
+/// The control stream: the first stream that a client opens.
 pub(super) const MQTT: fn() -> StreamId = || StreamId::new(Side::Client, Dir::Bi, 0);
 
 /// What was read from a stream.
@@ -74,7 +74,7 @@ pub(super) struct StreamRead {
     pub(super) bytes: usize,
     pub(super) end: Option<End>,
     /// Whether a flow control update must be sent.
-    pub(super) has_credit: bool,
+    pub(super) should_transmit: bool,
 }
 
 /// How a stream ended.
@@ -106,8 +106,8 @@ impl Connection {
             client,
             socket,
             phase: Phase::Opening,
-            is_full: false,
-            has_moved: false,
+            is_full_handshake: false,
+            is_migrating: false,
             queued: false,
             has_queued_events: false,
             is_drained: false,
@@ -147,7 +147,7 @@ impl Connection {
             (0, Some(_)) => Reading::Finished,
             (bytes, _) => Reading::Bytes(bytes),
         };
-        (reading, piece.has_credit)
+        (reading, piece.should_transmit)
     }
 
     /// Arms or clears the timeout for stream credit.
@@ -227,7 +227,7 @@ pub(super) fn read_stream(
     let mut piece = StreamRead {
         bytes: 0,
         end: None,
-        has_credit: false,
+        should_transmit: false,
     };
     let mut stream = quic.recv_stream(stream);
     let Ok(mut chunks) = stream.read(true) else {
@@ -246,7 +246,7 @@ pub(super) fn read_stream(
             Err(ReadError::Reset(_)) => piece.end = Some(End::Reset),
         }
     }
-    piece.has_credit = chunks.finalize().should_transmit();
+    piece.should_transmit = chunks.finalize().should_transmit();
     piece
 }
 

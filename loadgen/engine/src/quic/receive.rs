@@ -38,7 +38,7 @@ impl Quic {
             if connection.socket != socket {
                 continue;
             }
-            if core::mem::take(&mut connection.has_moved) {
+            if core::mem::take(&mut connection.is_migrating) {
                 let took = now.since(connection.began).as_nanos();
                 let took = u64::try_from(took).unwrap_or(u64::MAX);
                 self.recoveries.saturating_record(took);
@@ -91,8 +91,8 @@ impl Quic {
         let Some(connection) = &mut self.connections[number as usize] else {
             return;
         };
-        let (session, is_full) = self.settings.retrieve();
-        connection.is_full |= is_full;
+        let (session, is_full_handshake) = self.settings.retrieve();
+        connection.is_full_handshake |= is_full_handshake;
         if session.is_some() {
             self.slots[connection.client.0 as usize].session = session;
         }
@@ -119,7 +119,7 @@ impl Quic {
                 Event::Connected => {
                     connection.connected();
                     if connection.pending_events.opened {
-                        let is_resumed = Some(!connection.is_full);
+                        let is_resumed = Some(!connection.is_full_handshake);
                         self.handshakes.count(connection.began, now, is_resumed);
                     }
                 }

@@ -12,7 +12,7 @@ use quinn_proto::{
     EndpointConfig, MtuDiscoveryConfig, TransportConfig, TransportErrorCode, VarInt,
 };
 
-use super::congestion::Windows;
+use super::congestion::MinimumWindowFactory;
 use crate::limits::{QUIC_RECEIVED_BYTES_MAX, QUIC_WINDOW_BYTES};
 use crate::transport::{Session, SessionStore, TransportError, broker_names, certificates};
 
@@ -109,7 +109,7 @@ fn transport(datagram_bytes_max: Option<u16>) -> TransportConfig {
         .send_window(QUIC_WINDOW_BYTES.into())
         .mtu_discovery_config(mtu_discovery)
         .datagram_receive_buffer_size(None)
-        .congestion_controller_factory(Arc::new(Windows::default()));
+        .congestion_controller_factory(Arc::new(MinimumWindowFactory::default()));
     transport
 }
 

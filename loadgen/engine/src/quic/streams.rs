@@ -1,4 +1,6 @@
 //! MQTT over several streams of one QUIC connection.
+//!
+//! A *lane* is a stream by its index in [`Lanes`]. Lane 0 is the control stream.
 
 use loadgen_work::Lanes;
 use quinn_proto::{Connection, Dir, StreamId, VarInt};
@@ -14,7 +16,7 @@ pub(super) struct Streams {
     /// Stream id per lane. The client opens streams on first use.
     opened: Vec<Option<StreamId>>,
     /// The lane that is read next.
-    turn: usize,
+    next_lane: usize,
     /// Whether sending is blocked by the broker's stream limit.
     is_stream_limited: bool,
     /// The client has started a graceful close.
@@ -28,7 +30,7 @@ impl Streams {
         Self {
             lanes,
             opened: Vec::new(),
-            turn: 0,
+            next_lane: 0,
             is_stream_limited: false,
             is_closing: false,
             is_over: false,
@@ -83,8 +85,8 @@ impl Streams {
                 self.lanes.sent(lane, written);
                 has_sent |= written > 0;
             }
-            let is_last = lane > 0 || self.is_closing;
-            if is_last
+            let may_finish = lane > 0 || self.is_closing;
+            if may_finish
                 && self.lanes.is_finished(lane)
                 && let Some(Some(stream)) = self.opened.get(lane)
             {
@@ -114,27 +116,28 @@ impl Streams {
     /// Reads complete packets from the streams, round-robin. The flag is set if there is something
     /// to send.
     pub(super) fn read(&mut self, quic: &mut Connection, buffer: &mut [u8]) -> (Reading, bool) {
-        let (count, mut has_credit) = (self.opened.len(), false);
+        let (count, mut should_transmit) = (self.opened.len(), false);
         for _ in 0..count {
             if self.lanes.arrived() >= buffer.len() {
                 break;
             }
-            let lane = self.turn % count;
-            self.turn = lane + 1;
+            let lane = self.next_lane % count;
+            self.next_lane = lane + 1;
             match self.read_lane(lane, quic, buffer) {
-                Ok(credit) => has_credit |= credit,
-                Err(reason) => return (Reading::Broken(reason), has_credit),
+                Ok(has_update) => should_transmit |= has_update,
+                Err(reason) => return (Reading::Broken(reason), should_transmit),
             }
         }
         // A finished lane may have released the deferred DISCONNECT.
-        has_credit |= self.send(quic);
+        should_transmit |= self.send(quic);
         match self.lanes.read(buffer) {
-            0 if self.is_over => (Reading::Finished, has_credit),
-            bytes => (Reading::Bytes(bytes), has_credit),
+            0 if self.is_over => (Reading::Finished, should_transmit),
+            bytes => (Reading::Bytes(bytes), should_transmit),
         }
     }
 
-    /// Reads a lane until enough packets are queued to fill `buffer`.
+    /// Reads a lane until enough packets are queued to fill `buffer`. Returns whether a flow control update
+    /// must be sent.
     fn read_lane(
         &mut self,
         lane: usize,
@@ -144,10 +147,10 @@ impl Streams {
         let Some(stream) = self.opened[lane] else {
             return Ok(false);
         };
-        let mut has_credit = false;
+        let mut should_transmit = false;
         while self.lanes.arrived() < buffer.len() {
             let piece = read_stream(quic, stream, buffer);
-            has_credit |= piece.has_credit;
+            should_transmit |= piece.should_transmit;
             let taken = self.lanes.receive(lane, &buffer[..piece.bytes]);
             taken.map_err(|_broken| "protocol violation on a QUIC stream")?;
             match piece.end {
@@ -160,6 +163,6 @@ impl Streams {
                 break;
             }
         }
-        Ok(has_credit)
+        Ok(should_transmit)
     }
 }

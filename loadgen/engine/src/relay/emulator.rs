@@ -15,7 +15,7 @@ use shard_uring::open_tunnel;
 
 use super::link::{Link, LinkSettings};
 use crate::clock;
-use crate::limits::HEARTBEAT;
+use crate::limits::SLEEP_MAX;
 use crate::run_error::RunError;
 
 /// Device name and addresses of an emulated link.
@@ -66,12 +66,12 @@ impl LinkEmulator {
         let mut device = device;
         while !stop.load(Ordering::Relaxed) {
             let now = clock::now();
-            while let Some(packet) = link.arrive(now) {
+            while let Some(packet) = link.pop_due(now) {
                 // The kernel rejects only malformed packets.
                 passed += u64::from(device.write_all(&packet).is_ok());
             }
             let next = link.next_arrival();
-            let rest = next.map_or(HEARTBEAT, |at| at.since(clock::now()).min(HEARTBEAT));
+            let rest = next.map_or(SLEEP_MAX, |at| at.since(clock::now()).min(SLEEP_MAX));
             match arriving.recv_timeout(rest) {
                 Ok(packet) => lost += u64::from(!link.send(swap_addresses(packet), clock::now())),
                 Err(RecvTimeoutError::Timeout) => {}
@@ -94,7 +94,7 @@ fn configure(arguments: &[&str]) -> Result<(), RunError> {
     Err(RunError::Machine(format!("ip {arguments}: {refusal}")))
 }
 
-/// Passes on what is routed to the device.
+/// Forwards the IPv4 packets that the kernel routes to the device.
 fn read(mut device: File, packets: &mpsc::Sender<Vec<u8>>) {
     let mut buffer = vec![0; PACKET_BYTES_MAX];
     while let Ok(bytes) = device.read(&mut buffer) {

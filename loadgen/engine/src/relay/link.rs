@@ -42,7 +42,7 @@ impl<T> Link<T> {
     }
 
     /// Queues an item. Returns `false` if it is dropped.
-    pub(super) fn send(&mut self, what: T, now: Instant) -> bool {
+    pub(super) fn send(&mut self, item: T, now: Instant) -> bool {
         self.sent += 1;
         let mut draw = || random::unit(random::next(&mut self.random));
         let (lost, late) = (draw(), draw());
@@ -50,7 +50,7 @@ impl<T> Link<T> {
             return false;
         }
         let at = now + self.settings.delay + self.settings.jitter.mul_f64(late);
-        self.in_flight.insert((at, self.sent), what);
+        self.in_flight.insert((at, self.sent), item);
         true
     }
 
@@ -59,16 +59,16 @@ impl<T> Link<T> {
         self.in_flight.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// Takes what has arrived by `now`, one at a time.
-    pub(super) fn arrive(&mut self, now: Instant) -> Option<T> {
+    /// Removes the next item whose delay has elapsed.
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<T> {
         let first = self.in_flight.first_entry()?;
         (first.key().0 <= now).then(|| first.remove())
     }
 
     /// Returns an item to the front of the queue.
-    pub(super) fn put_back(&mut self, what: T, now: Instant) {
+    pub(super) fn put_back(&mut self, item: T, now: Instant) {
         let first = self.next_arrival().map_or(now, |first| first.min(now));
-        self.in_flight.insert((first, 0), what);
+        self.in_flight.insert((first, 0), item);
     }
 }
 
@@ -83,7 +83,7 @@ mod tests {
         for number in 0..10_000 {
             link.send(number, now);
             now = now + Duration::from_millis(1);
-            while let Some(number) = link.arrive(now) {
+            while let Some(number) = link.pop_due(now) {
                 arrived.push((now.as_nanos(), number));
             }
         }

@@ -77,7 +77,7 @@ impl Layers {
             None => wire.append(sent),
         }
         let closed = result.map_err(|error| format!("WebSocket: {error}"))?;
-        if !self.is_open && self.waits_for().is_none() {
+        if !self.is_open && self.pending_handshake().is_none() {
             self.is_open = true;
             return Ok(Progress::Opened);
         }
@@ -137,7 +137,7 @@ impl Layers {
     }
 
     /// The name of the pending handshake step, if any.
-    pub(super) fn waits_for(&self) -> Option<&'static str> {
+    pub(super) fn pending_handshake(&self) -> Option<&'static str> {
         if self.is_tls_handshaking() {
             return Some("TLS handshake");
         }

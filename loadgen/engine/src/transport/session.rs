@@ -39,7 +39,7 @@ impl SessionStore {
         self.lock().session.take()
     }
 
-    /// Notes that the broker showed its certificate.
+    /// Records that the broker presented its certificate.
     pub(crate) fn note_certificate(&self) {
         self.lock().certificate_seen = true;
     }

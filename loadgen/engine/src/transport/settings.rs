@@ -36,7 +36,7 @@ struct WebSocketSettings {
     path: String,
     /// The `Host` header for each broker.
     hosts: Vec<String>,
-    /// Differs from connection to connection.
+    /// Seed for the WebSocket key and frame masks, advanced for each connection.
     seed: u64,
 }
 

@@ -103,6 +103,8 @@ impl TlsClient {
         self.connection.handshake_kind() == Some(HandshakeKind::Resumed)
     }
 
+    /// Advances the connection until it accepts application data, then appends the output of `write` to
+    /// `wire`. `room` is an estimate of its size.
     fn write(
         &mut self,
         wire: &mut Vec<u8>,
@@ -118,7 +120,7 @@ impl TlsClient {
             match state {
                 Ok(ConnectionState::WriteTraffic(mut traffic)) => {
                     append(wire, room, |room| {
-                        write(&mut traffic, room).map_err(|error| room_to_encrypt(&error))
+                        write(&mut traffic, room).map_err(|error| required_buffer_size(&error))
                     });
                     break;
                 }
@@ -174,7 +176,7 @@ fn encode(data: &mut EncodeTlsData<'_, ClientConnectionData>, wire: &mut Vec<u8>
     });
 }
 
-fn room_to_encrypt(error: &EncryptError) -> Option<usize> {
+fn required_buffer_size(error: &EncryptError) -> Option<usize> {
     match error {
         EncryptError::InsufficientSize(error) => Some(error.required_size),
         EncryptError::EncryptExhausted => None,

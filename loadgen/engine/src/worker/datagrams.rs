@@ -131,7 +131,7 @@ impl Worker {
             return self.dispatch(Input::ConnectFailed(client));
         }
         // Drain the data received before the close.
-        while self.quic().is_established(client) && self.serve_stream(client) {}
+        while self.quic().is_established(client) && self.read_quic_stream(client) {}
         if self.quic().is_established(client) {
             self.handle_closed(client, Some(&reason));
         }
@@ -188,7 +188,7 @@ impl Worker {
     }
 
     /// Passes one buffer of stream data to the pool. Returns whether more may be available.
-    pub(super) fn serve_stream(&mut self, client: ClientNumber) -> bool {
+    pub(super) fn read_quic_stream(&mut self, client: ClientNumber) -> bool {
         let Some(datagrams) = &mut self.state.datagrams else {
             return false;
         };

@@ -69,6 +69,7 @@ impl Worker {
         self.state.sockets.owner(tag, socket)
     }
 
+    /// Marks a client as readable, and queues it unless it is paused. `ended` reports a hang-up or an error.
     pub(super) fn readable(&mut self, client: ClientNumber, ended: bool) {
         let slot = self.state.sockets.slot(client);
         slot.readable = true;

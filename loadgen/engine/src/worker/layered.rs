@@ -23,7 +23,7 @@ impl Worker {
     pub(super) fn feed_layered(&mut self, client: ClientNumber, bytes: usize) {
         let state = &mut self.state;
         state.now = clock::now();
-        let was_established = state.transport.waits_for(client).is_none();
+        let was_established = state.transport.pending_handshake(client).is_none();
         let result = state.transport.receive(client, &mut state.buffer[..bytes]);
         self.send_wire(client);
         if result == Ok(Progress::Opened) {

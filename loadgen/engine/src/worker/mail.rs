@@ -1,4 +1,4 @@
-//! Handles commands from the coordinator and credits from other workers.
+//! Handles commands from the coordinator and credits (delivery confirmations) from other workers.
 
 use loadgen_work::Input;
 use wire_message::Instant;
@@ -58,6 +58,7 @@ impl Worker {
         }
     }
 
+    /// Sends the measurements since the last sample to the coordinator.
     fn sample(&mut self) {
         let mut sample = self.pool.sample();
         core::mem::swap(&mut sample.tally.turn, &mut self.state.turns);

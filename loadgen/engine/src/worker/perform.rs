@@ -134,7 +134,7 @@ impl Worker {
         }
     }
 
-    /// Keeps a credit for another worker until the end of the turn.
+    /// Buffers a delivery confirmation for another worker until the end of the turn.
     fn queue_credit(&mut self, worker: u16, credit: Credit) {
         let peer = usize::from(worker.wrapping_sub(self.first_peer));
         let credits = self.state.credits.get_mut(peer);

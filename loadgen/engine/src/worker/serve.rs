@@ -28,20 +28,21 @@ impl Worker {
         self.state.serving = serving;
     }
 
+    /// Reads one buffer from a client, unless it is paused, and passes it to the pool.
     fn serve(&mut self, client: ClientNumber) {
         let slot = self.state.sockets.slot(client);
         slot.queued = false;
-        let silent = slot.paused && !slot.closing;
+        let is_paused = slot.paused && !slot.closing;
         if self.state.datagrams.is_some() {
-            if slot.readable && !silent {
+            if slot.readable && !is_paused {
                 slot.readable = false;
-                if self.serve_stream(client) {
+                if self.read_quic_stream(client) {
                     self.readable(client, false);
                 }
             }
             return;
         }
-        let Some(socket) = slot.socket.filter(|_| slot.readable && !silent) else {
+        let Some(socket) = slot.socket.filter(|_| slot.readable && !is_paused) else {
             return;
         };
         let buffer = &mut self.state.buffer;
@@ -80,7 +81,7 @@ impl Worker {
     pub(super) fn handle_closed(&mut self, client: ClientNumber, reason: Option<&str>) {
         if !self.state.sockets.slot(client).closing {
             let reason = reason.unwrap_or("closed by the broker");
-            let message = match self.state.transport.waits_for(client) {
+            let message = match self.state.transport.pending_handshake(client) {
                 Some(step) => format!("{step}: {reason}"),
                 None => format!("connection lost: {reason}"),
             };

@@ -61,7 +61,7 @@ impl Children {
             worker.commands = None;
         }
         let deadline = clock::now() + CHILD_END_MAX;
-        while clock::now() < deadline && self.0.iter_mut().any(WorkerProcess::runs) {
+        while clock::now() < deadline && self.0.iter_mut().any(WorkerProcess::is_running) {
             thread::sleep(Duration::from_millis(5));
         }
     }
@@ -70,7 +70,7 @@ impl Children {
 impl Drop for Children {
     fn drop(&mut self) {
         for worker in &mut self.0 {
-            if worker.runs() {
+            if worker.is_running() {
                 // The child may have just exited. Reap it either way.
                 _ = worker.child.kill();
                 _ = worker.child.wait();
@@ -80,7 +80,7 @@ impl Drop for Children {
 }
 
 impl WorkerProcess {
-    fn runs(&mut self) -> bool {
+    fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 

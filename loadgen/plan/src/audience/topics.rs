@@ -8,7 +8,7 @@ use wire_message::{FilterRef, TopicName};
 use super::{RangeSet, topic_hash};
 use crate::{Plan, PlanError, RunId};
 
-/// Topics and the streams that use them.
+/// Topics and the streams that use them. A *stream* is the messages of one publisher.
 #[derive(Default)]
 pub(super) struct Topics {
     streams: BTreeMap<Box<str>, (TopicName, RangeSet)>,
@@ -26,8 +26,8 @@ impl Topics {
             };
             for variables in group.template_contexts(run, plan.seed) {
                 let text = publishing.topic.text(&variables);
-                let is_one = !publishing.topic.has_sequence();
-                topics.hashes.push(if is_one {
+                let has_fixed_topic = !publishing.topic.has_sequence();
+                topics.hashes.push(if has_fixed_topic {
                     topic_hash(text.as_bytes())
                 } else {
                     0
@@ -88,8 +88,8 @@ impl Topics {
         let from = self
             .streams
             .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        let near = from.take_while(|(topic, _)| topic.starts_with(prefix));
-        let matching = near.filter(|(_, (topic, _))| filter.matches(topic.as_ref()));
+        let candidates = from.take_while(|(topic, _)| topic.starts_with(prefix));
+        let matching = candidates.filter(|(_, (topic, _))| filter.matches(topic.as_ref()));
         // Topic order differs from stream order, so sort the runs.
         let runs = matching.flat_map(|(_, (_, set))| set.runs());
         let mut all = RangeSet::default();

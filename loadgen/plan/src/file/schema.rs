@@ -227,14 +227,17 @@ impl File {
                 return Err(FileError::Stage { stage, rule });
             }
         }
-        let unused = self.run.of_stages().filter(|_| !self.stage.is_empty());
+        let unused = self
+            .run
+            .default_stage_key()
+            .filter(|_| !self.stage.is_empty());
         unused.map_or(Ok(()), |key| Err(FileError::Run { key }))
     }
 }
 
 impl Run {
     /// The first key present that configures the default stages.
-    fn of_stages(&self) -> Option<&'static str> {
+    fn default_stage_key(&self) -> Option<&'static str> {
         let keys = [
             ("connect_rate", self.connect_rate.is_some()),
             ("warm_up", self.warm_up.is_some()),

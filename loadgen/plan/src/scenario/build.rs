@@ -116,7 +116,7 @@ pub(super) fn subscription(options: &Options, filter: &str) -> Subscription {
     }
 }
 
-/// The filter for all topics of the options' template, or `filter`.
+/// A filter that matches every expansion of the topic override, or `filter` if there is no override.
 pub(super) fn wildcard(options: &Options, filter: &str) -> String {
     let Some(topic) = &options.topic else {
         return filter.to_owned();

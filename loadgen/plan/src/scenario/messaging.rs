@@ -61,6 +61,7 @@ pub fn shared(
     fan("shared", options, publishers, subscribers, &filter)
 }
 
+/// A plan in which each publisher has its own topic, and all subscribers use `filter`.
 fn fan(
     scenario: &'static str,
     options: &Options,
@@ -130,7 +131,7 @@ pub fn request_response(
 /// One publisher, `fast` subscribers whose latency is measured, and `slow` ones that read no more
 /// than `bytes_per_s` each.
 ///
-/// What slow subscribers miss is no violation: brokers may drop what they can't keep.
+/// Loss at slow subscribers is not a violation, because a broker may drop messages when a queue is full.
 ///
 /// # Errors
 ///

@@ -34,7 +34,7 @@ pub(crate) fn line(name: &str, colour: usize, stroke: Stroke, latency: &Latency)
     })
 }
 
-/// Samples `histogram` at 40 quantiles per nine, up to 0.99999.
+/// Samples `histogram` at 40 quantiles per additional nine (0.9, 0.99, ...), up to 0.99999.
 ///
 /// With too few values to resolve the highest quantiles, the curve ends early at the maximum. An
 /// empty histogram gives an empty curve.

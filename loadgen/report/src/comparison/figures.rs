@@ -1,4 +1,4 @@
-//! The figures by which runs are compared.
+//! The figures (measured values) by which runs are compared.
 
 use crate::document::{Cell, Style, Table};
 use crate::latency::Latency;

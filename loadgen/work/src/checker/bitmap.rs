@@ -11,7 +11,7 @@ pub(crate) struct Bitmap {
     /// The first 64 bits are inline, because many streams are that short.
     first: u64,
     more: Box<[u64]>,
-    beyond: u32,
+    overflow_count: u32,
 }
 
 impl Bitmap {
@@ -34,10 +34,12 @@ impl Bitmap {
         is_new
     }
 
+    /// Extends the bitmap to hold word `at`. Beyond the size limit, only counts the message and returns
+    /// `false`.
     #[cold]
     fn grow(&mut self, at: usize, sequence: u32) -> bool {
         if sequence >= SEQUENCES_MAX {
-            self.beyond = self.beyond.saturating_add(1);
+            self.overflow_count = self.overflow_count.saturating_add(1);
             return false;
         }
         let mut more = core::mem::take(&mut self.more).into_vec();
@@ -49,7 +51,7 @@ impl Bitmap {
     /// How many messages arrived.
     pub(crate) fn len(&self) -> u64 {
         let ones = |word: &u64| u64::from(word.count_ones());
-        ones(&self.first) + self.more.iter().map(ones).sum::<u64>() + u64::from(self.beyond)
+        ones(&self.first) + self.more.iter().map(ones).sum::<u64>() + u64::from(self.overflow_count)
     }
 
     /// Whether the bit for `sequence` is set.

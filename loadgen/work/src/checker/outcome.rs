@@ -102,10 +102,10 @@ impl Checker {
         uncertain: &'a Uncertain,
     ) -> impl Iterator<Item = EntryCount> + 'a {
         let entry = audience.entry(id);
-        let counts = (base..)
+        let bitmaps = (base..)
             .zip(entry.streams.iter())
-            .map(|(at, stream)| (stream, &self.counts[at as usize]));
-        counts.filter_map(move |(stream, bits)| {
+            .map(|(at, stream)| (stream, &self.bitmaps[at as usize]));
+        bitmaps.filter_map(move |(stream, bits)| {
             let received = bits.len();
             // Members of a shared group in other pools may have received them.
             let ranges = uncertain.of(stream).filter(|_| !entry.shared);

@@ -1,4 +1,4 @@
-//! Splits a SUBSCRIBE across lanes; messages arrive on the lane that subscribed.
+//! Splits a SUBSCRIBE across lanes (QUIC streams); messages arrive on the lane that subscribed.
 
 use wire_mqtt::{
     FilterRequest, FilterRequests, Packet, PacketId, ReasonCode, ReasonCodes, ReasonProperties,

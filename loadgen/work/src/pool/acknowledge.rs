@@ -47,7 +47,7 @@ impl ClientPool {
                 send_ack(AckKind::Pubrel, reason);
             }
             AckKind::Pubrel => {
-                self.member(local).unreleased.remove(&packet_id);
+                self.member(local).awaiting_pubrel.remove(&packet_id);
                 send_ack(AckKind::Pubcomp, ReasonCode::Success);
             }
             AckKind::Pubcomp => {

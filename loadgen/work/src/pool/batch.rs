@@ -1,4 +1,7 @@
 //! Batches consecutive deliveries of one stream, so that lookups and accounting happen once.
+//!
+//! A *stream* is the messages of one publisher, and a *stamp* is the payload header that identifies a
+//! message.
 
 use wire_message::{Instant, Qos};
 
@@ -199,7 +202,7 @@ impl ClientPool {
         self.measure(origin, first, messages.into(), now);
         if origin.source.is_closed_loop {
             let sequences = first.sequence..first.sequence.saturating_add(messages);
-            self.confirm_copies(origin, first.stream, sequences, now);
+            self.confirm_deliveries(origin, first.stream, sequences, now);
         }
     }
 

@@ -102,16 +102,17 @@ impl ClientPool {
             }
             Load::Rate { .. } => {}
             Load::Unacknowledged(window) | Load::Window(window) => {
-                let awaits_copies = matches!(publishing.load, Load::Window(_));
+                let awaits_deliveries = matches!(publishing.load, Load::Window(_));
                 for at in own {
-                    self.open_window(at, window, awaits_copies);
+                    self.open_window(at, window, awaits_deliveries);
                 }
                 self.stall_check_at = now + STALL_CHECK_INTERVAL;
             }
         }
     }
 
-    fn open_window(&mut self, at: usize, messages: u32, awaits_copies: bool) {
+    /// Starts the closed loop of publisher `at`, with a window of `messages`.
+    fn open_window(&mut self, at: usize, messages: u32, awaits_deliveries: bool) {
         let publisher = &mut self.publishers[at];
         let settings = self.groups[usize::from(publisher.group)].settings.as_ref();
         let Some(settings) = settings else {
@@ -119,7 +120,11 @@ impl ClientPool {
         };
         // A response also confirms the delivery of its request.
         let acknowledged = u32::from(settings.qos != wire_message::Qos::AtMostOnce);
-        let copies = if awaits_copies { publisher.copies } else { 0 };
+        let copies = if awaits_deliveries {
+            publisher.copies
+        } else {
+            0
+        };
         let needed = copies + acknowledged;
         if publisher.window.is_none() {
             publisher.window = Some(Box::new(Window::new(messages, needed)));

@@ -13,7 +13,7 @@ use crate::limits::{QUEUED_BYTES_MAX, STALL_CHECK_INTERVAL, STALL_TIMEOUT};
 impl ClientPool {
     /// Credits one delivery of each message to its publisher, which may be on another worker.
     #[inline]
-    pub(super) fn confirm_copies(
+    pub(super) fn confirm_deliveries(
         &mut self,
         origin: &Origin,
         stream: u32,
@@ -95,13 +95,14 @@ impl ClientPool {
             return;
         }
         let before = now - STALL_TIMEOUT;
-        let mut is_open = false;
+        let mut is_active = false;
         for at in 0..self.publishers.len() {
             let publisher = &mut self.publishers[at];
             let Some(window) = &mut publisher.window else {
                 continue;
             };
-            is_open |= window.is_open() || self.groups[usize::from(publisher.group)].publishing;
+            is_active |=
+                window.has_outstanding() || self.groups[usize::from(publisher.group)].publishing;
             let ready = self.members[publisher.member as usize].phase == Phase::Ready;
             if ready && !window.needs_no_confirmation() && window.is_stalled_since(before) {
                 window.reset();
@@ -109,7 +110,7 @@ impl ClientPool {
                 self.queue_send(at);
             }
         }
-        self.stall_check_at = if is_open {
+        self.stall_check_at = if is_active {
             now + STALL_CHECK_INTERVAL
         } else {
             Instant::ZERO

@@ -30,7 +30,8 @@ impl ClientPool {
         }
     }
 
-    /// Disconnects a member as planned, sending DISCONNECT unless `abrupt`.
+    /// Disconnects a client as planned, sending DISCONNECT unless `abrupt`. With `forget`, an MQTT 5.0
+    /// session expires immediately.
     pub(super) fn disconnect_member(
         &mut self,
         local: u32,
@@ -128,6 +129,7 @@ impl ClientPool {
         }
     }
 
+    /// Resets the per-connection state, and exempts messages lost with the connection from the loss check.
     fn end_connection(&mut self, local: u32, abrupt: bool) {
         let keeps_session = self.group_of(local).keeps_session;
         self.has_disconnected |= self.has_published;
@@ -158,7 +160,7 @@ impl ClientPool {
         }
     }
 
-    /// Drops the in-flight messages of a publisher and marks them as uncertain.
+    /// Drops the in-flight messages of a publisher and exempts them from the loss check.
     pub(super) fn discard_inflight(&mut self, publisher: u32) {
         let publisher = &mut self.publishers[publisher as usize];
         if let Some(inflight) = publisher.inflight.take() {

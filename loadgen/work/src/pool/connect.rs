@@ -98,6 +98,7 @@ impl ClientPool {
             .retain(|pending| pending.group != group);
     }
 
+    /// Starts connecting a client. It subscribes after CONNACK if `subscribe` is set.
     pub(super) fn open(&mut self, local: u32, subscribe: bool, now: Instant, out: &mut Out) {
         let (client, _) = self.number(local);
         let target = &self.plan.target;
@@ -181,7 +182,7 @@ impl ClientPool {
         let planned = self.plan.groups[group].connect.keep_alive_s;
         member.keep_alive_s = accepted.keep_alive_s.unwrap_or(planned);
         if !accepted.session_present {
-            member.unreleased.clear();
+            member.awaiting_pubrel.clear();
         }
         if self.groups[group].cycling {
             self.member(local).flags.set(Flags::CANCELLED, true);
@@ -197,7 +198,7 @@ impl ClientPool {
         if let Some(responder) = &mut self.member(local).responder {
             responder.restart();
         }
-        self.set_responder_maximum(local, accepted.receive_maximum);
+        self.set_responder_receive_maximum(local, accepted.receive_maximum);
         let subscribes = !self.plan.groups[group].subscribe.is_empty();
         if subscribes
             && self.members[local as usize].flags.has(Flags::SUBSCRIBE)

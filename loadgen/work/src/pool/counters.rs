@@ -78,6 +78,7 @@ impl Counters {
         self.late_tally(due)
     }
 
+    /// The counters and histograms for a due time outside the current stage.
     #[cold]
     fn late_tally(&mut self, due: Instant) -> &mut Tally {
         let after = self.stages.partition_point(|(began, _)| *began <= due);

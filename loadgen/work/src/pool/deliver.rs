@@ -1,4 +1,7 @@
 //! Verifies and measures incoming messages, and credits their publishers' windows.
+//!
+//! A *stream* is the messages of one publisher, and a *stamp* is the payload header that identifies a
+//! message. A *record* is the checker's sequence state for one stream at one client.
 
 use loadgen_plan::{TemplateContext, topic_hash};
 use wire_message::{Instant, Qos};
@@ -80,7 +83,7 @@ impl ClientPool {
         match Checker::find(trackers, stamp.stream, &self.audience) {
             Some((tracker, at)) if stamp.run == self.run.0 => {
                 if self.audience.topic_hash(stamp.stream) != topic_hash(delivery.topic)
-                    && !self.has_own_topic(delivery, &stamp)
+                    && !self.matches_sequence_topic(delivery, &stamp)
                 {
                     self.misrouted(local, delivery, &stamp);
                     return false;
@@ -111,7 +114,7 @@ impl ClientPool {
 
     /// Whether the stream uses a topic per message and this one matches. Only 1 in 64 is compared.
     #[cold]
-    fn has_own_topic(&self, delivery: &Delivery<'_>, stamp: &Stamp) -> bool {
+    fn matches_sequence_topic(&self, delivery: &Delivery<'_>, stamp: &Stamp) -> bool {
         if self.audience.topic_hash(stamp.stream) != 0 {
             return false;
         }
@@ -218,7 +221,7 @@ impl ClientPool {
         if delivery.retain && settings.retain && !settings.has_sequence {
             return None;
         }
-        let once = [delivery.qos, settings.qos].contains(&Qos::AtLeastOnce);
+        let has_qos1_hop = [delivery.qos, settings.qos].contains(&Qos::AtLeastOnce);
         let is_queued_offline = group.keeps_session && delivery.qos != Qos::AtMostOnce;
         // Queued messages arrive on the first QUIC stream, new ones on the stream that
         // resubscribed.
@@ -229,7 +232,7 @@ impl ClientPool {
             sequence: stamp.sequence,
             number: stamp.sequence,
             epoch: member.epoch,
-            may_repeat: once && (delivery.dup || self.may_be_resent(publishers)),
+            may_repeat: has_qos1_hop && (delivery.dup || self.may_be_resent(publishers)),
             dup: delivery.dup,
             ordered,
             may_skip: !is_queued_offline || member.flags.has(Flags::LATE),

@@ -122,6 +122,7 @@ impl ClientPool {
             || (fetches && !flags.has(Flags::WAS_READY))
     }
 
+    /// Adds the deliveries of one ordered subscription to each publisher's totals in `streams`.
     fn add_received(
         &self,
         local: u32,

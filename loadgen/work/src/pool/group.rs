@@ -48,7 +48,7 @@ pub(super) struct GroupState {
     /// Churn times.
     pub(super) churn_pacer: Option<Pacer>,
     /// Round-robin cursor for publishing.
-    pub(super) turn: u32,
+    pub(super) publish_cursor: u32,
     /// Round-robin cursor for churn.
     pub(super) churn_cursor: u32,
     /// Number of ready clients.
@@ -116,7 +116,7 @@ impl GroupState {
             pacer: None,
             burst: group.publish.as_ref().map_or(1, |of| of.burst),
             churn_pacer: None,
-            turn: 0,
+            publish_cursor: 0,
             churn_cursor: 0,
             online: 0,
             backlog: VecDeque::new(),

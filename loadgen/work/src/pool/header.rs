@@ -15,9 +15,9 @@ const DUP: u8 = 0b1000;
 #[derive(Debug)]
 pub(super) struct Alias {
     /// With topic and alias.
-    introduce: PublishHeader,
+    establishing: PublishHeader,
     /// With the alias alone.
-    after: PublishHeader,
+    without_topic: PublishHeader,
     is_known: bool,
 }
 
@@ -44,6 +44,7 @@ impl PublishHeader {
         Self::with_alias(publishing, variables, version, None)
     }
 
+    /// Encodes a header. `alias` holds the topic alias, and whether the topic is sent with it.
     fn with_alias(
         publishing: &Publishing,
         variables: &TemplateContext,
@@ -250,8 +251,8 @@ impl Alias {
             PublishHeader::with_alias(publishing, variables, version, Some((1, with_topic)))
         };
         Self {
-            introduce: header(true),
-            after: header(false),
+            establishing: header(true),
+            without_topic: header(false),
             is_known: false,
         }
     }
@@ -260,14 +261,14 @@ impl Alias {
     #[inline]
     pub(super) fn next(&mut self) -> &PublishHeader {
         if core::mem::replace(&mut self.is_known, true) {
-            &self.after
+            &self.without_topic
         } else {
-            &self.introduce
+            &self.establishing
         }
     }
 
     /// The header without a topic, once the broker knows the alias.
     pub(super) fn established(&self) -> Option<&PublishHeader> {
-        self.is_known.then_some(&self.after)
+        self.is_known.then_some(&self.without_topic)
     }
 }

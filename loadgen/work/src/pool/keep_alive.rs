@@ -13,7 +13,7 @@ use super::member::{Flags, Phase};
 use crate::Out;
 use crate::limits::SCAN_STEP;
 
-/// Visits in one keep alive.
+/// How often each client is visited per keep-alive interval.
 const VISITS: u32 = 4;
 
 /// Position and timing of the keep-alive scan.
@@ -65,6 +65,7 @@ impl ClientPool {
         self.scan.next_at = Some(now + step);
     }
 
+    /// Pings a client that has been idle, or closes its connection if PINGRESP is overdue.
     fn visit(&mut self, local: u32, now: Instant, out: &mut Out) {
         let member = self.member(local);
         if member.phase != Phase::Ready || member.keep_alive_s == 0 {

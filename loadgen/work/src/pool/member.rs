@@ -45,7 +45,7 @@ pub(super) struct Member {
     /// A partially received packet.
     pub(super) pending: Vec<u8>,
     /// Incoming QoS 2 messages awaiting PUBREL.
-    pub(super) unreleased: BTreeSet<PacketId>,
+    pub(super) awaiting_pubrel: BTreeSet<PacketId>,
     /// Present if the group responds to requests.
     pub(super) responder: Option<Box<Responder>>,
     /// Time of the last connect or subscribe request; the earliest start of any latency.
@@ -110,7 +110,7 @@ impl Member {
         Self {
             client: Client::new(Settings::default()),
             pending: Vec::new(),
-            unreleased: BTreeSet::new(),
+            awaiting_pubrel: BTreeSet::new(),
             responder: None,
             requested_at: Instant::ZERO,
             last_sent: Instant::ZERO,

@@ -50,8 +50,8 @@ impl ClientPool {
         let state = &mut self.groups[group];
         let limit = state.settings.as_ref()?.limit;
         for _ in 0..state.share {
-            let offset = state.turn;
-            state.turn = if offset + 1 == state.share {
+            let offset = state.publish_cursor;
+            state.publish_cursor = if offset + 1 == state.share {
                 0
             } else {
                 offset + 1

@@ -14,7 +14,7 @@ use crate::inflight::WaitsFor;
 use crate::limits::QUEUED_BYTES_MAX;
 
 /// Bytes written between checks of a publisher's queue limit.
-const ASSIGN_BYTES: usize = 64 * 1024;
+const SEND_CHUNK_BYTES: usize = 64 * 1024;
 
 impl ClientPool {
     /// Whether a publisher could send a message now.
@@ -30,7 +30,7 @@ impl ClientPool {
     }
 
     /// Writes as many of `count` messages as flow control allows, and returns their number. The caller
-    /// assigns the bytes to the publisher.
+    /// must then call [`Self::emit_send`].
     #[inline]
     pub(super) fn send(
         &mut self,
@@ -98,13 +98,13 @@ impl ClientPool {
             dup: false,
         };
         if count > 1 {
-            let room = ASSIGN_BYTES.saturating_sub(out.unassigned());
+            let room = SEND_CHUNK_BYTES.saturating_sub(out.unassigned());
             let run = (&message, count);
             publisher.sequence +=
                 publisher.write_batch((settings, context), run, room, &mut out.bytes);
         }
         // Bound the batch, so that a backlog is not written all at once.
-        while publisher.sequence - first < count && out.unassigned() <= ASSIGN_BYTES {
+        while publisher.sequence - first < count && out.unassigned() <= SEND_CHUNK_BYTES {
             let sequence = publisher.sequence;
             publisher.sequence += 1;
             if settings.qos != Qos::AtMostOnce {
@@ -127,7 +127,7 @@ impl ClientPool {
         }
         counters.tally.messages.sent += messages;
         counters.tally.messages.sent_bytes += (out.bytes.len() - start) as u64;
-        if out.unassigned() > ASSIGN_BYTES {
+        if out.unassigned() > SEND_CHUNK_BYTES {
             let local = publisher.member;
             self.emit_send(local, now, out);
         }

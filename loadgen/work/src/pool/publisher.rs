@@ -22,7 +22,7 @@ pub(super) struct Publisher {
     pub(super) stream: u32,
     /// The next sequence number to send.
     pub(super) sequence: u32,
-    /// Expected deliveries per message, including responses.
+    /// Expected deliveries per message, not counting responses.
     pub(super) copies: u32,
     pub(super) group: u16,
     /// The broker's Receive Maximum.

@@ -216,7 +216,7 @@ impl ClientPool {
         }
         let (kind, is_first) = if qos == Qos::ExactlyOnce {
             let member = self.member(local);
-            let is_first = member.unreleased.insert(packet_id);
+            let is_first = member.awaiting_pubrel.insert(packet_id);
             if !is_first {
                 // A broker may retransmit only after a reconnect [v5 4.4.0-1].
                 let may_repeat = dup && member.epoch > u16::from(member.flags.has(Flags::LATE));

@@ -16,7 +16,7 @@ use crate::limits::RESPONSES_MAX;
 pub(super) struct Responder {
     last_id: u16,
     /// Unacknowledged QoS 1 responses.
-    open: u16,
+    unacknowledged: u16,
     receive_maximum: u16,
     /// Encoded responses blocked by Receive Maximum. Packet ids are filled in on sending.
     waiting: VecDeque<Waiting>,
@@ -31,7 +31,7 @@ struct Waiting {
 impl Responder {
     /// Resets the state for a new connection.
     pub(super) fn restart(&mut self) {
-        self.open = 0;
+        self.unacknowledged = 0;
         self.waiting.clear();
     }
 
@@ -42,7 +42,7 @@ impl Responder {
 
     /// Writes queued responses up to the broker's Receive Maximum.
     fn flush(&mut self, out: &mut Vec<u8>) {
-        while self.open < self.receive_maximum {
+        while self.unacknowledged < self.receive_maximum {
             let Some(mut waiting) = self.waiting.pop_front() else {
                 return;
             };
@@ -50,13 +50,13 @@ impl Responder {
             let id = self.next_id().value().to_be_bytes();
             waiting.packet[at..at + 2].copy_from_slice(&id);
             out.extend_from_slice(&waiting.packet);
-            self.open += 1;
+            self.unacknowledged += 1;
         }
     }
 }
 
 impl ClientPool {
-    pub(super) fn set_responder_maximum(&mut self, local: u32, receive_maximum: u16) {
+    pub(super) fn set_responder_receive_maximum(&mut self, local: u32, receive_maximum: u16) {
         let group = self.members[local as usize].group;
         if self.plan.groups[usize::from(group)].respond.is_some() {
             let responder = self.member(local).responder.get_or_insert_default();
@@ -108,7 +108,7 @@ impl ClientPool {
     /// Handles the PUBACK for a response.
     pub(super) fn response_acknowledged(&mut self, local: u32, out: &mut Out) {
         if let Some(responder) = &mut self.member(local).responder {
-            responder.open = responder.open.saturating_sub(1);
+            responder.unacknowledged = responder.unacknowledged.saturating_sub(1);
             responder.flush(&mut out.bytes);
         }
     }

@@ -1,4 +1,6 @@
 //! Encodes and verifies the payloads of one stream that share their size and timestamps.
+//!
+//! A payload is a *stamp*, the header that identifies the message, followed by pseudorandom *filler*.
 #![expect(
     clippy::inline_always,
     reason = "passing the stamp through memory stalls store forwarding, which dominates the cost"
@@ -113,6 +115,7 @@ impl<'a> Series<'a> {
         self.table.get(offset..offset + self.filler_bytes)
     }
 
+    /// The 32-byte stamp of message `sequence`, with its checksum.
     #[inline(always)]
     fn long(&self, sequence: u32) -> [u64; 4] {
         let mut words = self.words;
@@ -122,6 +125,7 @@ impl<'a> Series<'a> {
         words
     }
 
+    /// The 16-byte stamp of message `sequence`, with its checksum.
     #[inline(always)]
     fn short(&self, sequence: u32) -> [u64; 2] {
         let low = self.words[0] | u64::from(sequence) << 40;

@@ -1,4 +1,7 @@
 //! Derives the correctness checks of a run from its totals.
+//!
+//! A *stream* is the messages of one publisher. An *entry* of the [`Audience`] is a filter with its
+//! subscribers.
 
 use core::ops::Range;
 

@@ -69,7 +69,7 @@ pub(crate) fn config(
     Ok(config)
 }
 
-/// The cryptography of all connections.
+/// The rustls crypto provider of all connections.
 #[expect(
     deprecated,
     reason = "it can't exchange keys by post-quantum algorithms, which brokers are not measured by yet"
