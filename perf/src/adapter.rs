@@ -143,8 +143,8 @@ impl Adapter {
     }
 
     /// Every string that may contain placeholders, with its key.
-    fn texts(&self) -> Vec<(String, &str)> {
-        let mut texts = Vec::new();
+    fn templates(&self) -> Vec<(String, &str)> {
+        let mut templates = Vec::new();
         let lists = [
             ("find.programs", &self.find.programs),
             ("find.files", &self.find.files),
@@ -152,7 +152,7 @@ impl Adapter {
             ("start.command", &self.start.command),
         ];
         for (place, list) in lists {
-            texts.extend(list.iter().map(|text| (place.to_owned(), text.as_str())));
+            templates.extend(list.iter().map(|text| (place.to_owned(), text.as_str())));
         }
         let maps = [
             ("start.environment", &self.start.environment),
@@ -160,10 +160,10 @@ impl Adapter {
         ];
         for (place, map) in maps {
             for (name, text) in map {
-                texts.push((format!("{place}.{name}"), text.as_str()));
+                templates.push((format!("{place}.{name}"), text.as_str()));
             }
         }
-        texts
+        templates
     }
 }
 

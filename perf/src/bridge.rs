@@ -95,7 +95,7 @@ fn throughput(bench: &Bench, target: Option<Target>, seconds: u32) -> Result<f64
     Ok(float(count) / elapsed.as_secs_f64())
 }
 
-/// Publishes at the given `pace`, and returns the number of acknowledged messages.
+/// Publishes, and returns the number of acknowledged messages. `pace` is the rate or window, as TOML.
 fn publish(bench: &Bench, address: SocketAddr, seconds: u32, pace: &str) -> Result<u64> {
     let group = publishers(PUBLISHERS, 256, pace);
     let load = Load::scenario(&format!("version = 5\nwarm_up = \"0s\"\n{group}"), seconds);

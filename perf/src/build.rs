@@ -75,16 +75,16 @@ pub(crate) struct Programs(BTreeMap<Program, PathBuf>);
 
 /// A JSON message from cargo.
 #[derive(Deserialize)]
-struct Line {
+struct CargoMessage {
     reason: String,
     #[serde(default)]
     manifest_path: String,
-    target: Option<LineTarget>,
+    target: Option<CargoTarget>,
     executable: Option<PathBuf>,
 }
 
 #[derive(Deserialize)]
-struct LineTarget {
+struct CargoTarget {
     name: String,
 }
 
@@ -216,13 +216,13 @@ fn executable(stdout: &str, package: &str, name: &str) -> Option<PathBuf> {
     let lines = stdout
         .lines()
         .filter_map(|line| serde_json::from_str(line).ok());
-    let mut built = lines.filter(|line: &Line| {
+    let mut built = lines.filter(|line: &CargoMessage| {
         let is_named = line
             .target
             .as_ref()
             .is_some_and(|target| target.name == name);
-        let is_its = line.manifest_path.replace('/', "-").ends_with(&manifest);
-        line.reason == "compiler-artifact" && is_named && is_its
+        let is_in_package = line.manifest_path.replace('/', "-").ends_with(&manifest);
+        line.reason == "compiler-artifact" && is_named && is_in_package
     });
     built.find_map(|line| line.executable)
 }

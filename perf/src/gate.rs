@@ -146,8 +146,8 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     print!("{}", table::conclusion(&rows, &baseline, &compiler));
-    let could_not = rows.iter().any(|row| row.judgement == Judgement::Failed);
-    Ok(match (passed, could_not) {
+    let has_unmeasured = rows.iter().any(|row| row.judgement == Judgement::Failed);
+    Ok(match (passed, has_unmeasured) {
         (true, _) => ExitCode::SUCCESS,
         (false, true) => ExitCode::FAILURE,
         (false, false) => ExitCode::from(WORSE),
@@ -217,7 +217,7 @@ fn measure(
     Ok(measured)
 }
 
-/// Builds those of `programs` that are not the broker.
+/// Builds the benchmark programs among `programs`, whose instructions or heap bytes are counted.
 fn build_counted(
     programs: impl Iterator<Item = Program>,
     interrupt: &Interrupt,

@@ -84,7 +84,7 @@ fn address(broker: &Running, protocol: Protocol) -> SocketAddr {
     }
 }
 
-fn cpu_per_message(broker: &Running, protocol: Protocol, span: Duration) -> Result<f64> {
+fn cpu_per_message(broker: &Running, protocol: Protocol, duration: Duration) -> Result<f64> {
     let connect = |number| Peer::connect(protocol, address(broker, protocol), number);
     let mut pairs = Vec::new();
     for number in 0..PAIRS {
@@ -94,7 +94,7 @@ fn cpu_per_message(broker: &Running, protocol: Protocol, span: Duration) -> Resu
     }
     let cpu_s = || broker.metric("process_cpu_seconds_total");
     let (before, started, mut periods) = (cpu_s()?, Instant::now(), 0);
-    while PERIOD * periods < span {
+    while PERIOD * periods < duration {
         for (topic, publisher, _) in &mut pairs {
             publisher.publish(topic)?;
         }

@@ -71,7 +71,9 @@ impl Machine {
             virtualization: virtualization(),
             clock_source: read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
             governor: read("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
-            transparent_huge_pages: chosen(&read("/sys/kernel/mm/transparent_hugepage/enabled")),
+            transparent_huge_pages: selected_option(&read(
+                "/sys/kernel/mm/transparent_hugepage/enabled",
+            )),
             open_files_max: getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard),
             accept_backlog_max: read("/proc/sys/net/core/somaxconn"),
             device_backlog_max: read("/proc/sys/net/core/netdev_max_backlog"),
@@ -152,7 +154,7 @@ fn field<'a>(text: &'a str, name: &str, separator: char) -> Option<&'a str> {
 }
 
 /// The word in brackets of a list such as `always [madvise] never`.
-fn chosen(list: &str) -> String {
+fn selected_option(list: &str) -> String {
     let inside = list
         .split_once('[')
         .and_then(|(_, rest)| rest.split_once(']'));
@@ -176,7 +178,7 @@ mod tests {
         let text = "MemTotalX:  1 kB\nMemTotal:   2 kB\n";
         assert_eq!(field(text, "MemTotal", ':'), Some("2 kB"));
         assert_eq!(field(text, "Mem", ':'), None);
-        assert_eq!(chosen("always [madvise] never"), "madvise");
-        assert_eq!(chosen("never"), "never");
+        assert_eq!(selected_option("always [madvise] never"), "madvise");
+        assert_eq!(selected_option("never"), "never");
     }
 }

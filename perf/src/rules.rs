@@ -62,7 +62,7 @@ fn window(topic: &str, payload: &[u8]) -> Result<Vec<u8>> {
     Ok(publish(topic, payload, Qos::AtMostOnce)?.repeat(WINDOW))
 }
 
-fn measure(broker: &Running, has_rule: bool, span: Duration) -> Result<f64> {
+fn measure(broker: &Running, has_rule: bool, duration: Duration) -> Result<f64> {
     let mut pairs = Vec::new();
     for number in 0..PAIRS {
         let (name, plain) = (format!("p{number}"), format!("plain/{number}"));
@@ -82,7 +82,7 @@ fn measure(broker: &Running, has_rule: bool, span: Duration) -> Result<f64> {
     }
     let cpu_s = || broker.metric("process_cpu_seconds_total");
     let (before, started, mut deliveries) = (cpu_s()?, Instant::now(), 0);
-    while started.elapsed() < span {
+    while started.elapsed() < duration {
         for (publisher, sent, ..) in &mut pairs {
             publisher.send(sent)?;
         }

@@ -28,8 +28,8 @@ pub(crate) fn median_of<T>(rounds: &[T], figure: impl Fn(&T) -> f64) -> f64 {
     reason = "the place of a value is small and not negative"
 )]
 pub(crate) fn percentile(sorted: &[f64], share: f64) -> Option<f64> {
-    let place = (sorted.len() as f64 * share).ceil() as usize;
-    sorted.get(place.saturating_sub(1)).copied()
+    let rank = (sorted.len() as f64 * share).ceil() as usize;
+    sorted.get(rank.saturating_sub(1)).copied()
 }
 
 /// The median of per-round ratios, which cancels slowdowns that affect a whole round.

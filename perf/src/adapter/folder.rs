@@ -46,7 +46,7 @@ pub(crate) fn toml_files(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
 pub(super) fn parse(name: &str, text: &str) -> Result<Adapter> {
     let mut adapter: Adapter = toml::from_str(text)?;
     name.clone_into(&mut adapter.name);
-    for (place, text) in adapter.texts() {
+    for (place, text) in adapter.templates() {
         placeholders::check(text).context(place)?;
     }
     if adapter.start.command.is_empty() || adapter.version.command.is_empty() {

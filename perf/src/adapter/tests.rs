@@ -32,7 +32,7 @@ fn all_bundled_adapters_are_valid() {
             "{name}"
         );
         let asks_for_a_port = |text: &str| text.contains("{port}");
-        let mut texts = adapter.texts().into_iter();
+        let mut texts = adapter.templates().into_iter();
         assert!(
             texts.any(|(_, text)| asks_for_a_port(text)),
             "{name} listens somewhere"

@@ -26,7 +26,7 @@ pub(crate) struct Number {
     /// The same to the baseline.
     pub(crate) to_baseline: Option<f64>,
     /// Whether a run produced warnings.
-    pub(crate) is_spoiled: bool,
+    pub(crate) has_warnings: bool,
 }
 
 /// The cell of this figure.
@@ -64,7 +64,7 @@ pub(crate) fn cell(
         max: values.iter().copied().fold(f64::NEG_INFINITY, f64::max),
         to_relay: if has_relay { to(RELAY) } else { None },
         to_baseline: comparison.baseline.as_deref().and_then(to),
-        is_spoiled: !warnings.is_empty(),
+        has_warnings: !warnings.is_empty(),
     })
 }
 
@@ -92,7 +92,7 @@ impl Number {
 }
 
 /// Formats a ratio with a precision that suits its size.
-pub(crate) fn times(ratio: Option<f64>) -> String {
+pub(crate) fn format_ratio(ratio: Option<f64>) -> String {
     match ratio {
         None => String::new(),
         Some(ratio) if ratio >= 10.0 => format!("{ratio:.1}x"),
@@ -155,8 +155,8 @@ mod tests {
 
     #[test]
     fn ratios_keep_the_digits_that_matter() {
-        let texts = [0.0042, 0.314, 1.26, 22.4].map(|ratio| times(Some(ratio)));
+        let texts = [0.0042, 0.314, 1.26, 22.4].map(|ratio| format_ratio(Some(ratio)));
         assert_eq!(texts, ["0.0042x", "0.31x", "1.26x", "22.4x"]);
-        assert_eq!(times(None), "");
+        assert_eq!(format_ratio(None), "");
     }
 }

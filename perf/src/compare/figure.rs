@@ -5,7 +5,7 @@ use loadgen_report::units::{Unit, float, rate};
 use loadgen_report::{Latency, Report, Stage};
 use serde::{Deserialize, Serialize};
 
-/// One figure of a run.
+/// A measured quantity of a run.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Figure {
@@ -76,7 +76,7 @@ impl Figure {
         matches!(self.unit(), Unit::Count | Unit::PerSecond)
     }
 
-    /// Whether it takes two runs.
+    /// Whether it is the slope between two runs with different connection counts.
     pub(crate) fn is_slope(self) -> bool {
         self == Self::BytesPerConnection
     }

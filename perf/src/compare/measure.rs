@@ -81,14 +81,16 @@ pub(crate) fn measure_once(bench: &Bench, broker: &str, name: &str, seconds: u32
     value.with_context(|| format!("{name} has no result"))
 }
 
-/// Caps the connect rate at `pace` per second.
-fn limit_connect_rate(load: &mut Vec<String>, pace: u32) {
+/// Caps the connect rate at `rate_max` per second.
+fn limit_connect_rate(load: &mut Vec<String>, rate_max: u32) {
     let rate = load.iter().position(|word| word == "-R");
     if let Some(rate) = rate.and_then(|at| load.get_mut(at + 1)) {
-        let least = rate.parse().map_or(pace, |rate: u32| rate.min(pace));
+        let least = rate
+            .parse()
+            .map_or(rate_max, |rate: u32| rate.min(rate_max));
         *rate = least.to_string();
     } else {
-        load.extend(["-R".to_owned(), pace.to_string()]);
+        load.extend(["-R".to_owned(), rate_max.to_string()]);
     }
 }
 

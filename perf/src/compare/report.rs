@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use loadgen_report::document::{self, Document, Style, Table};
 
-use super::cells::{Cell, cell, times};
+use super::cells::{Cell, cell, format_ratio};
 use super::comparison::{Comparison, Outcome, ScenarioDescription, TargetDescription};
 use super::figure::Figure;
 use super::verdicts::verdicts;
@@ -122,13 +122,13 @@ fn summarize(cell: &Cell, figure: Figure) -> String {
         Cell::Number(number) => number,
         Cell::Reason(reason) => return reason.split([':', ';']).take(1).collect(),
     };
-    let mut text = number.text(figure) + if number.is_spoiled { "*" } else { "" };
+    let mut text = number.text(figure) + if number.has_warnings { "*" } else { "" };
     if number.min < number.max {
         let percent = (number.max - number.min) / number.median * 50.0;
         _ = write!(text, " ±{percent:.0}%");
     }
     if number.to_baseline.is_some() {
-        _ = write!(text, " ({})", times(number.to_baseline));
+        _ = write!(text, " ({})", format_ratio(number.to_baseline));
     }
     text
 }
@@ -145,7 +145,7 @@ fn mean_ratio(comparison: &Comparison, target: &str) -> String {
     let ratios: Vec<_> = comparison.scenarios.iter().filter_map(advantage).collect();
     match geometric_mean(&ratios) {
         None => "-".to_owned(),
-        mean => format!("{} over {} load(s)", times(mean), ratios.len()),
+        mean => format!("{} over {} load(s)", format_ratio(mean), ratios.len()),
     }
 }
 
@@ -188,8 +188,8 @@ fn details(comparison: &Comparison, scenario: &ScenarioDescription, figure: Figu
         let cells = [
             document::Cell::new(it.text(figure), Style::Bar(index, it.median / largest)),
             it.spread(figure).unwrap_or_default().into(),
-            times(it.to_relay).into(),
-            times(it.to_baseline).into(),
+            format_ratio(it.to_relay).into(),
+            format_ratio(it.to_baseline).into(),
         ];
         table.row(&target.title, cells);
     }

@@ -39,7 +39,7 @@ pub(crate) struct Scenario {
     pub(crate) rounds_max: Option<u32>,
     /// The reported figures, primary first.
     pub(crate) figures: Vec<Figure>,
-    /// How it is run against the relay, if not with the same arguments and `--raw`.
+    /// How it is run against the bare byte relay, if not with the same arguments and `--raw`.
     #[serde(default)]
     pub(crate) relay: RelaySettings,
     /// Performance goals.

@@ -1,6 +1,6 @@
 //! Evaluates the goals of scenarios.
 
-use super::cells::{Cell, cell, times};
+use super::cells::{Cell, cell, format_ratio};
 use super::comparison::{Comparison, ScenarioDescription};
 use super::goal::Goal;
 use crate::statistics::ratio;
@@ -31,7 +31,7 @@ impl Verdict {
 
 /// All goals of the comparison's scenarios whose brokers were measured.
 pub(crate) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
-    let is_here = |name: &str| {
+    let is_installed = |name: &str| {
         let mut targets = comparison.targets.iter();
         targets.any(|target| target.name == name && target.absent.is_none())
     };
@@ -42,8 +42,8 @@ pub(crate) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
     let mut verdicts = Vec::new();
     for scenario in &comparison.scenarios {
         for goal in &scenario.goals {
-            if !is_here(goal.subject())
-                || goal.to.as_deref().is_some_and(|to| !is_here(to))
+            if !is_installed(goal.subject())
+                || goal.to.as_deref().is_some_and(|to| !is_installed(to))
                 || goal.beside.as_deref().is_some_and(|name| !was_run(name))
             {
                 continue;
@@ -80,7 +80,10 @@ fn find(
     let own = comparison.outcome(&scenario.name, goal.subject());
     let ratio = ratio(own.values(goal.figure), outcome.values(goal.figure));
     let absent = || format!("{unit} has no figure");
-    (ratio, ratio.map_or_else(absent, |ratio| times(Some(ratio))))
+    (
+        ratio,
+        ratio.map_or_else(absent, |ratio| format_ratio(Some(ratio))),
+    )
 }
 
 #[cfg(test)]

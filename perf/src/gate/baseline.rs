@@ -34,7 +34,7 @@ const HEADER: &str = "\
 pub(crate) struct Baseline {
     schema: u32,
     #[serde(default)]
-    pub(crate) figures: BTreeMap<String, Allowed>,
+    pub(crate) figures: BTreeMap<String, Bounds>,
     /// The newest last.
     #[serde(default)]
     pub(crate) history: Vec<Change>,
@@ -43,7 +43,7 @@ pub(crate) struct Baseline {
 /// The baseline and bounds of one figure.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Allowed {
+pub(crate) struct Bounds {
     pub(crate) value: f64,
     pub(crate) unit: String,
     /// Allowed increase, as a fraction of the value.
@@ -79,7 +79,7 @@ impl Default for Baseline {
     }
 }
 
-impl Allowed {
+impl Bounds {
     /// The highest passing value, ignoring the limit.
     pub(crate) fn upper_bound(&self) -> f64 {
         self.value * (1.0 + self.tolerance) + self.slack
@@ -171,7 +171,7 @@ impl Baseline {
         let value = rounded(row.value?);
         let unit = &row.unit;
         let Some(allowed) = self.figures.get_mut(&row.name) else {
-            let allowed = Allowed {
+            let allowed = Bounds {
                 value,
                 unit: unit.clone(),
                 tolerance: row.kind.tolerance(),

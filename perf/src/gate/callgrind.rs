@@ -2,6 +2,8 @@
 //!
 //! The difference between a short and a long callgrind run excludes startup and shutdown. The
 //! program prints its outcome count, so that skipped work cannot pass as an improvement.
+//!
+//! An *outcome* is the unit that costs are divided by, such as one delivery of a fan-out.
 
 use std::fs;
 use std::path::Path;
@@ -65,13 +67,13 @@ pub(crate) fn measure(
     program: &Path,
     arguments: &[&str],
     operations: Operations,
-    inside: Option<&str>,
+    function_pattern: Option<&str>,
     interrupt: &Interrupt,
 ) -> Result<Costs> {
     let [few, many] = [operations.few, operations.many].map(|count| {
         let mut arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
         arguments.push(count.to_string());
-        run(program, &arguments, inside, interrupt)
+        run(program, &arguments, function_pattern, interrupt)
     });
     costs(few?, many?, operations)
 }
@@ -79,7 +81,7 @@ pub(crate) fn measure(
 fn run(
     program: &Path,
     arguments: &[String],
-    inside: Option<&str>,
+    function_pattern: Option<&str>,
     interrupt: &Interrupt,
 ) -> Result<Counts> {
     let folder = temp_dir()?;
@@ -88,7 +90,7 @@ fn run(
     command
         .args(["--tool=callgrind", "--quiet", "--compress-strings=no"])
         .arg(format!("--callgrind-out-file={}", path.display()))
-        .args(inside.map(|functions| format!("--toggle-collect={functions}")))
+        .args(function_pattern.map(|functions| format!("--toggle-collect={functions}")))
         .arg(program)
         .args(arguments)
         // The environment's size shifts the stack alignment, which changes the cost of copies.

@@ -3,7 +3,7 @@
 use wire_message::Qos;
 
 use super::callgrind::{COUNTED, Operations};
-use super::memory::Held;
+use super::memory::MemoryItem;
 use super::pairs::Traffic;
 use super::source::{Method, Source};
 use crate::build::{BROKER, ENGINE, Program};
@@ -87,6 +87,7 @@ pub(crate) fn sources() -> Vec<Source> {
     [counted(), allocated(), running_broker()].concat()
 }
 
+/// Instruction and allocation counts under callgrind.
 fn counted() -> Vec<Source> {
     let mut sources = Vec::new();
     let usual = Operations {
@@ -128,6 +129,7 @@ fn counted() -> Vec<Source> {
     sources
 }
 
+/// Heap bytes, as counted by the benchmark programs.
 fn allocated() -> Vec<Source> {
     let remote = |entry, item, count| Source::new(entry, item, CLUSTER, Method::Allocated(count));
     let session = |entry| Source::new(entry, "session", DORMANT, Method::Allocated(100_000));
@@ -140,6 +142,7 @@ fn allocated() -> Vec<Source> {
     ]
 }
 
+/// System calls, log bytes and resident memory of a broker process.
 fn running_broker() -> Vec<Source> {
     let source = |name, item, method| Source::new(name, item, BROKER, method);
     let calls = |name, pairs, burst, qos, rounds_many| {
@@ -161,13 +164,16 @@ fn running_broker() -> Vec<Source> {
         calls("fifty-pairs-qos0", 50, 1, Qos::AtMostOnce, 120),
         source("stored-for-absent", "message", Method::Stored),
         source("stored-for-many-absent", "session", Method::StoredForMany),
-        connection("idle-connection", Held::Connection),
+        connection("idle-connection", MemoryItem::Connection),
         connection(
             "idle-connection-with-subscription",
-            Held::ConnectionWithSubscription,
+            MemoryItem::ConnectionWithSubscription,
         ),
-        subscription("subscription", Held::Subscription),
-        subscription("subscription-with-wildcard", Held::SubscriptionWithWildcard),
+        subscription("subscription", MemoryItem::Subscription),
+        subscription(
+            "subscription-with-wildcard",
+            MemoryItem::SubscriptionWithWildcard,
+        ),
     ]
 }
 

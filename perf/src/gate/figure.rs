@@ -7,11 +7,11 @@ pub(crate) enum Kind {
     Allocations,
     /// Resident or allocated bytes.
     Bytes,
-    /// As callgrind counts them.
+    /// Instructions, as counted by callgrind.
     Instructions,
     /// Bytes written to the store's log.
     LogBytes,
-    /// All threads.
+    /// System calls of all threads.
     SystemCalls,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
-    /// A figure of what `source` does, for each `item`.
+    /// The figure of the measurement named `source`, with a unit of `kind` per `item`.
     pub(crate) fn new(source: &str, kind: Kind, item: &str) -> Self {
         let word = kind.word();
         Self {

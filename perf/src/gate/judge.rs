@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde::Serialize;
 
-use super::baseline::{Allowed, Baseline};
+use super::baseline::{Baseline, Bounds};
 use super::figure::{Figure, Kind};
 
 /// The verdict on a figure.
@@ -32,7 +32,7 @@ pub(crate) struct Row {
     /// `None`: could not be measured, see `problem`.
     pub(crate) value: Option<f64>,
     pub(crate) judgement: Judgement,
-    pub(crate) baseline: Option<Allowed>,
+    pub(crate) baseline: Option<Bounds>,
     /// Why there is no value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) problem: Option<String>,
@@ -78,7 +78,7 @@ pub(crate) fn judge(figure: Figure, value: Result<f64>, baseline: &Baseline) -> 
     }
 }
 
-fn judgement(value: f64, allowed: &Allowed) -> Judgement {
+fn judgement(value: f64, allowed: &Bounds) -> Judgement {
     if allowed.limit.is_some_and(|limit| value > limit) {
         Judgement::OverLimit
     } else if value > allowed.upper_bound() {
@@ -94,8 +94,8 @@ fn judgement(value: f64, allowed: &Allowed) -> Judgement {
 mod tests {
     use super::*;
 
-    fn allowed(value: f64, tolerance: f64, slack: f64, limit: Option<f64>) -> Allowed {
-        Allowed {
+    fn allowed(value: f64, tolerance: f64, slack: f64, limit: Option<f64>) -> Bounds {
+        Bounds {
             value,
             unit: "instructions per message".to_owned(),
             tolerance,

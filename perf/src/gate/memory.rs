@@ -34,7 +34,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// What is held in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Held {
+pub(crate) enum MemoryItem {
     /// A connection that has sent CONNECT, with keep alive.
     Connection,
     /// The same, that has subscribed once.
@@ -59,18 +59,18 @@ pub(crate) struct Connection {
 /// # Errors
 ///
 /// If the broker does not start, refuses a client, or its memory does not settle.
-pub(crate) fn measure(program: &Path, held: Held, interrupt: &Interrupt) -> Result<f64> {
+pub(crate) fn measure(program: &Path, held: MemoryItem, interrupt: &Interrupt) -> Result<f64> {
     let exact = |client: usize, number: usize| format!("fleet/{client:06}/sensor/{number:04}");
     let wildcard = |client: usize, number: usize| format!("fleet/{client:06}/{number:04}/#");
     match held {
-        Held::Connection => {
+        MemoryItem::Connection => {
             connections(program, |_| Vec::new(), interrupt).map(|each| each.broker_bytes)
         }
-        Held::ConnectionWithSubscription => {
+        MemoryItem::ConnectionWithSubscription => {
             connection(program, interrupt).map(|each| each.broker_bytes)
         }
-        Held::Subscription => subscriptions(program, exact, interrupt),
-        Held::SubscriptionWithWildcard => subscriptions(program, wildcard, interrupt),
+        MemoryItem::Subscription => subscriptions(program, exact, interrupt),
+        MemoryItem::SubscriptionWithWildcard => subscriptions(program, wildcard, interrupt),
     }
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn connection(program: &Path, interrupt: &Interrupt) -> Result<Connec
     connections(program, filter, interrupt)
 }
 
-/// In one broker: few connections, then many.
+/// Memory per connection, from readings of one broker with few and then many connections.
 fn connections(
     program: &Path,
     filters: impl Fn(usize) -> Vec<String>,
@@ -106,7 +106,7 @@ fn kernel_bytes() -> Result<u64> {
     Metrics::read("/proc/meminfo")?.bytes("Slab:")
 }
 
-/// In two brokers: few and many subscriptions of each client.
+/// Memory per subscription, from one broker with few and another with many per client.
 ///
 /// Clients subscribe sequentially, because the order affects fragmentation: concurrent ones vary
 /// the figure by 5 %.

@@ -5,7 +5,7 @@ use clap::ValueEnum;
 
 use super::callgrind::{self, COUNTED, Operations};
 use super::figure::{Figure, Kind};
-use super::memory::{self, Held};
+use super::memory::{self, MemoryItem};
 use super::pairs::Traffic;
 use super::{allocated, stored, system_calls};
 use crate::bench::Bench;
@@ -42,7 +42,7 @@ pub(crate) enum Method {
     /// Programs that use [`COUNTED`] support `--plant`.
     Counted(Operations, Option<&'static str>),
     /// Resident bytes of the broker.
-    Memory(Held),
+    Memory(MemoryItem),
     /// System calls and log bytes for messages to an offline session.
     Stored,
     /// Log bytes for one message to many offline sessions.
@@ -76,7 +76,7 @@ impl Source {
         kinds.iter().map(figure).collect()
     }
 
-    /// The values of [`Self::figures`], in the same order.
+    /// The values of [`Self::figures`], in the same order. `plant` injects a regression, to test the gate.
     pub(crate) fn measure(&self, bench: &Bench, plant: Option<InjectedCost>) -> Result<Vec<f64>> {
         let (path, interrupt) = (bench.programs.path(self.program)?, &bench.interrupt);
         let arguments: Vec<_> = self.arguments.split_whitespace().collect();
@@ -84,14 +84,15 @@ impl Source {
             Method::Allocated(items) => {
                 vec![allocated::measure(path, &arguments, items, interrupt)?]
             }
-            Method::Counted(operations, inside) => {
-                let injected = match plant.filter(|_| inside == Some(COUNTED)) {
+            Method::Counted(operations, function_pattern) => {
+                let injected = match plant.filter(|_| function_pattern == Some(COUNTED)) {
                     Some(InjectedCost::Allocation) => vec!["--plant", "1"],
                     Some(InjectedCost::Work) => vec!["--plant", "2"],
                     None => Vec::new(),
                 };
                 let arguments = [injected, arguments].concat();
-                let costs = callgrind::measure(path, &arguments, operations, inside, interrupt)?;
+                let costs =
+                    callgrind::measure(path, &arguments, operations, function_pattern, interrupt)?;
                 vec![costs.instructions, costs.allocations]
             }
             Method::Memory(held) => vec![memory::measure(path, held, interrupt)?],

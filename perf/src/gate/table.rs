@@ -12,7 +12,7 @@ pub(crate) fn render(rows: &[Row]) -> String {
     let mut table =
         Table::new("|figure|now|baseline|change|at most|limit|unit").text_columns(&[1, 7]);
     for row in rows {
-        table.row(word(row.judgement), cells(row));
+        table.row(status_label(row.judgement), cells(row));
     }
     table.text()
 }
@@ -81,7 +81,7 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
     text
 }
 
-const fn word(judgement: Judgement) -> &'static str {
+const fn status_label(judgement: Judgement) -> &'static str {
     match judgement {
         Judgement::Better => "BETTER",
         Judgement::Failed => "FAILED",
@@ -105,7 +105,7 @@ fn number(value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::baseline::Allowed;
+    use super::super::baseline::Bounds;
     use super::super::figure::{Figure, Kind};
     use super::super::judge::judge;
     use super::*;
@@ -118,7 +118,7 @@ mod tests {
         });
         let figures: Vec<_> = figures.collect();
         for (figure, _) in &figures {
-            let allowed = Allowed {
+            let allowed = Bounds {
                 value: 1000.0,
                 unit: figure.unit.clone(),
                 tolerance: 0.05,

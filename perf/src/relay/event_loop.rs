@@ -225,6 +225,7 @@ impl EventLoop {
         }
     }
 
+    /// Handles a completed send with `left` bytes still queued, and lifts backpressure if there is room.
     fn sent(&mut self, number: usize, left: usize) {
         let Some(peer) = self.peers.peer(number) else {
             return;
@@ -281,6 +282,7 @@ impl EventLoop {
     }
 }
 
+/// The peer number in an I/O event's tag.
 fn number(tag: u64) -> usize {
     usize::try_from(tag).expect("tags are numbers of peers")
 }

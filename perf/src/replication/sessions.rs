@@ -40,7 +40,7 @@ pub(crate) struct DeviceCost {
     pub(crate) connect_s: f64,
 }
 
-/// Measures clients that `connect` creates.
+/// Measures the memory and connect CPU time per client, for clients that `connect` creates.
 pub(crate) fn connected(
     nodes: &[Running],
     connect: fn(SocketAddr, &str) -> Result<Client>,

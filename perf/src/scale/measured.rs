@@ -68,12 +68,12 @@ pub(super) struct Cluster {
     pub(super) filters_nodes: f64,
     pub(super) filter_bytes: f64,
     pub(super) look_up_ns: f64,
-    pub(super) change_ns: f64,
+    pub(super) filter_update_ns: f64,
     /// Simulated nodes, with 1 % datagram loss.
     pub(super) gossip_nodes: f64,
     pub(super) gossip_bytes_per_s: f64,
-    pub(super) gossip_death_s: f64,
-    pub(super) gossip_wrong_deaths: f64,
+    pub(super) failure_detection_s: f64,
+    pub(super) false_detections: f64,
 }
 
 impl Measured {
@@ -131,11 +131,11 @@ impl Cluster {
             filters_nodes: output.value("filters_nodes")?,
             filter_bytes: output.value("filter_bytes")?,
             look_up_ns: output.value("look_up_ns")?,
-            change_ns: output.value("change_ns")?,
+            filter_update_ns: output.value("change_ns")?,
             gossip_nodes: output.value("gossip_nodes")?,
             gossip_bytes_per_s: output.value("gossip_bytes_per_s")?,
-            gossip_death_s: output.value("gossip_death_s")?,
-            gossip_wrong_deaths: output.value("gossip_wrong_deaths")?,
+            failure_detection_s: output.value("gossip_death_s")?,
+            false_detections: output.value("gossip_wrong_deaths")?,
         })
     }
 }

@@ -111,7 +111,7 @@ impl Fleet {
         };
         let handshake_s = 1.0 / connects_per_cpu_s - 1.0 / measured.connects_per_cpu_s;
         // Each filter is announced to every other node.
-        let announce_s = self.devices * remote * measured.cluster.change_ns / 1e9;
+        let announce_s = self.devices * remote * measured.cluster.filter_update_ns / 1e9;
         let free = (self.cores - cores).max(1.0);
         Plan {
             nodes,
@@ -166,7 +166,7 @@ mod tests {
             all_shards: 1.0,
             cluster: Cluster {
                 filter_bytes: 2.0,
-                change_ns: 1_000.0,
+                filter_update_ns: 1_000.0,
                 ..Cluster::default()
             },
         }

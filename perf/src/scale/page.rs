@@ -131,10 +131,14 @@ fn cluster_costs(it: &Measured) -> Table {
     let label = format!("Remote filter, with {filters} from {peers} simulated peers");
     row(&label, Bytes, it.filter_bytes);
     row("Topic lookup in those filters", Nanoseconds, it.look_up_ns);
-    row("Adding a filter", Nanoseconds, it.change_ns);
+    row("Adding a filter", Nanoseconds, it.filter_update_ns);
     let label = format!("Gossip per node, with {nodes} simulated nodes and 1 % loss");
     row(&label, BytesPerSecond, it.gossip_bytes_per_s);
-    row("Failure detection by all nodes", Seconds, it.gossip_death_s);
-    row("False detections in 10 min", Count, it.gossip_wrong_deaths);
+    row(
+        "Failure detection by all nodes",
+        Seconds,
+        it.failure_detection_s,
+    );
+    row("False detections in 10 min", Count, it.false_detections);
     table
 }
