@@ -105,7 +105,7 @@ impl Lexer<'_> {
         self.take(length, String::push);
     }
 
-    /// Takes `length` bytes that are not code.
+    /// Consumes `length` bytes and replaces them with spaces, keeping line breaks.
     fn blank(&mut self, length: usize) {
         self.take(length, |code, c| code.push(if c == '\n' { c } else { ' ' }));
     }

@@ -112,7 +112,7 @@ fn arguments(code: &[char]) -> Vec<Range<usize>> {
     found
 }
 
-/// The content of the string in an argument.
+/// The content of the string literal in an argument. `code` is `text` with comments and literals blanked.
 fn literal(code: &[char], text: &[char], argument: Range<usize>) -> String {
     let is_quote = |c: &char| *c == '"';
     let written = &code[argument.clone()];

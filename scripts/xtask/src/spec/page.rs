@@ -59,6 +59,7 @@ pub(super) fn summary(tables: &[Table]) -> String {
     text
 }
 
+/// The table cell that names a statement's tests, or the reason why it has none.
 fn proof(statement: &Statement) -> String {
     match (statement.tests.as_slice(), &statement.untestable) {
         ([], Some(reason)) => escape(reason),

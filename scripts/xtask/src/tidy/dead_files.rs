@@ -53,9 +53,9 @@ fn roots(tree: &Tree, manifest: &Manifest) -> Vec<Module> {
         if part == "tests" && has_one_program {
             continue;
         }
-        let below = format!("{folder}/{part}/");
+        let directory = format!("{folder}/{part}/");
         roots.extend(tree.files.iter().map(|file| &file.path).filter_map(|path| {
-            let rest = path.strip_prefix(&below)?;
+            let rest = path.strip_prefix(&directory)?;
             let is_target =
                 !rest.contains('/') || rest.ends_with("/main.rs") && rest.matches('/').count() == 1;
             is_target.then(|| path.clone())
@@ -71,7 +71,7 @@ fn roots(tree: &Tree, manifest: &Manifest) -> Vec<Module> {
 /// The files of the modules that `file` declares, and others that may not exist.
 fn modules(file: &File, is_root: bool) -> Vec<Module> {
     let (folder, name) = file.path.rsplit_once('/').unwrap_or(("", &file.path));
-    let below = if is_root {
+    let directory = if is_root {
         folder.to_owned()
     } else {
         format!("{folder}/{}", name.trim_end_matches(".rs"))
@@ -89,7 +89,7 @@ fn modules(file: &File, is_root: bool) -> Vec<Module> {
     for pair in words.windows(2).filter(|pair| pair[0] == "mod") {
         let name = pair[1].trim_start_matches("r#");
         candidates.push(Module {
-            path: format!("{below}/{name}.rs"),
+            path: format!("{directory}/{name}.rs"),
             is_root: false,
         });
     }

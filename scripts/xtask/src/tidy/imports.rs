@@ -24,11 +24,11 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for (folder, order) in ORDERS {
         check_crate(tree, folder, order, findings);
     }
-    check_handlers(tree, findings);
+    check_engine_impls(tree, findings);
 }
 
-/// Only handlers, which are below `engine/`, may add methods to `Engine`.
-fn check_handlers(tree: &Tree, findings: &mut Vec<Finding>) {
+/// Checks that `impl Engine` appears only below `engine/`.
+fn check_engine_impls(tree: &Tree, findings: &mut Vec<Finding>) {
     for (file, source) in tree.rust() {
         let path = file.path.strip_prefix("shard/engine/src/");
         if path.is_none_or(|path| path.split(['/', '.']).next() == Some("engine")) {
@@ -200,7 +200,10 @@ mod tests {
             ("shard/engine/src/clients/a.rs", "\nimpl crate::Engine {}"),
         ];
         let expected = "shard/engine/src/clients/a.rs:2: `impl Engine` belongs below `engine/`";
-        assert_eq!(crate::tidy::findings_of(check_handlers, &files), [expected]);
+        assert_eq!(
+            crate::tidy::findings_of(check_engine_impls, &files),
+            [expected]
+        );
     }
 
     #[test]

@@ -8,12 +8,16 @@ use crate::tree::Tree;
 const LAYERS: [&str; 5] = ["wire", "core", "io", "control", "bin"];
 
 /// Crates outside the workspace: they are built by their own command.
-fn is_outside(manifest: &Manifest) -> bool {
+fn is_outside_workspace(manifest: &Manifest) -> bool {
     manifest.folder.ends_with("/fuzz")
 }
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
-    for manifest in tree.crates.iter().filter(|manifest| !is_outside(manifest)) {
+    for manifest in tree
+        .crates
+        .iter()
+        .filter(|manifest| !is_outside_workspace(manifest))
+    {
         let Some(own) = rank(manifest) else {
             let message = format!(
                 "needs [package.metadata] layer, one of {}",
@@ -42,6 +46,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     check_member_order(tree, findings);
 }
 
+/// The index of a crate's layer in [`LAYERS`].
 fn rank(manifest: &Manifest) -> Option<usize> {
     LAYERS
         .iter()
@@ -54,7 +59,11 @@ fn check_member_order(tree: &Tree, findings: &mut Vec<Finding>) {
         return;
     };
     let position = |folder: &str| text.find(&format!("    \"{folder}\","));
-    for manifest in tree.crates.iter().filter(|manifest| !is_outside(manifest)) {
+    for manifest in tree
+        .crates
+        .iter()
+        .filter(|manifest| !is_outside_workspace(manifest))
+    {
         let Some(own) = position(&manifest.folder) else {
             let message = format!("does not list the member {}", manifest.folder);
             findings.push(Finding::file("Cargo.toml", message));

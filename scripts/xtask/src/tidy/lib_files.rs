@@ -11,8 +11,8 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         let mut inside_use = false;
         for (index, line) in source.code.lines().enumerate() {
             let line = line.trim();
-            let begins = inside_use || is_content(line);
-            if !begins {
+            let is_allowed = inside_use || is_allowed_line(line);
+            if !is_allowed {
                 let message = "lib.rs holds documentation, modules and re-exports only";
                 findings.push(Finding::line(&file.path, index + 1, message));
                 break;
@@ -24,7 +24,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
 }
 
 /// Whether `line`, without comments, is allowed in a `lib.rs`.
-fn is_content(line: &str) -> bool {
+fn is_allowed_line(line: &str) -> bool {
     let module = line
         .strip_prefix("pub ")
         .unwrap_or(line)

@@ -46,6 +46,7 @@ fn constant_name(line: &str) -> Option<&str> {
         .filter(|name| !name.starts_with("fn "))
 }
 
+/// Whether a constant is an upper limit, and so needs a `Full:` sentence.
 fn is_bound(name: &str, declaration: &str) -> bool {
     name != "_" && !name.ends_with("_MIN") && !declaration.contains(": Duration =")
 }

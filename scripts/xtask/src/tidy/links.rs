@@ -10,8 +10,8 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
             for target in targets(line) {
                 let path = resolve(folder, target);
                 let is_folder = || {
-                    let below = format!("{path}/");
-                    tree.files.iter().any(|file| file.path.starts_with(&below))
+                    let prefix = format!("{path}/");
+                    tree.files.iter().any(|file| file.path.starts_with(&prefix))
                 };
                 if !tree.has(&path) && !is_folder() {
                     let message = format!("the link to {target} leads nowhere");

@@ -11,11 +11,15 @@ const LINES_MAX: usize = 400;
 const TEST_LINES_MAX: usize = 600;
 
 /// Extensions of source files. Scripts without one are recognized by their shebang.
-const PROGRAMS: [&str; 5] = ["rs", "py", "js", "mjs", "sh"];
+const SOURCE_EXTENSIONS: [&str; 5] = ["rs", "py", "js", "mjs", "sh"];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for file in &tree.files {
-        let Some(text) = file.text.as_deref().filter(|text| is_program(file, text)) else {
+        let Some(text) = file
+            .text
+            .as_deref()
+            .filter(|text| is_source_file(file, text))
+        else {
             continue;
         };
         let whole = text.lines().count();
@@ -31,9 +35,9 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     }
 }
 
-fn is_program(file: &File, text: &str) -> bool {
+fn is_source_file(file: &File, text: &str) -> bool {
     match file.name().rsplit_once('.') {
-        Some((_, extension)) => PROGRAMS.contains(&extension),
+        Some((_, extension)) => SOURCE_EXTENSIONS.contains(&extension),
         None => text.starts_with("#!"),
     }
 }
