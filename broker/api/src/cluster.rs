@@ -54,7 +54,7 @@ pub(crate) fn report(failed_nodes: impl IntoIterator<Item = NodeFailure>) {
     _ = REQUEST_STATE.try_with(|state| state.failed_nodes.borrow_mut().extend(failed_nodes));
 }
 
-/// Adds the parameter `node` to an operation that needs a key.
+/// Documents the parameter `node` on an `OpenAPI` operation that needs authentication.
 pub(crate) fn describe(operation: &mut Operation) {
     let parameters = operation.parameters.iter().flatten();
     let has_node = parameters
@@ -145,7 +145,7 @@ async fn route(
     let call = Call::new(broker, targets, request, next).await?;
     Ok(match fan_out {
         FanOut::Owner => call.find().await,
-        FanOut::Everywhere(merge) => call.broadcast(merge).await,
+        FanOut::Broadcast(merge) => call.broadcast(merge).await,
         FanOut::Gather(merge) => call.gather(merge).await,
         FanOut::Pages { has_cursor } => pages::gather(&call, has_cursor).await?,
         FanOut::Files => streams::concatenate(&call).await,

@@ -218,7 +218,7 @@ pub(crate) async fn authenticate_request(
     let address = address.map(|ConnectInfo(address)| address.ip());
     if STATUS_ROUTES.contains(&path) {
         // Treat invalid credentials as none, or a probe with an expired key would take the broker out of service.
-        let caller = cluster::caller(&request).filter(|it| auth.confirm(it).is_ok());
+        let caller = cluster::caller(&request).filter(|it| auth.reauthorize(it).is_ok());
         let caller = caller.or_else(|| auth.authenticate(request.headers(), address).ok());
         if let Some(caller) = caller.filter(|it| role_allows(it.role, request.method(), path)) {
             request.extensions_mut().insert(Authenticated);
@@ -238,7 +238,7 @@ pub(crate) async fn authenticate_request(
     }
     if let Some(caller) = cluster::caller(&request) {
         // The forwarding node rate-limits and audits the request, but it may have missed a revocation.
-        if let Err(problem) = auth.confirm(&caller) {
+        if let Err(problem) = auth.reauthorize(&caller) {
             return problem.into_response();
         }
         request.extensions_mut().insert(caller.clone());

@@ -1,4 +1,4 @@
-//! Dashboard users and API keys that are documents of the configuration.
+//! Dashboard users and API keys, each stored as a document (a named object) in the configuration.
 
 pub(crate) mod lockout;
 mod setup;
@@ -110,6 +110,7 @@ impl Accounts {
         Ok(accounts)
     }
 
+    /// The number of users with the administrator role.
     pub(crate) fn administrators(&self) -> usize {
         let users = self.users.values();
         users
@@ -189,7 +190,8 @@ impl Default for StoredKey {
 }
 
 impl StoredKey {
-    /// Validates the document. An error names the invalid field.
+    /// Converts the document to a key, as a line of a key file would define it. An error names the
+    /// invalid field.
     pub(crate) fn line(&self, name: &str) -> Result<KeyLine, String> {
         let role = self
             .role

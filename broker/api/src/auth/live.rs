@@ -53,7 +53,8 @@ impl LiveConfig {
         &self.0.setup_links
     }
 
-    /// Held from reading a value until its change is in force, so that no edit overwrites another.
+    /// Takes the edit lock. Hold it from reading a value until its change is applied, so that no
+    /// edit overwrites another.
     pub(crate) async fn edit(&self) -> MutexGuard<'_, ()> {
         self.0.editing.lock().await
     }

@@ -40,7 +40,7 @@ pub(crate) fn caller(request: &Request) -> Option<Caller> {
     let header = request.headers().get(CALLER)?.as_bytes();
     let (name, role, scopes, is_user): (String, String, Vec<String>, bool) =
         serde_json::from_slice(header).ok()?;
-    let mut hash = Caller::VOUCHED_FOR;
+    let mut hash = Caller::PREAUTHENTICATED;
     if let Some(credential) = request.headers().get(CREDENTIAL) {
         hex::decode_to_slice(credential.as_bytes(), &mut hash).ok()?;
     }

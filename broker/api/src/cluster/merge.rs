@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use shard_engine::limits::DROP_EXAMPLES_MAX;
 
 /// Metrics that are merged by maximum instead of by sum. Retained messages, for example, are replicated to all nodes.
-const HIGHEST: [&str; 8] = [
+const MERGED_BY_MAX: [&str; 8] = [
     "covered",
     "interval",
     "retained.count",
@@ -61,10 +61,10 @@ impl Merge {
         for mut other in others {
             match self {
                 Self::First => {}
-                Self::Metrics if first.is_array() => join(first, other),
+                Self::Metrics if first.is_array() => append_rows(first, other),
                 Self::Metrics => add(first, other),
                 Self::History => {
-                    by_identity(first, other, &["time_stamp"], add);
+                    merge_by_identity(first, other, &["time_stamp"], add);
                     sort(first, |step| step["time_stamp"].as_u64(), usize::MAX);
                 }
                 Self::Nodes => {
@@ -76,33 +76,40 @@ impl Merge {
                         *row = own;
                     }
                 }
-                Self::Status => by_identity(first, other, &["id", "type", "name", "topic"], status),
+                Self::Status => {
+                    merge_by_identity(first, other, &["id", "type", "name", "topic"], merge_status);
+                }
                 Self::Slowest => {
-                    highest(first, other, "timespan");
+                    merge_top_rows(first, other, "timespan");
                     first["meta"]["count"] = first["data"].as_array().map(Vec::len).into();
                 }
-                Self::Backlog => highest(first, other, "mqueue_len"),
+                Self::Backlog => merge_top_rows(first, other, "mqueue_len"),
                 Self::Drops => {
-                    by_identity(&mut first["data"], other["data"].take(), &["reason"], drops);
+                    merge_by_identity(
+                        &mut first["data"],
+                        other["data"].take(),
+                        &["reason"],
+                        merge_drops,
+                    );
                 }
                 Self::Errors => {
-                    join(first, other);
+                    append_rows(first, other);
                     sort(first, |error| Reverse(error["at"].as_u64()), ERRORS_MAX);
                 }
-                Self::Traces => by_identity(first, other, &["name"], |trace, mut other| {
+                Self::Traces => merge_by_identity(first, other, &["name"], |trace, mut other| {
                     if let (Some(sizes), Some(more)) =
                         (trace.get_mut("log_size"), other.get_mut("log_size"))
                     {
                         add(sizes, more.take());
                     }
                 }),
-                Self::Why => why(first, other),
+                Self::Why => merge_diagnostics(first, other),
             }
         }
     }
 }
 
-fn join(rows: &mut Value, more: Value) {
+fn append_rows(rows: &mut Value, more: Value) {
     if let (Value::Array(rows), Value::Array(more)) = (rows, more) {
         rows.extend(more);
     }
@@ -121,7 +128,7 @@ fn add(sum: &mut Value, more: Value) {
         return;
     };
     for (name, more) in more {
-        let is_highest = HIGHEST.contains(&name.as_str());
+        let is_highest = MERGED_BY_MAX.contains(&name.as_str());
         let Some(sum) = sum.get_mut(&name) else {
             sum.insert(name, more);
             continue;
@@ -139,7 +146,7 @@ fn add(sum: &mut Value, more: Value) {
 }
 
 /// Merges two objects, or those rows of two lists that are equal in the `identity` fields.
-fn by_identity(
+fn merge_by_identity(
     first: &mut Value,
     other: Value,
     identity: &[&str],
@@ -166,7 +173,7 @@ fn by_identity(
     }
 }
 
-fn status(resource: &mut Value, other: Value) {
+fn merge_status(resource: &mut Value, other: Value) {
     let (Value::Object(resource), Value::Object(other)) = (resource, other) else {
         return;
     };
@@ -180,14 +187,16 @@ fn status(resource: &mut Value, other: Value) {
         match name.as_str() {
             "metrics" | "resource_metrics" => add(own, other),
             "status" if own.is_string() && *own != other => *own = json!("inconsistent"),
-            name if name.starts_with("node_") || name == "running_status" => join(own, other),
+            name if name.starts_with("node_") || name == "running_status" => {
+                append_rows(own, other);
+            }
             _ => {}
         }
     }
 }
 
-fn drops(row: &mut Value, mut other: Value) {
-    join(&mut row["examples"], other["examples"].take());
+fn merge_drops(row: &mut Value, mut other: Value) {
+    append_rows(&mut row["examples"], other["examples"].take());
     sort(
         &mut row["examples"],
         |example| Reverse(example["last_at"].to_string()),
@@ -197,11 +206,11 @@ fn drops(row: &mut Value, mut other: Value) {
 }
 
 /// Fills a page with the rows of both that have the highest `field`.
-fn highest(page: &mut Value, mut other: Value, field: &str) {
+fn merge_top_rows(page: &mut Value, mut other: Value, field: &str) {
     let limit = page["meta"]["limit"]
         .as_u64()
         .and_then(|limit| limit.try_into().ok());
-    join(&mut page["data"], other["data"].take());
+    append_rows(&mut page["data"], other["data"].take());
     sort(
         &mut page["data"],
         |row| Reverse(row[field].as_u64()),
@@ -209,12 +218,12 @@ fn highest(page: &mut Value, mut other: Value, field: &str) {
     );
 }
 
-fn why(why: &mut Value, mut other: Value) {
+fn merge_diagnostics(why: &mut Value, mut other: Value) {
     if why["node"].is_null() && !other["node"].is_null() {
         (why["node"], why["now"]) = (other["node"].take(), other["now"].take());
         why["state"] = other["state"].take();
     }
-    join(&mut why["troubles"], other["troubles"].take());
+    append_rows(&mut why["troubles"], other["troubles"].take());
     sort(
         &mut why["troubles"],
         |diagnostic| Reverse(diagnostic["last_at"].to_string()),
@@ -234,7 +243,7 @@ mod tests {
     #[test]
     fn a_failure_on_another_node_is_shown() {
         let (mut own, other) = (json!({}), json!({"last_failure": "HTTP 400"}));
-        status(&mut own, other.clone());
+        merge_status(&mut own, other.clone());
         assert_eq!(own, other);
     }
 

@@ -27,7 +27,7 @@ enum Start<'a> {
 
 /// The lists of several nodes, indexed in node order.
 trait Lists: Sync {
-    /// `None` if the node has failed.
+    /// Reads a page of one node's list; `None` if the node has failed.
     fn read(
         &self,
         node: usize,
@@ -55,11 +55,11 @@ impl Lists for Nodes<'_> {
             self.targets[node].fail(answer.reason());
             return None;
         }
-        Some(part(answer.json))
+        Some(parse_page(answer.json))
     }
 }
 
-fn part(mut page: Value) -> NodePage {
+fn parse_page(mut page: Value) -> NodePage {
     let rows = page
         .get_mut("data")
         .and_then(Value::as_array_mut)
@@ -79,7 +79,10 @@ fn part(mut page: Value) -> NodePage {
 pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Problem> {
     let mut query = call.query.clone();
     let cursor = has_cursor.then(|| query.take("cursor")).flatten();
-    let (page, limit) = (number(&mut query, "page")?, number(&mut query, "limit")?);
+    let (page, limit) = (
+        take_number(&mut query, "page")?,
+        take_number(&mut query, "limit")?,
+    );
     let paging = PageSpec::<Cursor>::new(None, page, limit)?;
     let own = &call.targets[0];
     // A cursor without a node ID refers to the local node.
@@ -99,10 +102,10 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
     targets.sort_by_key(|target| &target.key);
     let probe = query.clone().with("limit", 1);
     let answers = join_all(targets.iter().map(|target| call.fetch(target, &probe))).await;
-    let mut firsts = Vec::new();
+    let mut probes = Vec::new();
     for (target, answer) in targets.iter().zip(answers) {
-        firsts.push(match answer {
-            Some(answer) if answer.status.is_success() => part(answer.json),
+        probes.push(match answer {
+            Some(answer) if answer.status.is_success() => parse_page(answer.json),
             Some(answer) if target.key == own.key => return Ok(answer.into_response()),
             failed => {
                 failed.inspect(|answer| target.fail(answer.reason()));
@@ -123,7 +126,7 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
     };
     let (rows, next) = fill(
         &nodes,
-        &firsts,
+        &probes,
         (first, inner, paging.skip as usize),
         paging.limit,
     )
@@ -132,7 +135,7 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
     let next = next
         .filter(|_| has_cursor)
         .and_then(|(node, inner)| Some(format!("{}.{}", nodes.targets[node].key, inner?)));
-    let count: Option<usize> = firsts.iter().map(|part| part.count).sum();
+    let count: Option<usize> = probes.iter().map(|part| part.count).sum();
     for (name, value) in [
         ("page", json!(paging.page.filter(|_| cursor.is_none()))),
         ("cursor", json!(next)),
@@ -145,24 +148,24 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
     Ok(Json(json!({"data": rows, "meta": meta})).into_response())
 }
 
-fn number<T: core::str::FromStr>(query: &mut Query, name: &str) -> Result<Option<T>, Problem> {
+fn take_number<T: core::str::FromStr>(query: &mut Query, name: &str) -> Result<Option<T>, Problem> {
     let number = query.take(name).map(|text| text.parse()).transpose();
     number.map_err(|_| {
         Problem::bad_request(format!("`{name}` is not an integer in the allowed range"))
     })
 }
 
-/// Reads `limit` rows, starting `skip` rows after a node's cursor. `firsts` holds each node's first row.
+/// Reads `limit` rows, starting `skip` rows after a node's cursor. `probes` holds each node's first row.
 ///
 /// If more rows may follow, it also returns the node that has the next one, with its cursor if that is known.
 async fn fill(
     lists: &impl Lists,
-    firsts: &[NodePage],
+    probes: &[NodePage],
     (first, mut cursor, mut skip): (usize, Option<&str>, usize),
     limit: usize,
 ) -> (Vec<Value>, Option<(usize, Option<String>)>) {
     let mut rows = Vec::new();
-    for (node, probe) in firsts.iter().enumerate().skip(first) {
+    for (node, probe) in probes.iter().enumerate().skip(first) {
         let (cursor, remaining) = (cursor.take(), limit - rows.len());
         if probe.rows.is_empty() && !probe.has_more {
             continue;
@@ -260,11 +263,11 @@ mod tests {
                 Fake(counts.clone(), has_count),
                 (0..counts.iter().sum()).map(|row: usize| json!(row)),
             );
-            let firsts =
+            let probes =
                 join_all((0..counts.len()).map(|node| lists.read(node, Start::Page(1), 1))).await;
-            let firsts: Vec<_> = firsts.into_iter().flatten().collect();
+            let probes: Vec<_> = probes.into_iter().flatten().collect();
             for skip in (0..40).step_by(limit) {
-                let (rows, next) = fill(&lists, &firsts, (0, None, skip), limit).await;
+                let (rows, next) = fill(&lists, &probes, (0, None, skip), limit).await;
                 assert_eq!(
                     rows,
                     all.clone().skip(skip).take(limit).collect::<Vec<_>>(),
@@ -281,7 +284,7 @@ mod tests {
                 let page;
                 (page, next) = fill(
                     &lists,
-                    &firsts,
+                    &probes,
                     (node, Some(&*cursor).filter(|it| !it.is_empty()), 0),
                     limit,
                 )

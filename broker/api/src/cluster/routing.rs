@@ -15,7 +15,7 @@ pub(super) enum FanOut {
     /// To the node that has the client.
     Owner,
     /// A change to node-local state, sent to all nodes.
-    Everywhere(Merge),
+    Broadcast(Merge),
     /// A query of all nodes.
     Gather(Merge),
     /// A paginated list, read node by node.
@@ -26,7 +26,7 @@ pub(super) enum FanOut {
     Lines,
 }
 
-/// `path` is the route, without `/api/v5`.
+/// Decides which nodes get a request. `path` is the route, without `/api/v5`.
 pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
     let segments: Vec<_> = path.split('/').skip(1).collect();
     let is_get = method == Method::GET;
@@ -37,19 +37,20 @@ pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
         | ["monitor" | "monitor_current", "nodes", "{node}"]
         | ["mqtt", "delayed", "messages", "{node}", _] => FanOut::NamedInPath,
         _ if is_get => query_fan_out(&segments, query),
-        ["actions", _, "dead_letters", ..] => FanOut::Everywhere(Merge::Metrics),
+        ["actions", _, "dead_letters", ..] => FanOut::Broadcast(Merge::Metrics),
         ["authorization", "preview"] => FanOut::Gather(Merge::Metrics),
-        ["trace", ..] => FanOut::Everywhere(Merge::Traces),
+        ["trace", ..] => FanOut::Broadcast(Merge::Traces),
         ["clients", "kickout", "bulk"]
         | ["alarms" | "slow_subscriptions"]
         | ["mqtt", "topic_metrics", ..]
         | ["rules" | "actions" | "sources", _, "metrics", "reset"] => {
-            FanOut::Everywhere(Merge::First)
+            FanOut::Broadcast(Merge::First)
         }
         _ => FanOut::Local,
     }
 }
 
+/// Decides which nodes get a GET request.
 fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
     match segments {
         // Every node knows which nodes subscribe to a given topic.

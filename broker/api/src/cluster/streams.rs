@@ -65,6 +65,7 @@ pub(super) async fn interleave(call: &Call) -> Response {
     }
 }
 
+/// Buffers a body so that every chunk ends at a line break.
 fn whole_lines(body: BodyDataStream) -> impl Stream<Item = Result<Bytes, axum::Error>> + Unpin {
     let mut rest = Vec::new();
     body.map(move |chunk| {

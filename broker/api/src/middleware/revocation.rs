@@ -40,7 +40,7 @@ pub(crate) async fn enforce_revocation(
     }
     let (sender, mut refusal) = oneshot::channel::<Problem>();
     let check = stream::once(async move {
-        if let Err(problem) = auth.confirm(&caller) {
+        if let Err(problem) = auth.reauthorize(&caller) {
             _ = sender.send(problem);
             return Err(axum::Error::new("the caller is revoked"));
         }
@@ -67,9 +67,9 @@ impl ApiAuth {
     }
 
     /// Refuses a caller that was revoked, or whose rights have changed, since it was authenticated.
-    pub(crate) fn confirm(&self, caller: &Caller) -> Result<(), Problem> {
+    pub(crate) fn reauthorize(&self, caller: &Caller) -> Result<(), Problem> {
         let is_same = |now: Caller| (now.role, now.scopes) == (caller.role, caller.scopes);
-        if caller.is_vouched_for() || self.revalidate(caller).is_some_and(is_same) {
+        if caller.is_preauthenticated() || self.revalidate(caller).is_some_and(is_same) {
             return Ok(());
         }
         let message = "the API key or user is revoked, changed or unknown on this node";
@@ -82,7 +82,7 @@ impl ApiAuth {
             return response;
         }
         let revoked = async move {
-            while self.confirm(&caller).is_ok() {
+            while self.reauthorize(&caller).is_ok() {
                 sleep(RECHECK_INTERVAL).await;
             }
         };

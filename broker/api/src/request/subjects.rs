@@ -9,7 +9,7 @@ use serde_json::Value;
 /// Bytes of names per audit entry. Full: the rest are only counted, so that a few requests can't evict all other entries.
 const BYTES_MAX: usize = 1024;
 
-/// Collects the names for one request. Clones share their state.
+/// Collects the names of the resources that one request affects. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subjects(Arc<Mutex<AuditNames>>);
 

@@ -42,7 +42,8 @@ impl List {
         }
     }
 
-    /// The ID of the first entry of its kind.
+    /// The kind of an entry, such as `password_based:http`. It is also the ID of the first such
+    /// entry.
     fn kind(self, entry: &Value) -> String {
         let field = |name: &str, default| entry[name].as_str().unwrap_or(default);
         match (self, field("mechanism", "password_based")) {
@@ -62,7 +63,7 @@ impl List {
         }
     }
 
-    /// The settings of an entry under their flat names, without what `role` must not see.
+    /// The settings of an entry under EMQX's flat keys, masked for `role`.
     pub(crate) fn settings(
         self,
         live: &LiveConfig,
@@ -200,7 +201,8 @@ impl Entries {
     }
 }
 
-/// A flat setting with [`REDACTED`] in place of its secrets. Viewers see nothing that is sent to a server.
+/// A flat setting with [`REDACTED`] in place of its secrets. For viewers, request headers and
+/// bodies are masked too.
 fn masked(name: &str, value: Value, role: Role) -> Value {
     match (name, value) {
         ("password" | "secret" | "sentinel_password", value) if value != "" => REDACTED.into(),

@@ -282,6 +282,7 @@ pub(crate) async fn list_clients_v2(
     list_clients(broker, query).await
 }
 
+/// Extracts the page from a shard's reply.
 pub(crate) fn clients(reply: AdminReply) -> Option<ListPage<ClientView>> {
     if let AdminReply::Clients(page) = reply {
         Some(page)

@@ -123,7 +123,7 @@ impl Gateway {
 
     /// Applies changes to the gateway's settings.
     async fn change(&self, changes: Changes) -> Result<StatusCode, Problem> {
-        // Settings open ports and name files of the broker.
+        // Settings open ports and refer to files on the broker's host.
         self.require_scope(Scope::System, "changing a gateway's settings")?;
         if !changes.is_empty() {
             configs::set(&self.context, changes).await?;

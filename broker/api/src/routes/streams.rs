@@ -142,7 +142,10 @@ pub(crate) async fn create_stream(
         )));
     }
     documents
-        .set(stream_key(&name, kind.is_queue), &stream.over(Value::Null))
+        .set(
+            stream_key(&name, kind.is_queue),
+            &stream.merge_into(Value::Null),
+        )
         .await?;
     drop(editing);
     show_stream(broker, kind, PathParams(name)).await
@@ -175,14 +178,14 @@ pub(crate) async fn change_stream(
 ) -> Result<Json<Stream>, Problem> {
     let broker = documents.context.broker.clone();
     let editing = documents.integration.edit().await;
-    let former = Stream::new(&kind.find(&broker, &name)?, None).over(Value::Null);
+    let former = Stream::new(&kind.find(&broker, &name)?, None).merge_into(Value::Null);
     if stream.name.as_ref().is_some_and(|other| *other != name) {
         return Err(Problem::bad_request(
             "the name of a stream or queue can't be changed",
         ));
     }
     documents
-        .set(stream_key(&name, kind.is_queue), &stream.over(former))
+        .set(stream_key(&name, kind.is_queue), &stream.merge_into(former))
         .await?;
     drop(editing);
     show_stream(broker, kind, PathParams(name)).await

@@ -12,7 +12,7 @@ use wire_message::Instant;
 
 use crate::auth::keys::hash;
 
-/// Maximum number of tracked pairs of name and address. Full: the least suspicious one is evicted.
+/// Maximum number of tracked pairs of name and address. Full: one is evicted, see [`Failures`].
 const ENTRIES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,7 +24,8 @@ pub(crate) struct LockoutSettings {
 /// The hash of a name, which may be long, and an address.
 pub(crate) type LoginKey = ([u8; 32], Option<IpAddr>);
 
-/// The field order defines the eviction order: the smallest entry goes first.
+/// The failed logins under one key. The field order defines the eviction order: unknown user names
+/// go first, then the lowest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Failures {
     is_user: bool,

@@ -1,4 +1,4 @@
-//! The unused setup links.
+//! Setup links: one-time URLs that create an administrator or reset a password.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -53,7 +53,7 @@ impl SetupLinks {
             .any(|link| link.hash == token && now < link.until)
     }
 
-    /// Ends the links of issuers that are revoked.
+    /// Invalidates the links of issuers that are revoked.
     pub(crate) fn revoke(&self, is_revoked: impl Fn(&Caller) -> bool) {
         self.all()
             .retain(|link| !link.issuer.as_ref().is_some_and(&is_revoked));

@@ -1,4 +1,4 @@
-//! Login tokens of users, which the stored configuration alone verifies.
+//! Login tokens of users, which are signed and need no state besides the configuration.
 //!
 //! A token is `name.expiry.nonce.mac`. The HMAC's key is the user's `token_secret` and password hash,
 //! so a token survives a restart and ends with a change of the password.

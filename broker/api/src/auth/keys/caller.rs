@@ -22,10 +22,10 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// The hash of a caller that this node can't check: a key from another node's file, or the holder of a setup link.
-    pub(crate) const VOUCHED_FOR: [u8; 32] = [0; 32];
+    pub(crate) const PREAUTHENTICATED: [u8; 32] = [0; 32];
 
-    pub(crate) fn is_vouched_for(&self) -> bool {
-        self.hash == Self::VOUCHED_FOR
+    pub(crate) fn is_preauthenticated(&self) -> bool {
+        self.hash == Self::PREAUTHENTICATED
     }
 
     pub(crate) fn user(name: &str, role: Role, hash: [u8; 32]) -> Self {

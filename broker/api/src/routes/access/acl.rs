@@ -1,4 +1,6 @@
 //! The ACL rules of the built-in database.
+//!
+//! Rules are grouped by *owner*: a client ID, a user name, or all clients. [`OwnRules`] is one group.
 
 mod file;
 mod record;
@@ -86,6 +88,7 @@ impl From<RulesError> for Problem {
     }
 }
 
+/// The store of the built-in ACL rules; 404 if no ACL source uses it.
 async fn rules(broker: &BrokerHandle) -> Result<Arc<RuleStore>, Problem> {
     broker.rules().await.ok_or_else(|| {
         let message = "`authorization.sources` has no entry with `type = built_in_database`, so these rules would have no effect";

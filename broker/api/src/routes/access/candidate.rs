@@ -98,7 +98,8 @@ pub(super) fn test_permit() -> Result<SemaphorePermit<'static>, Problem> {
         .map_err(|_| Problem::unavailable("too many tests are running; try again"))
 }
 
-/// Builds the access chain with these values by key, if the caller would be allowed to save them. Null resets a key.
+/// Builds the authenticators and ACL sources that these configuration values would give, if the
+/// caller would be allowed to save them. Null resets a key.
 pub(super) async fn load(
     context: &Context,
     values: Vec<(String, Value)>,
@@ -113,6 +114,7 @@ pub(super) async fn load(
     candidate.map_err(Problem::bad_request)
 }
 
+/// Tests the backend connection of the edited entry, even if it is disabled.
 async fn probe(
     list: List,
     context: &Context,

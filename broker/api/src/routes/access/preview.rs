@@ -167,6 +167,7 @@ impl Comparison {
         false
     }
 
+    /// Counts a client, and whether the change could prevent it from reconnecting.
     fn count_client(&mut self, client: &Principal<'_>) {
         self.impact.clients += 1;
         if self.values.is_empty() {
@@ -216,7 +217,8 @@ impl Comparison {
         Some(value)
     }
 
-    /// Decides as a shard does after a change, and returns whether any subscription would be revoked.
+    /// Rechecks a client's subscriptions against the new ACL, and returns whether any would be
+    /// revoked.
     fn count_subscriptions(&mut self, row: &AccessView) -> bool {
         let (client, version) = (row.principal.principal(), self.before.acl_version());
         let revoked_before = self.impact.revoked_subscriptions;

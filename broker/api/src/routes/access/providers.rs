@@ -1,4 +1,4 @@
-//! Listing authenticators and ACL sources, with their status and metrics.
+//! Listing providers (authenticators and ACL sources), with their status and metrics.
 
 use std::collections::BTreeMap;
 

@@ -5,12 +5,12 @@ use serde_json::{Map, Value};
 use super::List;
 use crate::request::Problem;
 
-/// The flat shape of an entry of the configuration.
+/// Converts a configuration entry to EMQX's keys, such as `url` for `http.url`.
 pub(crate) fn flat(list: List, entry: &Value) -> Map<String, Value> {
     broker_migrate::flat_entry(&list.kind(entry), entry)
 }
 
-/// The entry of the configuration for a flat shape.
+/// Converts settings under EMQX's keys to a configuration entry.
 pub(crate) fn nested(list: List, flat: Value) -> Result<Value, Problem> {
     let entry = broker_migrate::nested_entry(&list.kind(&flat), flat);
     entry.map_err(|error| Problem::bad_request(error.0))

@@ -15,7 +15,7 @@ use wire_mqtt::Version;
 
 use super::candidate::test_permit;
 use crate::request::{AuditNames, Audited, Body, Parameters, Problem, run_blocking};
-use crate::routes::clients::subscriptions::{parse_qos, unshared};
+use crate::routes::clients::subscriptions::{parse_qos, without_share_prefix};
 use crate::routes::node::listeners;
 
 /// A client and its request.
@@ -104,7 +104,8 @@ pub(crate) struct LoginVerdict {
 }
 
 impl AclQuery {
-    /// The user name counts as authenticated whenever an authenticator is enabled.
+    /// The hypothetical client. Its user name counts as authenticated whenever an authenticator is
+    /// enabled.
     async fn into_principal(self, broker: &BrokerHandle) -> Result<OwnedPrincipal, Problem> {
         let mut client = principal(
             broker,
@@ -129,7 +130,7 @@ impl AclQuery {
             }
             AclAction::Subscribe => {
                 // The ACL sees the filter of a shared subscription without its prefix.
-                let filter = unshared(topic);
+                let filter = without_share_prefix(topic);
                 FilterRef::new(filter).map_err(|error| invalid(error.to_string()))?;
                 let filter = filter.into();
                 Ok(AclRequest::Subscribe { filter, qos })

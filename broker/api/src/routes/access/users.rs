@@ -71,7 +71,7 @@ impl Algorithm {
     }
 
     /// The hash settings for a new password: the requested algorithm, or else `default`.
-    fn form(requested: Option<Self>, default: HashSettings) -> HashSettings {
+    fn hash_settings(requested: Option<Self>, default: HashSettings) -> HashSettings {
         requested.map_or(default, |algorithm| HashSettings {
             function: algorithm.name(),
             ..HashSettings::default()
@@ -133,10 +133,10 @@ fn write_error(error: &io::Error) -> Problem {
 }
 
 /// Builds the stored user. This blocks if a password must be hashed.
-fn user(imported: &ImportedUser, form: HashSettings) -> Result<User, Problem> {
+fn user(imported: &ImportedUser, hash_settings: HashSettings) -> Result<User, Problem> {
     let salt = random_bytes();
     let salt = salt.map_err(|error| Problem::unavailable(error.to_string()))?;
-    let user = imported.user(form, &salt);
+    let user = imported.user(hash_settings, &salt);
     user.map_err(|why| Problem::bad_request(format!("{}: {why}", imported.name())))
 }
 
@@ -184,10 +184,13 @@ pub(crate) async fn add_user(
     PathParams(id): PathParams,
     Body(new): Body<NewUser>,
 ) -> Result<(StatusCode, Json<UserView>), Problem> {
-    let (users, form) = users(&broker, &id).await?;
+    let (users, hash_settings) = users(&broker, &id).await?;
     let imported = imported(&new.user_id, &new.password, new.is_superuser)?;
     let added = run_blocking(move || {
-        let user = user(&imported, Algorithm::form(new.algorithm, form))?;
+        let user = user(
+            &imported,
+            Algorithm::hash_settings(new.algorithm, hash_settings),
+        )?;
         let name: Box<str> = new.user_id.into();
         let added = users.update(&name, |existing| {
             let is_new = existing.is_none();
@@ -232,15 +235,15 @@ pub(crate) async fn change_user(
     PathParams((id, user_id)): PathParams<(String, String)>,
     Body(changed): Body<ChangedUser>,
 ) -> Result<Json<UserView>, Problem> {
-    let (users, form) = users(&broker, &id).await?;
+    let (users, hash_settings) = users(&broker, &id).await?;
     let changed = run_blocking(move || {
         let existing = users.find(&user_id).map_err(|error| read_error(&error))?;
         existing.ok_or_else(no_user)?;
         let password = match &changed.password {
             Some(password) => {
                 let imported = imported(&user_id, password, false)?;
-                let form = Algorithm::form(changed.algorithm, form);
-                Some(user(&imported, form)?.password)
+                let hash_settings = Algorithm::hash_settings(changed.algorithm, hash_settings);
+                Some(user(&imported, hash_settings)?.password)
             }
             None => None,
         };

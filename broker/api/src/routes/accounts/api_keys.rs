@@ -69,7 +69,7 @@ impl Audited for ApiKeySettings {
 }
 
 impl StoredKey {
-    fn changed(self, name: &str, settings: ApiKeySettings) -> Result<Self, Problem> {
+    fn with_settings(self, name: &str, settings: ApiKeySettings) -> Result<Self, Problem> {
         let key = Self {
             enable: settings.enable.unwrap_or(self.enable),
             role: settings.role.unwrap_or(self.role),
@@ -127,7 +127,7 @@ pub(crate) async fn create_api_key(
         created_at: time::seconds_text(time::now()),
         ..StoredKey::default()
     };
-    let key = key.changed(&name, settings)?;
+    let key = key.with_settings(&name, settings)?;
     store(&context, (KEYS, &name), Some(&key)).await?;
     Ok(Json(ApiKey {
         api_secret: Some(secret),
@@ -155,7 +155,7 @@ pub(crate) async fn change_api_key(
     if settings.name.as_ref().is_some_and(|other| *other != name) {
         return Err(Problem::bad_request("`name` can't be changed"));
     }
-    let key = find(&context.auth, &name)?.changed(&name, settings)?;
+    let key = find(&context.auth, &name)?.with_settings(&name, settings)?;
     store(&context, (KEYS, &name), Some(&key)).await?;
     Ok(Json(key.view(&name)))
 }

@@ -74,7 +74,7 @@ async fn redeem(
 ) -> Result<Json<LoginResponse>, Problem> {
     let (_editing, started) = (auth.live.edit().await, time::now());
     let (links, name) = (auth.live.setup_links(), &*setup.username);
-    links.revoke(|issuer| auth.confirm(issuer).is_err());
+    links.revoke(|issuer| auth.reauthorize(issuer).is_err());
     if !links.is_valid(&setup.token, started) {
         let message = "the link is used or expired; `skein dashboard login` prints another";
         return Err(Problem::new(ErrorCode::BadUsernameOrPwd, message));
@@ -91,7 +91,7 @@ async fn redeem(
     let context = Context {
         broker,
         auth: auth.clone(),
-        caller: Caller::user(name, Role::Administrator, Caller::VOUCHED_FOR),
+        caller: Caller::user(name, Role::Administrator, Caller::PREAUTHENTICATED),
     };
     store(&context, (USERS, name), Some(&user)).await?;
     links.all().clear();

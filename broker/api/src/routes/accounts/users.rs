@@ -88,7 +88,8 @@ fn find(accounts: &Accounts, name: &str) -> Result<User, Problem> {
     user.ok_or_else(|| Problem::not_found("no dashboard user has this name"))
 }
 
-/// Users and API keys share one set of names, as `/login` and the audit log take both.
+/// Checks that a name is valid and unused. Users and API keys share a namespace, because `/login`
+/// and the audit log accept both.
 pub(super) fn check_new_name(auth: &ApiAuth, field: &str, name: &str) -> Result<(), Problem> {
     check_document_name(name).map_err(|why| Problem::bad_request(format!("`{field}`: {why}")))?;
     let accounts = auth.live.accounts();
@@ -99,7 +100,7 @@ pub(super) fn check_new_name(auth: &ApiAuth, field: &str, name: &str) -> Result<
     Ok(())
 }
 
-/// Refuses to take away the last administrator.
+/// Refuses to delete or demote the last administrator.
 fn check_not_last(accounts: &Accounts, user: &User) -> Result<(), Problem> {
     if user.role == UserRole::Administrator && accounts.administrators() == 1 {
         return Err(Problem::bad_request(

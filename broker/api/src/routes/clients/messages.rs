@@ -109,6 +109,7 @@ impl ClientMessage {
     }
 }
 
+/// Reads a page of a client's in-flight messages if `are_sent`, otherwise of its queued ones.
 async fn read(
     broker: &BrokerHandle,
     client: &str,

@@ -82,7 +82,8 @@ pub(crate) async fn list_subscriptions(
         let topic = TopicRef::new(topic)
             .map_err(|error| Problem::bad_request(format!("`match_topic`: {error}")))?;
         let keep = |view: &SubscriptionView| {
-            FilterRef::new(unshared(&view.filter)).is_ok_and(|filter| filter.matches(topic))
+            FilterRef::new(without_share_prefix(&view.filter))
+                .is_ok_and(|filter| filter.matches(topic))
         };
         let (views, meta) = gather_if(
             &broker,
@@ -121,7 +122,7 @@ pub(crate) async fn read(
 }
 
 /// A topic filter without the prefix of a shared or exclusive subscription.
-pub(crate) fn unshared(filter: &str) -> &str {
+pub(crate) fn without_share_prefix(filter: &str) -> &str {
     let rest = match filter.split_once('/') {
         Some(("$share", rest)) => rest.split_once('/').map(|(_, rest)| rest),
         Some(("$exclusive" | "$queue", rest)) => Some(rest),
@@ -151,6 +152,7 @@ pub(crate) fn parse_qos(number: u8) -> Result<Qos, Problem> {
     qos.ok_or_else(|| Problem::bad_request("`qos` must be 0, 1 or 2"))
 }
 
+/// Extracts the page from a shard's reply.
 pub(crate) fn subscriptions(reply: AdminReply) -> Option<ListPage<SubscriptionView>> {
     if let AdminReply::Subscriptions(page) = reply {
         Some(page)

@@ -119,6 +119,7 @@ fn check_local_node(broker: &BrokerHandle, name: &str) -> Result<(), Problem> {
     Err(Problem::not_found(message))
 }
 
+/// Starts an evacuation of all sessions if `is_whole`, otherwise a rebalance.
 fn start(
     broker: &BrokerHandle,
     name: &str,

@@ -116,6 +116,7 @@ impl Gateway {
         Ok(answers)
     }
 
+    /// Builds the response rows: the common client fields, and those of the gateway's protocol.
     async fn rows(&self, views: Vec<ClientView>) -> Result<Vec<Map<String, Value>>, Problem> {
         let ids: Vec<_> = views
             .iter()
@@ -140,6 +141,7 @@ impl Gateway {
         Ok(views.into_iter().map(row).collect())
     }
 
+    /// Sends a protocol command, such as an `LwM2M` read, to a client's translator.
     async fn command(
         &self,
         client: &str,

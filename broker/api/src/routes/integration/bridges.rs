@@ -168,7 +168,7 @@ impl Request {
         }
         self.put(&id, &settings.into_document(None)?).await?;
         drop(editing);
-        self.settled(&id).await
+        self.show_after_connect(&id).await
     }
 
     async fn update(&self, id: &str, settings: BridgeSettings) -> Result<Bridge, Problem> {
@@ -176,7 +176,7 @@ impl Request {
         let document = settings.into_document(Some(&self.saved_document(id)?))?;
         self.put(id, &document).await?;
         drop(editing);
-        self.settled(id).await
+        self.show_after_connect(id).await
     }
 
     async fn enable(&self, id: &str, enable: bool) -> Result<(), Problem> {
@@ -226,7 +226,7 @@ impl Request {
     }
 
     /// Shows `id` when its first attempt to connect has a result, or after a short wait.
-    async fn settled(&self, id: &str) -> Result<Bridge, Problem> {
+    async fn show_after_connect(&self, id: &str) -> Result<Bridge, Problem> {
         let start = Instant::now();
         while self.report(id)?.status == Status::Connecting && start.elapsed() < STATUS_WAIT {
             sleep(STATUS_POLL).await;
@@ -258,7 +258,7 @@ impl Request {
         let catalog = self.integration().catalog();
         let (kind, name) = report.id.split_once(':').unwrap_or_default();
         let is_connector = self.role == Role::Connector;
-        let users = |wanted: Role| {
+        let dependant_names = |wanted: Role| {
             let all = catalog.plan.dependants(self.role, &report.id).into_iter();
             let ids = all.filter(|(role, _)| *role == wanted);
             ids.filter_map(|(_, id)| Some(id.split_once(':')?.1.to_owned()))
@@ -276,8 +276,8 @@ impl Request {
             }],
             status_reason,
             last_failure: Some(report.last_failure).filter(|text| !text.is_empty()),
-            actions: is_connector.then(|| users(Role::Action)),
-            sources: is_connector.then(|| users(Role::Source)),
+            actions: is_connector.then(|| dependant_names(Role::Action)),
+            sources: is_connector.then(|| dependant_names(Role::Source)),
             rules: (!is_connector).then(|| rules(&catalog, self.role, &report.id)),
             settings: report
                 .settings

@@ -58,7 +58,8 @@ impl PayloadSchema {
         json!({"type": self.r#type, "source": self.source, "description": self.description})
     }
 
-    /// Compiles it before any lock is taken, so that other changes do not wait. Keep the result until it is put.
+    /// Compiles the schema before any lock is taken, so that other changes do not wait. Keep the
+    /// result alive until the schema is saved.
     async fn precompile(
         &self,
         documents: &Documents,

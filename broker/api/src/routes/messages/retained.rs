@@ -102,7 +102,7 @@ pub(crate) async fn list_retained(
     Parameters(query): Parameters<RetainedMessagesQuery>,
 ) -> Result<Json<RetainedMessagesPage>, Problem> {
     let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
-    let filter = filter(query.topic.as_deref().unwrap_or("#"))?;
+    let filter = parse_filter(query.topic.as_deref().unwrap_or("#"))?;
     let (data, next) = gather(&broker, &paging, &filter).await?;
     let mut meta = paging.meta(next);
     if query.topic.is_none() {
@@ -168,12 +168,12 @@ pub(super) async fn read_batch(
     }
 }
 
-fn filter(text: &str) -> Result<TopicFilter, Problem> {
+fn parse_filter(text: &str) -> Result<TopicFilter, Problem> {
     let filter = TopicFilter::try_from(text);
     filter.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))
 }
 
-fn name(text: &str) -> Result<TopicName, Problem> {
+fn parse_topic(text: &str) -> Result<TopicName, Problem> {
     let name = TopicName::try_from(text);
     name.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))
 }
@@ -189,8 +189,8 @@ pub(crate) async fn show_retained(
     broker: BrokerHandle,
     PathParams(topic): PathParams,
 ) -> Result<Json<RetainedMessage>, Problem> {
-    name(&topic)?;
-    let filter = filter(&topic)?;
+    parse_topic(&topic)?;
+    let filter = parse_filter(&topic)?;
     for shard in broker.shards() {
         let batch = read_batch(&broker, shard, filter.clone(), None).await?;
         if let Some(view) = batch.rows.first() {
@@ -212,7 +212,7 @@ pub(crate) async fn delete_retained(
     broker: BrokerHandle,
     PathParams(topic): PathParams,
 ) -> Result<StatusCode, Problem> {
-    let topic = name(&topic)?;
+    let topic = parse_topic(&topic)?;
     let is_deleted = apply_on_owner(&broker, || AdminQuery::DeleteRetained(topic.clone())).await?;
     is_deleted
         .then_some(StatusCode::NO_CONTENT)
@@ -243,13 +243,13 @@ pub(crate) async fn delete_matching(
     broker: BrokerHandle,
     Parameters(query): Parameters<DeleteQuery>,
 ) -> Result<Json<DeletedCount>, Problem> {
-    let (filter, mut count) = (filter(&query.topic)?, 0);
+    let (filter, mut count) = (parse_filter(&query.topic)?, 0);
     for shard in broker.shards() {
         let mut after = None;
         loop {
             let batch = read_batch(&broker, shard, filter.clone(), after).await?;
             for view in batch.rows {
-                let topic = name(view.message.topic().as_str())?;
+                let topic = parse_topic(view.message.topic().as_str())?;
                 match broker
                     .query_shard(shard, AdminQuery::DeleteRetained(topic))
                     .await

@@ -68,6 +68,7 @@ pub(crate) struct Current {
     memory_used: u64,
 }
 
+/// The metric history of the requested time range, one row per interval.
 fn steps(broker: &BrokerHandle, query: &MonitorQuery) -> Result<Json<Vec<Step>>, Problem> {
     let latest = query.latest.unwrap_or(LATEST_S);
     if latest == 0 {

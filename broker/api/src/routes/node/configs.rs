@@ -153,7 +153,7 @@ pub(crate) async fn commit(
     change: ConfigChange,
 ) -> Result<Json<ConfigReport>, Problem> {
     // The caller may have been revoked while the request waited for a lock.
-    context.auth.confirm(&context.caller)?;
+    context.auth.reauthorize(&context.caller)?;
     for (key, text) in &change.values {
         let value = text.as_deref().map(serde_json::from_str).transpose();
         let value = value.map_err(|_| Problem::bad_request(format!("`{key}` is not JSON")))?;
@@ -225,7 +225,8 @@ pub(crate) fn report(changed: Result<String, String>) -> Result<Json<ConfigRepor
     report.map_err(|why| Problem::new(ErrorCode::UpdateFailed, why))
 }
 
-/// An effective value for the caller. Only one that may change any setting sees what is sent to servers.
+/// Masks an effective value for the caller. Only an administrator with the scope `system` sees the
+/// headers, bodies and URL credentials of outgoing requests.
 fn visible(context: &Context, value: &Effective) -> Effective {
     let caller = &context.caller;
     if caller.role == Role::Administrator && caller.scopes.contains(Scope::System) {

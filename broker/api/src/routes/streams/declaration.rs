@@ -119,7 +119,7 @@ impl Stream {
     }
 
     /// The configuration `document` with these settings written over it.
-    pub(super) fn over(mut self, mut document: Value) -> Value {
+    pub(super) fn merge_into(mut self, mut document: Value) -> Value {
         if let Some(period) = self.data_retention_period.as_mut().filter(|it| it.is_u64()) {
             *period = format!("{period}ms").into();
         }

@@ -50,7 +50,7 @@ impl Range {
         })
     }
 
-    /// Reads up to `count` messages, and moves the start behind them.
+    /// Reads up to `count` messages, and advances the start past them.
     pub(super) async fn read(
         &mut self,
         broker: &BrokerHandle,

@@ -56,7 +56,7 @@ pub(crate) enum FileFormat {
 #[derive(Debug, Default)]
 struct Parser {
     lists: Vec<OwnRules>,
-    /// See [`DynamicRule::weight`].
+    /// The approximate memory use of the rules; see [`DynamicRule::weight`].
     weight: usize,
     /// Messages with their line numbers.
     errors: Vec<String>,
@@ -83,7 +83,7 @@ fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Name>, D::Error>
     Name::deserialize(from).map(Some)
 }
 
-/// Whether decoded text is a table of rules.
+/// Whether decoded text is a CSV file of rules, judging by its header row.
 #[must_use]
 pub fn is_rules_table(text: &str) -> bool {
     Table::has_header(text, &COLUMNS)
@@ -101,8 +101,8 @@ pub(super) fn read(
     let text = wire_text::decode(bytes).map_err(|error| error.to_string())?;
     let mut parser = Parser::default();
     match format {
-        FileFormat::Csv => parser.table(&text),
-        FileFormat::Json => parser.json(&text),
+        FileFormat::Csv => parser.parse_csv(&text),
+        FileFormat::Json => parser.parse_json(&text),
     }
     if parser.errors.is_empty() {
         Ok((parser.lists, parser.warnings))
@@ -112,12 +112,12 @@ pub(super) fn read(
 }
 
 impl Parser {
-    fn table(&mut self, text: &str) {
+    fn parse_csv(&mut self, text: &str) {
         let mut table = match Table::open(text, &COLUMNS, &REQUIRED) {
             Ok(table) => table,
             Err(error) => return self.add_error(error.line, &error.message),
         };
-        // With one such column only, an empty cell is more likely a missing name.
+        // If only one owner column exists, an empty cell in it is probably a mistake.
         let has_one_owner = table.has("clientid") != table.has("username");
         while !self.should_stop()
             && let Some(row) = table.next()
@@ -148,7 +148,7 @@ impl Parser {
         self.warnings = warnings.iter().map(ToString::to_string).collect();
     }
 
-    fn json(&mut self, text: &str) {
+    fn parse_json(&mut self, text: &str) {
         let entries = if text.trim_start().starts_with('[') {
             serde_json::from_str::<Vec<&RawValue>>(text)
         } else {

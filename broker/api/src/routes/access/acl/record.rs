@@ -1,4 +1,4 @@
-//! The JSON representation of ACL rules.
+//! The JSON representation of ACL rules. Their *owner* is the client or user that they apply to.
 
 use broker_access::{Actions, Condition, DynamicRule, Effect, RuleList, RuleScope};
 use serde::de::{DeserializeOwned, Error as _};

@@ -1,4 +1,6 @@
 //! Bulk import of users from exports of this and other brokers.
+//!
+//! A *bare digest* is a password hash that does not name its algorithm.
 
 use std::collections::BTreeSet;
 
@@ -132,8 +134,8 @@ enum SaltPosition {
 }
 
 impl DigestQuery {
-    /// The configured form, with what the request overrides.
-    fn apply_to(&self, form: HashSettings) -> HashSettings {
+    /// The configured hash settings, with the request's overrides.
+    fn apply_to(&self, settings: HashSettings) -> HashSettings {
         let function = self.hash_function.map(|function| match function {
             DigestFunction::Md5 => "md5",
             DigestFunction::Sha1 => "sha1",
@@ -141,15 +143,15 @@ impl DigestQuery {
             DigestFunction::Sha512 => "sha512",
             DigestFunction::Sm3 => "sm3",
         });
-        let salt = self.salt_position.map_or(form.salt, |it| match it {
+        let salt = self.salt_position.map_or(settings.salt, |it| match it {
             SaltPosition::Disable => "none",
             SaltPosition::Prefix => "prefix",
             SaltPosition::Suffix => "suffix",
         });
         HashSettings {
-            function: function.or(form.function),
+            function: function.or(settings.function),
             salt,
-            ..form
+            ..settings
         }
     }
 }
@@ -165,7 +167,7 @@ pub(crate) async fn import_users(
     Parameters(digests): Parameters<DigestQuery>,
     ImportedUsers(records): ImportedUsers,
 ) -> Result<Json<Imported>, Problem> {
-    let (users, form) = users(&broker, &id).await?;
+    let (users, settings) = users(&broker, &id).await?;
     let total = records.len();
     if total > IMPORT_MAX {
         let message = format!("more than {IMPORT_MAX} users at once");
@@ -173,7 +175,7 @@ pub(crate) async fn import_users(
     }
     let plain = records.iter().filter(|user| !user.password.is_empty());
     let plain = plain.count();
-    if plain > HASHED_MAX && form.is_slow() {
+    if plain > HASHED_MAX && settings.is_slow() {
         let message = format!("more than {HASHED_MAX} passwords to be hashed at once");
         return Err(Problem::bad_request(message));
     }
@@ -192,9 +194,9 @@ pub(crate) async fn import_users(
             let user = user(
                 &imported,
                 if is_bare {
-                    digests.apply_to(form)
+                    digests.apply_to(settings)
                 } else {
-                    form
+                    settings
                 },
             )?;
             assumed.extend(imported.assumed_hash(&user));

@@ -24,7 +24,7 @@ fn first_file<'a>(content_type: &str, body: &'a [u8]) -> Option<&'a [u8]> {
     first_part(content_type, body, b"filename=")
 }
 
-/// The content of the first part with `mark` in its head.
+/// The content of the first part whose headers contain `mark`.
 pub(crate) fn first_part<'a>(content_type: &str, body: &'a [u8], mark: &[u8]) -> Option<&'a [u8]> {
     let mut parameters = content_type.split(';').map(str::trim);
     let boundary = parameters.find_map(|it| it.strip_prefix("boundary="))?;

@@ -76,7 +76,8 @@ pub(crate) async fn install_plugin(
     stored
 }
 
-/// Validates and stores the package in a form. Nothing of it is parsed unless it is allowed.
+/// Validates and stores the package in a multipart form. It is parsed only if `skein plugins allow`
+/// has approved its checksum.
 fn receive(folder: &Folder, headers: &HeaderMap, form: &[u8]) -> Result<Package, Problem> {
     let kind = headers
         .get(header::CONTENT_TYPE)

@@ -14,7 +14,7 @@ use super::{Bridge, BridgeMetrics, BridgeSettings, Request};
 use crate::request::{Body, PathParams, Problem};
 use crate::routes::documents::Documents;
 
-/// A request about the role `Role::ALL[ROLE]`.
+/// A request about connectors, actions or sources, as selected by `Role::ALL[ROLE]`.
 struct RoleRequest<const ROLE: usize>(Request);
 
 impl<const ROLE: usize> FromRequestParts<BrokerHandle> for RoleRequest<ROLE> {

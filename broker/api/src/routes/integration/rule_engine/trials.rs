@@ -1,4 +1,4 @@
-//! Trying statements: on a sample event, and on live traffic.
+//! Testing SQL statements on a sample event, and dry runs on live traffic.
 
 use core::time::Duration;
 use std::io;

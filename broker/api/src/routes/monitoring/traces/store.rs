@@ -56,7 +56,7 @@ struct StoredTrace {
 
 impl StoredTrace {
     /// Ends the trace, and returns its task for the caller to await.
-    fn stopped(&mut self) -> Option<JoinHandle<()>> {
+    fn request_stop(&mut self) -> Option<JoinHandle<()>> {
         self.spec.end(time::now());
         self.stop.notify_one();
         self.task.take()
@@ -172,7 +172,7 @@ impl Traces {
         let (spec, task) = {
             let mut all = locked(&self.0.all);
             let trace = all.get_mut(name).ok_or_else(missing)?;
-            let task = trace.stopped();
+            let task = trace.request_stop();
             (trace.spec.clone(), task)
         };
         finished(task).await;
@@ -186,7 +186,7 @@ impl Traces {
         let task = locked(&self.0.all)
             .get_mut(name)
             .ok_or_else(missing)?
-            .stopped();
+            .request_stop();
         // Wait for the final flush, which would otherwise recreate the log.
         finished(task).await;
         let (folder, files) = (self.folder()?.to_owned(), self.files(name)?);

@@ -25,7 +25,7 @@ const PRIVILEGED_FILES: [&str; 4] = [
 /// Sections whose documents can hold any text, and name no file.
 const WITHOUT_FILES: [&str; 2] = ["rule_engine.rules", "schema_registry"];
 
-/// Objects whose field names are the operator's.
+/// Objects with user-defined field names.
 const FREE_FORM: [&str; 4] = ["body", "filter", "headers", "verify_claims"];
 
 /// A scalar of a setting.
@@ -53,7 +53,7 @@ pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), P
     let refusal = if scopes.is_unrestricted() {
         None
     } else if scopes.contains(Scope::System) {
-        privileged_file(&config, &key, value)
+        privileged_file_refusal(&config, &key, value)
     } else {
         let lists = context.auth.live.access_lists();
         let former = match key.as_str() {
@@ -61,7 +61,8 @@ pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), P
             "authorization.sources" => lists.sources.clone(),
             _ => Vec::from_iter(effective(&config, &key)),
         };
-        new_file(&key, &former, value).or_else(|| redirected_action(&config, &key, value))
+        new_file_refusal(&key, &former, value)
+            .or_else(|| redirected_secret_refusal(&config, &key, value))
     };
     refusal.map_or(Ok(()), |why| {
         Err(Problem::new(ErrorCode::ApiKeyNotAllow, why))
@@ -102,7 +103,8 @@ fn effective(config: &[Effective], key: &str) -> Option<Value> {
     json_of(&config.iter().find(|value| value.path == key)?.text).ok()
 }
 
-fn privileged_file(config: &[Effective], key: &str, value: &Value) -> Option<String> {
+/// The error message if `value` changes one of [`PRIVILEGED_FILES`].
+fn privileged_file_refusal(config: &[Effective], key: &str, value: &Value) -> Option<String> {
     let is_changed = |leaf: &Leaf| {
         let path = leaf.path();
         let former = effective(config, &path).unwrap_or_else(|| "".into());
@@ -112,8 +114,9 @@ fn privileged_file(config: &[Effective], key: &str, value: &Value) -> Option<Str
     Some(format!("only a key without scopes may change `{path}`"))
 }
 
-/// A file can be sent to a server as a password, so naming one is reading it. An entry may keep its files while it keeps its server.
-fn new_file(key: &str, former: &[Value], value: &Value) -> Option<String> {
+/// The error message if `value` refers to a file that `former` did not use with the same server.
+/// The caller could otherwise read any file, by having it sent to a server as a password.
+fn new_file_refusal(key: &str, former: &[Value], value: &Value) -> Option<String> {
     let entries = value.as_array();
     let entries = entries.map_or(core::slice::from_ref(value), Vec::as_slice);
     let file = entries.iter().find_map(|entry| {
@@ -129,31 +132,33 @@ fn new_file(key: &str, former: &[Value], value: &Value) -> Option<String> {
     ))
 }
 
-/// The actions and sources of a connector send their own secrets to its server.
-fn redirected_action(config: &[Effective], key: &str, value: &Value) -> Option<String> {
+/// The error message if `value` points a connector at another server, which would then receive a
+/// stored secret of one of its actions or sources.
+fn redirected_secret_refusal(config: &[Effective], key: &str, value: &Value) -> Option<String> {
     let (kind, name) = key.strip_prefix("connectors.")?.split_once('.')?;
     if destination(&effective(config, key)?) == destination(value) {
         return None;
     }
     let sections = ["actions", "sources"].map(|section| format!("{section}.{kind}"));
-    let has_secret = |unit: &&Effective| {
-        let all = leaves("", &json_of(&unit.text).unwrap_or_default());
+    let has_secret = |bridge: &&Effective| {
+        let all = leaves("", &json_of(&bridge.text).unwrap_or_default());
         all.iter()
             .any(|leaf| leaf.path() == "connector" && leaf.text == name)
             && all
                 .iter()
                 .any(|leaf| leaf.text == REDACTED || leaf.is_file())
     };
-    let unit = config
+    let bridge = config
         .iter()
-        .filter(|unit| sections.iter().any(|it| is_at_or_below(&unit.path, it)))
+        .filter(|bridge| sections.iter().any(|it| is_at_or_below(&bridge.path, it)))
         .find(has_secret)?;
     Some(format!(
         "`{}` has a secret, so changing the server of its connector needs the scope `system`",
-        unit.path
+        bridge.path
     ))
 }
 
+/// The settings of an entry that refer to files.
 fn files(key: &str, entry: &Value) -> impl Iterator<Item = Leaf> {
     let has_files = !WITHOUT_FILES
         .iter()
@@ -194,17 +199,17 @@ fn origin(text: &str) -> &str {
 fn leaves(key: &str, value: &Value) -> Vec<Leaf> {
     let (parent, name) = key.rsplit_once('.').unwrap_or(("", key));
     let mut found = Vec::new();
-    let mut open = vec![(parent.to_owned(), name, value)];
-    while let Some((parent, name, value)) = open.pop() {
+    let mut stack = vec![(parent.to_owned(), name, value)];
+    while let Some((parent, name, value)) = stack.pop() {
         let text = match value {
             // Serde also reads an enum from an object such as `{"verify_none": null}`.
             Value::Object(fields) if name != "verify" || !fields.values().all(Value::is_null) => {
                 let path = join(&parent, name);
-                open.extend(fields.iter().map(|it| (path.clone(), it.0.as_str(), it.1)));
+                stack.extend(fields.iter().map(|it| (path.clone(), it.0.as_str(), it.1)));
                 continue;
             }
             Value::Array(items) => {
-                open.extend(items.iter().map(|item| (parent.clone(), name, item)));
+                stack.extend(items.iter().map(|item| (parent.clone(), name, item)));
                 continue;
             }
             Value::Null => continue,

@@ -1,4 +1,4 @@
-//! The versions of the configuration, and the group that agrees on them.
+//! The versions of the configuration, and recovery of the Raft group that replicates them.
 
 use axum::Json;
 use broker_control::{BrokerHandle, ConfigChange};

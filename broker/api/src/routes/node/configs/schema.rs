@@ -5,7 +5,7 @@ use broker_config::{Key, is_reloadable, keys};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// The type for each beginning of a key's syntax. The first match applies.
+/// Maps a prefix of a key's syntax description to its type. The first match applies.
 const TYPES: [(&str, &str); 8] = [
     ("`true` or `false`", "boolean"),
     ("a duration", "duration"),

@@ -80,15 +80,15 @@ impl Group {
         }
         let config = context.broker.config();
         let mut leaves = BTreeMap::new();
-        let mut open: Vec<_> = body
+        let mut stack: Vec<_> = body
             .into_iter()
             .map(|(key, value)| (format!("{}{key}", self.prefix), value))
             .collect();
-        while let Some((key, value)) = open.pop() {
+        while let Some((key, value)) = stack.pop() {
             match value {
                 // Key by key, so that earlier changes in the same section stay.
                 Value::Object(fields) if !config.iter().any(|it| it.path == key) => {
-                    open.extend(
+                    stack.extend(
                         fields
                             .into_iter()
                             .map(|(name, value)| (format!("{key}.{name}"), value)),

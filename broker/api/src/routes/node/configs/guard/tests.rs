@@ -33,7 +33,11 @@ fn a_file_is_found_in_every_form() {
             false,
         ),
     ] {
-        assert_eq!(new_file(key, &[], &value).is_some(), is_file, "{value}");
+        assert_eq!(
+            new_file_refusal(key, &[], &value).is_some(),
+            is_file,
+            "{value}"
+        );
     }
 }
 
@@ -46,7 +50,7 @@ fn an_entry_keeps_a_file_only_in_the_same_field_and_for_the_same_server() {
         (json!([entry("b", "password_file")]), false),
         (json!([entry("a", "sentinel_password_file")]), false),
     ] {
-        let refusal = new_file("authentication", &former, &value);
+        let refusal = new_file_refusal("authentication", &former, &value);
         assert_eq!(refusal.is_none(), is_allowed, "{value}");
     }
 }
