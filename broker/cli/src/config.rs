@@ -62,8 +62,8 @@ pub fn config(
         ConfigCommand::Show {
             config, key, json, ..
         } => {
-            let place = (config.as_deref(), key.as_deref());
-            return show(place, environment, *json, out, errors);
+            let files = (config.as_deref(), key.as_deref());
+            return show(files, environment, *json, out, errors);
         }
     };
     outcome(done, errors)

@@ -17,7 +17,7 @@ pub struct StartProblems {
     pub warnings: Vec<String>,
 }
 
-/// Looks for [`StartProblems`]. The server provides it, as it has the code that a start runs.
+/// Looks for [`StartProblems`]. The server provides it, because it has the startup code.
 pub type StartCheck = fn(&Config) -> StartProblems;
 
 /// Validates `file` and the files that it refers to, and prints one line per problem.

@@ -113,20 +113,21 @@ impl DataFolder {
         (self.store() != self.data_dir).then_some(&self.data_dir)
     }
 
-    /// Damage in the databases beside the store, a sentence for each.
+    /// Checks the data directory's other databases, and returns a message for each corruption
+    /// found.
     fn state_damage(&self) -> Result<Vec<String>, CliError> {
         let damage = self.root().map_or(Ok(Vec::new()), store_rocks::check_state);
         damage.map_err(|error| CliError::with_sources(&error))
     }
 }
 
-/// How many records each family has, as an object.
+/// The record count of each column family, as a JSON object.
 fn records_json(records: impl Fn(Family) -> u64) -> Value {
     let count = |family: Family| (family.name().to_owned(), json!(records(family)));
     Value::Object(Family::ALL.into_iter().map(count).collect::<Map<_, _>>())
 }
 
-/// Prints the record count of each family.
+/// Prints the record count of each column family.
 fn write_records(
     records: impl Fn(Family) -> u64,
     families: impl IntoIterator<Item = Family>,

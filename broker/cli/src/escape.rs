@@ -1,4 +1,4 @@
-//! Keeps text that clients and users chose from controlling the operator's terminal.
+//! Escapes untrusted text, so that it cannot inject terminal control sequences.
 
 use std::io::{self, Write};
 use std::mem;

@@ -24,7 +24,7 @@ impl<'a> ImportFile<'a> {
         }
     }
 
-    /// `why`, with the name of the file before it.
+    /// Prefixes a message with the file's path.
     pub(crate) fn message(&self, why: impl Display) -> String {
         format!("{}: {why}", self.path.display())
     }

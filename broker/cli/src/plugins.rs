@@ -14,8 +14,9 @@ use crate::{BrokerArguments, OnePlugin, Outcome, PluginsCommand};
 
 const BASE: &str = "/api/v5/plugins";
 
-/// The files that `pack` compares a module's age with, and the levels of folders in which it looks for them.
+/// The source files that `pack` checks to detect a stale module.
 const SOURCE_EXTENSIONS: [&str; 9] = ["c", "cpp", "go", "h", "rs", "toml", "ts", "wat", "zig"];
+/// Directory levels searched for source files. Deeper ones are ignored.
 const SOURCE_DEPTH_MAX: usize = 8;
 
 type Environment = Vec<(String, String)>;
@@ -152,6 +153,7 @@ fn newer_source(folder: &Path, built_at: SystemTime, depth: usize) -> Option<Pat
     })
 }
 
+/// Approves one upload of the package with this checksum, through the broker's data directory.
 fn allow(sha256: &str, config: Option<&Path>, environment: Environment) -> Result<(), CliError> {
     let data_dir = data_dir(config, environment)?;
     let allowed = Folder::new(&data_dir).allow(sha256);
@@ -175,9 +177,9 @@ fn install(
     let refused = |why| CliError::Refused(format!("{}: {why}", path.display()));
     let package = Package::read(&archive).map_err(refused)?;
     let broker = Broker::of(arguments, environment.clone())?;
-    // Away from the broker's data directory this fails, and the broker says how to allow the upload.
+    // This needs the broker's data directory. Without it, the upload fails with instructions.
     _ = allow(&package.sha256, arguments.config.as_deref(), environment);
-    // No archive contains its own checksum.
+    // The checksum is a safe multipart boundary: no archive contains its own.
     let (id, boundary) = (package.manifest.id(), &package.sha256);
     let head = format!(
         "--{boundary}\r\nContent-Disposition: form-data; name=\"plugin\"; filename=\"{id}.tar.gz\"\r\n\r\n"

@@ -69,7 +69,7 @@ pub fn queues(
     outcome(done, errors)
 }
 
-/// The API treats null as omitted.
+/// The request body for a stream's settings. The API treats null as omitted.
 fn body(stream: &StreamSettings) -> Value {
     json!({
         "name": stream.target.name,
@@ -115,6 +115,7 @@ impl Run<'_> {
         Ok(writeln!(self.out, "{kind} {} is {state}", target.name)?)
     }
 
+    /// Runs a subcommand that streams and queues have in common.
     fn shared(self, command: &StreamCommand) -> Result<(), CliError> {
         match command {
             StreamCommand::Delete(target) => {
@@ -186,7 +187,7 @@ impl Run<'_> {
         })
     }
 
-    /// Each line of progress has the options with which an interrupted replay continues.
+    /// Replays a stream through a rule. Each progress line shows the options to resume from there.
     fn replay(self, range: &StreamRange, rule: &str) -> Result<(), CliError> {
         let (broker, _) = self.locate(&range.target)?;
         let path = format!("/api/v5/rules/{}/replay", encoded(rule));

@@ -52,6 +52,8 @@ pub(super) fn rules(
             let path = match (scope, name) {
                 (RulesOf::Client, Some(name)) => format!("{PATH}/clients/{}", encoded(name)),
                 (RulesOf::User, Some(name)) => format!("{PATH}/users/{}", encoded(name)),
+                // `All` selects the rules that apply to all clients; `Everybody` selects every
+                // rule.
                 (RulesOf::All, None) => format!("{PATH}/all"),
                 (RulesOf::Everybody, None) => PATH.to_owned(),
                 _ => {
@@ -97,8 +99,9 @@ fn refused(why: impl Into<String>) -> CliError {
     CliError::Refused(why.into())
 }
 
+/// Prints the rules of all clients and users, then those that apply to everyone.
 fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), CliError> {
-    let mut unknown = None;
+    let mut parse_error = None;
     let mut show = |row: &Value| {
         if json {
             return writeln!(out, "{row}");
@@ -111,7 +114,7 @@ fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), CliErro
                 lines.try_for_each(|line| writeln!(out, "{line}"))
             }
             Err(why) => {
-                unknown = Some(why);
+                parse_error = Some(why);
                 Ok(())
             }
         }
@@ -127,7 +130,7 @@ fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), CliErro
     {
         show(&common)?;
     }
-    match unknown {
+    match parse_error {
         Some(why) => Err(CliError::Failed(format!(
             "invalid response from the broker: {why}"
         ))),
@@ -203,8 +206,8 @@ fn print_summary(
     Ok(writeln!(out, "{line}")?)
 }
 
-/// The rules of a text, and a warning for each that the database evaluates before an earlier,
-/// opposite one.
+/// Parses ACL file syntax. Warns about each rule that the built-in database would evaluate before
+/// an earlier rule with the opposite effect.
 fn parse_acl(text: &str) -> Result<(Lists, Vec<String>), CliError> {
     let rules = parse_rules(text).map_err(|errors| {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();

@@ -126,7 +126,7 @@ fn is_superuser(row: &Value) -> bool {
 struct Importer<'a> {
     broker: &'a Broker,
     path: String,
-    /// How the broker interpreted bare digests.
+    /// The algorithms that the broker assumed for bare digests: hashes that do not name theirs.
     assumed: BTreeSet<String>,
     chunk: Vec<Value>,
     /// How many of them have passwords that the broker has to hash.

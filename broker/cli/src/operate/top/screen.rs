@@ -37,9 +37,9 @@ impl Screen {
             let waits = format!("{} ms", row["timespan"]);
             vec![text("clientid"), waits, text("topic")]
         });
-        let loads = |all: Vec<(&str, Load)>| all.into_iter().map(load).collect();
+        let loads = |all: Vec<(&str, Load)>| all.into_iter().map(traffic_row).collect();
         Self {
-            lines: lines(delta),
+            lines: summary_lines(delta),
             panels: [
                 shards(delta),
                 Panel {
@@ -65,7 +65,7 @@ impl Screen {
     }
 }
 
-fn lines(delta: Delta<'_>) -> Vec<String> {
+fn summary_lines(delta: Delta<'_>) -> Vec<String> {
     let now = delta.1;
     let whole = |name: &str| format!("{:.0}", now.value(name));
     let rate = |name: &str| format!("{:.0}", delta.rate(name));
@@ -77,7 +77,7 @@ fn lines(delta: Delta<'_>) -> Vec<String> {
             label("version"),
             format_uptime(now.value("skein_uptime_seconds")),
             delta.rate("process_cpu_seconds_total") * 100.0,
-            bytes(now.value("process_resident_memory_bytes")),
+            format_bytes(now.value("process_resident_memory_bytes")),
         ),
         format!(
             "{} clients, {} sessions, {} subscriptions, {} retained, {} waiting",
@@ -92,8 +92,8 @@ fn lines(delta: Delta<'_>) -> Vec<String> {
             rate("mqtt_messages_received_total"),
             rate("mqtt_messages_sent_total"),
             rate("mqtt_delivery_dropped_total"),
-            bytes(delta.rate("mqtt_bytes_received_total")),
-            bytes(delta.rate("mqtt_bytes_sent_total")),
+            format_bytes(delta.rate("mqtt_bytes_received_total")),
+            format_bytes(delta.rate("mqtt_bytes_sent_total")),
         ),
     ]
 }
@@ -135,9 +135,9 @@ fn latency_row(delta: Delta<'_>, what: &str, name: &str) -> Vec<String> {
     vec![what.to_owned(), quantile(0.5), quantile(0.99)]
 }
 
-fn load((name, load): (&str, Load)) -> Vec<String> {
+fn traffic_row((name, load): (&str, Load)) -> Vec<String> {
     #[expect(clippy::cast_precision_loss, reason = "it is rounded anyway")]
-    let size = bytes(load.bytes as f64);
+    let size = format_bytes(load.bytes as f64);
     vec![name.to_owned(), load.messages.to_string(), size]
 }
 
@@ -162,7 +162,7 @@ fn format_uptime(seconds: f64) -> String {
     }
 }
 
-fn bytes(count: f64) -> String {
+fn format_bytes(count: f64) -> String {
     let units = ["B", "KB", "MB", "GB"];
     let mut left = count;
     for unit in units {
@@ -236,7 +236,10 @@ mod tests {
             ["250 us", "2.5 ms", "5 s"]
         );
         assert_eq!(format_latency(Some(f64::INFINITY)), "longer");
-        assert_eq!([0.0, 2048.0, 3e9].map(bytes), ["0 B", "2 KB", "3 GB"]);
+        assert_eq!(
+            [0.0, 2048.0, 3e9].map(format_bytes),
+            ["0 B", "2 KB", "3 GB"]
+        );
         assert_eq!(
             [59.0, 7200.0, 864_000.0].map(format_uptime),
             ["1 minutes", "2 hours", "10 days"]
