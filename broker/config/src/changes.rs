@@ -14,7 +14,7 @@ use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
 use crate::{FileSnapshot, Finding, KEYS_MAX, Key, Origin, limits};
 
-static DECLARED: LazyLock<Vec<Key>> = LazyLock::new(collections);
+static COLLECTIONS: LazyLock<Vec<Key>> = LazyLock::new(collections);
 
 /// The file in `node.data_dir` that stores run-time changes.
 pub const CHANGES_FILE: &str = "changes.json";
@@ -38,9 +38,9 @@ pub enum Scope {
     /// This node, because it was made before the node shared its configuration with others.
     #[default]
     Inherited,
-    /// This node, on purpose.
+    /// This node, because the change was explicitly made for it alone.
     Node,
-    /// All nodes that share the configuration with this identity.
+    /// All nodes that share the replicated configuration with this ID (its lineage).
     Cluster(u64),
 }
 
@@ -105,7 +105,7 @@ impl Changes {
     /// Sets a key. Earlier changes below it survive unless the value overrides them. A document is
     /// replaced whole.
     pub fn set(&mut self, key: String, change: Change) {
-        if segments(&key).is_some_and(|path| is_document(&path, &DECLARED)) {
+        if segments(&key).is_some_and(|path| is_document(&path, &COLLECTIONS)) {
             self.reset(&key);
         }
         let below = self.keys_below(&key);
@@ -168,14 +168,15 @@ impl Changes {
             .collect()
     }
 
-    /// Forgets the deletions of documents that neither the file nor the change of an enclosing section defines.
+    /// Removes the tombstones (`null` values) of documents that neither the file nor the change of
+    /// an enclosing section defines.
     pub fn prune(&mut self, written: &FileSnapshot) {
         let is_needless = |key: &String| {
             let path = segments(key).unwrap_or_default();
             let is_in_file = written.0.as_ref().is_some_and(|file| file.contains(&path));
             let mut sections = key.match_indices('.').map(|(at, _)| &key[..at]);
             !is_in_file
-                && is_document(&path, &DECLARED)
+                && is_document(&path, &COLLECTIONS)
                 && !sections.any(|section| self.0.contains_key(section))
         };
         let deleted = self.0.iter().filter(|(_, change)| change.value == "null");
@@ -188,7 +189,7 @@ impl Changes {
     /// Removes from `tree` the documents that these changes replace.
     pub(crate) fn remove_replaced(&self, tree: &mut Node) {
         for path in self.0.keys().filter_map(|key| segments(key)) {
-            if is_document(&path, &DECLARED) {
+            if is_document(&path, &COLLECTIONS) {
                 tree.remove(&path);
             }
         }
@@ -255,7 +256,7 @@ impl fmt::Display for Changes {
 fn is_collection(key: &str, value: &str) -> bool {
     parse_value(value, &Origin::Default).is_ok_and(|value| match value.content {
         Content::List(_) => true,
-        Content::Object(_) => !segments(key).is_some_and(|path| is_document(&path, &DECLARED)),
+        Content::Object(_) => !segments(key).is_some_and(|path| is_document(&path, &COLLECTIONS)),
         Content::Scalar(_) => false,
     })
 }

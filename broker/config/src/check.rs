@@ -77,7 +77,7 @@ impl Findings<'_> {
     }
 }
 
-/// The name becomes one level of the `$SYS` topics.
+/// Checks that the node name is a valid topic level, because it appears in `$SYS` topics.
 fn node_name(config: &Config, findings: &mut Findings<'_>) {
     let name = &config.node.name;
     if name.is_empty() || name.contains('/') || TopicRef::new(name).is_err() {
@@ -85,7 +85,7 @@ fn node_name(config: &Config, findings: &mut Findings<'_>) {
     }
 }
 
-/// Other nodes must find this one, and seeds need ports.
+/// Checks the cluster's key file, advertised address, server reference, TLS files and seeds.
 fn cluster(config: &Config, findings: &mut Findings<'_>) {
     let cluster = &config.cluster;
     if cluster.key_file.is_empty() {

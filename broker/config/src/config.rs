@@ -169,7 +169,7 @@ pub fn load_changed(
 ) -> Result<Loaded, LoadError> {
     let environment = environment.into_iter().collect();
     let written = FileSnapshot::read(file, &environment);
-    compose(written, changes, &environment)
+    read_and_validate(written, changes, &environment)
 }
 
 /// Like [`load_changed`], from a snapshot of the file.
@@ -183,7 +183,7 @@ pub fn load_snapshot(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, LoadError> {
     let environment = environment.into_iter().collect();
-    compose(Ok(written.clone()), changes, &environment)
+    read_and_validate(Ok(written.clone()), changes, &environment)
 }
 
 /// Loads a configuration with defaults in place of invalid values, which is enough to locate a
@@ -199,7 +199,7 @@ pub fn load_lenient(
     Some(loaded.config)
 }
 
-fn compose(
+fn read_and_validate(
     written: Result<FileSnapshot, Vec<Finding>>,
     changes: &Changes,
     environment: &BTreeMap<String, String>,

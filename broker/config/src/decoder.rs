@@ -114,8 +114,12 @@ impl Decoder {
     }
 
     /// Records an error, with a suggestion, for each undeclared field.
-    pub(crate) fn refuse_unknown(&mut self, left: BTreeMap<String, Node>, names: &[&'static str]) {
-        for (name, node) in left {
+    pub(crate) fn refuse_unknown(
+        &mut self,
+        unknown: BTreeMap<String, Node>,
+        names: &[&'static str],
+    ) {
+        for (name, node) in unknown {
             let suggestion = self.suggest(&name, names);
             let path = self.at(&name, |decoder| decoder.path());
             let message = match suggestion {

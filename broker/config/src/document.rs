@@ -72,11 +72,11 @@ pub(crate) fn syntax(text: &str, origin: &Origin) -> Result<AstNode, Finding> {
         )),
         // The parser has a higher limit of its own.
         Err(error) if error.message.contains("nests deeper") => {
-            Err(explain(&limits::too_deep(), origin, error.line))
+            Err(syntax_error(&limits::too_deep(), origin, error.line))
         }
         Err(error) => {
             let message = format!("{}, column {}", error.message, error.col);
-            Err(explain(&message, origin, error.line))
+            Err(syntax_error(&message, origin, error.line))
         }
     }
 }
@@ -89,7 +89,7 @@ fn resolved(
 ) -> Result<HoconValue, Finding> {
     let tree = LimitCheck::parse(text, (origin, folder), environment)?;
     let options = InternalResolveOptions::new(environment.clone().into_iter().collect());
-    resolve(tree, &options).map_err(|error| explain(&error.message, origin, error.line))
+    resolve(tree, &options).map_err(|error| syntax_error(&error.message, origin, error.line))
 }
 
 /// The tree of a value alone, as in an environment variable.
@@ -123,14 +123,20 @@ pub(crate) fn parse_value(text: &str, origin: &Origin) -> Result<Node, Finding> 
     }
 }
 
-fn explain(message: &str, origin: &Origin, line: usize) -> Finding {
+fn syntax_error(message: &str, origin: &Origin, line: usize) -> Finding {
     let hint = HINTS.iter().find(|(part, _)| message.contains(part));
     let hint = hint.map_or_else(String::new, |(_, hint)| format!(": {hint}"));
     Finding::new(&origin.at_line(line), format!("{message}{hint}"))
 }
 
-fn node(value: HoconValue, path: &mut Vec<String>, locations: &Locations, above: &Origin) -> Node {
-    let origin = locations.at(path).unwrap_or_else(|| above.clone());
+/// Converts a parsed value to a tree with origins. `inherited` is used where a key has no location.
+fn node(
+    value: HoconValue,
+    path: &mut Vec<String>,
+    locations: &Locations,
+    inherited: &Origin,
+) -> Node {
+    let origin = locations.at(path).unwrap_or_else(|| inherited.clone());
     let content = match value {
         HoconValue::Object(fields) => {
             return object(fields.into_iter().collect(), path, locations, &origin);

@@ -123,6 +123,7 @@ fn read_one(name: &str, node: Node, decoder: &mut Decoder) -> Option<Document> {
     })
 }
 
+/// The reference entry of a collection; `below` is the placeholder for its documents' names.
 fn declare(declaration: &Declaration, path: &str, below: &str) -> Key {
     Key {
         path: format!("{}.{below}", join(path, declaration.name)),

@@ -23,7 +23,7 @@ pub fn json_of(text: &str) -> Result<Value, LoadError> {
 ///
 /// `None` if that parser could read it differently, or refuse it.
 pub(crate) fn plain_object(text: &str, origin: &Origin) -> Option<Node> {
-    // No more keys than bytes.
+    // A text shorter than `KEYS_MAX` bytes cannot exceed the key limit.
     if !text.starts_with("{\"") || text.len() >= KEYS_MAX {
         return None;
     }

@@ -30,10 +30,10 @@ const APPENDS_MAX: usize = 100;
 /// Substitutions. Full: the configuration is refused.
 const SUBSTITUTIONS_MAX: usize = 1000;
 
-/// Substitutions that lead to each other. Full: the configuration is refused.
+/// Length of a chain of substitutions. Full: the configuration is refused.
 const CHAIN_MAX: usize = 16;
 
-/// Bytes that all substitutions may copy, by an estimate that errs upwards. Full: the configuration is refused.
+/// Bytes that all substitutions may copy, by a conservative estimate. Full: the configuration is refused.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
 /// Bytes that the estimate counts at least for each key and value.
@@ -58,8 +58,9 @@ pub(crate) struct LimitCheck {
 }
 
 struct Substitution {
+    /// The path of the key whose value contains the substitution.
     owner: Vec<String>,
-    /// From the root, and from where its file is included.
+    /// The paths that it may refer to: relative to where its file is included, and absolute.
     targets: [Vec<String>; 2],
     origin: Origin,
 }
@@ -108,6 +109,7 @@ impl LimitCheck {
         Ok((tree, has_inlined))
     }
 
+    /// Counts a value against the limits, and returns whether a file was inlined into it.
     fn value(
         &mut self,
         node: &mut AstNode,

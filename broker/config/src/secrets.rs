@@ -25,7 +25,7 @@ const SECRET_NAMES: [&str; 10] = [
 ];
 
 /// Fields whose values are sent to a server, and can be credentials whatever they are called.
-const SENT: [&str; 2] = ["body", "headers"];
+const REQUEST_FIELDS: [&str; 2] = ["body", "headers"];
 
 fn has_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('-', "_");
@@ -37,9 +37,9 @@ pub(crate) fn is_private_key(name: &str, text: &str) -> bool {
     is_inline_pem(text) && (is_private_key_field(name) || text.contains("PRIVATE KEY"))
 }
 
-/// Whether an error may quote the text that stands in place of the section or list `name`.
+/// Whether an error message may quote `text`, an invalid value of the field `name`.
 pub(crate) fn is_quotable(name: &str, text: &str) -> bool {
-    !SENT.contains(&name) && !is_inline_pem(text)
+    !REQUEST_FIELDS.contains(&name) && !is_inline_pem(text)
 }
 
 /// Whether the text at a field must not be shown.
@@ -48,12 +48,12 @@ pub(crate) fn is_secret(name: &str, text: &str) -> bool {
     let authority = text
         .split_once("://")
         .and_then(|(_, rest)| rest.split('/').next());
-    let has_login = ["url", "uri", "server"]
+    let has_userinfo = ["url", "uri", "server"]
         .iter()
         .any(|part| name.contains(part))
         && authority.is_some_and(|authority| authority.contains('@'));
     let is_reference = text.is_empty() || text.starts_with("file://");
-    (has_secret_name(&name) && !is_reference) || has_login || is_private_key(&name, text)
+    (has_secret_name(&name) && !is_reference) || has_userinfo || is_private_key(&name, text)
 }
 
 /// `value` with [`REDACTED`] in place of its secrets.
@@ -65,7 +65,7 @@ pub fn redacted(value: &Value) -> Value {
 fn redact(name: &str, value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
-            // All that stands below a secret's name is secret.
+            // Everything nested in a secret field is secret.
             let outer = has_secret_name(name).then_some(name);
             let field = |(name, value): (&String, &Value)| {
                 (name.clone(), redact(outer.unwrap_or(name), value))

@@ -80,7 +80,7 @@ impl Config {
                 messages_max: count(self.delayed.max_delayed_messages)
                     .map_or(u32::MAX, |count| count.div_ceil(shards.into())),
             },
-            shared: self.shared(),
+            shared: self.shared_subscriptions(),
             events: EventSettings {
                 connected: self.sys_topics.sys_event_messages.client_connected,
                 disconnected: self.sys_topics.sys_event_messages.client_disconnected,
@@ -133,7 +133,7 @@ impl Config {
         listeners.filter(|listener| listener.config.enable)
     }
 
-    fn shared(&self) -> SharedSettings {
+    fn shared_subscriptions(&self) -> SharedSettings {
         let groups = &self.broker.shared_subscription_group;
         SharedSettings {
             strategy: strategy(self.broker.shared_subscription_strategy),
@@ -239,7 +239,7 @@ fn queue(config: &MqttConfig) -> QueueLimits {
             *priority,
         )
     });
-    let ordinary = match config.mqueue_default_priority {
+    let default_priority = match config.mqueue_default_priority {
         DefaultPriority::Highest => u8::MAX,
         DefaultPriority::Lowest => 0,
     };
@@ -260,7 +260,7 @@ fn queue(config: &MqttConfig) -> QueueLimits {
         },
         slow_consumer_timeout: config.slow_consumer_timeout.0,
         store_qos0: config.mqueue_store_qos0,
-        priorities: Priorities::new(topics.collect(), ordinary),
+        priorities: Priorities::new(topics.collect(), default_priority),
     }
 }
 

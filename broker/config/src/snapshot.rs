@@ -29,13 +29,13 @@ impl FileSnapshot {
         file: Option<&Path>,
         environment: &BTreeMap<String, String>,
     ) -> Result<Self, Vec<Finding>> {
-        let tree = file.map(|path| read::file(path, environment).map(with_chain));
+        let tree = file.map(|path| read::file(path, environment).map(wrap_single_authenticator));
         tree.transpose().map(Self)
     }
 }
 
 /// Makes a single authenticator, as EMQX allows it, a list of one.
-fn with_chain(mut tree: Node) -> Node {
+fn wrap_single_authenticator(mut tree: Node) -> Node {
     if let Content::Object(fields) = &mut tree.content
         && let Some(chain) = fields.get_mut("authentication")
         && matches!(chain.content, Content::Object(_))

@@ -138,6 +138,7 @@ impl Config {
     }
 }
 
+/// Validates a stream, or a queue if `dispatch` is given, and converts it for the engine.
 fn define(
     name: &str,
     stream: &StreamConfig,

@@ -37,7 +37,7 @@ pub(crate) fn same_name_elsewhere<'a>(
     let suffix = format!(".{name}");
     let paths = known.iter().map(|key| key.path.as_str());
     let paths = paths.filter(|path| path.ends_with(&suffix));
-    let shared = |path: &str| {
+    let common_prefix_len = |path: &str| {
         let written = parent.iter().filter(|part| !part.starts_with('['));
         let parts = path.split('.').zip(written);
         let parts = parts.take_while(|(part, written)| {
@@ -45,9 +45,12 @@ pub(crate) fn same_name_elsewhere<'a>(
         });
         parts.count()
     };
-    // Of equals, the last is the maximum.
-    let closest = paths.clone().rev().max_by_key(|path| shared(path))?;
-    if parent.is_empty() || shared(closest) > 0 {
+    // `max_by_key` returns the last of a tie, so reverse to prefer the first declared key.
+    let closest = paths
+        .clone()
+        .rev()
+        .max_by_key(|path| common_prefix_len(path))?;
+    if parent.is_empty() || common_prefix_len(closest) > 0 {
         return Some(closest);
     }
     let mut fixed = paths.filter(|path| !path.contains(['[', '<']));

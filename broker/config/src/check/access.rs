@@ -75,7 +75,7 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
     }
 }
 
-/// Keys of `database` that depend on each other.
+/// Checks the keys of `database` that depend on each other.
 fn database(path: &str, config: &DatabaseConfig, is_mysql: bool, findings: &mut Findings<'_>) {
     let mut add = |key: &str, problem| findings.add(&format!("{path}.database.{key}"), problem);
     let is_sentinel = config.redis_type == RedisType::Sentinel;
@@ -92,7 +92,7 @@ fn database(path: &str, config: &DatabaseConfig, is_mysql: bool, findings: &mut 
     }
 }
 
-/// A value is given inline or in a file, not both.
+/// Rejects a value that is given both inline and as a file. Each pair is a key and its value.
 fn inline_or_file(
     path: &str,
     inline: (&str, &str),
@@ -197,7 +197,7 @@ fn jwt(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>) {
     if keys.into_iter().filter(|key| !key.is_empty()).count() != 1 {
         let problem = "or `public_key_file` or `endpoint` is required, and only one of them";
         findings.add(&format!("{path}.secret_file"), problem);
-    } else if config.from == TokenField::Username && claims_username(config) {
+    } else if config.from == TokenField::Username && claims_use_username(config) {
         let problem = "can't use `${username}`, because the user name is the token itself";
         findings.add(&format!("{path}.verify_claims"), problem);
     }
@@ -223,7 +223,7 @@ fn unknown_placeholder(text: &str) -> Option<&str> {
     Some(&unknown[..end])
 }
 
-fn claims_username(config: &AuthenticationConfig) -> bool {
+fn claims_use_username(config: &AuthenticationConfig) -> bool {
     let mut texts = config.verify_claims.0.values();
     texts.any(|text| text.contains("${username}"))
 }

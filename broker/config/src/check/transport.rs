@@ -72,7 +72,7 @@ fn tls_options(listener: &Listener, tls: &SslOptionsConfig, findings: &mut Findi
         let key = format!("{prefix}.enable_crl_check");
         findings.add(&key, "needs `verify = verify_peer`");
     }
-    staples(tls, &prefix, findings);
+    ocsp_stapling(tls, &prefix, findings);
     if !uses_certificates
         && (!tls.certfile.is_empty()
             || !tls.sni.is_empty()
@@ -91,8 +91,9 @@ fn tls_options(listener: &Listener, tls: &SslOptionsConfig, findings: &mut Findi
     }
 }
 
-/// OCSP responses come from a file or from a responder, for each certificate.
-fn staples(tls: &SslOptionsConfig, path: &str, findings: &mut Findings<'_>) {
+/// Checks that each certificate has at most one source of OCSP responses: a file or a valid
+/// responder.
+fn ocsp_stapling(tls: &SslOptionsConfig, path: &str, findings: &mut Findings<'_>) {
     let own = (String::new(), &tls.ocsp_file, &tls.ocsp_responder);
     let others = tls.sni.iter().enumerate();
     let others = others.map(|(index, sni)| {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use wire_text::is_inline_pem;
 
-use super::{REDACTED, SENT, redacted};
+use super::{REDACTED, REQUEST_FIELDS, redacted};
 use crate::Effective;
 use crate::files::takes_pem;
 use crate::value::literal;
@@ -20,15 +20,17 @@ pub fn for_viewer(name: &str, value: &Value) -> Value {
     hide(name, &redacted(value), false)
 }
 
-fn hide(name: &str, value: &Value, is_sent: bool) -> Value {
-    let is_sent = is_sent || SENT.contains(&name);
+/// Masks a value for a viewer. `in_request` is true inside the headers or body of an outgoing
+/// request.
+fn hide(name: &str, value: &Value, in_request: bool) -> Value {
+    let in_request = in_request || REQUEST_FIELDS.contains(&name);
     match value {
         Value::Object(fields) => fields
             .iter()
-            .map(|(name, value)| (name.clone(), hide(name, value, is_sent)))
+            .map(|(name, value)| (name.clone(), hide(name, value, in_request)))
             .collect(),
-        Value::Array(items) => items.iter().map(|it| hide(name, it, is_sent)).collect(),
-        Value::String(_) | Value::Number(_) if is_sent && *value != "" => REDACTED.into(),
+        Value::Array(items) => items.iter().map(|it| hide(name, it, in_request)).collect(),
+        Value::String(_) | Value::Number(_) if in_request && *value != "" => REDACTED.into(),
         Value::String(text) if takes_pem(name) && is_inline_pem(text) => REDACTED.into(),
         Value::String(text) if URL_NAMES.iter().any(|it| name.ends_with(it)) => {
             let scheme = text.find("://").filter(|at| !text[..*at].contains('?'));
@@ -46,7 +48,7 @@ impl Effective {
         let name = self.path.rsplit('.').next().unwrap_or_default();
         let text = match serde_json::from_str(&self.text) {
             Ok(document @ Value::Object(_)) => for_viewer(name, &document).to_string(),
-            _ if SENT.contains(&name) => HIDDEN.to_owned(),
+            _ if REQUEST_FIELDS.contains(&name) => HIDDEN.to_owned(),
             _ if takes_pem(name) && is_inline_pem(&self.text) => literal(REDACTED),
             _ => hide_in_urls(&self.text, &['"']),
         };

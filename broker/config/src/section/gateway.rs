@@ -38,7 +38,7 @@ pub enum ProtocolConfig {
     Lwm2m(Box<Lwm2mConfig>),
 }
 
-/// All gateways. The index of each is its number, under which shards count for it.
+/// All gateways. A gateway's index here is its number, which also indexes the shards' counters.
 pub const GATEWAYS: &[GatewayKind] = &[
     GatewayKind {
         name: "stomp",
@@ -169,7 +169,7 @@ impl GatewayKind {
     }
 
     /// Adds the defaults in which a gateway's listener differs from one for MQTT.
-    fn complete(&self, kind: ListenerKind, port: u16, fields: &mut Fields) {
+    fn add_listener_defaults(&self, kind: ListenerKind, port: u16, fields: &mut Fields) {
         set_default(fields, "bind", &format!("127.0.0.1:{port}"));
         set_default(fields, "when_stopped", "disconnect");
         if kind.has_web_socket() {
@@ -207,7 +207,7 @@ impl Config {
         }))
     }
 
-    /// The listeners whose clients are decided by their gateway's own chain.
+    /// The listeners whose clients are authenticated by their gateway's own chain.
     pub fn listeners_with_own_chain(&self) -> impl Iterator<Item = &str> {
         let entries = self.gateway.0.iter().flat_map(|it| &it.authentication);
         let names = entries
@@ -299,7 +299,7 @@ fn listeners(
     for (&kind, port) in own.listener_kinds().iter().zip(own.port..) {
         let read = |name: &str, node: Node, decoder: &mut Decoder| {
             let mut fields = decoder.fields(Some(node));
-            own.complete(kind, port, &mut fields);
+            own.add_listener_defaults(kind, port, &mut fields);
             let udp_options = own.is_datagram.then(|| fields.remove("udp_options"));
             let udp_options = udp_options.map(|node| read_section("udp_options", node, decoder));
             Listener {

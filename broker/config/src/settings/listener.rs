@@ -16,7 +16,7 @@ pub(super) fn engine_listener(
     durability: Durability,
 ) -> ListenerSettings {
     let connect_burst = config.max_conn_burst.chosen();
-    let each = |limit: Limit<Rate>| count_rate(limit, None);
+    let with_default_burst = |limit: Limit<Rate>| count_rate(limit, None);
     ListenerSettings {
         name: name.into(),
         limiter: Arc::default(),
@@ -24,8 +24,8 @@ pub(super) fn engine_listener(
         zone_name: "".into(),
         connections_max: config.max_connections.finite().unwrap_or(u32::MAX),
         connect_rate: count_rate(config.max_conn_rate, connect_burst),
-        client_connect_rate: each(config.max_conn_rate_per_client),
-        address_connect_rate: each(config.max_conn_rate_per_address),
+        client_connect_rate: with_default_burst(config.max_conn_rate_per_client),
+        address_connect_rate: with_default_burst(config.max_conn_rate_per_address),
         versions: config
             .mqtt_versions
             .0

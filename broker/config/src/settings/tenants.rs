@@ -18,7 +18,7 @@ impl TenantsConfig {
         !self.attribute.is_empty() && self.isolate.chosen().is_none()
     }
 
-    /// A listener's mount point, without the tenant's own if it begins with that: isolation adds it anyway.
+    /// A listener's mount point without a leading tenant prefix, which isolation adds anyway.
     pub(super) fn mount_within<'m>(&self, mountpoint: &'m str) -> &'m str {
         let own = |attribute| format!("tenants/${{client_attrs.{attribute}}}/");
         let rest = self

@@ -1,4 +1,4 @@
-//! Rules on addresses.
+//! IP access rules of a listener.
 
 use core::fmt;
 
@@ -21,13 +21,13 @@ impl Value for AccessRule {
     }
 
     fn parse(scalar: &Scalar) -> Option<Self> {
-        let (verb, whom) = scalar.raw.trim().split_once(char::is_whitespace)?;
+        let (verb, addresses) = scalar.raw.trim().split_once(char::is_whitespace)?;
         let allows = match verb {
             "allow" => true,
             "deny" => false,
             _ => return None,
         };
-        let network = match whom.trim() {
+        let network = match addresses.trim() {
             "all" => None,
             network => Some(Network::parse(&Scalar::text(network))?),
         };

@@ -1,4 +1,4 @@
-//! Numbers and switches without a unit.
+//! Plain numbers and booleans.
 
 use super::Value;
 use crate::node::{Form, Scalar};

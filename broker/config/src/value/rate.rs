@@ -1,4 +1,4 @@
-//! Amounts per time.
+//! Rates of events and of bytes.
 
 use core::fmt;
 use core::time::Duration;
