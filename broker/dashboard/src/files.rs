@@ -19,12 +19,12 @@ const INDEX: &str = "index.html";
 const HASHED: &str = "assets/";
 
 /// `ws:` and `wss:` are for the MQTT client, whose listener has another port.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self' data:; font-src 'self'; connect-src 'self' ws: wss:; \
     base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
 const SECURITY: [(&str, &str); 6] = [
-    ("content-security-policy", POLICY),
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
     ("referrer-policy", "no-referrer"),
@@ -55,8 +55,8 @@ struct Files(BTreeMap<Cow<'static, str>, File>);
 
 struct File {
     bytes: Bytes,
-    /// Weak, because it stands for both encodings.
-    tag: String,
+    /// A weak entity tag, because the plain and the gzipped body share it.
+    etag: String,
     /// Made at the first request; `None` if it is not smaller.
     gzipped: OnceCell<Option<Bytes>>,
 }
@@ -86,15 +86,15 @@ impl Files {
             );
         }
         headers.extend(
-            file.tag
+            file.etag
                 .parse::<HeaderValue>()
                 .ok()
-                .map(|tag| (header::ETAG, tag)),
+                .map(|etag| (header::ETAG, etag)),
         );
-        if lists(request, &header::IF_NONE_MATCH, &file.tag) {
+        if header_contains(request, &header::IF_NONE_MATCH, &file.etag) {
             return (StatusCode::NOT_MODIFIED, headers).into_response();
         }
-        if lists(request, &header::ACCEPT_ENCODING, "gzip")
+        if header_contains(request, &header::ACCEPT_ENCODING, "gzip")
             && let Some(gzipped) = file.gzipped().await
         {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -103,12 +103,13 @@ impl Files {
         (headers, file.bytes.clone()).into_response()
     }
 
-    /// Only browsers get the application at unknown paths: a mistyped health check must not succeed.
+    /// The file at `path`. Unknown paths fall back to `index.html` only for browsers, so that a
+    /// mistyped health check fails.
     fn find(&self, path: &str, request: &HeaderMap) -> Option<(&str, &File)> {
         let path = path.strip_prefix('/')?;
         let is_reserved = path.starts_with(HASHED) || path.starts_with("api/");
-        let is_page =
-            path.is_empty() || (!is_reserved && lists(request, &header::ACCEPT, "text/html"));
+        let is_page = path.is_empty()
+            || (!is_reserved && header_contains(request, &header::ACCEPT, "text/html"));
         let page = || self.0.get_key_value(INDEX).filter(|_| is_page);
         let (name, file) = self.0.get_key_value(path).or_else(page)?;
         Some((name, file))
@@ -122,7 +123,7 @@ impl File {
             .fold(0, |all, byte| all << 8 | u64::from(*byte));
         Self {
             bytes,
-            tag: format!("W/\"{short:016x}\""),
+            etag: format!("W/\"{short:016x}\""),
             gzipped: OnceCell::new(),
         }
     }
@@ -141,7 +142,7 @@ impl File {
 }
 
 /// Whether a comma-separated header names `wanted`, with a weight above zero.
-fn lists(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+fn header_contains(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
     let values = headers.get_all(name).iter();
     let values = values.filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|item| {
@@ -215,7 +216,7 @@ mod tests {
             assert_eq!((found, body == "<html>"), (status, status == 200), "{path}");
             if status == 200 {
                 assert_eq!(head["cache-control"], "no-cache");
-                assert_eq!(head["content-security-policy"], POLICY);
+                assert_eq!(head["content-security-policy"], CONTENT_SECURITY_POLICY);
             }
         }
     }

@@ -46,8 +46,8 @@ pub(crate) fn header() -> Vec<u8> {
     let series = names.join(" ");
     let mut bytes = format!("{FORMAT}\n{}\nseries {series}\n", rings_line()).into_bytes();
     bytes.resize(HEADER_BYTES - CHECKSUM_BYTES, 0);
-    let sum = crc32c::crc32c(&bytes);
-    bytes.extend(sum.to_le_bytes());
+    let checksum = crc32c::crc32c(&bytes);
+    bytes.extend(checksum.to_le_bytes());
     bytes
 }
 
@@ -56,8 +56,8 @@ pub(crate) fn encode(row: &Row) -> RowBytes {
     for (position, value) in bytes.chunks_exact_mut(8).zip(row) {
         position.copy_from_slice(&value.to_le_bytes());
     }
-    let (content, sum) = bytes.split_at_mut(ROW_BYTES - 8);
-    sum[..CHECKSUM_BYTES].copy_from_slice(&crc32c::crc32c(content).to_le_bytes());
+    let (content, checksum) = bytes.split_at_mut(ROW_BYTES - 8);
+    checksum[..CHECKSUM_BYTES].copy_from_slice(&crc32c::crc32c(content).to_le_bytes());
     bytes
 }
 
@@ -80,8 +80,8 @@ pub(crate) enum Read {
 impl Reader {
     /// Reads a header; none if it is damaged or belongs to another kind of file.
     pub(crate) fn of(header: &[u8]) -> Option<Self> {
-        let (text, sum) = header.split_last_chunk::<CHECKSUM_BYTES>()?;
-        if header.len() != HEADER_BYTES || crc32c::crc32c(text) != u32::from_le_bytes(*sum) {
+        let (text, checksum) = header.split_last_chunk::<CHECKSUM_BYTES>()?;
+        if header.len() != HEADER_BYTES || crc32c::crc32c(text) != u32::from_le_bytes(*checksum) {
             return None;
         }
         let mut lines = core::str::from_utf8(text).ok()?.lines();
@@ -116,9 +116,9 @@ impl Reader {
             return Read::Empty;
         }
         let content = &bytes[..bytes.len().saturating_sub(8)];
-        let sum = bytes.get(content.len()..).and_then(<[u8]>::first_chunk);
-        let is_valid = |sum| crc32c::crc32c(content) == u32::from_le_bytes(sum);
-        if bytes.len() != self.row_bytes || !sum.copied().is_some_and(is_valid) {
+        let checksum = bytes.get(content.len()..).and_then(<[u8]>::first_chunk);
+        let is_valid = |checksum| crc32c::crc32c(content) == u32::from_le_bytes(checksum);
+        if bytes.len() != self.row_bytes || !checksum.copied().is_some_and(is_valid) {
             return Read::Damaged;
         }
         let (numbers, _) = content.as_chunks::<8>();

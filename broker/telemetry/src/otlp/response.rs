@@ -28,7 +28,7 @@ pub(super) enum ExportError {
     /// The collector is overloaded or unavailable, and may have said for how long.
     #[error("the collector responded with status {0}")]
     Busy(u16, Option<Duration>),
-    /// The collector accepted the request but for `count` items.
+    /// The collector accepted the request, but rejected `count` items.
     #[error("the collector rejected {count} items: {message:?}")]
     Rejected { count: u64, message: String },
     /// There was no response.

@@ -18,7 +18,7 @@ const PROPERTY: &str = "traceparent";
 
 /// Receive spans kept as parents for send spans. Full: the oldest is evicted, and its send spans
 /// have zero duration.
-const KNOWN_MAX: usize = 4096;
+const RECENT_MAX: usize = 4096;
 
 /// The publisher's span context.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,10 +67,10 @@ impl Parent {
 #[derive(Debug, Default)]
 pub(super) struct Spans {
     /// The time and ID of recent receive spans.
-    known: BTreeMap<Parent, (UnixMillis, String)>,
-    oldest: VecDeque<Parent>,
+    recent: BTreeMap<Parent, (UnixMillis, String)>,
+    eviction_order: VecDeque<Parent>,
     random: RandomState,
-    made: u64,
+    count: u64,
 }
 
 impl Spans {
@@ -78,15 +78,15 @@ impl Spans {
     pub(super) fn span_for(&mut self, event: &TraceEvent) -> Option<Value> {
         let parent = Parent::of(event)?;
         let topic = event.topic.as_ref()?.as_str();
-        self.made += 1;
+        self.count += 1;
         // Zero is not a valid span ID.
-        let id = format!("{:016x}", self.random.hash_one(self.made).max(1));
+        let id = format!("{:016x}", self.random.hash_one(self.count).max(1));
         let (name, kind, start, parent_id) = if event.is_from_client {
             self.remember(&parent, (event.at, id.clone()));
             // OTLP span kinds: 5 is consumer, 4 is producer.
             ("receive", 5, event.at, parent.span)
         } else {
-            let received = self.known.get(&parent).cloned();
+            let received = self.recent.get(&parent).cloned();
             let (start, parent_id) = received.unwrap_or((event.at, parent.span));
             ("send", 4, start, parent_id)
         };
@@ -109,13 +109,13 @@ impl Spans {
     }
 
     fn remember(&mut self, parent: &Parent, received: (UnixMillis, String)) {
-        if self.known.insert(parent.clone(), received).is_none() {
-            self.oldest.push_back(parent.clone());
+        if self.recent.insert(parent.clone(), received).is_none() {
+            self.eviction_order.push_back(parent.clone());
         }
-        if self.oldest.len() > KNOWN_MAX
-            && let Some(oldest) = self.oldest.pop_front()
+        if self.eviction_order.len() > RECENT_MAX
+            && let Some(oldest) = self.eviction_order.pop_front()
         {
-            self.known.remove(&oldest);
+            self.recent.remove(&oldest);
         }
     }
 }
@@ -204,13 +204,13 @@ mod tests {
     #[test]
     fn the_span_cache_is_bounded() {
         let mut spans = Spans::default();
-        for number in 1..2 * KNOWN_MAX {
+        for number in 1..2 * RECENT_MAX {
             let text = format!("00-{TRACE}-{number:016x}-01");
             spans.span_for(&event(&text, true, 1));
         }
         assert_eq!(
-            (spans.known.len(), spans.oldest.len()),
-            (KNOWN_MAX, KNOWN_MAX)
+            (spans.recent.len(), spans.eviction_order.len()),
+            (RECENT_MAX, RECENT_MAX)
         );
     }
 }

@@ -64,10 +64,10 @@ impl Encoder {
         };
         match (&sample.value, family.kind) {
             (SampleValue::Distribution(histogram), _) => {
-                count("_count", real(histogram.count));
+                count("_count", to_f64(histogram.count));
                 count("_sum", histogram.sum);
             }
-            (SampleValue::Integer(value), Kind::Counter) => count("", real(*value)),
+            (SampleValue::Integer(value), Kind::Counter) => count("", to_f64(*value)),
             (SampleValue::Real(value), Kind::Counter) => count("", *value),
             (SampleValue::Integer(value), _) => {
                 let (name, tags) = self.name_and_tags(name, sample);
@@ -127,7 +127,7 @@ fn add(datagrams: &mut Vec<String>, line: &str) {
     clippy::cast_precision_loss,
     reason = "StatsD servers also count in floating point"
 )]
-const fn real(value: u64) -> f64 {
+const fn to_f64(value: u64) -> f64 {
     value as f64
 }
 
