@@ -239,7 +239,8 @@ fn quoted_cells(raw: &str, record: &StringRecord) -> Result<Vec<bool>, &'static 
     })
 }
 
-/// Leading apostrophes are skipped, so that adding and removing one is reversible.
+/// Whether a spreadsheet would evaluate the value. Leading apostrophes are skipped, so that adding
+/// and removing one is reversible.
 fn is_formula(value: &str) -> bool {
     let start = value.trim_start_matches(['\'', ' ']);
     start.starts_with(FORMULA_STARTS)

@@ -169,6 +169,7 @@ impl Bans {
         self.all.iter_mut().flat_map(|ban| &mut ban.conditions)
     }
 
+    /// Returns the source text of a matching ban. `is_anonymous` decides the `anonymous` condition.
     fn search(
         &self,
         principal: &Principal<'_>,
@@ -284,11 +285,11 @@ impl Access for BanFilter {
 
     fn is_still_valid(
         &self,
-        edition: u64,
+        version: u64,
         principal: &Principal<'_>,
         action: &AclAction<'_>,
     ) -> bool {
-        self.rest.is_still_valid(edition, principal, action)
+        self.rest.is_still_valid(version, principal, action)
     }
 }
 

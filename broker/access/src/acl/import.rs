@@ -107,6 +107,7 @@ fn split(text: &str) -> (&str, &str) {
     (word, rest.trim())
 }
 
+/// Translates the access type and topic of a Mosquitto line into a rule for `clients`.
 fn translate(clients: &str, rest: &str) -> Result<String, &'static str> {
     let (first, after) = split(rest);
     let (effect, actions, topic) = match (first, after) {

@@ -145,6 +145,8 @@ impl Index {
         index
     }
 
+    /// Adds a rule's topic to the trie. Calls `list` with each leaf that needs an entry, and with
+    /// that entry's `missing_placeholder`.
     fn add(&mut self, topic: &Pattern, effect: Effect, rule: u32, list: &mut impl FnMut(u32, u32)) {
         let literals: Vec<Level>;
         let levels = match topic {
@@ -195,6 +197,7 @@ impl Index {
         *first = rule.min(*first);
     }
 
+    /// Returns a node's subtree leaf or exact leaf, creating it if necessary.
     fn leaf(&mut self, node: u32, is_subtree: bool) -> u32 {
         let next = to_u32(self.leaves.len());
         let node = &mut self.nodes[node as usize];
@@ -300,6 +303,7 @@ impl Index {
         Some(edge.to)
     }
 
+    /// A leaf's entries for one user name or client ID.
     fn named(&self, leaf: u32, kind: NameKind, name: &str) -> Option<&[Entry]> {
         let same =
             |named: &NamedEntries| named.leaf == leaf && named.kind == kind && *named.name == *name;

@@ -245,16 +245,16 @@ impl Coverage {
             return true;
         }
         // [v5 4.7.2-1]: a wildcard in the first level does not match topics that start with `$`.
-        let mut hidden = text.starts_with('$');
+        let mut is_system = text.starts_with('$');
         let mut requested = text.split('/');
         for (at, level) in levels.iter().enumerate() {
             let name = requested.next();
             let is_match = match (level, name) {
-                (Level::MultiWildcard, _) => return !hidden,
+                (Level::MultiWildcard, _) => return !is_system,
                 // Fail closed: a deny rule matches everything from this level on, an allow rule
                 // nothing.
                 (Level::Placeholder(_, placeholder, _), _) if !placeholder.has_value(principal) => {
-                    return self == Self::Overlap && !hidden;
+                    return self == Self::Overlap && !is_system;
                 }
                 // The topic is too short. Only `#`, handled above, also matches its parent.
                 (Level::Placeholder(..) | Level::Literal(_) | Level::SingleWildcard, None) => false,
@@ -266,7 +266,7 @@ impl Coverage {
                     **text == *name || self.overlaps_by_wildcard(name, is_system_level(at, text))
                 }
                 (Level::SingleWildcard, Some(name)) => {
-                    !hidden && (name != "#" || self == Self::Overlap)
+                    !is_system && (name != "#" || self == Self::Overlap)
                 }
             };
             if !is_match {
@@ -276,7 +276,7 @@ impl Coverage {
                 // Overlap is enough here, and the client's `#` covers the rest of the pattern.
                 return true;
             }
-            hidden = false;
+            is_system = false;
         }
         match requested.next() {
             None => true,
@@ -285,8 +285,8 @@ impl Coverage {
     }
 
     /// Whether `name` is a wildcard whose overlap with a literal level counts as a match.
-    fn overlaps_by_wildcard(self, name: &str, hidden: bool) -> bool {
-        self == Self::Overlap && matches!(name, "+" | "#") && !hidden
+    fn overlaps_by_wildcard(self, name: &str, is_system: bool) -> bool {
+        self == Self::Overlap && matches!(name, "+" | "#") && !is_system
     }
 }
 

@@ -122,9 +122,10 @@ impl LoginBackoff {
         }
     }
 
-    fn count(&mut self, key: u64, share: u32, now: Instant) {
+    /// Adds a failure to the record of a name or an address.
+    fn count(&mut self, key: u64, divisor: u32, now: Instant) {
         let mut record = self.failures.find(key).copied().unwrap_or_default();
-        record.add(&self.settings, share, now);
+        record.add(&self.settings, divisor, now);
         self.failures.insert(key, record);
     }
 
@@ -169,9 +170,9 @@ struct Keys {
 }
 
 impl Record {
-    /// Adds a failure with a weight of `1 / share`.
-    fn add(&mut self, settings: &BackoffSettings, share: u32, now: Instant) {
-        let decay_time = settings.delay_max / share;
+    /// Adds a failure with a weight of `1 / divisor`.
+    fn add(&mut self, settings: &BackoffSettings, divisor: u32, now: Instant) {
+        let decay_time = settings.delay_max / divisor;
         let counted_max = settings.free + DOUBLINGS_MAX + 1;
         self.decayed_at = self.decayed_at.max(now) + decay_time;
         self.decayed_at = self.decayed_at.min(now + settings.delay_max * counted_max);

@@ -188,6 +188,7 @@ impl Tokens {
         })
     }
 
+    /// Validates the claims of a token whose signature is verified, and returns what they grant.
     fn grant(
         &self,
         claims: &Map<String, Value>,

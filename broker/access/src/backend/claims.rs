@@ -16,8 +16,8 @@ use crate::acl::{
 pub(crate) fn client_rule_set(rules: Vec<AclRule>) -> Option<Arc<RuleSet>> {
     let conditions = rules.iter().flat_map(|rule| &rule.conditions);
     let bytes: usize = conditions.map(Condition::pattern_bytes).sum();
-    let has_room = rules.len() <= RULES_MAX && bytes <= PATTERNS_BYTES_MAX;
-    has_room.then(|| Arc::new(RuleSet::new(rules)))
+    let is_within_limits = rules.len() <= RULES_MAX && bytes <= PATTERNS_BYTES_MAX;
+    is_within_limits.then(|| Arc::new(RuleSet::new(rules)))
 }
 
 /// The claims of a token, or the fields of an HTTP response. `null` counts as absent. Readers fail with the name of a claim

@@ -124,6 +124,7 @@ impl LdapTemplate {
         Ok(template)
     }
 
+    /// Whether any placeholder satisfies `predicate`.
     pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         self.filter.has(predicate) || self.base.has(predicate)
     }

@@ -99,6 +99,7 @@ impl MongoTemplate {
         Ok(template)
     }
 
+    /// Whether any placeholder satisfies `predicate`.
     pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         self.filter.iter().any(|(_, term)| term.has(predicate))
     }
@@ -124,6 +125,7 @@ impl MongoTemplate {
     }
 }
 
+/// Parses the fields of a filter, and rejects placeholders that would allow injection.
 fn fields(
     fields: &Map<String, Value>,
     purpose: Purpose,

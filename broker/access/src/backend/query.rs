@@ -80,6 +80,7 @@ pub enum QueryError {
 }
 
 impl QueryTemplate {
+    /// Whether any placeholder satisfies `predicate`.
     fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         match self {
             Self::Http(template) => template.has(predicate),
@@ -96,8 +97,8 @@ impl QueryTemplate {
         let is_other = |variable: &Variable| {
             variable.is_client_id() || variable.is_attribute() || variable.is_certificate_field()
         };
-        let is_clear = matches!(self, Self::Http(_)) || !self.has(is_other);
-        self.has(Variable::is_username) && is_clear
+        let is_unambiguous = matches!(self, Self::Http(_)) || !self.has(is_other);
+        self.has(Variable::is_username) && is_unambiguous
     }
 
     /// Whether the query uses the client ID and not the user name.

@@ -122,6 +122,7 @@ impl RowKind {
     }
 }
 
+/// Interprets a user's row. `is_verified` means that the query has checked the password.
 fn user(
     row: &Row,
     identity: &ExactMatch,

@@ -75,6 +75,7 @@ impl RedisTemplate {
         })
     }
 
+    /// Whether any placeholder satisfies `predicate`.
     pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         self.words.iter().any(|word| word.has(predicate))
     }

@@ -44,8 +44,8 @@ pub struct StoredUser {
 }
 
 /// Interprets an HTTP response: `{"result": "allow", "is_superuser": false, "expire_at": 1999999999, "acl": [...]}`
-/// with status 200, where only `result` is required. 204 allows. 4xx is no opinion, unless the request was too
-/// long, which the client can cause. `None`: the status carries no answer.
+/// with status 200, where only `result` is required. 204 allows. 4xx defers to the next authenticator or source,
+/// unless the request was too long, which the client can cause. `None`: the status carries no answer.
 ///
 /// # Errors
 ///

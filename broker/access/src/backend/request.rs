@@ -109,6 +109,7 @@ impl RequestTemplate {
         })
     }
 
+    /// Whether any placeholder satisfies `predicate`.
     pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         let fields = self.headers.iter().chain(&self.body);
         let mut templates = fields.map(|(_, template)| template).chain([&self.url]);

@@ -84,6 +84,7 @@ impl SqlTemplate {
         })
     }
 
+    /// Whether any placeholder satisfies `predicate`.
     pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         self.values.iter().any(predicate)
     }

@@ -261,6 +261,7 @@ impl Template {
         }
     }
 
+    /// Whether any placeholder satisfies `predicate`.
     pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
         let mut parts = self.0.iter();
         parts.any(|part| matches!(part, Part::Variable(variable) if predicate(variable)))

@@ -92,6 +92,7 @@ impl ScramHash {
         tag.as_ref().to_vec()
     }
 
+    /// Computes `SaltedPassword` (RFC 5802 section 3).
     pub(crate) fn salted(self, password: &[u8], salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
         let function = match self {
             Self::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,

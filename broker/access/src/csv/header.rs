@@ -122,22 +122,22 @@ impl Header {
 }
 
 fn column(name: &str, known: &[Column]) -> Option<Column> {
-    let name = simplified(name);
+    let name = normalize(name);
     let is_named = |column: &&Column| {
         let mut names = column.aliases.iter().chain([&column.name]);
-        names.any(|known| simplified(known) == name)
+        names.any(|known| normalize(known) == name)
     };
     known.iter().find(is_named).copied()
 }
 
 /// `User ID`, `user-id` and `userId` are the same name.
-fn simplified(name: &str) -> String {
+fn normalize(name: &str) -> String {
     name.replace([' ', '\t', '_', '-'], "").to_lowercase()
 }
 
 /// Whether `name` abbreviates or misspells `known`.
 fn resembles(name: &str, known: &str) -> bool {
-    let (name, known) = (simplified(name), simplified(known));
+    let (name, known) = (normalize(name), normalize(known));
     let edits = if known.len() < 8 { 1 } else { 2 };
     name.len() > 1 && known.starts_with(&name)
         || known.len() > 2

@@ -37,17 +37,17 @@ pub(super) fn warnings(rule: &AclRule, origin: Origin) -> impl Iterator<Item = &
     };
     let has_placeholder =
         any_filter(|levels| levels.iter().any(|it| matches!(it, Level::Placeholder(..))));
-    let can_be_exceeded = rule.actions.subscribe && any_filter(|levels| !is_widest(levels));
+    let has_wider_filter = rule.actions.subscribe && any_filter(|levels| !is_widest(levels));
     let ends_with_plus = rule.actions.subscribe
         && any_filter(|levels| levels.last() == Some(&Level::SingleWildcard));
     let denies = rule.effect == Effect::Deny;
     let differences = [
         (denies && by_user, DENY_BY_NAME),
-        (denies && can_be_exceeded, DENY_OVERLAP),
+        (denies && has_wider_filter, DENY_OVERLAP),
         (denies && has_placeholder, DENY_PLACEHOLDER),
         (by_name && !(denies && by_user), ALLOW_BY_NAME),
         (
-            !denies && origin == Origin::Mosquitto && can_be_exceeded,
+            !denies && origin == Origin::Mosquitto && has_wider_filter,
             ALLOW_WIDER,
         ),
         (

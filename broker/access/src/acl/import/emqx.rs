@@ -238,6 +238,7 @@ fn actions(term: &Term) -> Result<Vec<String>, String> {
     }
 }
 
+/// Translates a QoS level, or a list of them.
 fn levels(term: &Term) -> Result<String, String> {
     let levels = match term {
         Term::List(levels) => &levels[..],

@@ -51,16 +51,16 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Searches a subtree with the remaining levels. `hidden` is set for a first level that starts
+    /// Searches a subtree with the remaining levels. `is_system` is set for a first level that starts
     /// with `$`, which wildcards do not match.
-    fn walk(&mut self, mut at: u32, mut remaining: Option<&[u8]>, mut hidden: bool) {
+    fn walk(&mut self, mut at: u32, mut remaining: Option<&[u8]>, mut is_system: bool) {
         let index = self.index;
         loop {
             let node = &index.nodes[at as usize];
             if node.first >= self.best {
                 return;
             }
-            if node.subtree_leaf != NONE && !hidden {
+            if node.subtree_leaf != NONE && !is_system {
                 self.search_leaf(node.subtree_leaf);
             }
             let Some(levels) = remaining else {
@@ -82,7 +82,7 @@ impl Search<'_> {
                 next = index.edge(at, name);
             }
             if node.plus_child != NONE
-                && !hidden
+                && !is_system
                 && let Some(other) = next.replace(node.plus_child)
             {
                 self.walk(other, tail, false);
@@ -97,7 +97,7 @@ impl Search<'_> {
             let Some(child) = next else {
                 return;
             };
-            (at, remaining, hidden) = (child, tail, false);
+            (at, remaining, is_system) = (child, tail, false);
         }
     }
 

@@ -49,7 +49,8 @@ impl Passwords {
         }
     }
 
-    /// A verifier with typical parameters; `None` if no user supports SCRAM with `hash`.
+    /// A verifier whose parameters the decoys for unknown users copy; `None` if no user supports
+    /// SCRAM with `hash`.
     fn example(&self, hash: ScramHash) -> Option<Verifier> {
         match &self.source {
             UserSource::Static(users) => users.example(hash),
@@ -297,8 +298,8 @@ impl Chain {
 }
 
 impl Authenticator {
-    /// A verifier with typical parameters; `None` if the authenticator does not support SCRAM with
-    /// `hash`.
+    /// A verifier whose parameters the decoys for unknown users copy; `None` if the authenticator
+    /// does not support SCRAM with `hash`.
     fn example(&self, hash: ScramHash) -> Option<Verifier> {
         match self {
             Self::Passwords(passwords) => passwords.example(hash),

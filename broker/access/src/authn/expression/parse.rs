@@ -177,6 +177,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses the right-hand side of `==` or `!=`.
     fn value(&mut self, compared: Operand) -> Result<Term, ExpressionError> {
         match self.next() {
             Some(Token::Text(text)) if compared == ADDRESS => {

@@ -11,8 +11,8 @@ use crate::credentials::scram::{ScramHash, scram_password};
 /// Output length of PBKDF2.
 const PBKDF2_BYTES: usize = 32;
 
-/// The scrypt parameters `(log_n, r, p)`: 16 MiB five times, which OWASP rates equal to 128 MiB
-/// once.
+/// The scrypt parameters `(log_n, r, p)`: 16 MiB with `p = 5`, which OWASP rates equal to 128 MiB
+/// with `p = 1`.
 const SCRYPT: (u8, u32, u32) = (14, 8, 5);
 
 /// Maps a configured function name to a SCRAM hash.

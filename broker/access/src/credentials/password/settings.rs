@@ -19,6 +19,7 @@ pub struct HashSettings {
 }
 
 impl HashSettings {
+    /// Parses a stored hash and its salt. These settings apply unless the hash names its function.
     pub(crate) fn password(self, hash: &str, salt: &str) -> Result<Password, HashError> {
         let is_self_describing = is_self_describing(hash);
         match (self.function, self.salt) {

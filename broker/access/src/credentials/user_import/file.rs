@@ -168,6 +168,7 @@ impl Json<'_> {
     }
 }
 
+/// Attaches a line number to a user or an error.
 fn found(line: usize, imported: Result<ImportedUser, String>) -> Found {
     let imported = imported.map_err(|message| RuleError { line, message })?;
     Ok((line, imported))
