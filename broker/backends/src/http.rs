@@ -55,10 +55,10 @@ impl Driver for Http {
         request: &Request,
         _: Duration,
     ) -> Result<Answer, Failure> {
-        let (request, is_for_keys, form) = match request {
+        let (request, is_for_keys, scram) = match request {
             Request::Http(request) => (request, false, None),
             Request::Keys(request, _) => (request, true, None),
-            Request::ScramVerifier(request, form) => (request, false, Some(form)),
+            Request::ScramVerifier(request, scram) => (request, false, Some(scram)),
             Request::Ldap(_) | Request::Mongo(_) | Request::Redis(_) | Request::Sql(_) => {
                 return Err(wrong_protocol());
             }
@@ -72,8 +72,8 @@ impl Driver for Http {
             return keys.ok_or(Failure::Unavailable(status));
         }
         let (status, body) = response?;
-        if let Some(form) = form.filter(|_| status == 200) {
-            return Ok(form.read(&body)?);
+        if let Some(scram) = scram.filter(|_| status == 200) {
+            return Ok(scram.read(&body)?);
         }
         read_answer(status, &body)?.ok_or(match status {
             408 | 429 | 502..=504 => Failure::Unavailable(status),
@@ -104,8 +104,8 @@ impl Http {
         Ok((response.status().as_u16(), body))
     }
 
-    /// A server may close an idle connection just as it is reused (RFC 9112 section 9.3.1). The request is then sent once
-    /// more, through a new pool, because the other idle connections may be closed too.
+    /// Sends a request. A server may close an idle connection just as it is reused (RFC 9112 section 9.3.1). The request
+    /// is then sent once more, through a new pool, because the other idle connections may be closed too.
     async fn send(&self, request: impl Fn(&Client) -> RequestBuilder) -> Result<Response, Error> {
         let first = request(&*self.pool.lock().await);
         match first.send().await {

@@ -44,7 +44,7 @@ impl MongoDb {
         let options = &mut dialer.options;
         options.max_pool_size = u32::try_from(pool_size).ok();
         options.connect_timeout = Some(timeout);
-        // Shorter than the request's timeout, so that the log gets the driver's account of each server.
+        // Shorter than the request's timeout, so that the log gets the driver's error for each server.
         options.server_selection_timeout = Some(timeout * 3 / 4);
         options.selection_criteria = Some(read_preference().into());
         Ok(Self {
@@ -112,7 +112,7 @@ fn find_options(request: &MongoRequest, timeout: Duration) -> FindOptions {
     options.limit = Some(limit.into());
     // With room for one more, the server closes the cursor after the first batch.
     options.batch_size = Some(limit + 1);
-    // The collection's own collation may take `ALICE` for `alice`.
+    // The collection's own collation may be case-insensitive.
     options.collation = Some(Collation::builder().locale("simple").build());
     // Zero would mean no limit.
     options.max_time = Some(timeout.max(Duration::from_millis(1)));

@@ -73,7 +73,7 @@ pub struct Overview {
 #[error("no majority of the core nodes can be reached")]
 pub struct Unavailable;
 
-/// Why a proposal has no version.
+/// Why a proposal is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Another change came first.
@@ -84,7 +84,7 @@ pub enum ProposeError {
     Unconfirmed(#[from] Unavailable),
 }
 
-/// A running member. Clones are the same.
+/// A cloneable handle to this node's Raft member.
 #[derive(Clone)]
 pub struct Consensus(pub(crate) Arc<Shared>);
 
@@ -96,7 +96,7 @@ pub(crate) struct Shared {
     running: watch::Sender<Option<Arc<Running>>>,
     /// Held while the member is replaced.
     pub(crate) replacing: Mutex<()>,
-    /// The nodes that have been polled, while no node is known to be outside of the group.
+    /// The nodes that discovery has polled; empty while groups merge or the membership changes.
     pub(crate) settled: watch::Sender<Vec<String>>,
     /// Starts the next round of discovery.
     pub(crate) wake_discovery: Notify,
@@ -114,7 +114,8 @@ impl fmt::Debug for Consensus {
 }
 
 impl Consensus {
-    /// Resumes the stored member. A core node without one founds a group with the state `initial`. Nothing waits for other nodes.
+    /// Resumes the stored member. A core node without one bootstraps a group with the state `initial`. Nothing waits for other
+    /// nodes.
     ///
     /// # Errors
     ///

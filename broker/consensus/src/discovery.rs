@@ -1,4 +1,5 @@
-//! The background task: polling other nodes, joining a group that outranks this one, and leading.
+//! The background task: polling other nodes, joining a group that outranks this one, and updating
+//! the membership on the leader.
 
 use core::sync::atomic::Ordering;
 use core::time::Duration;
@@ -17,7 +18,7 @@ use crate::{Consensus, Peer, State, voters};
 /// The pause between two rounds.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a node may take to say its status.
+/// How long a node may take to answer a status request.
 pub(crate) const POLL_TIME: Duration = Duration::from_secs(1);
 
 /// How long a node may take to send its state, and a change of membership to commit.
@@ -67,6 +68,8 @@ impl Discovery {
         }
     }
 
+    /// Polls the peers, then joins a higher-ranking group or, on the leader, updates the
+    /// membership.
     async fn round(&mut self, peers: &[Peer]) -> Result<(), String> {
         self.consensus.restart_if_failed().await?;
         let roster = self
@@ -170,7 +173,8 @@ impl Discovery {
         let call_state =
             || call::<(Status, Arc<State>)>(&*shared.host, node, &Request::State, TRANSFER_TIME);
         let (own, mut fetched) = (self.consensus.status(), call_state().await);
-        // A group can prevail by its partition map alone. It then takes this one's configuration first.
+        // The other group may rank higher only because of its partition map. If this group's
+        // configuration ranks higher, the other must adopt it before this node joins.
         if let Some(applied) = self.consensus.applied()
             && fetched
                 .as_ref()

@@ -9,7 +9,7 @@ use crate::MapId;
 /// A Raft group.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Group {
-    /// Random. It is the same in a group that was recovered from this one, whose configuration continues this one's.
+    /// The random ID of the configuration history. A group recovered from this one keeps it.
     pub(crate) lineage: u64,
     /// The Unix time in milliseconds at which the lineage began.
     pub(crate) founded_ms: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Group {
     pub(crate) founder: u64,
 }
 
-/// What the group's membership says of a member.
+/// A member's entry in the Raft membership.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Member {
     /// Its node ID.
@@ -34,7 +34,7 @@ pub(crate) struct Backup {
     pub(crate) changed_ms: u64,
 }
 
-/// What a node says of itself.
+/// A node's reply to a status poll.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Status {
     /// `None` for a replicant that has not met a core node yet.
@@ -76,7 +76,8 @@ impl Status {
             .is_gt()
     }
 
-    /// The greater configuration prevails, whichever group does.
+    /// Ranks the configurations of two groups. A merge keeps the greater one, even if its group is
+    /// the one that dissolves.
     pub(crate) fn compare_configurations(&self, other: &Self) -> Ordering {
         let lineage = |status: &Self| status.group.map(|it| it.lineage);
         if lineage(self) == lineage(other) {

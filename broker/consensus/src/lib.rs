@@ -6,6 +6,10 @@
 //!
 //! With replicated sessions, the group also holds the partition map (`map.rs`), and its leader is the controller.
 //!
+//! Terms: a *core* node may vote, and a *replicant* is always a learner. To *found* a group is to
+//! bootstrap it with one voter. A *lineage* is the random ID of a configuration history, which a
+//! recovered group keeps. A *roster* is a Raft membership.
+//!
 //! Invariants: within a group, the version of a member never decreases. A member that loses or replaces its files takes a new Raft
 //! ID, so no ID ever forgets a vote or an entry.
 

@@ -76,13 +76,13 @@ pub(crate) enum MapChange {
 impl MapChange {
     /// One entry with those of `commands` that `map` accepts; `None` if there are none.
     pub(crate) fn batch(map: &PartitionMap, mut commands: Vec<Command>) -> Option<Self> {
-        let mut trial = None;
+        let mut scratch = None;
         commands.retain(|command| {
-            let trial = trial.get_or_insert_with(|| map.clone());
+            let scratch = scratch.get_or_insert_with(|| map.clone());
             // The proposer may not know yet that the node is back.
             let removes_live_node =
-                matches!(command, Command::Remove(node) | Command::Abandon(node) if trial.live_node(*node).is_some());
-            !removes_live_node && trial.apply(command.clone()).is_ok()
+                matches!(command, Command::Remove(node) | Command::Abandon(node) if scratch.live_node(*node).is_some());
+            !removes_live_node && scratch.apply(command.clone()).is_ok()
         });
         let base = map.version();
         (!commands.is_empty()).then_some(Self::Update { base, commands })

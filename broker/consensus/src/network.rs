@@ -23,15 +23,15 @@ use crate::{Host, Proposal, Report, State, Types, voters};
 /// A request to a node. The response is `Result<T, String>`.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum Request {
-    /// For its [`Status`].
+    /// Asks for its [`Status`].
     Status,
-    /// For its status and its state, at one moment.
+    /// Asks for its status and its state together.
     State,
-    /// For the member with this Raft ID. IDs are random, so this also names the group.
+    /// Addressed to the member with this Raft ID. IDs are random, so this also names the group.
     Member(u64, Box<MemberRequest>),
-    /// For its controller.
+    /// Addressed to its partition controller.
     Report(Box<Report>),
-    /// For its leader: see [`MemberRequest::Adopt`].
+    /// Forwarded to its leader: see [`MemberRequest::Adopt`].
     Adopt(Box<(Status, Arc<State>)>),
 }
 

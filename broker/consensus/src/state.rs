@@ -22,7 +22,8 @@ pub struct Entry {
 /// Values by key.
 pub type Values = BTreeMap<String, Entry>;
 
-/// Keys with their other values; `None` means that the key is absent.
+/// Changed keys with their new values, or in the history their old ones; `None` means that the key
+/// is absent.
 type Diff = BTreeMap<String, Option<Entry>>;
 
 /// Who changed what, and when.
@@ -38,13 +39,13 @@ pub struct Revision {
     pub at: String,
     /// Its Unix time in milliseconds.
     pub at_ms: u64,
-    /// The name of the node that was asked.
+    /// The name of the node that received the request.
     pub node: String,
     /// The version whose values it restores, if it is a rollback.
     pub restores: Option<u64>,
 }
 
-/// A change to the version before its own.
+/// A change that applies only if the current version directly precedes that of its revision.
 #[derive(Clone, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Proposal {
     revision: Revision,
@@ -128,7 +129,7 @@ impl State {
         self.restored_ms = None;
         self.since_ms.get_or_insert(revision.at_ms);
         self.history
-            .push_back((revision, exchange(&mut self.values, diff)));
+            .push_back((revision, apply_diff(&mut self.values, diff)));
         let size = |(_, diff): &(Revision, Diff)| -> usize {
             let entries = diff.iter();
             entries
@@ -174,7 +175,7 @@ impl State {
     ///
     /// # Errors
     ///
-    /// In one sentence which versions are known.
+    /// If `version` is not in the history. The message names the available range.
     pub fn values_at(&self, version: u64) -> Result<Values, String> {
         let (oldest, newest) = (self.version - self.history.len() as u64, self.version);
         if !(oldest..=newest).contains(&version) {
@@ -185,14 +186,14 @@ impl State {
         let mut values = self.values.clone();
         let newest_first = self.history.iter().rev();
         for (_, diff) in newest_first.take_while(|(revision, _)| revision.version > version) {
-            exchange(&mut values, diff.clone());
+            apply_diff(&mut values, diff.clone());
         }
         Ok(values)
     }
 }
 
 /// Applies `diff`, and returns the one that undoes it.
-fn exchange(values: &mut Values, mut diff: Diff) -> Diff {
+fn apply_diff(values: &mut Values, mut diff: Diff) -> Diff {
     for (key, entry) in &mut diff {
         *entry = match entry.take() {
             Some(entry) => values.insert(key.clone(), entry),

@@ -38,7 +38,7 @@ struct Stored<T> {
     content: T,
 }
 
-/// The folder with the files. Clones are the same.
+/// The folder with the files. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
@@ -161,7 +161,8 @@ fn encode(id: u64, content: &impl Serialize) -> io::Result<Vec<u8>> {
     })?)
 }
 
-/// Damage is [`ErrorKind::InvalidData`], and another format [`ErrorKind::Unsupported`].
+/// Reads a file, if it exists. Damage is [`ErrorKind::InvalidData`], and another format
+/// [`ErrorKind::Unsupported`].
 fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<Stored<T>>> {
     let bytes = match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -176,7 +177,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<Stored<T>>> {
     serde_json::from_slice(&bytes).map(Some).map_err(damaged)
 }
 
-/// Writes a file durably, and whole or not at all.
+/// Writes a file durably and atomically.
 fn replace(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     stage(folder, name, bytes)?;
     commit(folder, name)

@@ -26,7 +26,7 @@ impl Roster {
         ids.filter(|id| self.voters.contains(id))
     }
 
-    /// Whether they are a majority.
+    /// Whether the voters among `statuses` are a majority.
     pub(crate) fn has_majority(&self, statuses: &BTreeMap<String, Status>) -> bool {
         2 * self.live_voters(statuses).count() > self.voters.len()
     }
@@ -48,7 +48,7 @@ impl Roster {
         (in_rack(voter) > in_learner_rack + 1).then_some(voter.id)
     }
 
-    /// The roster that should follow this one. `statuses` has the nodes that have answered lately, and the leader.
+    /// The target membership. `statuses` has the nodes that have answered lately, and the leader.
     pub(crate) fn wanted(
         &self,
         leader: &Status,

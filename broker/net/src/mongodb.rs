@@ -94,8 +94,8 @@ impl Dialer {
     }
 }
 
-/// The driver reads certificates only from files. These are in memory, so no key reaches a disk. The driver trusts the
-/// system's CAs in addition.
+/// Builds the TLS options. The driver reads certificates only from files, so this adds in-memory ones to `files`,
+/// and no key reaches a disk. The driver trusts the system's CAs in addition.
 fn tls_options(trust: &Trust, files: &mut Vec<File>) -> io::Result<TlsOptions> {
     if trust.server_name.is_some() {
         return Err(io::Error::other(

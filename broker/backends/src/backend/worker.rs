@@ -32,7 +32,8 @@ impl Shared {
             for client in clients {
                 workers.spawn_on(Arc::clone(self).run_worker(client), runtime.handle());
             }
-            // Only authorization backends cache denials. Messages wait for those, so they keep the normal policy.
+            // Only authorization backends cache denials. Publishes wait for those backends, so their threads keep
+            // the normal scheduling policy.
             let is_for_logins = !settings.caches_denials;
             std::thread::Builder::new()
                 .name(format!("backend-{number}"))

@@ -66,7 +66,8 @@ fn is_text(kind: &Type) -> bool {
         || kind.name() == "citext"
 }
 
-/// The binary form is: family, prefix length, whether it is `cidr`, address length, address.
+/// Formats an `inet` or `cidr` value. The binary form is: family, prefix length, whether it is
+/// `cidr`, address length, address.
 fn network(raw: &[u8]) -> Option<String> {
     let (&[_, prefix, _, _], bytes) = raw.split_first_chunk::<4>()?;
     let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from);

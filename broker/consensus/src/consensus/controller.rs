@@ -62,7 +62,7 @@ impl Consensus {
     }
 }
 
-/// Runs until it is aborted, if sessions are replicated.
+/// Runs the controller and the balancer until the task is aborted, if sessions are replicated.
 pub(super) async fn run(consensus: Consensus) {
     let shared = &*consensus.0;
     let Some(settings) = shared.settings.map else {
@@ -81,7 +81,8 @@ pub(super) async fn run(consensus: Consensus) {
         let current = voter.as_ref().and_then(|it| it.state().partitions.clone());
         let map_id = current.as_ref().map(|it| it.id);
         // The heartbeats for another map would register nodes that do not follow this one.
-        // Silence proves nothing about a time in which this node did not listen, or was suspended.
+        // Heartbeats that this node missed while it was not a voter, or was suspended, must not
+        // count as failures.
         if map_id != previous_map || now.since(previous) > settings.failover_timeout / 2 {
             controller = Controller::new(settings.failover_timeout, now);
             balancer = Balancer::new(settings.failover_timeout);
@@ -122,7 +123,8 @@ pub(super) async fn run(consensus: Consensus) {
     }
 }
 
-/// Confirms the majority first, so that an isolated leader does not fill its log with the failures of all others.
+/// Commits a change of the map. Confirms the majority first, so that an isolated leader does not fill its log
+/// with the failures of all others.
 async fn commit(running: &Running, change: MapChange) {
     let raft = &running.raft;
     let has_majority = raft

@@ -14,7 +14,7 @@ use crate::discovery::POLL_TIME;
 use crate::group::Status;
 use crate::network::{MemberRequest, Request, call};
 
-/// How long a node that is about to go waits for the membership to converge.
+/// How long a node that is about to stop waits for the membership to converge.
 const CONVERGE_TIME: Duration = Duration::from_secs(5);
 
 /// How long a leader waits for its successor. After that, the others hold an election.

@@ -21,11 +21,12 @@ const TWO_VOTERS_DELAY: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_millis(500);
 
 impl Consensus {
-    /// Founds a new group with the newest state of the reachable members, which then join it. Returns its version.
+    /// Bootstraps a new group with the newest state of the reachable members, which then join it. Returns its
+    /// version.
     ///
     /// # Errors
     ///
-    /// In one sentence why not: the group has a majority, this is no core node, or the disk has failed.
+    /// If the group has a majority, this is not a core node, or the disk has failed.
     pub async fn recover(&self) -> Result<u64, String> {
         let Shared { host, settings, .. } = &*self.0;
         if !settings.is_core {
@@ -87,7 +88,8 @@ impl Consensus {
         Ok(version)
     }
 
-    /// Founds a group for a node that has left its cluster. It keeps its copies of the partitions, unless they were handed over.
+    /// Bootstraps a single-node group for a node that has left its cluster. It keeps its copies of the partitions, unless they
+    /// were handed over.
     ///
     /// # Errors
     ///
@@ -99,7 +101,7 @@ impl Consensus {
             .running()
             .map(|it| State::clone(&it.state()))
             .unwrap_or_default();
-        // Everything is dated now, so that the cluster prevails when the node rejoins.
+        // Reset the creation times, so that the older cluster wins the merge when the node rejoins.
         let (founded_ms, founder) = (host.now_ms(), host.random());
         (state.since_ms, state.restored_ms) = (state.since_ms.and(Some(founded_ms)), None);
         if let Some(map) = &mut state.partitions {
@@ -116,7 +118,8 @@ impl Consensus {
         self.replace(founder, group, Arc::new(state)).await
     }
 
-    /// How long to wait before recovering, if this node is the first of a minority of the voters.
+    /// How long to wait before recovering, if the live voters have no majority and this node has
+    /// the lowest ID among them.
     fn recovery_delay(&self) -> Option<Duration> {
         let Shared { host, settings, .. } = &*self.0;
         let (voters, peers) = (self.overview().voters, host.peers()?);
@@ -134,6 +137,8 @@ impl Consensus {
 }
 
 impl CommittedMap {
+    /// Continues the map on `survivors` under a new ID, and records the old one as its parent.
+    /// `is_current` means that no later version can have been committed without them.
     fn recover(&mut self, survivors: Vec<String>, is_current: bool, random: u64) -> &mut Parent {
         let ids = survivors
             .iter()
@@ -150,7 +155,8 @@ impl CommittedMap {
     }
 }
 
-/// Recovers a minority that has lasted for `cluster.recover_after`. Runs until it is aborted.
+/// Recovers the group once it has had no majority for `cluster.recover_after`. Runs until it is
+/// aborted.
 pub(super) async fn run(consensus: Consensus) {
     let mut waited = Duration::ZERO;
     loop {
@@ -158,7 +164,7 @@ pub(super) async fn run(consensus: Consensus) {
         sleep(INTERVAL).await;
         waited += INTERVAL;
         match consensus.recovery_delay() {
-            // `recover` spends the rest looking for a leader.
+            // `recover` spends the rest of the delay looking for a leader.
             Some(delay) if waited + LEADER_TIME < delay => continue,
             // After a failure the wait begins again.
             Some(_) => _ = Box::pin(consensus.recover()).await,

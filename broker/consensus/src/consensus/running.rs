@@ -1,4 +1,4 @@
-//! One member of one group, while it runs.
+//! A running Raft instance. It is replaced when the node joins another group.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -90,7 +90,7 @@ impl Running {
         }
     }
 
-    /// Never returns if the member stops first.
+    /// Waits for a state for which `is_wanted` holds. Never returns if the member stops first.
     pub(super) async fn wait_for(&self, is_wanted: impl Fn(&Applied) -> bool) -> Applied {
         let mut record = self.record.clone();
         loop {
@@ -169,7 +169,7 @@ impl Running {
         }
     }
 
-    /// Whether a change of the voters is between its two steps.
+    /// Whether the membership is in joint consensus.
     pub(crate) fn is_joint(&self) -> bool {
         self.read(|metrics| {
             metrics

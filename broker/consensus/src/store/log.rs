@@ -87,12 +87,12 @@ impl RaftLogStorage<Types> for LogStore {
     {
         let append = |log: &mut Log| {
             for entry in entries {
-                let place = log
+                let position = log
                     .entries
                     .binary_search_by_key(&entry.log_id.index, |it| it.log_id.index);
-                match place {
-                    Ok(place) => log.entries[place] = entry,
-                    Err(place) => log.entries.insert(place, entry),
+                match position {
+                    Ok(position) => log.entries[position] = entry,
+                    Err(position) => log.entries.insert(position, entry),
                 }
             }
         };

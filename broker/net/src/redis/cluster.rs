@@ -37,6 +37,7 @@ pub(super) fn client(
     builder.build().map_err(invalid)
 }
 
+/// The connection settings of a node from which the client discovers the cluster.
 fn seed(servers: &RedisServers, address: &Address) -> RedisResult<ConnectionInfo> {
     let mut settings = RedisConnectionInfo::default()
         .set_skip_set_lib_name()

@@ -22,7 +22,7 @@ pub enum Link {
         connection: MultiplexedConnection,
         /// Why the server is no longer the master.
         demoted: Arc<OnceLock<String>>,
-        /// They own the socket and watch Sentinel, and end when they are dropped.
+        /// The tasks that own the socket and watch Sentinel. They end when they are dropped.
         tasks: JoinSet<()>,
     },
     /// Connections to the nodes of a cluster.
@@ -75,7 +75,8 @@ impl Link {
     }
 }
 
-/// The set-up of a connection. The library's own would hide the server's message, and has fewer TLS settings.
+/// Connects, authenticates and selects the database. The library's own handshake would hide the server's
+/// message, and has fewer TLS settings.
 #[derive(Clone)]
 pub(super) struct Handshake {
     pub(super) tls: Option<Arc<ClientConfig>>,
@@ -132,7 +133,7 @@ async fn multiplexed(
     })
 }
 
-/// The server's reply, if the error is one.
+/// The text of an error: the server's error reply, or else the driver's description.
 #[must_use]
 pub fn message(error: &RedisError) -> String {
     match error.code().zip(error.detail()) {
