@@ -177,15 +177,15 @@ impl Cluster {
         let partitions = Partitions::open(&start, ports.proposals.take(), store).await?;
         let shards = ports.ports.len();
         let metrics = ports.ports.iter().map(ClusterPort::metrics).collect();
-        let (orders, order_receiver) = mpsc::unbounded_channel();
+        let (sender, shard_commands) = mpsc::unbounded_channel();
         let mut profile = Profile::new(&start.name, address);
         profile.weight = scale_weight(start.weight);
         let own = local_node(&mut start, address);
         let (replications, replication_receiver) = mpsc::unbounded_channel();
-        let nodes = Nodes::new(own, profile.weight, shards, orders, replications, metrics);
+        let nodes = Nodes::new(own, profile.weight, shards, sender, replications, metrics);
         let nodes = Arc::new(nodes);
         nodes.begin();
-        mailbox::start(ports, order_receiver, &nodes).map_err(ClusterError::Shards)?;
+        mailbox::start(ports, shard_commands, &nodes).map_err(ClusterError::Shards)?;
         let previous = start.known_peers.clone();
         let previous = spawn_blocking(move || known_peers::read(&previous)).await;
         nodes.restore_peers(previous.unwrap_or_default());

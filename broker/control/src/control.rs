@@ -80,7 +80,7 @@ pub struct Control {
     shared: Arc<Shared>,
     /// The tasks that push metrics and spans.
     exporters: Mutex<Vec<AbortHandle>>,
-    /// The API, built when the endpoint or another node needs it.
+    /// The API, built when the HTTP server or another node needs it.
     router: LazyRouter,
     /// The HTTP server's bound address, with the actual port.
     pub api: Option<SocketAddr>,

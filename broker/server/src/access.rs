@@ -101,7 +101,7 @@ pub(crate) fn load(
             },
             acl_cache_excludes: acl_cache_excludes(cache)?,
             dynamic: dynamic.clone(),
-            hash_form: bootstrap::hash_settings(config),
+            hash_settings: bootstrap::hash_settings(config),
             attributes: Arc::new(attributes),
             tenants: Arc::new(tenants(config)),
             providers: Arc::new(providers(config)),

@@ -72,8 +72,8 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
 }
 
 impl Assignment {
-    /// Counts a CPU quota as that many processors, unless the operator names them. The process shares the machine then,
-    /// and pinned shards of several containers would all choose the same processors.
+    /// Limits the default shard count to a CPU quota and disables pinning, unless `node.cpus` is set. With a quota the
+    /// process shares the machine, and pinned shards of several containers would all choose the same processors.
     fn with_quota(mut self, quota: Option<usize>, node: &NodeConfig) -> Self {
         if let (Some(quota), Auto::Auto) = (quota, &node.cpus) {
             if node.shards == Auto::Auto {

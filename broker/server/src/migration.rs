@@ -15,7 +15,8 @@ pub(crate) fn with_hint(error: anyhow::Error, file: Option<&Path>) -> anyhow::Er
     }
 }
 
-/// Names the variables, but not their values, which may be secrets.
+/// Warns that `EMQX_*` environment variables are ignored. Logs their names, but not their values,
+/// which may be secrets.
 pub(crate) fn warn_of_variables() {
     let names = broker_migrate::emqx_variables(environment().map(|(name, _)| name));
     if !names.is_empty() {

@@ -62,7 +62,7 @@ pub(crate) struct Reload {
     shared: Option<Changes>,
     /// The text that a change last wrote to `changes.json`, and its parsed form.
     stored: Option<(String, Changes)>,
-    /// The keys that this node has brought into a cluster with another configuration.
+    /// The keys whose values this node had before it joined, and which differ from the cluster's.
     inherited: Vec<String>,
 }
 
@@ -219,8 +219,8 @@ impl Reload {
         self.apply(loaded, None, Reread::Always, control).await
     }
 
-    /// Applies a configuration, or fails without applying it. Its catalog may be `prepared`
-    /// already.
+    /// Applies a configuration, or fails without applying it. `prepared` is its compiled data
+    /// integration catalog, if the caller has built it already.
     async fn apply(
         &mut self,
         loaded: Loaded,
@@ -341,7 +341,8 @@ fn retire_access(former: Access, present: Access) {
     }));
 }
 
-/// File edits bypass the audit log, so this is their only record.
+/// Logs the added and removed bans, rules and users. File edits bypass the audit log, so this is
+/// their only record.
 fn log_access_changes(former: &Access, present: &Access) {
     let policies = (&*former.policy, &*present.policy);
     let chains = (&*former.access_chain.chain, &*present.access_chain.chain);

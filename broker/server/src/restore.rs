@@ -88,7 +88,7 @@ fn merged(
     let archived = str::from_utf8(archived).ok().and_then(Changes::parse);
     let archived = archived.ok_or("its `changes.json` is damaged")?;
     let mut taken = archived.clone();
-    // The cluster decides about its own values, and has the later ones.
+    // Skip archived values of this node's cluster, whose replicated configuration is newer.
     let mut scopes = present.0.values().map(|change| change.scope);
     let shared = scopes.find(|scope| is_member && matches!(scope, Scope::Cluster(_)));
     taken.0.retain(|_, change| Some(change.scope) != shared);

@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let (tap, _export_guard) = telemetry::log_tap(config)?.unzip();
     let data_dir = Path::new(&config.node.data_dir);
     let (log_levels, _file_guard) = logging::start(&config.log, data_dir, tap)?;
-    // An archive brings its configuration changes along.
+    // A restored archive may contain settings, so load the configuration again.
     let restored = crate::restore::restore(file, config)
         .then(load)
         .transpose()?;
@@ -148,7 +148,7 @@ async fn serve(
     let (reload, mut reloads) = mpsc::channel(1);
     let hooks = (reload, access.access_chain.clone());
     let ports = membership.zip(shards.take_cluster());
-    let api = (&api_keys, certificates.endpoint(), &integration);
+    let api = (&api_keys, certificates.api(), &integration);
     let started = start_control(config, node, log_levels, hooks, api, &mut shards);
     let started = join_cluster(config, started.await, ports).await;
     let mut ended = tokio::task::spawn_blocking(move || shards.join());

@@ -30,7 +30,7 @@ pub(crate) fn stopping() {
     send(&[NotifyState::Stopping]);
 }
 
-/// Reports ready as soon as clients are admitted, and alive from then on.
+/// Reports readiness as soon as clients are admitted, then feeds the watchdog.
 pub(crate) async fn become_ready(config: &Config, control: &Control) -> ! {
     crate::cluster::until_joined(config, control).await;
     control.set_ready(true);

@@ -38,7 +38,7 @@ const WARNING_INTERVAL: Duration = Duration::from_hours(24);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The pseudo listener name of the API.
-const ENDPOINT: &str = "api";
+const API: &str = "api";
 
 /// The pseudo listener name of peer connections.
 const CLUSTER: &str = "cluster";
@@ -46,9 +46,10 @@ const CLUSTER: &str = "cluster";
 /// The TLS configurations of the listeners, the API and the cluster, with their source files.
 pub(crate) struct Certificates(Vec<Watched>);
 
+/// A TLS configuration whose files are polled for changes.
 #[derive(Clone)]
 struct Watched {
-    /// A listener's name, [`ENDPOINT`] or [`CLUSTER`].
+    /// A listener's name, [`API`] or [`CLUSTER`].
     listener: String,
     /// The listener's options, to detect changes on reload.
     options: Option<SslOptionsConfig>,
@@ -74,7 +75,7 @@ pub(crate) fn transports(
     former: Option<&Certificates>,
 ) -> anyhow::Result<(Vec<TransportSettings>, Certificates)> {
     let mut certificates = Certificates(Vec::new());
-    certificates.watch_endpoint(&config.api, former)?;
+    certificates.watch_api(&config.api, former)?;
     certificates.watch_cluster(&config.cluster, former)?;
     let transports = config
         .listening()
@@ -90,7 +91,7 @@ pub(crate) fn transports(
 /// If they cannot be loaded.
 pub(crate) fn check_api_and_cluster(config: &Config) -> anyhow::Result<()> {
     let mut certificates = Certificates(Vec::new());
-    certificates.watch_endpoint(&config.api, None)?;
+    certificates.watch_api(&config.api, None)?;
     certificates.watch_cluster(&config.cluster, None)
 }
 
@@ -134,6 +135,7 @@ impl Certificates {
         })
     }
 
+    /// Loads a listener's TLS files, or reuses `former`, and registers them for polling.
     fn watch(
         &mut self,
         listener: &Listener,
@@ -173,10 +175,10 @@ impl Certificates {
     }
 
     /// Loads the API's certificate, whose paths are fixed until a restart.
-    fn watch_endpoint(&mut self, config: &ApiConfig, former: Option<&Self>) -> anyhow::Result<()> {
+    fn watch_api(&mut self, config: &ApiConfig, former: Option<&Self>) -> anyhow::Result<()> {
         let files = &config.ssl_options;
         if let Some(former) = former {
-            self.0.extend(former.of(ENDPOINT).cloned());
+            self.0.extend(former.of(API).cloned());
         } else if config.enable && !files.certfile.is_empty() {
             let mut settings = TlsSettings::new(CertificateFiles {
                 chain: (&files.certfile).into(),
@@ -187,7 +189,7 @@ impl Certificates {
             settings.key_passwords = password_file(&files.password_file);
             // An expired API certificate must not keep the broker from serving clients.
             settings.outdated_allowed = true;
-            let read = Watched::read(ENDPOINT.to_owned(), settings, None);
+            let read = Watched::read(API.to_owned(), settings, None);
             self.0.push(read.context("`api.ssl_options`")?);
         }
         Ok(())
@@ -214,8 +216,8 @@ impl Certificates {
     }
 
     /// The API's TLS configuration, if any.
-    pub(crate) fn endpoint(&self) -> Option<SharedTls> {
-        self.of(ENDPOINT).map(|endpoint| endpoint.tls.clone())
+    pub(crate) fn api(&self) -> Option<SharedTls> {
+        self.of(API).map(|api| api.tls.clone())
     }
 
     /// The TLS configuration for peer connections, if any.

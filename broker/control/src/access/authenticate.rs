@@ -364,7 +364,7 @@ impl Worker {
                     None
                 })
             },
-            hash_settings: job.access.hash_form,
+            hash_settings: job.access.hash_settings,
             compare: &|stored, password| match hasher {
                 Some(hasher) => hasher.verify(stored, password),
                 None if stored.is_slow() => {

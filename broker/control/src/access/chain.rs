@@ -33,8 +33,8 @@ pub struct AccessChain {
     pub acl_cache_excludes: Option<Arc<AclRule>>,
     /// The built-in database of users, bans and ACL rules.
     pub dynamic: DynamicAccess,
-    /// The password hash format of built-in users.
-    pub hash_form: HashSettings,
+    /// The password hash settings of built-in users.
+    pub hash_settings: HashSettings,
     /// The rules that derive client attributes.
     pub attributes: Arc<AttributeRules>,
     /// The per-tenant limits.
@@ -141,9 +141,9 @@ impl AccessChain {
         self.tenants = Arc::clone(&previous.tenants);
         Arc::make_mut(&mut self.providers).inherit(&previous.providers);
         for (backend, request) in self.chain.jwks_endpoints() {
-            let mut publishers = previous.chain.jwks_endpoints();
+            let mut endpoints = previous.chain.jwks_endpoints();
             if let Some((other, _)) =
-                publishers.find(|(_, previous_request)| *previous_request == request)
+                endpoints.find(|(_, previous_request)| *previous_request == request)
             {
                 let backends = &self.backends;
                 backends.inherit_keys(backend, &previous.backends, other);

@@ -86,8 +86,9 @@ impl AccessChain {
                 None => self.test_authenticators(credentials, is_isolated),
             },
         };
-        let is_open = ["anonymous", "anonymous_refused", "unknown_client"].contains(&outcome.code);
-        if is_open && self.authenticating_hooks(credentials).is_some() {
+        let is_undecided =
+            ["anonymous", "anonymous_refused", "unknown_client"].contains(&outcome.code);
+        if is_undecided && self.authenticating_hooks(credentials).is_some() {
             return LoginOutcome::new(None, "hooks", "plugins and ExHook servers are asked");
         }
         if is_isolated

@@ -95,6 +95,7 @@ pub(crate) fn is_unmatched(
     !is_superuser && matches!(policy.reason(principal, action), DecisionReason::NoMatch)
 }
 
+/// Wraps the policy `rest`, and defers to the control plane where a hook may decide.
 #[derive(Debug)]
 struct Hooked {
     rest: Arc<dyn Access>,
@@ -160,11 +161,11 @@ impl Access for Hooked {
 
     fn is_still_valid(
         &self,
-        edition: u64,
+        version: u64,
         principal: &Principal<'_>,
         action: &AclAction<'_>,
     ) -> bool {
-        self.rest.is_still_valid(edition, principal, action)
+        self.rest.is_still_valid(version, principal, action)
     }
 
     fn is_decided_by(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {

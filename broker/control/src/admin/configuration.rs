@@ -92,6 +92,7 @@ impl Configuration {
         }
     }
 
+    /// Whether the latest attempt, successful or not, was for this configuration.
     fn has_tried(&self, applied: &Applied) -> bool {
         let attempt = self.attempt.borrow();
         attempt

@@ -282,10 +282,11 @@ impl BrokerHandle {
         providers.of(purpose).map(with_metrics).collect()
     }
 
-    /// The built-in users and their password hash format; `None` if `authentication` has no `backend = built_in_database`.
+    /// The built-in users and their password hash settings; `None` if `authentication` has no
+    /// `backend = built_in_database`.
     pub async fn users(&self) -> Option<(Arc<UserStore>, HashSettings)> {
-        let hash_form = self.0.access.user_hash_form().await?;
-        Some((Arc::clone(&self.0.access.dynamic.users), hash_form))
+        let hash_settings = self.0.access.user_hash_settings().await?;
+        Some((Arc::clone(&self.0.access.dynamic.users), hash_settings))
     }
 
     /// The operators' bans that have not expired at `now`.

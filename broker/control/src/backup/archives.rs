@@ -269,6 +269,7 @@ fn write(work: &Path, bytes_max: u64) -> Result<PathBuf, String> {
     Ok(path)
 }
 
+/// Reads the metadata of an archive file.
 fn archive(path: &Path) -> io::Result<Archive> {
     let metadata = fs::metadata(path)?;
     let since = metadata.modified()?.duration_since(UNIX_EPOCH);

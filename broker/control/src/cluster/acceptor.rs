@@ -49,7 +49,7 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
     let identity = |other: &_, purpose| {
         let is_admitted = nodes.admits(other);
         if let Purpose::Channel(shard) = purpose {
-            return (is_admitted && nodes.takes_channels(shard)).then(|| nodes.identity(shard));
+            return (is_admitted && nodes.has_shard(shard)).then(|| nodes.identity(shard));
         }
         is_admitted.then(|| nodes.identity(nodes.receiver(other)))
     };
@@ -76,8 +76,8 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
     let partner =
         partner.ok_or_else(|| io::Error::other("the node can't be added to the member table"))?;
     let connection = peer.into_connection(partner)?;
-    let order = ClusterCommand::Accepted(Box::new(connection));
-    let is_taken = nodes.connect(receiver, order);
+    let command = ClusterCommand::Accepted(Box::new(connection));
+    let is_taken = nodes.connect(receiver, command);
     is_taken
         .then_some(())
         .ok_or_else(|| io::Error::other("this node has left the cluster"))

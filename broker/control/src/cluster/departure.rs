@@ -61,7 +61,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether the other nodes have taken the partitions.
+    /// Requests the removal of this node from the partition map. Returns whether the other nodes
+    /// have taken the partitions.
     async fn leave_map(&self) -> Result<bool, DepartureError> {
         let own = self.nodes.own.node;
         let Some(map) = self

@@ -95,8 +95,8 @@ impl Dial {
             match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(connection) => {
                     let is_tls = connection.stream.is_tls();
-                    let order = ClusterCommand::Connected(Box::new(connection));
-                    if !nodes.connect(self.shard, order) {
+                    let command = ClusterCommand::Connected(Box::new(connection));
+                    if !nodes.connect(self.shard, command) {
                         continue;
                     }
                     nodes.set_open(peer, self.shard, Some(is_tls));

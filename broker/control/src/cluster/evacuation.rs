@@ -97,10 +97,11 @@ pub struct EvacuationView {
 pub(super) struct Evacuations {
     nodes: Arc<Nodes>,
     commands: mpsc::Sender<GossipCommand>,
-    /// The default for orders without a server reference.
+    /// The default for evacuations without a server reference.
     server_reference: Option<Box<str>>,
     /// This node's weight when it is not being evacuated.
     weight: AtomicU16,
+    /// The sequence number of the last evacuation, and the one in progress.
     current: Mutex<(u64, Option<Current>)>,
 }
 
@@ -236,7 +237,7 @@ impl Evacuations {
             is_whole: order.is_whole,
         });
         let evacuate = || ClusterCommand::Evacuate(Arc::clone(&evacuation));
-        self.nodes.order_all(evacuate);
+        self.nodes.broadcast(evacuate);
     }
 
     /// Updates the state from the shards' progress. Returns true when polling can stop.
@@ -293,7 +294,7 @@ impl Evacuations {
 
     fn stop_moving(&self, order: &EvacuationOrder) {
         self.nodes.set_session_rate(0);
-        self.nodes.order_all(|| ClusterCommand::CancelEvacuation);
+        self.nodes.broadcast(|| ClusterCommand::CancelEvacuation);
         if order.is_whole {
             self.announce_weight(self.weight.load(Ordering::Relaxed));
         }

@@ -40,7 +40,7 @@ pub(super) struct Gossip {
 #[derive(Debug)]
 pub(super) enum GossipCommand {
     /// Announce this node to an address.
-    Greet(SocketAddr),
+    Announce(SocketAddr),
     /// Announce that this node leaves, reply, and end the task.
     Leave(oneshot::Sender<()>),
     /// Announce that this node leaves, reply, and continue standalone.
@@ -105,7 +105,7 @@ impl Gossip {
                 }
                 Some(seeds) = addresses.recv() => self.membership.set_seeds(seeds),
                 _ = anti_entropy.tick() => {
-                    self.nodes.order_all(|| ClusterCommand::Compare);
+                    self.nodes.broadcast(|| ClusterCommand::Compare);
                     self.nodes.forget_absent();
                     self.nodes.add_missing(self.membership.members());
                 }
@@ -129,7 +129,7 @@ impl Gossip {
             }
             return false;
         }
-        if let Some(GossipCommand::Greet(address)) = command {
+        if let Some(GossipCommand::Announce(address)) = command {
             self.membership.announce_to(address, now, &mut self.out);
             return false;
         }

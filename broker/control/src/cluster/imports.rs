@@ -28,7 +28,8 @@ use crate::shards::DispatcherHandle;
 /// The pause after a source could not be read or deleted.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// This node's import sources.
+/// This node's import sources: copies of its data from standalone operation or from another
+/// partition map.
 #[derive(Clone, Debug)]
 pub(super) struct Imports {
     state: watch::Sender<State>,

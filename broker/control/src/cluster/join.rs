@@ -163,7 +163,7 @@ impl Cluster {
         self.sources
             .send_modify(|sources| sources.add_manual(address));
         // If the gossip task has ended, the node is shutting down.
-        _ = self.commands.send(GossipCommand::Greet(address)).await;
+        _ = self.commands.send(GossipCommand::Announce(address)).await;
         let mut known_peers = self.nodes.known_peers();
         let is_up = known_peers.wait_for(|known_peers| {
             let mut up = known_peers.iter().filter(|peer| peer.is_up);

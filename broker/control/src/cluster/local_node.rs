@@ -16,6 +16,7 @@ pub(super) struct LocalNode {
     pub(super) cluster: Box<str>,
     pub(super) name: Box<str>,
     pub(super) node: NodeId,
+    /// The incarnation number.
     pub(super) run: u64,
     pub(super) address: SocketAddr,
     pub(super) keys: Keyring,

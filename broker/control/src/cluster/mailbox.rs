@@ -16,16 +16,16 @@ use crate::notified::Notified;
 /// The delay before a full port is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// A shard's port, with the orders that did not fit into it.
+/// A shard's port, with the commands that did not fit into it.
 struct ShardPort {
     port: ClusterPort,
     waiting: VecDeque<ClusterCommand>,
 }
 
-/// Spawns the task that forwards orders to the shards, and reports their lost links to the dial tasks.
+/// Spawns the task that forwards commands to the shards, and reports their lost links to the dial tasks.
 pub(super) fn start(
     ports: ClusterPorts,
-    orders: mpsc::UnboundedReceiver<(ShardId, ClusterCommand)>,
+    commands: mpsc::UnboundedReceiver<(ShardId, ClusterCommand)>,
     nodes: &Arc<Nodes>,
 ) -> io::Result<()> {
     let notifier = Notified::watch(ports.notifier)?;
@@ -34,14 +34,14 @@ pub(super) fn start(
         waiting: VecDeque::new(),
     };
     let shard_ports = ports.ports.into_iter().map(shard_port).collect();
-    tokio::spawn(forward(shard_ports, notifier, orders, Arc::clone(nodes)));
+    tokio::spawn(forward(shard_ports, notifier, commands, Arc::clone(nodes)));
     Ok(())
 }
 
 async fn forward(
     mut shard_ports: Vec<ShardPort>,
     notifier: AsyncFd<Notified>,
-    mut orders: mpsc::UnboundedReceiver<(ShardId, ClusterCommand)>,
+    mut commands: mpsc::UnboundedReceiver<(ShardId, ClusterCommand)>,
     nodes: Arc<Nodes>,
 ) {
     loop {
@@ -49,10 +49,10 @@ async fn forward(
             .iter()
             .any(|shard_port| !shard_port.waiting.is_empty());
         tokio::select! {
-            order = orders.recv() => match order {
-                Some((shard, order)) => {
+            command = commands.recv() => match command {
+                Some((shard, command)) => {
                     if let Some(shard_port) = shard_ports.get_mut(shard.index()) {
-                        shard_port.waiting.push_back(order);
+                        shard_port.waiting.push_back(command);
                         shard_port.deliver();
                     }
                 }
@@ -76,15 +76,15 @@ async fn forward(
 }
 
 impl ShardPort {
-    /// Sends the waiting orders in order, until the port is full.
+    /// Sends the waiting commands in order, until the port is full.
     fn deliver(&mut self) {
-        while let Some(order) = self.waiting.pop_front() {
-            if let Err(order) = self.port.send(order) {
+        while let Some(command) = self.waiting.pop_front() {
+            if let Err(command) = self.port.send(command) {
                 // A stopped shard never drains its port.
                 if self.port.is_abandoned() {
                     self.waiting.clear();
                 } else {
-                    self.waiting.push_front(order);
+                    self.waiting.push_front(command);
                 }
                 return;
             }

@@ -41,7 +41,7 @@ use self::known_peers::KnownPeer;
 pub(super) struct Nodes {
     pub(super) own: LocalNode,
     shards: usize,
-    orders: mpsc::UnboundedSender<(ShardId, ClusterCommand)>,
+    commands: mpsc::UnboundedSender<(ShardId, ClusterCommand)>,
     replications: mpsc::UnboundedSender<ReplicationPeer>,
     metrics: Vec<Arc<ClusterMetrics>>,
     /// The nodes that operators have removed.
@@ -76,6 +76,7 @@ struct Table {
 #[derive(Debug)]
 struct Node {
     id: NodeId,
+    /// Its incarnation number.
     run: u64,
     weight: u16,
     name: Box<str>,
@@ -103,14 +104,14 @@ impl Nodes {
         own: LocalNode,
         weight: u16,
         shards: usize,
-        orders: mpsc::UnboundedSender<(ShardId, ClusterCommand)>,
+        commands: mpsc::UnboundedSender<(ShardId, ClusterCommand)>,
         replications: mpsc::UnboundedSender<ReplicationPeer>,
         metrics: Vec<Arc<ClusterMetrics>>,
     ) -> Self {
         Self {
             own,
             shards,
-            orders,
+            commands,
             replications,
             metrics,
             removals: watch::Sender::default(),
@@ -146,10 +147,10 @@ impl Nodes {
         ShardId(u8::try_from(shard).unwrap_or_default())
     }
 
-    /// Sends an order to one shard.
-    pub(super) fn order(&self, shard: ShardId, order: ClusterCommand) {
+    /// Sends a command to one shard.
+    pub(super) fn send(&self, shard: ShardId, command: ClusterCommand) {
         // Fails only during shutdown.
-        _ = self.orders.send((shard, order));
+        _ = self.commands.send((shard, command));
     }
 
     /// Hands a peer to the replication task.
@@ -158,10 +159,10 @@ impl Nodes {
         _ = self.replications.send(replication);
     }
 
-    /// Sends an order to every shard.
-    pub(super) fn order_all(&self, order: impl Fn() -> ClusterCommand) {
+    /// Sends a command to every shard.
+    pub(super) fn broadcast(&self, command: impl Fn() -> ClusterCommand) {
         for shard in self.shards() {
-            self.order(shard, order());
+            self.send(shard, command());
         }
     }
 
@@ -170,11 +171,11 @@ impl Nodes {
     }
 
     /// Hands a new connection to a shard. Returns false if this node has left the cluster in the meantime.
-    pub(super) fn connect(&self, shard: ShardId, order: ClusterCommand) -> bool {
+    pub(super) fn connect(&self, shard: ShardId, command: ClusterCommand) -> bool {
         let _table = self.table();
         let has_left = self.has_left();
         if !has_left {
-            self.order(shard, order);
+            self.send(shard, command);
         }
         !has_left
     }
@@ -254,12 +255,12 @@ impl Nodes {
         };
         if let Some(previous) = table.nodes.get_mut(usize::from(peer.0)) {
             *previous = new;
-            // Shards must learn the number's new owner before any order that uses it.
+            // Shards must learn the number's new owner before any command that uses it.
             self.publish_members(&table);
         } else {
             table.nodes.push(new);
         }
-        self.order_all(|| ClusterCommand::Expect(peer));
+        self.broadcast(|| ClusterCommand::Expect(peer));
         for dial in dials {
             tokio::spawn(dial.run(Arc::clone(self), peer));
         }
@@ -304,7 +305,7 @@ impl Nodes {
         });
         let others: Vec<_> = others.collect();
         let members = Arc::new(MemberSet::new(own, &others));
-        self.order_all(|| ClusterCommand::Members(Arc::clone(&members)));
+        self.broadcast(|| ClusterCommand::Members(Arc::clone(&members)));
         self.publish_known_peers(table);
     }
 
@@ -363,7 +364,7 @@ impl Nodes {
         let node = &mut table.nodes[usize::from(peer.0)];
         warn!(code = "node_down", node = %id, name = %node.name, "A node is down");
         (node.state, node.since) = (MemberState::Down, Instant::now());
-        self.order_all(|| ClusterCommand::Down(peer));
+        self.broadcast(|| ClusterCommand::Down(peer));
         self.publish_members(&table);
         drop(table);
         self.forget_absent();

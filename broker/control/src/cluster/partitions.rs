@@ -64,6 +64,7 @@ impl Partitions {
         tokio::spawn(self.report(Arc::clone(nodes), consensus.clone(), gate));
     }
 
+    /// Periodically sends this node's heartbeat and proposals to the controller.
     async fn report(self, nodes: Arc<Nodes>, consensus: Consensus, gate: JoinGate) {
         let own = nodes.own.node;
         loop {
@@ -103,7 +104,8 @@ impl Partitions {
         }
     }
 
-    /// A node with an empty disk must not serve empty sessions just because it cannot reach its cluster.
+    /// Whether this node allows a first partition map to be created. A node with an empty disk must not
+    /// serve empty sessions just because it cannot reach its cluster.
     fn may_create(&self, nodes: &Nodes) -> bool {
         let peers = nodes.known_peers().borrow().clone();
         let is_alone = !self.waits_for_seeds || nodes.is_only_seed.load(Ordering::Relaxed);

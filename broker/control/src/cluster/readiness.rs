@@ -40,7 +40,8 @@ fn is_registered(nodes: &Nodes, map: &PartitionMap) -> bool {
         .is_some_and(|it| it.member.incarnation.0 == nodes.own.run)
 }
 
-/// A minority's map is out of date, so the nodes must be reachable as well as live.
+/// Whether every partition can commit writes. A minority's map is out of date, so the nodes must be
+/// reachable as well as live.
 fn can_commit(nodes: &Nodes, map: &PartitionMap) -> bool {
     let mut available = nodes.reachable();
     available.retain(|id| map.live_node(*id).is_some());

@@ -1,4 +1,5 @@
-//! This node's member of the configuration group, and the routes that other nodes call.
+//! This node's member of the Raft group that replicates the configuration, and the routes that
+//! other nodes call.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

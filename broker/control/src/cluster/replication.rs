@@ -169,7 +169,8 @@ async fn serve(
     let (mut invalidations, mut last_sent) = (access.invalidations(), 0);
     let (gate, mut is_caught_up) = (&access.dynamic.gate, false);
     loop {
-        // Before the changes are read, so that they include all that this node has waited for.
+        // Check the join gate first: if it is open, the changes read below include the cluster's
+        // data.
         let is_complete = !gate.is_closed();
         let time = *invalidations.borrow_and_update();
         if time > last_sent {

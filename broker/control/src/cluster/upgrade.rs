@@ -51,7 +51,7 @@ pub async fn find_older_node(
     answers.into_iter().flatten().flatten().next()
 }
 
-/// Ignores failures, which the running node reports.
+/// Resolves the seeds to addresses. Ignores failures, which the running node reports.
 async fn resolve(discovery: Discovery) -> BTreeSet<SocketAddr> {
     let mut seeds = discovery.seeds;
     if let Some(file) = &discovery.file {

@@ -58,6 +58,7 @@ impl CorsPolicy {
     }
 }
 
+/// Middleware that answers 403 to requests from origins that are not allowed.
 async fn refuse(State(policy): State<CorsPolicy>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let mut origins = headers.get_all(header::ORIGIN).iter();

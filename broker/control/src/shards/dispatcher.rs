@@ -71,7 +71,7 @@ impl DispatcherHandle {
     }
 
     /// Sends a request for all shards, and waits until each has processed it or has timed out.
-    async fn announce(&self, request: Request) {
+    async fn send_and_wait(&self, request: Request) {
         self.send(request).await;
         // Shards process inputs in order, so a report is a barrier.
         self.reports().await;
@@ -103,7 +103,8 @@ impl DispatcherHandle {
 
     /// Installs a policy and an access chain, and waits until each shard has the policy or has timed out.
     pub(crate) async fn change_access(&self, access: Arc<dyn Access>, access_chain: AccessChain) {
-        self.announce(Request::Access(access, access_chain)).await;
+        self.send_and_wait(Request::Access(access, access_chain))
+            .await;
     }
 
     /// Traces the packets of `target` until the receiver is dropped; `None` if the limit on traces is reached.

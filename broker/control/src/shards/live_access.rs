@@ -110,13 +110,15 @@ impl LiveAccess {
             || sources.any(|source| &*source.kind == "built_in_database")
     }
 
-    /// The password hash format of built-in users; `None` if no authenticator uses them.
-    pub(crate) async fn user_hash_form(&self) -> Option<HashSettings> {
+    /// The password hash settings of built-in users; `None` if no authenticator uses them.
+    pub(crate) async fn user_hash_settings(&self) -> Option<HashSettings> {
         let active = self.active.lock().await;
         let AccessChain {
-            chain, hash_form, ..
+            chain,
+            hash_settings,
+            ..
         } = &active.chain;
-        chain.has_dynamic().then_some(*hash_form)
+        chain.has_dynamic().then_some(*hash_settings)
     }
 
     /// The current access chain, including the dynamic rules.

@@ -67,7 +67,7 @@ pub(super) struct BackendBuilder<'a> {
 }
 
 impl BackendBuilder<'_> {
-    /// Starts a backend for the requests of `template`.
+    /// Starts a backend for `template`, with the pool, timeout and cache settings in `questions`.
     fn open(&mut self, template: QueryTemplate, service: Service) -> anyhow::Result<BackendQuery> {
         let ttl = self.questions.cache_ttl.0;
         let caches_denials = self.purpose == Purpose::Authorization;
@@ -377,7 +377,7 @@ fn pem(key: &str, value: &str) -> anyhow::Result<String> {
     }
 }
 
-/// Names such a value in an error message, without quoting a key.
+/// Describes a path or inline PEM for an error message, without revealing a private key.
 fn pem_name(value: &str) -> &str {
     if is_pem(value) {
         "the inline PEM"
@@ -392,7 +392,7 @@ fn http_trust(path: &str, url: &str, config: &HttpConfig) -> anyhow::Result<Trus
     trust(&format!("{path}.http"), is_used, files.map(String::as_str))
 }
 
-/// `None` if TLS is disabled.
+/// A database's TLS settings; `None` if TLS is disabled.
 fn database_trust(path: &str, config: &DatabaseConfig) -> anyhow::Result<Option<Trust>> {
     let files = [&config.cacertfile, &config.certfile, &config.keyfile].map(String::as_str);
     let trust = || trust(&format!("{path}.database"), true, files);

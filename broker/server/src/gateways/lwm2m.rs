@@ -70,7 +70,8 @@ fn bootstrap(config: &BootstrapConfig) -> Result<Option<Bootstrap>, String> {
     }
 }
 
-/// Files are read in the order of their names, so a later one overrides an earlier one.
+/// Loads the XML object definitions in `folder`. Files are read in the order of their names, so a
+/// later one overrides an earlier one.
 fn objects(folder: &str) -> Result<Objects, String> {
     let mut objects = Objects::default();
     if folder.is_empty() {

@@ -34,7 +34,7 @@ impl Levels {
     /// callers log their errors.
     pub(super) fn targets(&self) -> Targets {
         let level = level_filter(self.all);
-        let modules = moved::present(&self.modules).chain(self.modules.iter().cloned());
+        let modules = moved::translate(&self.modules).chain(self.modules.iter().cloned());
         Targets::new()
             .with_default(level.min(LevelFilter::WARN))
             .with_target("rustls", level.min(LevelFilter::ERROR))

@@ -49,9 +49,9 @@ const MOVED: [(&str, &str, &str); 25] = [
     ("store/rocks", "writer::keep_up", "writer::collect_garbage"),
 ];
 
-/// The present paths of the modules that `modules` select only by a released path, with their levels. As in any filter, the longest
+/// Translates the filters in `modules` that match only a module's old path to its current path. As in any filter, the longest
 /// matching prefix decides.
-pub(super) fn present<L: Copy>(modules: &[(String, L)]) -> impl Iterator<Item = (String, L)> {
+pub(super) fn translate<L: Copy>(modules: &[(String, L)]) -> impl Iterator<Item = (String, L)> {
     MOVED.iter().filter_map(|(name, released, present)| {
         let name = name.replace("broker/server", "skein").replace('/', "_");
         let [released, present] = [released, present].map(|path| format!("{name}::{path}"));

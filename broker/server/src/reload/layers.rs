@@ -10,7 +10,7 @@ use broker_control::{ConfigChange, SharedConfig, changes_of};
 /// The scope of a single broker's changes.
 pub(super) const STANDALONE: Scope = Scope::Cluster(0);
 
-/// Where changes are stored, which they can't move.
+/// This key can't be changed at run time, because the changes are stored in that directory.
 const DATA_DIR_KEY: &str = "node.data_dir";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,8 @@ pub(super) struct Layers {
 }
 
 impl Layers {
-    /// The layers of a cluster node's file. `shared` are the cluster's values if known, including those that the file hides.
+    /// The layers of a cluster node's file. `shared` are the cluster's values if known, including those that the node
+    /// overrides.
     pub(super) fn of_node(file: Changes, shared: Option<&Changes>) -> Self {
         let (stored, own) = file
             .0
@@ -66,7 +67,7 @@ impl Layers {
         merged
     }
 
-    /// Applies a change to the node's own values. Those that could be a cluster's get `scope`.
+    /// Applies a change to the node's own values. Keys that are not node-specific get `scope`.
     pub(super) fn change_own(
         &mut self,
         request: &ConfigChange,
@@ -80,7 +81,8 @@ impl Layers {
                 None => bail!("`{key}` has no run-time change to reset"),
             }
         }
-        // The deletion of one of the cluster's documents must stay.
+        // Pruning must keep entries that override the cluster's, such as a local deletion of a
+        // rule.
         let hiding: Vec<_> = self
             .own
             .0

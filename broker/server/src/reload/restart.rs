@@ -19,7 +19,10 @@ impl Reload {
     ) -> anyhow::Result<Report> {
         let closed = without(&self.config, name);
         let closed = closed.with_context(|| format!("listener {name} is not running"))?;
-        let (rest, all) = (self.planned(&closed)?, self.planned(&self.config)?);
+        let (rest, all) = (
+            self.listener_plans(&closed)?,
+            self.listener_plans(&self.config)?,
+        );
         let left = self.change_listeners(rest).await?;
         let opened = self.change_listeners(all).await;
         if opened.is_err() {
@@ -38,7 +41,7 @@ impl Reload {
         })
     }
 
-    fn planned(&self, config: &Config) -> anyhow::Result<Vec<ListenerPlan>> {
+    fn listener_plans(&self, config: &Config) -> anyhow::Result<Vec<ListenerPlan>> {
         let (transports, _) = transports(config, Some(&self.certificates))?;
         plans(config, transports)
     }

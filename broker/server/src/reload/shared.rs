@@ -69,7 +69,8 @@ impl Reload {
         Ok(report)
     }
 
-    /// Raises an alarm while this node has values that it brought into the cluster.
+    /// Raises an alarm while this node has values from before it joined that differ from the
+    /// cluster's.
     pub(super) fn update_inherited_alarm(&mut self, layers: &Layers, control: &Control) {
         self.inherited.retain(|key| {
             layers

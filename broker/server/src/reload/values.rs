@@ -47,7 +47,7 @@ impl Reload {
         request: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<Report> {
-        let (layers, history) = self.own_changed(self.read_changes()?, request)?;
+        let (layers, history) = self.plan_node_change(self.read_changes()?, request)?;
         let report = self
             .store_and_apply(layers.merged(), request, control)
             .await?;
@@ -61,7 +61,7 @@ impl Reload {
     /// Validates a change of the node's own values without applying it.
     pub(super) async fn dry_run(&self, request: &ConfigChange) -> anyhow::Result<Report> {
         let former = self.read_changes()?;
-        let (layers, _) = self.own_changed(former.clone(), request)?;
+        let (layers, _) = self.plan_node_change(former.clone(), request)?;
         self.try_changes(&former, layers.merged(), request).await
     }
 
@@ -71,7 +71,7 @@ impl Reload {
         request: &ConfigChange,
     ) -> anyhow::Result<AccessChain> {
         let former = self.read_changes()?;
-        let (layers, _) = self.own_changed(former, request)?;
+        let (layers, _) = self.plan_node_change(former, request)?;
         let loaded = broker_config::load_snapshot(&self.written, &layers.merged(), environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
@@ -83,7 +83,7 @@ impl Reload {
     }
 
     /// The layers after a change of the node's own values, and the history before it.
-    fn own_changed(
+    fn plan_node_change(
         &self,
         former: Changes,
         request: &ConfigChange,
@@ -232,7 +232,8 @@ impl Reload {
             broker_config::load_incremental(&self.written, &changes, environment(), &self.config);
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
-        // A node that catches up with its cluster may have missed the deletion between two declarations.
+        // A node that catches up with its cluster may see a stream that was deleted and created again as
+        // one incompatible change, so only requests are checked.
         if !request.values.is_empty() {
             self.check_streams(&loaded.config)?;
         }

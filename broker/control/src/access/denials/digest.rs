@@ -16,7 +16,7 @@ const WINDOWS_MAX: usize = 1024;
 /// Maximum number of distinct topics counted in a window. Full: the count stops growing.
 const TOPICS_MAX: usize = 100;
 
-/// Denials of the last minute.
+/// Aggregates the denials of the last minute into summary events.
 #[derive(Debug, Default)]
 pub(super) struct Digest {
     /// Keyed by client and action.

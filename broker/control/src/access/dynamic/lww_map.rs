@@ -115,7 +115,7 @@ impl LwwMap {
     fn initialize_metadata(&self) -> io::Result<()> {
         let mut clock = self.lock_clock();
         let mut after = Vec::new();
-        // A backup wins over what another node was seeded with.
+        // Restored entries win over another node's bootstrap entries, which have timestamp 0.
         let time = u64::from(self.is_restored());
         loop {
             let mut changes = Vec::new();
@@ -344,6 +344,7 @@ fn clear_metadata(table: &KvTable) -> io::Result<()> {
     }
 }
 
+/// The timestamp of a change. Its `mark` is the tie-breaker.
 fn stamp(change: &Change) -> LwwTimestamp {
     let Change { time, mark, .. } = *change;
     LwwTimestamp { time, mark }

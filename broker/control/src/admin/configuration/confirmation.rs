@@ -22,6 +22,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize, Serialize)]
 struct ConfirmRequest {
+    /// Identifies the configuration history that `version` belongs to.
     lineage: u64,
     version: u64,
     /// The keys that were given values.

@@ -42,14 +42,15 @@ impl NodeHistory {
     }
 }
 
-/// Changes without their scopes.
+/// Converts run-time changes to replicated values, dropping whether each is for a node or a
+/// cluster.
 #[must_use]
 pub fn values_of(changes: &Changes) -> Values {
     let entry = |(key, Change { value, by, at, .. })| (key, Entry { value, by, at });
     changes.0.clone().into_iter().map(entry).collect()
 }
 
-/// Values as changes of one scope.
+/// The inverse of [`values_of`], which gives every change the same `scope`.
 #[must_use]
 pub fn changes_of(values: Values, scope: Scope) -> Changes {
     let change = |(key, Entry { value, by, at })| {

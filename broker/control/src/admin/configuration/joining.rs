@@ -19,8 +19,8 @@ use crate::admin::state::Shared;
 /// The pause between two checks whether the node has joined.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The state with which a node without a configuration log founds a group: that of a restored backup, or its values from
-/// standalone operation.
+/// The state with which a node without a configuration log bootstraps a Raft group: that of a restored backup, or its
+/// values from standalone operation.
 pub(crate) async fn initial_state(data_dir: Option<PathBuf>) -> State {
     if let Some(path) = data_dir.as_ref().map(|it| it.join(CLUSTER_STATE)) {
         let read = spawn_blocking(move || read_backup(&path)).await;
@@ -35,7 +35,8 @@ pub(crate) async fn initial_state(data_dir: Option<PathBuf>) -> State {
     state_of(read_changes(data_dir).await)
 }
 
-/// Values that all come from one cluster are a backup without a version, as 0.2.0 made them.
+/// Builds a state from the cluster-wide values. If all come from one cluster, it is marked as
+/// restored, because backups of 0.2.0 hold only the values.
 fn state_of(mut changes: Changes) -> State {
     changes
         .0

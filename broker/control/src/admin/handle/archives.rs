@@ -8,6 +8,7 @@ use crate::backup::{Archive, ArchiveError};
 
 /// These methods do disk I/O, which runs to completion even if the caller is cancelled.
 impl BrokerHandle {
+    /// Runs `work` on a blocking thread.
     async fn with_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Shared) -> Result<T, ArchiveError> + Send + 'static,

@@ -1,4 +1,5 @@
-//! The cluster as one broker: requests to other nodes, and the configuration's history and group.
+//! The cluster as one broker: requests to other nodes, and the configuration's history and Raft
+//! group.
 
 use std::io;
 use std::sync::Arc;

@@ -12,13 +12,14 @@ use tokio::sync::mpsc::Sender;
 /// Bytes of a chunk, which its last item and a session's deliveries in flight may exceed. Full: the round is sent.
 const CHUNK_BYTES_MAX: usize = 128 << 10;
 
-/// Bytes of all chunks of a round. Full: the same.
+/// Bytes of all chunks of a round. Full: the round is sent.
 const ROUND_BYTES_MAX: usize = 8 << 20;
 
-/// Encoded items, which are committed before those of the next round.
+/// One chunk of encoded items per partition. All are committed before the next round is sent.
 pub(super) type Round = BTreeMap<PartitionId, Vec<u8>>;
 
-/// Sends all rounds of a phase. Blocks. Returns the number of damaged records.
+/// Reads the sessions or the messages of `source`, as `phase` selects, and sends them to `rounds`.
+/// Blocks. Returns the number of damaged records.
 pub(super) fn read(
     source: &ImportSource,
     phase: ImportPhase,
@@ -53,7 +54,7 @@ pub(super) fn read(
     Ok(damaged)
 }
 
-/// Messages that were in one order go to one partition.
+/// The partition that imports a record. Messages whose relative order matters go to the same one.
 fn destination(record: &ImportRecord, from: Option<u16>, partitions: u16) -> PartitionId {
     let key = match record {
         ImportRecord::Entry(client, _) | ImportRecord::Stream(client, ..) => {

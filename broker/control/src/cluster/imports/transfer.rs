@@ -65,7 +65,8 @@ impl Transfer {
         )
     }
 
-    /// Returns once a phase is committed under `map`.
+    /// Imports the sessions or the messages in `folder`, and returns once they are committed under
+    /// `map`.
     pub(super) async fn send_source(
         &self,
         folder: PathBuf,
@@ -117,7 +118,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// The latest version of a map. Fails once this node has left it.
+    /// The latest version of a map. Fails once this node no longer uses that map.
     pub(super) fn map(&self, id: MapId) -> io::Result<Arc<PartitionMap>> {
         let state = self.state.borrow();
         let current = state.map.as_ref().filter(|it| it.id == id);

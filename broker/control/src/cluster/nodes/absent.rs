@@ -57,7 +57,8 @@ impl Nodes {
     /// Forgets the down nodes that have timed out or were removed.
     pub(in crate::cluster) fn forget_absent(&self) {
         let mut table = self.table();
-        // A node that may lead partitions must stay: without its interest, messages for them would count as unwanted.
+        // A node that may lead partitions must stay: without its interest, messages for them would seem to have no
+        // subscribers.
         let map = table.map.clone();
         let may_lead = |id| map.as_ref().is_none_or(|map| map.live_node(id).is_some());
         for (peer, node) in (0..=u8::MAX).map(Peer).zip(&mut table.nodes) {
@@ -73,14 +74,15 @@ impl Nodes {
             }
             (node.state, node.since) = (MemberState::Gone, Instant::now());
             node.address.send_replace(None);
-            self.order_all(|| ClusterCommand::Forget(peer));
+            self.broadcast(|| ClusterCommand::Forget(peer));
         }
         self.publish_known_peers(&table);
     }
 
-    /// Gives the shards a later partition map, and only then forgets the nodes that waited for it.
+    /// Gives the shards a later partition map, and only then forgets the down nodes that were kept
+    /// because they might lead partitions.
     pub(in crate::cluster) fn set_map(&self, map: Arc<PartitionMap>) {
-        self.order_all(|| ClusterCommand::PartitionMap(Arc::clone(&map)));
+        self.broadcast(|| ClusterCommand::PartitionMap(Arc::clone(&map)));
         self.table().map = Some(map);
         self.forget_absent();
     }
@@ -111,7 +113,7 @@ impl Nodes {
                 down.push(Removed { node, run, at });
             }
         }
-        // The map can wait for a node that this process has never met.
+        // The partition map can list an absent node that is not in the member table.
         if let (Some(id), Some(map)) = (NodeId::parse(name), self.map())
             && id != self.own.node
             && !is_up
@@ -177,6 +179,7 @@ impl Nodes {
         self.has_removal(node.id, node.run)
     }
 
+    /// Whether an operator has removed the incarnation `run` of a node, or a later one.
     pub(super) fn has_removal(&self, id: NodeId, run: u64) -> bool {
         let removals = self.removals.borrow();
         let mut removals = removals.iter().filter(|it| !it.is_cancelled);

@@ -56,7 +56,7 @@ impl Table {
 
 impl Nodes {
     /// Whether this node has that shard.
-    pub(in crate::cluster) fn takes_channels(&self, shard: ShardId) -> bool {
+    pub(in crate::cluster) fn has_shard(&self, shard: ShardId) -> bool {
         shard.index() < self.shards
     }
 
@@ -78,7 +78,7 @@ impl Nodes {
         channels
             .handles
             .insert((local, connection.shard), (own, is_tls));
-        self.order(
+        self.send(
             local,
             ClusterCommand::Channel(identity.node, connection, handle),
         );

@@ -26,10 +26,11 @@ impl Nodes {
         self.table().session_rate = rate;
     }
 
-    /// Adds this node's present weight, its departure and its release rate.
+    /// Fills in this node's weight, whether it is stopping, and how many partitions per second the
+    /// balancer may move off it.
     pub(in crate::cluster) fn complete(&self, mut heartbeat: Heartbeat) -> Heartbeat {
         let table = self.table();
-        // A replicant's stays zero.
+        // A replicant (non-core node) holds no partitions, so its weight stays zero.
         if heartbeat.registration.weight > 0 {
             heartbeat.registration.weight = table.weight / Profile::WEIGHT;
         }
@@ -62,7 +63,7 @@ impl Nodes {
             } else if self.has_removal(id, incarnation(map, id)) {
                 Some(Command::Abandon(id))
             } else {
-                self.is_dispensable(id, map, &table)
+                self.is_removable(id, map, &table)
                     .then_some(Command::Remove(id))
             }
         };
@@ -70,7 +71,7 @@ impl Nodes {
     }
 
     /// Whether an absent node is not expected back, and others can take its replicas. Until then its copies count as missing.
-    fn is_dispensable(&self, id: NodeId, map: &PartitionMap, table: &Table) -> bool {
+    fn is_removable(&self, id: NodeId, map: &PartitionMap, table: &Table) -> bool {
         let has_failed = map.failed_nodes().any(|it| it == id);
         let is_lost = match table.nodes.iter().find(|node| node.id == id) {
             Some(node) => {
@@ -83,7 +84,7 @@ impl Nodes {
     }
 }
 
-/// The nodes that a map waits for.
+/// The nodes that are marked as failed, or are not live and have yet to import their data.
 pub(super) fn absent(map: &PartitionMap) -> impl Iterator<Item = NodeId> {
     let importing = map.importing().filter(|id| map.live_node(*id).is_none());
     map.failed_nodes().chain(importing)

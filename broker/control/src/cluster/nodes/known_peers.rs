@@ -77,8 +77,8 @@ impl Nodes {
             (node.state, node.since) = (MemberState::Down, Instant::now());
             node.address.send_replace(Some(known.address));
             self.publish_members(&table);
-            self.order_all(|| ClusterCommand::Recall(peer));
-            self.order_all(|| ClusterCommand::Down(peer));
+            self.broadcast(|| ClusterCommand::Recall(peer));
+            self.broadcast(|| ClusterCommand::Down(peer));
         }
     }
 

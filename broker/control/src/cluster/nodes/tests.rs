@@ -17,9 +17,9 @@ const OTHER: NodeId = NodeId([2; 16]);
 
 const NOW: UnixMillis = UnixMillis(1000);
 
-/// An empty member table, and the receiver of its orders to the shards.
+/// An empty member table, and the receiver of its commands to the shards.
 pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, ClusterCommand)>) {
-    let (orders, ordered) = mpsc::unbounded_channel();
+    let (commands, sent) = mpsc::unbounded_channel();
     let own = LocalNode {
         cluster: "c".into(),
         name: "n".into(),
@@ -44,11 +44,11 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
         own,
         100,
         SHARDS,
-        orders,
+        commands,
         mpsc::unbounded_channel().0,
         metrics,
     );
-    (Arc::new(nodes), ordered)
+    (Arc::new(nodes), sent)
 }
 
 /// A partition map whose only node is the local one.
@@ -111,14 +111,14 @@ async fn an_older_incarnation_may_not_connect() {
 
 #[tokio::test]
 async fn a_detached_node_marks_its_peers_down_and_stops_dialling() {
-    let (nodes, mut orders) = nodes();
+    let (nodes, mut commands) = nodes();
     nodes.up(&other(5, 100));
     nodes.detach();
     let known = nodes.view().members.remove(0);
     assert_eq!((known.state, known.address), (MemberState::Down, None));
     let mut down = 0;
-    while let Ok((_, order)) = orders.try_recv() {
-        down += usize::from(matches!(order, ClusterCommand::Down(_)));
+    while let Ok((_, command)) = commands.try_recv() {
+        down += usize::from(matches!(command, ClusterCommand::Down(_)));
     }
     assert_eq!(down, SHARDS);
     nodes.add_missing([other(5, 100)].into_iter());
@@ -126,22 +126,22 @@ async fn a_detached_node_marks_its_peers_down_and_stops_dialling() {
     assert!(!admits(&nodes, 6), "no peer is admitted");
     assert!(!nodes.connect(ShardId(0), ClusterCommand::Compare));
     assert!(
-        orders.try_recv().is_err(),
+        commands.try_recv().is_err(),
         "a pending connection is dropped"
     );
     assert_eq!(nodes.remove("other", NOW), Err(DepartureError::Left));
 }
 
-/// The number of `Forget` orders since the last call.
-fn forgotten(orders: &mut UnboundedReceiver<(ShardId, ClusterCommand)>) -> usize {
-    let orders = core::iter::from_fn(|| orders.try_recv().ok());
-    let forget = orders.filter(|(_, order)| matches!(order, ClusterCommand::Forget(_)));
+/// The number of `Forget` commands since the last call.
+fn forgotten(commands: &mut UnboundedReceiver<(ShardId, ClusterCommand)>) -> usize {
+    let commands = core::iter::from_fn(|| commands.try_recv().ok());
+    let forget = commands.filter(|(_, command)| matches!(command, ClusterCommand::Forget(_)));
     forget.count()
 }
 
 #[tokio::test]
 async fn a_node_that_is_removed_is_forgotten_once_it_leads_nothing_and_joins_as_a_new_one() {
-    let (nodes, mut orders) = nodes();
+    let (nodes, mut commands) = nodes();
     nodes.up(&other(5, 100));
     for (name, error) in [
         ("other", DepartureError::Up),
@@ -151,22 +151,22 @@ async fn a_node_that_is_removed_is_forgotten_once_it_leads_nothing_and_joins_as_
         assert_eq!(nodes.remove(name, NOW), Err(error));
     }
     nodes.down(OTHER);
-    assert_eq!(forgotten(&mut orders), 0);
+    assert_eq!(forgotten(&mut commands), 0);
     assert_eq!(nodes.remove(&OTHER.to_string(), NOW), Ok(()));
-    assert_eq!(forgotten(&mut orders), 0, "without a map it may lead");
+    assert_eq!(forgotten(&mut commands), 0, "without a map it may lead");
     nodes.set_map(map_of(&nodes));
-    assert_eq!(forgotten(&mut orders), SHARDS);
+    assert_eq!(forgotten(&mut commands), SHARDS);
     assert!(nodes.view().members.is_empty());
     assert_eq!(nodes.remove("other", NOW), Err(DepartureError::Unknown));
     nodes.up(&other(6, 100));
     nodes.down(OTHER);
-    assert_eq!(forgotten(&mut orders), 0, "the removal is cancelled");
+    assert_eq!(forgotten(&mut commands), 0, "the removal is cancelled");
     assert_eq!(nodes.view().members[0].state, MemberState::Down);
 }
 
 #[tokio::test]
 async fn a_node_that_is_removed_elsewhere_is_forgotten_when_it_is_down_here_too() {
-    let (nodes, mut orders) = nodes();
+    let (nodes, mut commands) = nodes();
     nodes.set_map(map_of(&nodes));
     let removed = |run, at| Removed {
         node: OTHER.0,
@@ -182,26 +182,26 @@ async fn a_node_that_is_removed_elsewhere_is_forgotten_when_it_is_down_here_too(
     assert_eq!(nodes.view().members[0].state, MemberState::Up);
     assert_eq!(replicated(), [removed(5, 1)], "others may not know yet");
     nodes.down(OTHER);
-    assert_eq!(forgotten(&mut orders), SHARDS);
+    assert_eq!(forgotten(&mut commands), SHARDS);
     // The node was only unreachable, and a peer repeats the stale removal.
     nodes.up(&other(5, 100));
     nodes.record_removal(removed(5, 1));
     assert!(replicated().is_empty());
     nodes.down(OTHER);
-    assert_eq!(forgotten(&mut orders), 0);
+    assert_eq!(forgotten(&mut commands), 0);
     nodes.record_removal(removed(4, 2));
     assert_eq!(
-        forgotten(&mut orders),
+        forgotten(&mut commands),
         0,
         "the removal is for an older incarnation"
     );
     nodes.record_removal(removed(5, 3));
-    assert_eq!(forgotten(&mut orders), SHARDS);
+    assert_eq!(forgotten(&mut commands), SHARDS);
 }
 
 #[tokio::test]
 async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
-    let (nodes, mut orders) = nodes();
+    let (nodes, mut commands) = nodes();
     let member = |number: u8| Member {
         node: NodeId([number; 16]),
         ..other(5, 100)
@@ -216,7 +216,7 @@ async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
         "the table is full"
     );
     nodes.table().nodes[7].state = MemberState::Gone;
-    while orders.try_recv().is_ok() {}
+    while commands.try_recv().is_ok() {}
     // The new node keeps connecting, but gossip raises no second event for it.
     let identity = LinkIdentity {
         node: new.node,
@@ -232,7 +232,7 @@ async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
     let numbers = nodes.table().numbers.clone();
     assert_eq!(numbers.get(&new.node), Some(&Peer(7)));
     assert!(!numbers.contains_key(&member(9).node));
-    let first = orders.try_recv();
+    let first = commands.try_recv();
     assert!(
         matches!(first, Ok((_, ClusterCommand::Members(_)))),
         "the member set is sent first: {first:?}"

@@ -1,4 +1,5 @@
-//! Passes the partition map to the shards, and moves the node to another map when its group changes.
+//! Passes the partition map to the shards, and moves the node to another map when it joins another
+//! Raft group.
 
 use core::time::Duration;
 use std::path::PathBuf;
@@ -107,6 +108,8 @@ impl MapFollower {
         }
     }
 
+    /// Installs `next` on the shards. If the stored partitions are not valid under it, only clears
+    /// them, and a later call installs it.
     async fn follow(
         &self,
         next: &CommittedMap,
@@ -185,7 +188,7 @@ async fn repeat_until_confirmed(
     let shards = nodes.shards().count();
     loop {
         let (reply, replies) = sync_channel(shards);
-        nodes.order_all(move || command(reply.clone()));
+        nodes.broadcast(move || command(reply.clone()));
         let count = move || core::iter::from_fn(|| replies.recv_timeout(RETRY_DELAY).ok()).count();
         if spawn_blocking(count).await? == shards {
             return Ok(());

@@ -28,7 +28,7 @@ pub struct PartitionsView {
     pub catching_up: usize,
     /// Whether all nodes are live, all replicas are in sync, and nothing is left to move or import.
     pub balanced: bool,
-    /// The IDs of the nodes for whose import the partitions stay closed.
+    /// The IDs of the nodes that must import their sessions before the partitions serve clients.
     pub importing: Vec<String>,
     /// The nodes of the map, by name.
     pub nodes: Vec<NodePartitions>,

@@ -20,7 +20,7 @@ impl DataLossReports {
         )
     }
 
-    /// `None` if every loss is acknowledged.
+    /// The alarm condition; `None` if every loss is acknowledged.
     pub(super) fn condition(&self) -> Option<Condition> {
         let open = self.0.iter().filter(|(folder, _)| folder.exists());
         let sentence = |(folder, report): &(PathBuf, String)| {

@@ -45,6 +45,7 @@ pub(crate) fn store_latency(before: Option<&Snapshot>, now: &Snapshot) -> Durati
     of(now).map_or(Duration::ZERO, |new| quantile(&old, &new))
 }
 
+/// The 99th percentile of the group commits between two cumulative histograms, as a bucket bound.
 fn quantile(old: &GroupLatency, new: &GroupLatency) -> Duration {
     let groups = new.count.saturating_sub(old.count);
     if groups == 0 {

@@ -13,7 +13,7 @@ use crate::sync::locked;
 impl DispatcherHandle {
     /// Installs these rules, and waits until each shard has them or has timed out.
     pub(crate) async fn set_rules(&self, set: Arc<RuleSet>) {
-        self.announce(Request::Rules(set)).await;
+        self.send_and_wait(Request::Rules(set)).await;
     }
 
     /// Waits until a shard has applied `effects` durably; false if the dispatcher is gone.
@@ -22,6 +22,7 @@ impl DispatcherHandle {
         response.await.is_some()
     }
 
+    /// Has a shard remove entries from action buffers.
     pub(crate) async fn release(&self, shard: ShardId, releases: Vec<(Number, Release)>) {
         // Without a dispatcher the process is ending, and the entries are sent again after the next start.
         self.send(Request::Release(shard, releases)).await;

@@ -18,7 +18,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 impl DispatcherHandle {
     /// Installs the declarations, and waits until each shard has them or has timed out.
     pub(crate) async fn set_streams(&self, all: Arc<[StreamDefinition]>) {
-        self.announce(Request::Streams(all)).await;
+        self.send_and_wait(Request::Streams(all)).await;
     }
 
     /// Queries the stream's leader, which may be on another node.

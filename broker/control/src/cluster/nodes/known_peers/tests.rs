@@ -15,13 +15,13 @@ fn reread(nodes: &Nodes) -> Vec<KnownPeer> {
 async fn known_peers_are_restored_as_down() {
     let (before, _orders) = nodes();
     before.up(&other(5, 100));
-    let (after, mut orders) = nodes();
+    let (after, mut commands) = nodes();
     after.restore_peers(reread(&before));
     let member = after.view().members.remove(0);
     assert_eq!((&*member.name, member.state), ("other", MemberState::Down));
     assert!(member.address.is_some(), "the peer is dialled");
-    let orders = core::iter::from_fn(|| orders.try_recv().ok());
-    let down = orders.filter(|(_, order)| matches!(order, ClusterCommand::Down(_)));
+    let commands = core::iter::from_fn(|| commands.try_recv().ok());
+    let down = commands.filter(|(_, command)| matches!(command, ClusterCommand::Down(_)));
     assert_eq!(down.count(), SHARDS);
     after.up(&other(6, 100));
     assert_eq!(after.view().members.len(), 1, "it is the same one");
