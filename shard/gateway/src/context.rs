@@ -20,9 +20,9 @@ pub struct Context<'a> {
     /// The datagram came by [`crate::Route::Client`] from another address than the device's. What
     /// this call sends goes to the sender; see [`Self::rebind`].
     pub is_new_address: bool,
-    /// Bytes that may still be sent to an unproven address: three times what came from it, less
-    /// what was sent. A datagram beyond that is dropped and counted. `usize::MAX` on streams, on
-    /// DTLS and after [`Self::prove`].
+    /// Anti-amplification credit. Bytes that may still be sent to an unproven address, one that may
+    /// be spoofed: three times what came from it, less what was sent. A datagram beyond that is
+    /// dropped and counted. `usize::MAX` on streams, on DTLS and after [`Self::prove`].
     pub credit: usize,
     /// Returns unpredictable numbers.
     pub random: &'a mut dyn FnMut() -> u64,
@@ -118,7 +118,8 @@ impl Context<'_> {
         self.effects.close = true;
     }
 
-    /// Lifts the amplification limit: the device has echoed a value that was sent to its address.
+    /// Marks the address as validated, which lifts the amplification limit: the device has echoed a
+    /// value that was sent there.
     pub const fn prove(&mut self) {
         self.effects.prove = true;
         self.credit = usize::MAX;

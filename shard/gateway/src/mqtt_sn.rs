@@ -75,7 +75,8 @@ impl Gateway for MqttSn {
 }
 
 impl MqttSn {
-    /// Answers only requests, so that two gateways cannot keep each other busy.
+    /// Responds to a client without a connection. Only requests get a response, so that two
+    /// gateways cannot answer each other forever.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the others are not requests"

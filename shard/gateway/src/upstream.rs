@@ -11,7 +11,7 @@ use wire_mqtt::{
 
 use crate::Context;
 
-/// Unacknowledged deliveries that a translator takes. The others wait in the session's queue.
+/// The Receive Maximum of a translator. Further deliveries wait in the session's queue.
 const RECEIVE_MAXIMUM: u16 = 16;
 
 /// Which accepted clients must prove their address before the amplification limit is lifted.
@@ -28,7 +28,8 @@ pub enum AddressValidation {
 
 /// The state of the connection, the limits from its CONNACK, and its keep alive.
 ///
-/// It pings on its own: a translator watches its device by the device's protocol.
+/// It sends PINGREQ regardless of the device's activity. The translator detects a dead device
+/// through the device's protocol.
 #[derive(Debug, Default)]
 pub(crate) struct Upstream {
     state: State,
@@ -208,9 +209,9 @@ pub(crate) const fn success(packet_id: PacketId) -> Ack<'static> {
 
 /// The PUBACK or PUBREC that the broker expects for a delivery, if any.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Receipt(Option<(Qos, PacketId)>);
+pub(crate) struct BrokerAck(Option<(Qos, PacketId)>);
 
-impl Receipt {
+impl BrokerAck {
     pub(crate) fn of(publish: &Publish<'_>) -> Self {
         Self(publish.packet_id.map(|id| (publish.qos, id)))
     }
@@ -223,7 +224,7 @@ impl Receipt {
         self.send_with(ReasonCode::Success, context);
     }
 
-    /// Frees the delivery's place in the broker's window, and says that it did not arrive.
+    /// Acknowledges with an error code, which frees the delivery's slot in the broker's window.
     pub(crate) fn refuse(self, context: &mut Context<'_>) {
         self.send_with(ReasonCode::UnspecifiedError, context);
     }
@@ -245,7 +246,7 @@ pub(crate) fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Optio
     deadlines.into_iter().flatten().min()
 }
 
-/// FNV-1a, to tell payloads apart where nobody gains from a collision.
+/// The FNV-1a hash, for comparisons that need no collision resistance.
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)

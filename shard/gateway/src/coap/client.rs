@@ -18,7 +18,7 @@ use super::limits::{
 use super::reply::{self, code_of, refusal, response};
 use super::request::{Awaited, Operation, Refusal};
 use super::subscriptions::{Observation, Subscriptions};
-use crate::upstream::{self, Receipt, Upstream, earliest, is_due, success};
+use crate::upstream::{self, BrokerAck, Upstream, earliest, is_due, success};
 use crate::{Context, Translator};
 
 /// The translator of one client.
@@ -41,7 +41,7 @@ impl Translator for Client {
                 return;
             };
             if !self.identity.has_token(&request) {
-                return reply::refuse_stranger(&request, Code::BAD_REQUEST, context);
+                return reply::refuse_unknown_peer(&request, Code::BAD_REQUEST, context);
             }
             context.rebind();
         }
@@ -85,7 +85,7 @@ impl Translator for Client {
                         .iter()
                         .any(|one| one == id) =>
             {
-                Receipt::of(publish).send(context);
+                BrokerAck::of(publish).send(context);
                 self.finish_read(Some(publish.payload), context);
             }
             (Packet::Publish(publish), _) => {
@@ -135,18 +135,18 @@ impl Translator for Client {
         ];
         earliest([
             earliest(timeouts),
-            self.retained_until(),
-            Some(self.silent_at()),
+            self.retained_deadline(),
+            Some(self.idle_deadline()),
         ])
     }
 
     fn handle_timeout(&mut self, context: &mut Context<'_>) {
         let is_lost = self.endpoint.handle_timeout(context).is_some();
-        let is_silent = self.silent_at() <= context.now;
+        let is_silent = self.idle_deadline() <= context.now;
         if is_lost {
             return context.close();
         } else if is_silent && self.identity.token.is_some() {
-            self.forget(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
+            self.end_observations(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
             self.endpoint.flush(context);
             return context.close();
         } else if is_silent && self.subscriptions.is_empty() {
@@ -158,7 +158,7 @@ impl Translator for Client {
         }
         self.upstream.handle_timeout(context);
         self.subscriptions.handle_timeout(&self.endpoint, context);
-        if is_due(self.retained_until(), context.now) {
+        if is_due(self.retained_deadline(), context.now) {
             self.finish_read(None, context);
         }
         self.serve(context);
@@ -179,6 +179,7 @@ impl Client {
         }
     }
 
+    /// Parses a request and queues it, or refuses it.
     fn admit(&mut self, request: Message, context: &mut Context<'_>) {
         let bytes = self
             .requests
@@ -233,7 +234,7 @@ impl Client {
             Operation::Connect | Operation::Heartbeat => response(Code::CHANGED),
             Operation::Disconnect => {
                 self.upstream.disconnect(context);
-                self.forget(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
+                self.end_observations(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
                 response(Code::DELETED)
             }
             Operation::Publish {
@@ -298,6 +299,7 @@ impl Client {
         Awaited::Suback(id)
     }
 
+    /// Handles the SUBACK for an Observe request or for a read of the retained message.
     fn subscribed(&mut self, id: u32, reason: ReasonCode, context: &mut Context<'_>) {
         if reason.is_error() {
             self.finish(response(code_of(reason, Code::CONTENT)), context);
@@ -311,6 +313,7 @@ impl Client {
         }
     }
 
+    /// Responds to a GET with the retained message, or with 4.04 if there is none.
     fn finish_read(&mut self, body: Option<&[u8]>, context: &mut Context<'_>) {
         let mut answer = response(Code::NOT_FOUND);
         if let Some((request, Operation::Read(filter))) = self.requests.front() {
@@ -326,18 +329,20 @@ impl Client {
         self.finish(answer, context);
     }
 
-    fn cancel(&mut self, is_meant: impl Fn(&Observation) -> bool, context: &mut Context<'_>) {
-        if let Some(observation) = self.subscriptions.remove(is_meant) {
+    fn cancel(&mut self, predicate: impl Fn(&Observation) -> bool, context: &mut Context<'_>) {
+        if let Some(observation) = self.subscriptions.remove(predicate) {
             self.endpoint.cancel(observation.token, context);
             upstream::unsubscribe(self.upstream.next_id(), &observation.filter, context);
         }
     }
 
+    /// Puts a request back at the head of the queue until the broker's reply arrives.
     fn wait(&mut self, awaited: Awaited, request: Message, operation: Operation) {
         self.awaited = Some(awaited);
         self.requests.push_front((request, operation));
     }
 
+    /// Responds to the request at the head of the queue, and removes it.
     fn finish(&mut self, answer: Message, context: &mut Context<'_>) {
         self.awaited = None;
         if let Some((request, _)) = self.requests.pop_front() {
@@ -345,14 +350,14 @@ impl Client {
         }
     }
 
-    fn retained_until(&self) -> Option<Instant> {
+    fn retained_deadline(&self) -> Option<Instant> {
         let Some(Awaited::Retained(_, end)) = self.awaited else {
             return None;
         };
         Some(end)
     }
 
-    fn silent_at(&self) -> Instant {
+    fn idle_deadline(&self) -> Instant {
         self.heard_at
             + match self.identity.token {
                 Some(_) => self.settings.heartbeat * 3 / 2,

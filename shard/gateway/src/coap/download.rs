@@ -12,7 +12,7 @@ use super::limits::{
     WAITING_BYTES_MAX,
 };
 use super::reply::response;
-use crate::upstream::{Receipt, fingerprint};
+use crate::upstream::{BrokerAck, fingerprint};
 use crate::{Context, Counter};
 
 /// A body that is kept for its further blocks.
@@ -20,6 +20,7 @@ use crate::{Context, Counter};
 pub(super) struct Download {
     pub(super) filter: Box<str>,
     body: Arc<[u8]>,
+    /// The value of the `ETag` option.
     tag: [u8; 8],
     pub(super) ends_at: Instant,
 }
@@ -31,16 +32,17 @@ pub(super) struct Notification<B> {
     pub(super) id: u32,
     pub(super) body: B,
     pub(super) qos: Qos,
-    pub(super) receipt: Receipt,
+    pub(super) broker_ack: BrokerAck,
 }
 
-/// A block-wise notification. Its receipt and all later notifications wait until the last block is fetched.
+/// A block-wise notification. Its acknowledgement to the broker and all later notifications wait
+/// until the last block is fetched.
 #[derive(Debug)]
 pub(super) struct Transfer {
     /// The MQTT subscription identifier.
     pub(super) id: u32,
     pub(super) download: Download,
-    pub(super) receipt: Receipt,
+    pub(super) broker_ack: BrokerAck,
     pub(super) is_over: bool,
     pub(super) waiting: VecDeque<Notification<Arc<[u8]>>>,
     pause_max: Duration,
@@ -83,7 +85,7 @@ impl Transfer {
         Self {
             id: first.id,
             download: Download::new(filter, first.body, now),
-            receipt: first.receipt,
+            broker_ack: first.broker_ack,
             is_over: false,
             waiting: VecDeque::new(),
             pause_max,
@@ -98,6 +100,7 @@ impl Transfer {
         self.download.block(block, now)
     }
 
+    /// Restarts the timeout for the client's next block request.
     pub(super) fn extend(&mut self, now: Instant) {
         self.ends_at = now + self.pause_max;
     }
@@ -105,7 +108,7 @@ impl Transfer {
     /// Gives up on a client that fetches no more.
     pub(super) fn abandon(&mut self, context: &mut Context<'_>) {
         context.count(Counter::MessagesDropped);
-        core::mem::take(&mut self.receipt).refuse(context);
+        core::mem::take(&mut self.broker_ack).refuse(context);
         self.is_over = true;
     }
 

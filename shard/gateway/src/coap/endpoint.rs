@@ -13,7 +13,7 @@ use super::limits::{
 };
 use super::reply::{PING_RESERVE, decode, response};
 use super::upload::Upload;
-use crate::upstream::{Receipt, earliest, is_due, random_id};
+use crate::upstream::{BrokerAck, earliest, is_due, random_id};
 use crate::{Context, Counter};
 
 /// The critical options that the gateways understand in a request.
@@ -33,8 +33,9 @@ pub(crate) struct Endpoint {
     seen: VecDeque<Seen>,
     /// Only the head can be in flight: NSTART is 1.
     queue: VecDeque<Outgoing>,
-    flight: Option<Flight>,
-    /// Counts on from a random start, so that an acknowledgement proves the address.
+    flight: Option<InFlight>,
+    /// The last message id. Ids start at a random value, so that an acknowledgement validates the
+    /// address.
     last_id: Option<u16>,
     upload: Upload,
 }
@@ -56,11 +57,12 @@ pub(crate) enum Event {
     TimedOut(Option<Token>),
 }
 
+/// A received message and its cached reply, for deduplication.
 #[derive(Debug)]
 struct Seen {
     id: u16,
     token: Token,
-    /// The reply waits for the proof of the address.
+    /// The reply is withheld until the peer's address is validated.
     is_held: bool,
     reply: Box<[u8]>,
     ends_at: Instant,
@@ -72,12 +74,13 @@ struct Outgoing {
     id: u16,
     /// `None` is a ping.
     token: Option<Token>,
-    receipt: Receipt,
+    broker_ack: BrokerAck,
     datagram: Vec<u8>,
 }
 
+/// The retransmission state of the confirmable message in flight.
 #[derive(Debug)]
-struct Flight {
+struct InFlight {
     due_at: Instant,
     interval: Duration,
     retransmissions: u8,
@@ -87,7 +90,7 @@ impl Endpoint {
     pub(crate) fn receive(&mut self, datagram: &[u8], context: &mut Context<'_>) -> Option<Event> {
         let message = decode(datagram, context)?;
         if matches!(message.kind, Kind::Acknowledgement | Kind::Reset) {
-            return self.settle(message, context);
+            return self.handle_ack_or_reset(message, context);
         }
         self.expire(context.now);
         if let Some(seen) = self.seen.iter().find(|seen| seen.is_of(&message)) {
@@ -121,7 +124,11 @@ impl Endpoint {
         }
     }
 
-    fn settle(&mut self, message: Message, context: &mut Context<'_>) -> Option<Event> {
+    fn handle_ack_or_reset(
+        &mut self,
+        message: Message,
+        context: &mut Context<'_>,
+    ) -> Option<Event> {
         if self.flight.is_none() || self.queue.front()?.id != message.id {
             return (message.kind == Kind::Reset).then_some(Event::Rejected(message.id));
         }
@@ -193,11 +200,11 @@ impl Endpoint {
         }
     }
 
-    /// Queues a message and returns its id. `receipt` is sent when the message leaves the queue.
+    /// Queues a message and returns its id. `broker_ack` is sent when the message leaves the queue.
     pub(crate) fn send(
         &mut self,
         mut message: Message,
-        receipt: Receipt,
+        broker_ack: BrokerAck,
         context: &mut Context<'_>,
     ) -> u16 {
         message.id = self.next_id(context);
@@ -206,7 +213,7 @@ impl Endpoint {
             kind,
             id,
             token,
-            receipt,
+            broker_ack,
             datagram: message.encode(),
         });
         id
@@ -224,7 +231,7 @@ impl Endpoint {
         self.queue.retain(|outgoing| {
             let is_kept = outgoing.token != Some(token);
             if !is_kept {
-                outgoing.receipt.send(context);
+                outgoing.broker_ack.send(context);
             }
             is_kept
         });
@@ -239,7 +246,7 @@ impl Endpoint {
         self.queue.len()
     }
 
-    /// Checks that the peer is there, unless a message in flight does.
+    /// Sends a CoAP ping, unless a confirmable message is already in flight.
     pub(crate) fn ping(&mut self, context: &mut Context<'_>) {
         if self.flight.is_none() {
             let (kind, id) = (Kind::Confirmable, self.next_id(context));
@@ -248,14 +255,15 @@ impl Endpoint {
                 kind,
                 id,
                 token: None,
-                receipt: Receipt::default(),
+                broker_ack: BrokerAck::default(),
                 datagram,
             });
-            self.launch(context);
+            self.transmit_head(context);
         }
     }
 
-    /// Sends what may be sent. The owner calls it at the end of each call.
+    /// Sends withheld replies and queued messages, within the amplification limit. Call it after
+    /// each event.
     pub(crate) fn flush(&mut self, context: &mut Context<'_>) {
         if context.credit == usize::MAX {
             for seen in self.seen.iter_mut().filter(|seen| seen.is_held) {
@@ -271,7 +279,7 @@ impl Endpoint {
             if head.datagram.len() + PING_RESERVE > context.credit {
                 self.ping(context);
             } else if head.kind == Kind::Confirmable {
-                self.launch(context);
+                self.transmit_head(context);
             } else {
                 context.send(&head.datagram);
                 self.finish(context);
@@ -279,20 +287,21 @@ impl Endpoint {
         }
     }
 
-    fn launch(&mut self, context: &mut Context<'_>) {
+    fn transmit_head(&mut self, context: &mut Context<'_>) {
         context.send(&self.queue[0].datagram);
         let interval = ACK_TIMEOUT + Duration::from_millis(context.random() % 1000);
-        self.flight = Some(Flight {
+        self.flight = Some(InFlight {
             due_at: context.now + interval,
             interval,
             retransmissions: 0,
         });
     }
 
+    /// Removes the head of the queue, acknowledges it to the broker, and returns its token.
     fn finish(&mut self, context: &mut Context<'_>) -> Option<Token> {
         self.flight = None;
         let head = self.queue.pop_front()?;
-        head.receipt.send(context);
+        head.broker_ack.send(context);
         head.token
     }
 
@@ -317,7 +326,7 @@ impl Endpoint {
         if flight.retransmissions == RETRANSMISSIONS_MAX {
             self.seen.retain(|seen| !seen.is_held);
             self.flight = None;
-            // No receipt: the message did not arrive.
+            // No acknowledgement to the broker: the message did not arrive.
             return self
                 .queue
                 .pop_front()

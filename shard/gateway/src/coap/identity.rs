@@ -1,4 +1,4 @@
-//! Whom a client's MQTT connection is for, and which requests may use it.
+//! The credentials of a client's MQTT connection, and which requests may use it.
 
 use wire_coap::{Code, Message};
 use wire_mqtt::{Connect, Version};

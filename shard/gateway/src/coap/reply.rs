@@ -6,7 +6,7 @@ use wire_mqtt::ReasonCode;
 use crate::upstream::is_transient;
 use crate::{Context, Counter};
 
-/// Credit that other messages leave for two pings.
+/// Bytes of anti-amplification credit that are reserved for two pings.
 pub(super) const PING_RESERVE: usize = 8;
 
 /// A response, whose type, id and token the endpoint sets.
@@ -14,7 +14,7 @@ pub(crate) fn response(code: Code) -> Message {
     Message::new(Kind::Acknowledgement, code, 0)
 }
 
-/// An error response. It names its cause if that cannot delay it by a ping.
+/// An error response, with `cause` as its diagnostic payload if the amplification limit allows.
 pub(crate) fn refusal(code: Code, cause: &str, context: &Context<'_>) -> Message {
     let mut message = response(code);
     if cause.len() + 13 + PING_RESERVE <= context.credit {
@@ -24,7 +24,7 @@ pub(crate) fn refusal(code: Code, cause: &str, context: &Context<'_>) -> Message
 }
 
 /// Answers a request from an address that is not the peer's.
-pub(crate) fn refuse_stranger(request: &Message, code: Code, context: &mut Context<'_>) {
+pub(crate) fn refuse_unknown_peer(request: &Message, code: Code, context: &mut Context<'_>) {
     let kind = if request.kind == Kind::Confirmable {
         Kind::Acknowledgement
     } else {

@@ -15,7 +15,7 @@ use super::limits::{
     UNPROVEN_NOTIFICATIONS_MAX,
 };
 use super::reply::response;
-use crate::upstream::{Receipt, earliest};
+use crate::upstream::{BrokerAck, earliest};
 use crate::{Context, Counter};
 
 /// The observations of one client, at most one for each topic filter.
@@ -83,15 +83,15 @@ impl Subscriptions {
             last_message_id: None,
         });
         let mut first = response(Code::CONTENT);
-        first.set_uint(option::OBSERVE, advance(&mut self.sequence));
+        first.set_uint(option::OBSERVE, next_observe_number(&mut self.sequence));
         first
     }
 
     pub(super) fn remove(
         &mut self,
-        is_meant: impl Fn(&Observation) -> bool,
+        predicate: impl Fn(&Observation) -> bool,
     ) -> Option<Observation> {
-        let at = self.observations.iter().position(is_meant)?;
+        let at = self.observations.iter().position(predicate)?;
         let observation = self.observations.swap_remove(at);
         if let Some(transfer) = &mut self.transfer {
             transfer.is_over |= transfer.id == observation.id;
@@ -107,7 +107,7 @@ impl Subscriptions {
         settings: &Coap,
         context: &mut Context<'_>,
     ) {
-        let (mut receipt, qos) = (Receipt::of(publish), publish.qos);
+        let (mut broker_ack, qos) = (BrokerAck::of(publish), publish.qos);
         let room = if context.credit == usize::MAX {
             NOTIFICATIONS_MAX
         } else {
@@ -125,9 +125,9 @@ impl Subscriptions {
                 continue;
             }
             // The broker is acknowledged after the last of them.
-            let receipt = match ids.peek() {
-                Some(_) => Receipt::default(),
-                None => core::mem::take(&mut receipt),
+            let broker_ack = match ids.peek() {
+                Some(_) => BrokerAck::default(),
+                None => core::mem::take(&mut broker_ack),
             };
             if let Some(transfer) = &mut self.transfer {
                 let body = Arc::clone(shared.get_or_insert_with(|| Arc::from(publish.payload)));
@@ -135,7 +135,7 @@ impl Subscriptions {
                     id,
                     body,
                     qos,
-                    receipt,
+                    broker_ack,
                 });
             } else {
                 let body = publish.payload;
@@ -144,7 +144,7 @@ impl Subscriptions {
                         id,
                         body,
                         qos,
-                        receipt,
+                        broker_ack,
                     },
                     endpoint,
                     settings,
@@ -152,7 +152,7 @@ impl Subscriptions {
                 );
             }
         }
-        receipt.send(context);
+        broker_ack.send(context);
     }
 
     /// Sends a notification, or the first block of one, which begins a transfer.
@@ -167,19 +167,19 @@ impl Subscriptions {
             id,
             body,
             qos,
-            receipt,
+            broker_ack,
         } = notification;
         let Some(observation) = self.observations.iter_mut().find(|one| one.id == id) else {
-            return receipt.send(context);
+            return broker_ack.send(context);
         };
-        let (mut message, receipt) = if body.as_ref().len() <= observation.block_size {
-            (whole(body.as_ref()), receipt)
+        let (mut message, broker_ack) = if body.as_ref().len() <= observation.block_size {
+            (content_response(body.as_ref()), broker_ack)
         } else {
             let first = Notification {
                 id,
                 body: body.into(),
                 qos,
-                receipt,
+                broker_ack,
             };
             let transfer = Transfer::new(&observation.filter, first, context.now);
             let block = Block::at(0, observation.block_size);
@@ -187,7 +187,7 @@ impl Subscriptions {
                 .transfer
                 .insert(Box::new(transfer))
                 .block(block, context.now);
-            (message, Receipt::default())
+            (message, BrokerAck::default())
         };
         let is_confirmed = settings
             .confirm_notifications
@@ -198,8 +198,8 @@ impl Subscriptions {
             Kind::NonConfirmable
         };
         message.token = observation.token;
-        message.set_uint(option::OBSERVE, advance(&mut self.sequence));
-        observation.last_message_id = Some(endpoint.send(message, receipt, context));
+        message.set_uint(option::OBSERVE, next_observe_number(&mut self.sequence));
+        observation.last_message_id = Some(endpoint.send(message, broker_ack, context));
     }
 
     /// If the transfer is over, acknowledges it and sends what has waited, up to the next transfer.
@@ -212,7 +212,7 @@ impl Subscriptions {
         let Some(mut over) = self.transfer.take_if(|transfer| transfer.is_over) else {
             return;
         };
-        over.receipt.send(context);
+        over.broker_ack.send(context);
         while let Some(next) = over.waiting.pop_front() {
             self.send(next, endpoint, settings, context);
             if let Some(transfer) = &mut self.transfer {
@@ -233,7 +233,7 @@ impl Subscriptions {
     ) -> Message {
         let block = block_of(request, settings);
         if block.offset() == 0 && body.len() <= block.size() {
-            return whole(body);
+            return content_response(body);
         }
         let mut download = Download::new(filter, body.into(), context.now);
         let response = download.block(block, context.now);
@@ -265,6 +265,7 @@ impl Subscriptions {
         Some(download.block(block, now))
     }
 
+    /// Caches a body for further block requests, evicting the oldest if necessary.
     fn keep(&mut self, download: Download) {
         self.downloads.retain(|one| one.filter != download.filter);
         self.downloads.truncate(DOWNLOADS_MAX - 1);
@@ -297,7 +298,7 @@ impl Observation {
 }
 
 /// A 2.05 with all of `body`.
-fn whole(body: &[u8]) -> Message {
+fn content_response(body: &[u8]) -> Message {
     let mut message = response(Code::CONTENT);
     message.payload = body.to_vec();
     message
@@ -311,7 +312,7 @@ fn block_of(request: &Message, settings: &Coap) -> Block {
     }
 }
 
-const fn advance(sequence: &mut u32) -> u32 {
+const fn next_observe_number(sequence: &mut u32) -> u32 {
     *sequence = (*sequence + 1) & 0xff_ffff;
     *sequence
 }

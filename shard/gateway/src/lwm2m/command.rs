@@ -6,7 +6,7 @@ use wire_coap::{Code, Kind, Message, option};
 
 use super::limits::ENVELOPE_BYTES_MAX;
 use super::registration::Registration;
-use crate::upstream::Receipt;
+use crate::upstream::BrokerAck;
 
 /// The attributes that `write-attr` takes.
 const ATTRIBUTES: [&str; 7] = ["pmin", "pmax", "gt", "lt", "st", "epmin", "epmax"];
@@ -17,10 +17,10 @@ pub(super) struct Command {
     pub(super) subject: Subject,
     /// With the whole body.
     pub(super) request: Message,
-    pub(super) receipt: Receipt,
+    pub(super) broker_ack: BrokerAck,
 }
 
-/// What the reports about a command repeat of it.
+/// The parts of a command that are copied into the reports about it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subject {
     /// The members of the command but `data`, as JSON text, which is smaller than a map.
@@ -29,7 +29,7 @@ pub(super) struct Subject {
     pub(super) path: Path,
 }
 
-/// What a command is translated for.
+/// The device that a command is translated for.
 #[derive(Clone, Copy)]
 pub(super) struct Target<'a> {
     pub(super) registration: &'a Registration,
@@ -44,7 +44,7 @@ impl Subject {
 }
 
 impl Command {
-    /// The error has what is known of the command, and the cause.
+    /// Parses a JSON command. The error holds the parts parsed so far, and the cause.
     pub(super) fn parse(json: Json, target: Target<'_>) -> Result<Self, (Subject, String)> {
         let Json::Object(mut members) = json else {
             return Err((
@@ -74,7 +74,7 @@ impl Command {
             Ok(request) => Ok(Self {
                 subject,
                 request,
-                receipt: Receipt::default(),
+                broker_ack: BrokerAck::default(),
             }),
             Err(cause) => Err((subject, cause)),
         }
@@ -121,6 +121,7 @@ pub(super) fn provisioning(uri: &str, lifetime_s: u64) -> [Json; 4] {
     ]
 }
 
+/// Builds the CoAP request for a command, and sets the path in `subject`.
 fn translate(subject: &mut Subject, data: &Json, target: Target<'_>) -> Result<Message, String> {
     let mut request = Message::new(Kind::Confirmable, Code::POST, 0);
     if target.is_bootstrap && &*subject.operation == "bootstrap-finish" {
@@ -177,12 +178,12 @@ fn translate(subject: &mut Subject, data: &Json, target: Target<'_>) -> Result<M
         }
         other => return Err(format!("unknown msgType {other:?}")),
     }
-    address(&mut request, &target.registration.root, path);
+    add_uri_path(&mut request, &target.registration.root, path);
     Ok(request)
 }
 
 /// Adds the Uri-Path of `path` below the device's alternate path.
-pub(super) fn address(request: &mut Message, root: &str, path: Path) {
+pub(super) fn add_uri_path(request: &mut Message, root: &str, path: Path) {
     for segment in root.split('/').filter(|segment| !segment.is_empty()) {
         request.add(option::URI_PATH, segment);
     }

@@ -19,7 +19,7 @@ use super::session::Session;
 use super::{Bootstrap, Lwm2m};
 use crate::coap::endpoint::{Endpoint, Event};
 use crate::coap::reply::{self, code_of, refusal, response};
-use crate::upstream::{Receipt, Upstream, earliest, is_due, success};
+use crate::upstream::{BrokerAck, Upstream, earliest, is_due, success};
 use crate::{CommandError, Context, Translator};
 
 /// The translator of one device.
@@ -40,7 +40,7 @@ impl Translator for Device {
                 return;
             };
             if !self.is_addressed_by(&request) {
-                return reply::refuse_stranger(&request, Code::NOT_FOUND, context);
+                return reply::refuse_unknown_peer(&request, Code::NOT_FOUND, context);
             }
             context.rebind();
         }
@@ -65,11 +65,12 @@ impl Translator for Device {
             session.reports.deliver(packet, context);
             if let Packet::Publish(publish) = packet {
                 let json = serde_json::from_slice(publish.payload).unwrap_or_default();
-                let receipt = Receipt::of(publish);
-                if let Err((subject, code, cause)) = session.enqueue(json, receipt, &self.settings)
+                let broker_ack = BrokerAck::of(publish);
+                if let Err((subject, code, cause)) =
+                    session.enqueue(json, broker_ack, &self.settings)
                 {
                     session.reports.refusal(&subject, code, &cause, context.now);
-                    receipt.send(context);
+                    broker_ack.send(context);
                 }
             }
         }
@@ -168,7 +169,7 @@ impl Translator for Device {
         };
         let json = json!({"msgType": operation, "data": arguments});
         session
-            .enqueue(json, Receipt::default(), &self.settings)
+            .enqueue(json, BrokerAck::default(), &self.settings)
             .map_err(|(_, _, cause)| CommandError::Invalid(cause))?;
         self.handle(None, context);
         Ok(Json::Null)
@@ -232,6 +233,7 @@ impl Device {
         self.endpoint.flush(context);
     }
 
+    /// The command handler; `None` until the broker has accepted the device.
     fn handler(&mut self) -> Option<Handler<'_>> {
         let session = self
             .session
@@ -266,10 +268,10 @@ impl Device {
             (["bs"], Code::POST) if self.settings.bootstrap.is_some() => {
                 self.begin(&request, true, context)
             }
-            (["rd", location], Code::POST | Code::PUT) if self.is_at(location) => {
+            (["rd", location], Code::POST | Code::PUT) if self.has_location(location) => {
                 self.update(&request, context.now)
             }
-            (["rd", location], Code::DELETE) if self.is_at(location) => {
+            (["rd", location], Code::DELETE) if self.has_location(location) => {
                 self.end(Code::SERVICE_UNAVAILABLE, context);
                 Ok(Some(Code::DELETED))
             }
@@ -338,12 +340,12 @@ impl Device {
     }
 
     fn is_addressed_by(&self, request: &Message) -> bool {
-        matches!(request.path().as_deref(), Some(["rd", location]) if self.is_at(location))
+        matches!(request.path().as_deref(), Some(["rd", location]) if self.has_location(location))
     }
 
-    fn is_at(&self, location: &str) -> bool {
+    fn has_location(&self, location: &str) -> bool {
         self.session
             .as_ref()
-            .is_some_and(|one| !one.is_bootstrap && one.registration.is_at(location))
+            .is_some_and(|one| !one.is_bootstrap && one.registration.has_location(location))
     }
 }

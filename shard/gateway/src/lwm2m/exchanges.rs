@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use wire_coap::{Block, Code, Kind, Message, Token, option};
 use wire_message::Instant;
 
-use super::command::{Command, Subject, Target, address};
+use super::command::{Command, Subject, Target, add_uri_path};
 use super::limits::{
     BODY_BYTES_MAX, COMMANDS_MAX, EXCHANGES_MAX, OBSERVATIONS_MAX, QUEUE_BYTES_MAX,
 };
@@ -13,7 +13,7 @@ use super::reports::{Reports, data_of};
 use crate::Context;
 use crate::coap::endpoint::Endpoint;
 use crate::coap::limits::EXCHANGE_LIFETIME;
-use crate::upstream::Receipt;
+use crate::upstream::BrokerAck;
 
 /// The commands and observations of a device.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ struct Exchange {
     ends_at: Instant,
 }
 
-/// The handling of one event.
+/// The state of a device that is borrowed to run its commands.
 pub(super) struct Handler<'a> {
     pub(super) exchanges: &'a mut Exchanges,
     pub(super) endpoint: &'a mut Endpoint,
@@ -79,7 +79,8 @@ impl Exchanges {
 }
 
 impl Handler<'_> {
-    /// Starts the next command when the one before is acknowledged; in a bootstrap, answered.
+    /// Starts the next command once the previous one is acknowledged or, in a bootstrap, has its
+    /// response.
     pub(super) fn start(&mut self, context: &mut Context<'_>) {
         let open_max = if self.target.is_bootstrap {
             1
@@ -106,7 +107,7 @@ impl Handler<'_> {
                         "too many observations",
                         context.now,
                     );
-                    command.receipt.send(context);
+                    command.broker_ack.send(context);
                     continue;
                 }
             }
@@ -152,10 +153,11 @@ impl Handler<'_> {
         exchange.command.request.payload = body;
         exchange.ends_at = context.now + EXCHANGE_LIFETIME;
         request.token = exchange.token;
-        self.endpoint.send(request, Receipt::default(), context);
+        self.endpoint.send(request, BrokerAck::default(), context);
         self.exchanges.open.push(exchange);
     }
 
+    /// Handles a response or a notification from the device.
     pub(super) fn response(&mut self, response: Message, context: &mut Context<'_>) {
         if let Some(exchange) = self.exchanges.take(response.token) {
             self.endpoint.confirm(&response, true, context);
@@ -189,11 +191,11 @@ impl Handler<'_> {
             self.exchanges.take(token);
         }
         let mut request = Message::new(Kind::Confirmable, Code::GET, 0);
-        address(&mut request, &self.target.registration.root, subject.path);
+        add_uri_path(&mut request, &self.target.registration.root, subject.path);
         let command = Command {
             subject,
             request,
-            receipt: Receipt::default(),
+            broker_ack: BrokerAck::default(),
         };
         let exchange = Exchange {
             command,
@@ -207,6 +209,7 @@ impl Handler<'_> {
         self.advance(exchange, response, context);
     }
 
+    /// Continues a block-wise transfer after `response`, or completes the exchange.
     fn advance(
         &mut self,
         mut exchange: Exchange,
@@ -286,7 +289,7 @@ impl Handler<'_> {
         }
         self.exchanges.has_failed |= !response.code.is_success();
         self.exchanges.is_finished |= &*subject.operation == "bootstrap-finish";
-        exchange.command.receipt.send(context);
+        exchange.command.broker_ack.send(context);
     }
 
     fn fail(&mut self, exchange: &Exchange, cause: &str, context: &mut Context<'_>) {
@@ -297,7 +300,7 @@ impl Handler<'_> {
             context.now,
         );
         self.exchanges.has_failed = true;
-        exchange.command.receipt.send(context);
+        exchange.command.broker_ack.send(context);
     }
 
     /// Handles an empty ACK: the response will follow.
@@ -318,7 +321,7 @@ impl Handler<'_> {
             self.endpoint.cancel(token, context);
             self.reports.event(&exchange.command.subject, kind);
             self.exchanges.has_failed = true;
-            exchange.command.receipt.send(context);
+            exchange.command.broker_ack.send(context);
         }
     }
 

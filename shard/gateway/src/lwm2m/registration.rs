@@ -74,7 +74,7 @@ impl Registration {
                 .map(Duration::from_secs)
                 .filter(|time| range.contains(time));
             new.lifetime = lifetime.ok_or_else(|| {
-                bad(format!(
+                bad_request(format!(
                     "lt must be {} to {}",
                     range.start().as_secs(),
                     range.end().as_secs()
@@ -91,12 +91,12 @@ impl Registration {
             .map(|(name, value)| 32 + name.len() + value.len())
             .sum::<usize>();
         if size > REGISTRATION_BYTES_MAX {
-            return Err(bad("too many arguments".to_owned()));
+            return Err(bad_request("too many arguments".to_owned()));
         }
         new.arguments = arguments.into_iter().collect();
         if !request.payload.is_empty() {
             new.set_objects(&request.payload)
-                .map_err(|error| bad(error.to_string()))?;
+                .map_err(|error| bad_request(error.to_string()))?;
         }
         Ok(new)
     }
@@ -157,7 +157,7 @@ impl Registration {
     }
 
     /// Whether `location` is this registration's. The secret is compared as a number, in one step.
-    pub(super) fn is_at(&self, location: &str) -> bool {
+    pub(super) fn has_location(&self, location: &str) -> bool {
         let secret = location
             .get(..SECRET_DIGITS)
             .and_then(|digits| u64::from_str_radix(digits, 16).ok());
@@ -202,12 +202,12 @@ pub(super) fn endpoint_name<'a>(
     // The name becomes a topic level: with a slash or as `$share`, it could reach other devices' topics.
     let is_level = !name.contains(['/', '+', '#']) && !name.starts_with('$');
     if !is_level || !crate::upstream::is_filter(name) || name.len() > ENDPOINT_BYTES_MAX {
-        return Err(bad(format!(
+        return Err(bad_request(format!(
             "ep must have 1 to {ENDPOINT_BYTES_MAX} bytes, without / + # or a leading $"
         )));
     }
     if settings.bind_endpoint_name && identity.is_some_and(|identity| identity != name) {
-        return Err(bad("ep must be the DTLS identity".to_owned()));
+        return Err(bad_request("ep must be the DTLS identity".to_owned()));
     }
     Ok(name)
 }
@@ -231,6 +231,6 @@ pub(super) fn endpoint_of(location: &str) -> Option<String> {
     }
 }
 
-fn bad(cause: String) -> Refusal {
+fn bad_request(cause: String) -> Refusal {
     (Code::BAD_REQUEST, cause)
 }

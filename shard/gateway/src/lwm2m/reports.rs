@@ -23,7 +23,7 @@ pub(super) struct Reports {
     results: VecDeque<Outcome>,
 }
 
-/// One of the topics of the settings.
+/// The configured topic that a report is published on.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Channel {
     Response,

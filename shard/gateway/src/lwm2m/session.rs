@@ -12,7 +12,7 @@ use super::reports::{Channel, Reports};
 use super::{Bootstrap, Lwm2m};
 use crate::CommandError;
 use crate::coap::reply::response;
-use crate::upstream::Receipt;
+use crate::upstream::BrokerAck;
 
 /// A registration or a bootstrap, which lasts as long as its MQTT connection.
 pub(super) struct Session {
@@ -26,7 +26,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Reports the device, queues the gateway's own commands, and returns the device's answer.
+    /// Reports the device, queues the gateway's own commands, and returns the response to the
+    /// device.
     pub(super) fn accept(&mut self, settings: &Lwm2m, now: Instant) -> Message {
         let registration = &self.registration;
         let mut commands = Vec::new();
@@ -56,18 +57,20 @@ impl Session {
         };
         self.reports.push(Channel::Register, &report);
         for json in commands {
-            if let Err((subject, code, cause)) = self.enqueue(json, Receipt::default(), settings) {
+            if let Err((subject, code, cause)) = self.enqueue(json, BrokerAck::default(), settings)
+            {
                 self.reports.refusal(&subject, code, &cause, now);
             }
         }
         answer
     }
 
-    /// Receive Maximum bounds the commands that carry a receipt.
+    /// Parses and queues a command. Those of QoS 1 and 2 are exempt from the queue limit, because
+    /// Receive Maximum bounds them.
     pub(super) fn enqueue(
         &mut self,
         json: Json,
-        receipt: Receipt,
+        broker_ack: BrokerAck,
         settings: &Lwm2m,
     ) -> Result<(), (Subject, Code, String)> {
         let target = Target {
@@ -77,14 +80,17 @@ impl Session {
         };
         let command = Command::parse(json, target)
             .map_err(|(subject, cause)| (subject, Code::BAD_REQUEST, cause))?;
-        if self.exchanges.is_full() && !receipt.is_expected() {
+        if self.exchanges.is_full() && !broker_ack.is_expected() {
             return Err((
                 command.subject,
                 Code::SERVICE_UNAVAILABLE,
                 "too many commands are waiting".to_owned(),
             ));
         }
-        self.exchanges.push(Command { receipt, ..command });
+        self.exchanges.push(Command {
+            broker_ack,
+            ..command
+        });
         Ok(())
     }
 

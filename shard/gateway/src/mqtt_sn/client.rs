@@ -43,7 +43,8 @@ pub(super) struct Client {
     /// The keep alive, or the duration of sleep.
     silence_max_s: u16,
     heard_at: Instant,
-    /// Depends on the transport, which the first datagram shows: DTLS begins proven.
+    /// The maximum size of a delivery, set at the first datagram. Only DTLS has a validated address
+    /// by then.
     delivery_bytes_max: Option<usize>,
 }
 
@@ -71,7 +72,8 @@ impl Translator for Client {
         };
         self.delivery_bytes_max.get_or_insert(size_max);
         if context.is_new_address {
-            // A new port is a NAT's doing. Any other sender needs a connection of its own.
+            // A new port on the same host is NAT rebinding. Any other sender needs a connection of
+            // its own.
             let is_own = |id| self.is_connected_as(id) && self.host == Some(context.peer.ip());
             if matches!(packet, Packet::Connect { client_id: id, .. } | Packet::Pingreq(id) if is_own(id))
             {
@@ -339,6 +341,7 @@ impl Client {
         }
     }
 
+    /// When a silent client times out, which MQTT-SN calls lost.
     fn lost_at(&self) -> Option<Instant> {
         let silence = match self.state {
             State::Disconnected(_) | State::Connecting => IDLE_TIME,
@@ -350,7 +353,8 @@ impl Client {
         Some(self.heard_at + silence)
     }
 
-    /// MQTT cannot change the will of a connection, so an updated one is published from here.
+    /// Closes a lost client. MQTT cannot change the will of a connection, so an updated one is
+    /// published from here.
     fn lose(&mut self, context: &mut Context<'_>) {
         if self.is_will_updated || matches!(self.state, State::Disconnected(_)) {
             let will = self.will.as_deref();
@@ -362,6 +366,8 @@ impl Client {
         context.close();
     }
 
+    /// Drops the requests and deliveries in progress. A retransmitted DISCONNECT is then answered
+    /// up to `answers` times.
     fn end_session(&mut self, answers: u8) {
         self.state = State::Disconnected(answers);
         self.uplink = Uplink::default();

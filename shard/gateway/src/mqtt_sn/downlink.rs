@@ -15,11 +15,11 @@ use super::topics::{Predefined, Topics};
 use crate::upstream::{is_due, random_id, success};
 use crate::{Context, Counter};
 
-/// The topic of the REGISTER by which an address proves itself: nothing else in MQTT-SN makes every
+/// The topic of the REGISTER that validates a client's address: nothing else in MQTT-SN makes every
 /// client echo a number. No delivery uses it.
 const PROBE: (u16, &str) = (0x7ffe, "$");
 
-/// Credit that deliveries leave for two probes.
+/// Bytes of anti-amplification credit that are reserved for two probes.
 const PROBE_RESERVE: usize = 14;
 
 /// The queue of a client, and what its head waits for.
@@ -30,7 +30,8 @@ pub(super) struct Downlink {
     awaited: Option<Awaited>,
     retry_at: Option<Instant>,
     retries: u8,
-    /// Counts on from a random start, so that an acknowledgement proves the address.
+    /// The last message id. Ids start at a random value, so that an acknowledgement validates the
+    /// address.
     last_id: Option<u16>,
 }
 
@@ -64,7 +65,7 @@ enum Awaited {
         message_id: u16,
     },
     /// PUBACK or PUBREC.
-    Receipt(u16),
+    PublishAck(u16),
     Pubcomp(u16),
 }
 
@@ -156,7 +157,7 @@ impl Downlink {
                 }
             }
             (
-                Some(Awaited::Receipt(id)),
+                Some(Awaited::PublishAck(id)),
                 Packet::Puback {
                     message_id, code, ..
                 },
@@ -173,7 +174,7 @@ impl Downlink {
                 ReturnCode::INVALID_TOPIC_ID if !head.was_rejected => head.was_rejected = true,
                 _ => self.discard(context),
             },
-            (Some(Awaited::Receipt(awaited)), Packet::Pubrec(id), Some(Item::Publish(head)))
+            (Some(Awaited::PublishAck(awaited)), Packet::Pubrec(id), Some(Item::Publish(head)))
                 if awaited == id && head.qos == Qos::ExactlyOnce =>
             {
                 let id = head.packet_id.unwrap_or(PacketId::MAX);
@@ -302,7 +303,7 @@ impl Downlink {
         send(Packet::Publish(publish), context);
         head.dup = true;
         match message_id {
-            Some(id) => self.wait(Awaited::Receipt(id), context.now),
+            Some(id) => self.wait(Awaited::PublishAck(id), context.now),
             None => self.pop(),
         }
     }

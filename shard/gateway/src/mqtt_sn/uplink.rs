@@ -32,7 +32,7 @@ struct Request {
     is_received: bool,
 }
 
-/// The handling of one request.
+/// The state of a client that is borrowed to handle one request.
 pub(super) struct Handler<'a> {
     pub(super) uplink: &'a mut Uplink,
     pub(super) topics: &'a mut Topics,
@@ -279,6 +279,7 @@ impl Uplink {
         }
     }
 
+    /// Whether a QoS 2 publish duplicates one that awaits PUBREL or was recently completed.
     fn has_received(&self, request: Request, now: Instant) -> bool {
         let key = |one: &Request| (one.message_id, one.topic_id, one.fingerprint);
         let is_open = |one: &Request| one.is_received && one.message_id == request.message_id;
@@ -289,6 +290,7 @@ impl Uplink {
                 .any(|(one, end)| now < *end && key(one) == key(&request))
     }
 
+    /// Records the PUBCOMP of a QoS 2 publish, and returns the client's message id.
     fn complete(&mut self, id: PacketId, now: Instant) -> u16 {
         let Some(at) = self.position(id).filter(|at| self.pending[*at].is_received) else {
             return id.value();

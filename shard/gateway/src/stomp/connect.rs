@@ -21,6 +21,7 @@ pub(super) struct HeartBeats {
     outgoing_ms: u32,
     /// The keep-alive that the broker imposes, in seconds, for which the gateway sends PINGREQ; 0: none.
     imposed_s: u16,
+    /// When data last arrived from the client.
     pub(super) heard: Instant,
     beat_at: Instant,
     pinged_at: Instant,

@@ -38,6 +38,7 @@ pub(super) struct Receipts {
 }
 
 impl Receipts {
+    /// Applies the Receive Maximum and the Maximum QoS of a CONNACK.
     pub(super) fn limit(&mut self, connack: &ConnackProperties<'_>) {
         let allowed = connack.receive_maximum.map_or(u16::MAX, Into::into);
         self.window = OUTSTANDING_MAX.min(allowed);
@@ -68,6 +69,7 @@ impl Receipts {
         id
     }
 
+    /// Records the broker's acknowledgement of the packet that a frame waits for.
     pub(super) fn answer(&mut self, id: PacketId, reason: ReasonCode) {
         if let Some(entry) = self.entries.iter_mut().find(|it| it.awaits == Some(id)) {
             entry.awaits = None;

@@ -92,8 +92,8 @@ impl Connection {
     ) -> Result<(), Refusal> {
         if frame.command != Command::Send {
             let id = required(frame, "id").or_else(|_| required(frame, "message-id"))?;
-            let is_taken = frame.command == Command::Ack;
-            self.subscriptions.acknowledge(id, is_taken, context);
+            let is_ack = frame.command == Command::Ack;
+            self.subscriptions.acknowledge(id, is_ack, context);
             self.receipts.push(receipt);
             return Ok(());
         }

@@ -114,7 +114,7 @@ impl Subscriptions {
         Ok(())
     }
 
-    /// Takes a SUBACK.
+    /// Handles a SUBACK, and removes the subscription if it was refused.
     pub(super) fn answer(&mut self, packet_id: PacketId, reason: ReasonCode) {
         self.all.retain_mut(|it| {
             it.awaits.take_if(|id| *id == packet_id).is_none() || !reason.is_error()
@@ -219,8 +219,8 @@ impl Subscriptions {
         }
     }
 
-    /// Handles ACK, or NACK unless `is_taken`. Unknown IDs are ignored: messages of QoS 0 are not tracked.
-    pub(super) fn acknowledge(&mut self, id: &str, is_taken: bool, context: &mut Context<'_>) {
+    /// Handles ACK, or NACK unless `is_ack`. Unknown IDs are ignored: messages of QoS 0 are not tracked.
+    pub(super) fn acknowledge(&mut self, id: &str, is_ack: bool, context: &mut Context<'_>) {
         let parts = id.split_once('-');
         let parts = parts.and_then(|(number, serial)| number.parse().ok().zip(serial.parse().ok()));
         let Some((number, serial)): Option<(u32, u64)> = parts else {
@@ -233,21 +233,21 @@ impl Subscriptions {
         let is_covered = |it: &Unacknowledged| {
             it.number == number && (it.serial == serial || is_cumulative && it.serial < serial)
         };
-        self.release(is_covered, is_taken, context);
+        self.release(is_covered, is_ack, context);
     }
 
     /// Forgets some messages, and sends PUBACK for those that no other subscription waits for.
     fn release(
         &mut self,
         is_covered: impl Fn(&Unacknowledged) -> bool,
-        is_taken: bool,
+        is_ack: bool,
         context: &mut Context<'_>,
     ) {
         let released: Vec<_> = self
             .unacknowledged
             .extract_if(.., |it| is_covered(it))
             .collect();
-        let reason = if is_taken {
+        let reason = if is_ack {
             ReasonCode::Success
         } else {
             ReasonCode::UnspecifiedError

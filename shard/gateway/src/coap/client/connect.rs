@@ -8,12 +8,13 @@ use crate::Context;
 use crate::coap::identity::Identity;
 use crate::coap::reply::{code_of, response};
 use crate::coap::request::{Awaited, Operation, Refusal};
-use crate::upstream::{self, Receipt};
+use crate::upstream::{self, BrokerAck};
 
 const INVALID: Refusal = (Code::BAD_REQUEST, "invalid clientid or username");
 
 impl Client {
-    /// What a request must wait for until the MQTT connection is its own; `None` if it is.
+    /// Connects or authenticates for a request, and returns the reply to wait for. `None` if the
+    /// request may use the current MQTT connection.
     pub(super) fn authenticate(
         &mut self,
         request: &Message,
@@ -58,7 +59,7 @@ impl Client {
             return Err(INVALID);
         }
         // The observer may be gone from this address, and must not hold up the new client.
-        self.forget(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
+        self.end_observations(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
         self.identity = identity;
         Ok(Awaited::Connack)
     }
@@ -77,7 +78,7 @@ impl Client {
         self.finish(answer, context);
     }
 
-    /// Handles the broker's end of the connection, for whose reason a request would get `code`.
+    /// Handles the broker closing the connection. `code` is its reason as a CoAP response code.
     pub(super) fn lose_connection(&mut self, code: Code, context: &mut Context<'_>) {
         let kind = match self.settings.confirm_notifications {
             Some(false) => Kind::NonConfirmable,
@@ -87,14 +88,14 @@ impl Client {
             Code::UNAUTHORIZED | Code::FORBIDDEN => Code::UNAUTHORIZED,
             _ => Code::SERVICE_UNAVAILABLE,
         };
-        self.forget(kind, code, context);
+        self.end_observations(kind, code, context);
         // Leaves time for retransmissions.
         self.heard_at = context.now;
     }
 
     /// Drops what belonged to the MQTT connection, and ends each observation with a notification
     /// that has an error code, RFC 7641 section 4.2.
-    pub(super) fn forget(&mut self, kind: Kind, code: Code, context: &mut Context<'_>) {
+    pub(super) fn end_observations(&mut self, kind: Kind, code: Code, context: &mut Context<'_>) {
         (self.identity.token, self.awaited) = (None, None);
         self.endpoint.clear();
         for token in core::mem::take(&mut self.subscriptions).tokens() {
@@ -102,7 +103,7 @@ impl Client {
             if self.requests.iter().all(|(one, _)| one.token != token) {
                 let mut last = Message::new(kind, code, 0);
                 last.token = token;
-                self.endpoint.send(last, Receipt::default(), context);
+                self.endpoint.send(last, BrokerAck::default(), context);
             }
         }
     }

@@ -34,7 +34,8 @@ impl Client {
         }
     }
 
-    /// Goes on with a CONNECT that is authenticated, or that has nothing to change until it is.
+    /// Requests the will, or connects. The CONNECT is either authenticated, or has no effect until
+    /// the broker accepts it.
     pub(super) fn proceed(&mut self, mut request: Dialog, context: &mut Context<'_>) {
         if request.has_will {
             request.is_authenticated = true;
@@ -65,7 +66,7 @@ impl Client {
         }
     }
 
-    /// Whether `request` goes on with the MQTT connection, which has its identity already.
+    /// Whether `request` reuses the open MQTT connection: the same client id, and no clean session.
     fn is_resumed_by(&self, request: &Dialog) -> bool {
         !request.clean_session && self.is_connected_as(&request.id)
     }
