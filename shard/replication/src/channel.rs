@@ -48,7 +48,7 @@ pub enum Service {
     Proxy = 3,
     /// Second copies of retained messages.
     Retained = 4,
-    /// The levels of action buffers.
+    /// The fill levels of action buffers.
     Buffers = 5,
     /// Reading streams and queues.
     Stream = 6,
@@ -146,7 +146,7 @@ impl Channels {
         }
     }
 
-    /// Whether the channel is open and takes bulk data.
+    /// Whether the channel is open and below its limit of unsent bytes.
     #[must_use]
     pub fn has_room(&self, to: Endpoint) -> bool {
         self.open

@@ -15,7 +15,7 @@ pub struct Claim {
     pub number: u64,
 }
 
-/// What is said about a [`Claim`].
+/// A message about a [`Claim`], to or from the leader of its partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClaimMessage {
     /// To the leader: a CONNECT waits for the claim.
@@ -94,7 +94,8 @@ impl ClaimTable {
             .filter(|before| *before != (to, claim))
     }
 
-    /// Records the claim of an open connection. Of two claims, returns the older.
+    /// Records the claim of an open connection. On a conflict, returns the older claim, which
+    /// loses.
     pub fn report(&mut self, from: Endpoint, claim: Claim) -> Option<(Endpoint, Claim)> {
         match self.claims.get(claim.client) {
             Some((_, number)) if number > claim.number => Some((from, claim)),

@@ -21,7 +21,8 @@ pub struct Heartbeat {
     pub unreachable: BTreeSet<NodeId>,
     /// It is shutting down or leaving the cluster.
     pub stopping: bool,
-    /// The moves per second that the balancer may take from it at once. Zero leaves it to the balancer's own pace.
+    /// The rate, in moves per second, at which the balancer may move leaders and replicas off this
+    /// node without waiting for its periodic round. Zero disables that.
     pub release_rate: u16,
 }
 
@@ -55,7 +56,8 @@ impl Controller {
         }
     }
 
-    /// Records a heartbeat, unless a later incarnation has reported, or this one has said that it stops.
+    /// Records a heartbeat, unless a later incarnation has reported, or this one has reported that
+    /// it is stopping.
     pub fn handle_heartbeat(&mut self, heartbeat: Heartbeat, now: Instant) {
         let member = heartbeat.registration.member;
         let known = self.heartbeats.get(&member.node);

@@ -28,7 +28,8 @@ pub struct NodeGeneration {
 }
 
 impl NodeGeneration {
-    /// Follows a map, and returns whether this shard's generation has begun or ended. Call it before unloading a partition.
+    /// Applies a new map, and returns whether this shard's generation has begun or ended. Call it
+    /// before unloading a partition.
     pub fn update(&mut self, map: &PartitionMap, member: Member) -> bool {
         let live = Stamp::expected(map, member.node).filter(|_| map.is_live(member));
         let token = live.map_or(self.own | 1, |it| it.0);
@@ -36,7 +37,8 @@ impl NodeGeneration {
         core::mem::replace(&mut self.own, token) != token
     }
 
-    /// The current token. It vouches for what the caller has learned from other shards before the call.
+    /// The current token. If it is the expected one, the node still had that generation when the
+    /// caller read from other shards before this call.
     #[must_use]
     pub fn stamp(&self) -> Stamp {
         Stamp(self.shared.load(Ordering::SeqCst))

@@ -90,7 +90,8 @@ impl PartitionMap {
         self.epoch
     }
 
-    /// The version since which a node has been live without a break, and has lost no leadership.
+    /// A node's generation: the version since which it has been live continuously, and has lost no
+    /// leadership.
     #[must_use]
     pub fn generation(&self, id: NodeId) -> Option<Version> {
         let node = self.nodes.get(&id)?;
@@ -238,6 +239,7 @@ impl PartitionMap {
         self.abandon(node)
     }
 
+    /// Removes a node and its replicas, even if it has the last in-sync copy of a partition.
     fn abandon(&mut self, node: NodeId) -> Result<(), MapError> {
         let was_awaited = self.importing.remove(&node);
         if self.nodes.remove(&node).is_none() && !was_awaited {

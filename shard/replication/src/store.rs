@@ -48,7 +48,7 @@ pub enum StoreEvent {
     Leading(PartitionId),
     /// Producers and their highest sequence numbers in a partition that is being loaded. These come first.
     Sequences(PartitionId, Vec<(u64, u64)>),
-    /// Its outbox follows, in the order of the numbers.
+    /// The messages in its outbox follow, ordered by ID.
     Outbox(Vec<StoredDelayed>),
     /// Its sessions come last.
     Sessions(Vec<StoredSession>),
@@ -81,13 +81,14 @@ pub struct ReplicatedStore {
     unsynced: VecDeque<(u64, PartitionId, WriteId)>,
     sending: BTreeSet<PartitionId>,
     failed_reads: Vec<Purpose>,
-    /// Above all numbers in the entries received by this process.
+    /// Above all session and message IDs in the entries received by this process.
     next_number: Number,
     events: VecDeque<StoreEvent>,
     proposals: Vec<Command>,
     outputs: Vec<Output>,
 }
 
+/// The local state of one partition.
 #[derive(Debug)]
 struct Slot {
     replica: Replica,
@@ -165,7 +166,7 @@ impl ReplicatedStore {
         self.snapshots.expire(&self.slots, now, &mut self.disk);
     }
 
-    /// Whether this shard leads a partition, and has passed on all its sessions.
+    /// Whether this shard leads a partition, and has emitted all its stored sessions.
     #[must_use]
     pub fn is_loaded(&self, id: PartitionId) -> bool {
         self.slots
@@ -174,7 +175,7 @@ impl ReplicatedStore {
             .is_some_and(|it| it.is_loaded)
     }
 
-    /// Takes a batch of the journal, whose numbers are below `next`.
+    /// Writes a batch of the journal, whose session and message IDs are below `next`.
     ///
     /// # Panics
     ///
@@ -324,6 +325,7 @@ impl ReplicatedStore {
         core::mem::take(&mut self.proposals)
     }
 
+    /// Reports newly committed batches to the journal, and queues the reads that waited for them.
     fn advance(&mut self) {
         let applied = |id| self.slots[&id].tail.applied();
         // A failed journal discards operations and lets them wait for an earlier batch, which must then never complete.
@@ -345,6 +347,7 @@ impl ReplicatedStore {
         }
     }
 
+    /// Executes the pending outputs of a partition's replica.
     fn perform(&mut self, id: PartitionId, channels: &mut Channels) {
         let slot = self
             .slots

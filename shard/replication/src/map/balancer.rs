@@ -12,7 +12,7 @@ use super::placement::Load;
 use super::{Command, Move, MoveStep, Partition, PartitionId, PartitionMap, Registration, Version};
 use crate::limits::MOVES_PER_ROUND_MAX;
 
-/// The failover timeouts for which the nodes must be unchanged before the paced rounds begin.
+/// The failover timeouts for which the nodes must be unchanged before the periodic rounds begin.
 const STABLE_TIMEOUTS: u32 = 3;
 
 /// How many moves may be taken from each node.
@@ -48,7 +48,8 @@ impl Balancer {
         }
     }
 
-    /// Adds the commands of a paced round, if one is due. To be called once per heartbeat interval.
+    /// Adds the commands of a periodic round, if one is due. To be called once per heartbeat
+    /// interval.
     pub fn balance(&mut self, map: &PartitionMap, now: Instant, out: &mut Vec<Command>) {
         if map.has_failed_replica() || !map.live_nodes().eq(&self.nodes) {
             self.nodes = map.live_nodes().cloned().collect();
@@ -65,7 +66,8 @@ impl Balancer {
         }
     }
 
-    /// Adds moves away from the nodes that offer them, within their `rates` per second.
+    /// Adds moves of leaders and replicas off the nodes in `rates`, each limited to its rate per
+    /// second.
     pub fn release(
         &mut self,
         map: &PartitionMap,
@@ -111,7 +113,7 @@ impl PartitionMap {
 struct Round<'a> {
     map: PartitionMap,
     quotas: &'a mut Quotas,
-    /// Of each kind.
+    /// The maximum number of moves of each kind.
     moves_max: usize,
     commands: Vec<Command>,
 }
@@ -146,6 +148,8 @@ impl Round<'_> {
         round.commands
     }
 
+    /// Drops surplus replicas of fully synced partitions, preferring those in `leaving`. A leader
+    /// first hands over to another replica.
     fn drop_replicas(&mut self, leaving: &BTreeMap<PartitionId, NodeId>) {
         let (mut replicas, mut leaders) = (self.replicas(), self.leaders());
         let mut dropped = 0;
@@ -280,6 +284,7 @@ impl Round<'_> {
         self.quotas.get(&node).is_some_and(|left| *left > 0)
     }
 
+    /// Deducts one move from a node's quota.
     fn charge(&mut self, node: NodeId) {
         self.quotas.entry(node).and_modify(|left| *left -= 1);
     }

@@ -34,12 +34,13 @@ pub struct Registration {
     /// The store was repaired or restored, so it may lack synced entries. The node must declare this at every start until a
     /// map has named one of those incarnations.
     pub lost_data: bool,
-    /// Zero, unless the process has followed another map. This one then skips to a later version, because epochs never go back.
+    /// Zero, unless the process has used a different map before. The map that it joins then skips
+    /// past this version, because epochs must not decrease.
     pub min_version: Version,
 }
 
 impl Registration {
-    /// Orders the starts of a node. Leaving a map counts as one.
+    /// The key that orders a node's registrations. Switching to another map counts as a restart.
     #[must_use]
     pub const fn start(&self) -> (Incarnation, Version) {
         (self.member.incarnation, self.min_version)

@@ -71,8 +71,8 @@ impl PartitionMap {
         Ok(())
     }
 
-    /// The replicas that must remain when a node's is dropped. The last node with a weight keeps the only copy, so that it can
-    /// commit when the evacuated ones have stopped.
+    /// The replicas that must remain when a node's is dropped. The last node with a non-zero weight
+    /// keeps the only copy, so that it can commit when the evacuated ones have stopped.
     pub(super) fn replicas_after_drop(&self, node: NodeId) -> usize {
         let mut weighted = self
             .nodes
@@ -84,7 +84,8 @@ impl PartitionMap {
         }
     }
 
-    /// A dropped replica returns only in a new leader epoch, since it may yet clear what it acknowledges in the old one.
+    /// Adds a replica. If it was dropped in this leader epoch, a new epoch begins, because the node
+    /// may still delete entries that it acknowledges in the old one.
     pub(super) fn add_replica(&mut self, index: usize, node: NodeId, version: Version) {
         let partition = &mut self.partitions[index];
         partition.replicas.insert(node);

@@ -45,6 +45,7 @@ impl PartitionMap {
             .filter(|id| !partition.replicas.contains(id))
     }
 
+    /// Whether a partition has a surplus replica, or a node that could take a new one.
     fn has_substitute(&self, partition: &Partition) -> bool {
         partition.replicas.len() > self.replication_factor
             || self.spare_nodes(partition).next().is_some()

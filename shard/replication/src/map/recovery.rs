@@ -78,6 +78,8 @@ impl PartitionMap {
 }
 
 impl Partition {
+    /// Drops the leader and all replicas but `survivors`. If entries may be lost, it also empties
+    /// the ISR, so that `repair` promotes one copy, preferably the former leader's.
     fn keep_only(&mut self, survivors: &BTreeSet<NodeId>, is_lossless: bool) {
         let leader = self.leader.take().map(|it| it.member.node);
         self.replicas.retain(|id| survivors.contains(id));

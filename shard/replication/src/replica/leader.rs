@@ -49,6 +49,7 @@ impl Leadership {
         }
     }
 
+    /// Whether the first entry of this epoch is committed, so that appends are allowed.
     pub(super) const fn is_established(&self, log: &Log) -> bool {
         log.committed() >= self.epoch_start
     }
@@ -156,7 +157,8 @@ impl Leadership {
         }
     }
 
-    /// Commits what every replica has synced that a map could make the next leader.
+    /// Commits the entries that all members of the current and the proposed ISR have synced, since
+    /// any of them could become the next leader.
     fn commit(&self, log: &mut Log, out: &mut Vec<Output>) {
         let proposed = self.proposal.iter().flatten();
         let synced = (self.partition.isr.iter().chain(proposed))

@@ -10,7 +10,7 @@ use crate::map::PartitionId;
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     last: Sequence,
-    /// The first batch that waits for something outside the logs.
+    /// The first batch that must not be reported as durable yet: see `ReplicatedStore::hold`.
     held: Option<Sequence>,
     /// The log entries of the batches, in order, with their indexes.
     entries: VecDeque<(Sequence, PartitionId, u64)>,

@@ -33,7 +33,8 @@ impl ReplicatedStore {
         self.is_synced(self.last_discard)
     }
 
-    /// If a partition has lost committed entries, deletes this copy at the first append of the promoted one.
+    /// After an unclean leader election, deletes this possibly diverged copy at the new leader's
+    /// first append.
     pub(super) fn clear_diverged(&mut self, id: PartitionId, epoch: Version) {
         let Some(map) = &self.map else { return };
         if let Some((slot, partition)) = self.slots.get_mut(&id).zip(map.partition(id))

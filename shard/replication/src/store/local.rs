@@ -7,7 +7,8 @@ use store_model::{Operation, Sequence};
 use super::ReplicatedStore;
 
 impl ReplicatedStore {
-    /// Keeps the journal's batches from `first` on from becoming durable, in place of an earlier hold.
+    /// Delays reporting the journal's batches from `first` on as durable. Each call replaces the
+    /// previous one, and `None` ends the delay.
     pub const fn hold(&mut self, first: Option<Sequence>) {
         self.commits.hold(first);
     }

@@ -14,7 +14,7 @@ const SEGMENTS: u64 = 16;
 pub(super) struct Retention {
     bytes_max: u64,
     bytes: u64,
-    /// Entries and bytes of consecutive runs, oldest first.
+    /// Entries and bytes of each segment, oldest first.
     segments: VecDeque<(u64, u64)>,
 }
 
