@@ -28,7 +28,8 @@ struct Table {
 pub(crate) type Names = BTreeMap<u64, Box<[u8]>>;
 
 impl Aliases {
-    /// Replaces the table of `owner`, and evicts the least recently used ones to make room.
+    /// Replaces the table of `owner`, an edge node or a device, and evicts the least recently used
+    /// ones to make room.
     pub(crate) fn replace(&mut self, owner: &[u8], names: Names) {
         self.remove(owner);
         let text: usize = names.values().map(|name| name.len() + NAME_OVERHEAD).sum();

@@ -1,4 +1,4 @@
-//! What one run of a rule can reach: its input, its arena, and the rest of its budget.
+//! The context of one evaluation of a rule: its input, its arena, and the rest of its budget.
 
 use core::cell::{Cell, RefCell};
 

@@ -196,7 +196,8 @@ fn part<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 struct Reader<'a> {
     rest: &'a [u8],
-    /// How many more elements there can be in all containers together, as each takes a byte.
+    /// An upper bound on the remaining elements of all containers, since each takes at least a
+    /// byte. It limits allocations.
     unclaimed: usize,
 }
 

@@ -44,6 +44,7 @@ pub(crate) fn evaluate<'a>(cx: &'a Context<'a>, plan: &'a Plan) -> Result<&'a [V
     Ok(outputs.finish())
 }
 
+/// The interpreter state for one evaluation of a plan.
 struct Machine<'a> {
     cx: &'a Context<'a>,
     slots: &'a mut [Value<'a>],
@@ -77,6 +78,7 @@ impl<'a> Machine<'a> {
         Ok(value)
     }
 
+    /// Evaluates the indexes in a path that is being assigned to.
     fn places(&self, steps: &'a [Step]) -> Result<&'a [Place<'a>]> {
         let places = self.cx.allocate(steps.len())?;
         for (place, step) in places.iter_mut().zip(steps) {
@@ -181,7 +183,8 @@ impl<'a> Machine<'a> {
         otherwise.map_or(Ok(Value::Undefined), |otherwise| self.value(otherwise))
     }
 
-    /// Each use is charged like the first, so the cache has no effect on which rules fail.
+    /// Reads a path through the cache. A hit is charged like a miss, so the cache has no effect on
+    /// which rules exceed their budget.
     fn cached(&self, index: usize, variable: &'a Variable) -> Result<Value<'a>> {
         let cx = self.cx;
         let (steps, bytes) = (cx.steps_left.get(), cx.bytes_left.get());

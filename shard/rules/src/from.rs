@@ -75,7 +75,7 @@ impl Inputs {
     }
 }
 
-/// The events that `filter` names. Wildcards match only the current topics.
+/// The events that `filter` names. Wildcards do not match the legacy topics from before EMQX 5.10.
 fn events(filter: FilterRef<'_>) -> Result<EventSet, String> {
     let matches = |topic: &&str| TopicRef::new(topic).is_ok_and(|topic| filter.matches(topic));
     let is_named = |kind: &EventKind| {

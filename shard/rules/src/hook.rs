@@ -29,7 +29,7 @@ pub trait Hook: Debug + Send + Sync {
         true
     }
 
-    /// Observes something that rules have no event for.
+    /// Observes a client or session event that is not available to rules.
     fn signal(&self, _cx: &mut HookContext, _client: &Client<'_>, _signal: Signal<'_>) {}
 
     /// The result of its SQL function of this name; `None` if it has none.
@@ -59,7 +59,7 @@ pub struct HookInterest {
     pub signals: bool,
 }
 
-/// Where and when a hook is called, and what it wants done afterwards.
+/// The thread and the time of a hook call, and the side effects that it requests.
 #[derive(Debug, Default)]
 pub struct HookContext {
     /// The index of the shard, or `usize::MAX` on other threads.

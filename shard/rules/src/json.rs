@@ -69,7 +69,8 @@ pub(crate) fn parse<'a>(cx: &Context<'a>, text: &'a [u8]) -> Result<Node<'a>> {
     Ok(Node::root(text, cx.copy(&spans)?))
 }
 
-/// `text` for another parser: unchanged, unless it is JSON only to [`parse`].
+/// `text` for a strict parser: encoded again if it uses an extension that only [`parse`] accepts,
+/// otherwise unchanged.
 pub(crate) fn standardized<'a>(cx: &Context<'a>, text: &'a [u8]) -> Result<&'a [u8]> {
     match parse(cx, text) {
         Ok(node) if node.is_lenient() => cx.to_json(&node.decode(cx)?),

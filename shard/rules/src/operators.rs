@@ -191,7 +191,7 @@ pub(crate) fn matches(cx: &Context<'_>, topic: &[u8], filter: &[u8]) -> Result<b
     Ok(levels.next().is_none())
 }
 
-/// The name of a value that has no content besides it.
+/// The keyword for a boolean, null or undefined.
 const fn word(value: &Value<'_>) -> Option<&'static str> {
     match value {
         Value::Undefined => Some("undefined"),

@@ -76,7 +76,7 @@ impl Scratch {
         }
     }
 
-    /// The output that [`Output::encode`] gave `encoded` for, with a whole budget for rendering.
+    /// The output that [`Output::encode`] gave `encoded` for, with a fresh budget for rendering.
     ///
     /// # Errors
     ///
@@ -169,7 +169,8 @@ impl<'e> Evaluation<'e> {
         encode_event(context)
     }
 
-    /// All columns of the event but `metadata`, as a JSON object for people, like [`Output::to_json`].
+    /// All columns of the event but `metadata`, as a JSON object for display, like
+    /// [`Output::to_json`].
     ///
     /// # Errors
     ///
@@ -234,7 +235,8 @@ impl<'a> Output<'a> {
 
     /// The output as compact JSON, which is what the console action prints.
     ///
-    /// It is for people: bytes that are not UTF-8 become U+FFFD. For data use [`Output::to_exact_json`].
+    /// It is for display: bytes that are not UTF-8 become U+FFFD. For data use
+    /// [`Output::to_exact_json`].
     ///
     /// # Errors
     ///

@@ -130,6 +130,7 @@ fn float<'a>(call: &Call<'a>, bytes: [u8; 16], length: usize) -> Result<Value<'a
     })
 }
 
+/// Decodes an IEEE 754 half-precision float.
 fn half(bits: u16) -> f64 {
     let fraction = f64::from(bits & 0x3ff);
     let magnitude = match i32::from((bits >> 10) & 0x1f) {

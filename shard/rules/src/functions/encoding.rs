@@ -97,20 +97,20 @@ const FUNCTIONS: &[Function] = &[
         "gzip(data)",
         "Compresses to the gzip format.",
         "gunzip(gzip('hi'))",
-        |call| drain(call, |data| GzEncoder::new(data, Compression::default())),
+        |call| run_codec(call, |data| GzEncoder::new(data, Compression::default())),
     ),
     function(
         "gunzip(data)",
         "The inverse of `gzip`.",
         "gunzip(gzip('hi'))",
-        |call| drain(call, MultiGzDecoder::new),
+        |call| run_codec(call, MultiGzDecoder::new),
     ),
     function(
         "zip(data)",
         "Compresses to raw DEFLATE.",
         "unzip(zip('hi'))",
         |call| {
-            drain(call, |data| {
+            run_codec(call, |data| {
                 DeflateEncoder::new(data, Compression::default())
             })
         },
@@ -119,19 +119,19 @@ const FUNCTIONS: &[Function] = &[
         "unzip(data)",
         "The inverse of `zip`.",
         "unzip(zip('hi'))",
-        |call| drain(call, DeflateDecoder::new),
+        |call| run_codec(call, DeflateDecoder::new),
     ),
     function(
         "zip_compress(data)",
         "Compresses to the zlib format.",
         "zip_uncompress(zip_compress('hi'))",
-        |call| drain(call, |data| ZlibEncoder::new(data, Compression::default())),
+        |call| run_codec(call, |data| ZlibEncoder::new(data, Compression::default())),
     ),
     function(
         "zip_uncompress(data)",
         "The inverse of `zip_compress`.",
         "zip_uncompress(zip_compress('hi'))",
-        |call| drain(call, ZlibDecoder::new),
+        |call| run_codec(call, ZlibDecoder::new),
     ),
 ];
 
@@ -230,7 +230,7 @@ fn hash<'a>(call: &Call<'a>) -> Result<Value<'a>> {
 }
 
 /// Passes the first argument through a codec, and stops as soon as the budget is used up.
-fn drain<'a, R: Read>(call: &Call<'a>, codec: impl FnOnce(&'a [u8]) -> R) -> Result<Value<'a>> {
+fn run_codec<'a, R: Read>(call: &Call<'a>, codec: impl FnOnce(&'a [u8]) -> R) -> Result<Value<'a>> {
     let input = call.bytes(0)?;
     call.cx.step(CODEC_STEPS + input.len() / 2)?;
     let (mut reader, mut output, mut chunk) = (codec(input), call.buffer(), [0; 4096]);

@@ -98,7 +98,7 @@ fn path<'a>(call: &Call<'a>, keys: impl Iterator<Item = Value<'a>>) -> Result<&'
     Ok(path.finish())
 }
 
-/// What is not a map has no keys, so that a missing level gives the default.
+/// The value at `path`, or the default if a level is missing or is not a map.
 fn lookup<'a>(call: &Call<'a>, path: &[Place<'a>]) -> Result<Value<'a>> {
     let mut cursor = Cursor::Value(call.value(1));
     for place in path {

@@ -19,13 +19,13 @@ const FUNCTIONS: &[Function] = &[
         "schema_decode(schema, bytes[, message])",
         "Decodes Protobuf or Avro, or decodes and validates JSON.",
         "schema_decode('demo', hexstr2bin('0829'), 'Reading')",
-        |call| decode(call, named(call)?, 1),
+        |call| decode(call, named_schema(call)?, 1),
     ),
     function(
         "schema_encode(schema, value[, message])",
         "Encodes a value as Protobuf or Avro, or validates it and encodes it as JSON.",
         "bin2hexstr(schema_encode('demo', map_put('t', 41, map_new()), 'Reading'))",
-        |call| encode(call, named(call)?, call.value(1)),
+        |call| encode(call, named_schema(call)?, call.value(1)),
     ),
     function(
         "schema_check(schema, data[, message])",
@@ -38,25 +38,31 @@ const FUNCTIONS: &[Function] = &[
         "Decodes a Sparkplug B payload, and adds the names of aliased metrics. `bytes_value` is \
          Base64.",
         "spb_decode(hexstr2bin('12050A017450291807'))",
-        |call| sparkplug::decoded(call, || decode(call, built_in(call)?, 0), true),
+        |call| sparkplug::decoded(call, || decode(call, sparkplug_schema(call)?, 0), true),
     ),
     function(
         "spb_encode(value[, message])",
         "Encodes a Sparkplug B payload. `bytes_value` is Base64.",
         "bin2hexstr(spb_encode(map_put('seq', 7, map_new())))",
-        |call| encode(call, built_in(call)?, sparkplug::with_raw_bytes(call)?),
+        |call| {
+            encode(
+                call,
+                sparkplug_schema(call)?,
+                sparkplug::with_raw_bytes(call)?,
+            )
+        },
     ),
     function(
         "sparkplug_decode(bytes[, message])",
         "Like `spb_decode`, but `bytes_value` is binary.",
         "sparkplug_decode(hexstr2bin('1807'))",
-        |call| sparkplug::decoded(call, || decode(call, built_in(call)?, 0), false),
+        |call| sparkplug::decoded(call, || decode(call, sparkplug_schema(call)?, 0), false),
     ),
     function(
         "sparkplug_encode(value[, message])",
         "Like `spb_encode`, but `bytes_value` is binary.",
         "bin2hexstr(sparkplug_encode(map_put('seq', 7, map_new())))",
-        |call| encode(call, built_in(call)?, call.value(0)),
+        |call| encode(call, sparkplug_schema(call)?, call.value(0)),
     ),
     function(
         "spb_zip_kvs(decoded)",
@@ -78,14 +84,14 @@ fn formats<'a>(call: &Call<'a>) -> Result<&'a dyn Formats> {
     formats.ok_or_else(|| call.invalid("payload formats are not available here"))
 }
 
-fn named<'a>(call: &Call<'a>) -> Result<SchemaRef<'a>> {
+fn named_schema<'a>(call: &Call<'a>) -> Result<SchemaRef<'a>> {
     Ok(SchemaRef {
         name: Some(call.text(0)?),
         message: call.has(2).then(|| call.text(2)).transpose()?,
     })
 }
 
-fn built_in<'a>(call: &Call<'a>) -> Result<SchemaRef<'a>> {
+fn sparkplug_schema<'a>(call: &Call<'a>) -> Result<SchemaRef<'a>> {
     let message = call.has(1).then(|| call.text(1)).transpose()?;
     Ok(SchemaRef {
         name: None,
@@ -95,20 +101,20 @@ fn built_in<'a>(call: &Call<'a>) -> Result<SchemaRef<'a>> {
 
 fn decode<'a>(call: &Call<'a>, schema: SchemaRef<'_>, at: usize) -> Result<Value<'a>> {
     let decoded = formats(call)?.decode(call.cx, schema, call.bytes(at)?);
-    decoded.map_err(|error| attributed(call, error))
+    decoded.map_err(|error| with_function_name(call, error))
 }
 
 fn encode<'a>(call: &Call<'a>, schema: SchemaRef<'_>, value: Value<'a>) -> Result<Value<'a>> {
     match formats(call)?.encode(call.cx, schema, value) {
         Ok(bytes) => Ok(Value::String(bytes)),
-        Err(error) => Err(attributed(call, error)),
+        Err(error) => Err(with_function_name(call, error)),
     }
 }
 
 fn check<'a>(call: &Call<'a>) -> Result<Value<'a>> {
     let result = match call.value(1) {
-        Value::String(_) => decode(call, named(call)?, 1),
-        value => encode(call, named(call)?, value),
+        Value::String(_) => decode(call, named_schema(call)?, 1),
+        value => encode(call, named_schema(call)?, value),
     };
     match result {
         Ok(_) => Ok(true.into()),
@@ -127,12 +133,12 @@ fn jq<'a>(call: &Call<'a>) -> Result<Value<'a>> {
     let timeout = timeout.map(|milliseconds| Duration::from_millis(milliseconds as u64));
     match formats(call)?.jq(program, input, timeout) {
         Ok(json) => call.cx.parse_json(call.cx.copy(&json)?),
-        Err(problem) => Err(attributed(call, EvalError::Format(problem.into()))),
+        Err(problem) => Err(with_function_name(call, EvalError::Format(problem.into()))),
     }
 }
 
 /// Puts the function's name before a message.
-fn attributed(call: &Call<'_>, error: EvalError) -> EvalError {
+fn with_function_name(call: &Call<'_>, error: EvalError) -> EvalError {
     let name = call.function.name();
     match error {
         EvalError::Format(problem) => EvalError::Format(format!("{name}: {problem}").into()),

@@ -14,7 +14,8 @@ use crate::{EvalError, EventKind, Value};
 /// Steps for storing one alias.
 const ALIAS_COST: usize = 4;
 
-/// The completed result of `decode`. A birth certificate's aliases are remembered.
+/// The result of `decode`, with the names of aliased metrics added and, if `base64`, each
+/// `bytes_value` encoded. A birth certificate's aliases are remembered.
 pub(super) fn decoded<'a>(
     call: &Call<'a>,
     decode: impl FnOnce() -> Result<Value<'a>>,
@@ -28,7 +29,7 @@ pub(super) fn decoded<'a>(
             // If this one cannot be decoded, the previous one would give wrong names.
             aliases.replace(owner, Names::new());
             let payload = decode()?;
-            aliases.replace(owner, declared(call, payload)?);
+            aliases.replace(owner, declared_aliases(call, payload)?);
             (payload, None)
         }
         _ => (decode()?, None),
@@ -82,7 +83,8 @@ pub(super) fn zip_kvs<'a>(call: &Call<'a>) -> Result<Value<'a>> {
 
 /// The message type in the topic, and `group/node` or `group/node/device`.
 ///
-/// Only a publish and a source have the order and the shard of the sender's other messages.
+/// `None` for events other than publishes and source messages: only those are seen in order, and on
+/// the same shard as the sender's birth certificate.
 fn sender<'a>(call: &Call<'a>) -> Result<Option<(&'a [u8], &'a [u8])>> {
     let (EventKind::Publish | EventKind::Source, Value::String(topic)) =
         (call.cx.event.kind(), read(call.cx, Column::Topic)?)
@@ -101,7 +103,7 @@ fn sender<'a>(call: &Call<'a>) -> Result<Option<(&'a [u8], &'a [u8])>> {
     Ok(Some((kind, owner.finish())))
 }
 
-fn declared(call: &Call<'_>, payload: Value<'_>) -> Result<Names> {
+fn declared_aliases(call: &Call<'_>, payload: Value<'_>) -> Result<Names> {
     let mut names = Names::new();
     if let Value::Array(metrics) = payload.member(b"metrics") {
         call.cx.step(ALIAS_COST * metrics.len())?;
@@ -121,6 +123,7 @@ fn alias(metric: Value<'_>) -> Option<u64> {
     }
 }
 
+/// Converts a property set, and those nested in it, from parallel arrays to a map.
 fn properties<'a>(call: &Call<'a>, set: Value<'a>, depth: usize) -> Result<Value<'a>> {
     if depth > VALUE_DEPTH_MAX {
         return Err(EvalError::Depth);

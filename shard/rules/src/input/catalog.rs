@@ -4,7 +4,7 @@ use super::{Environment, Event, EventKind};
 use crate::Scratch;
 
 impl EventKind {
-    /// Its name for people, such as `Client connected`.
+    /// Its display name, such as `Client connected`.
     #[must_use]
     pub const fn title(self) -> &'static str {
         match self {

@@ -155,7 +155,7 @@ impl EventKind {
     }
 }
 
-/// A set of kinds of events, which takes one test to consult.
+/// A set of kinds of events, as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EventSet(u32);
 

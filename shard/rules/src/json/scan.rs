@@ -60,7 +60,8 @@ pub(super) fn scan(text: &[u8], spans: &mut Vec<Span>) -> Result<(), JsonError> 
 
 /// Each method takes the offset where its token starts and returns the one after it.
 ///
-/// It is passed by value and only containers are calls, so the text stays in registers.
+/// It is passed by value and all hot methods but `container` are inlined, so the text stays in
+/// registers.
 #[derive(Clone, Copy)]
 struct Scanner<'a> {
     text: &'a [u8],

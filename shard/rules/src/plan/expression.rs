@@ -124,6 +124,7 @@ impl Compiler<'_> {
         })
     }
 
+    /// Records a call of jq, Sparkplug B or a schema function. `first` is its first argument.
     fn note_use(&mut self, name: &Name, first: Option<&Source>) {
         let constant = match first {
             Some(Source::Literal(Literal::String(text))) => Some(text),

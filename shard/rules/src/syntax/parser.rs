@@ -139,7 +139,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Whether the token at `ahead` is the keyword or symbol `text`.
-    fn sees(&self, ahead: usize, text: &str) -> bool {
+    fn peek_is(&self, ahead: usize, text: &str) -> bool {
         match self.peek(ahead) {
             Token::Word(found) | Token::Symbol(found) => found.eq_ignore_ascii_case(text),
             _ => false,
@@ -148,7 +148,7 @@ impl<'a> Parser<'a> {
 
     /// Consumes the keyword or symbol `text` if it comes next.
     fn take(&mut self, text: &str) -> bool {
-        let found = self.sees(0, text);
+        let found = self.peek_is(0, text);
         self.at += usize::from(found);
         found
     }

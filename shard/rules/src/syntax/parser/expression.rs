@@ -45,6 +45,7 @@ impl<'a> Parser<'a> {
         self.joined("AND", Self::negation, Expr::And)
     }
 
+    /// Parses operands of `level` that are separated by the keyword `word`.
     fn joined(
         &mut self,
         word: &str,
@@ -52,7 +53,7 @@ impl<'a> Parser<'a> {
         join: fn(Vec<Expr>) -> Expr,
     ) -> Parsed<Expr> {
         let first = level(self)?;
-        if !self.sees(0, word) {
+        if !self.peek_is(0, word) {
             return Ok(first);
         }
         let mut operands = vec![first];
@@ -75,7 +76,7 @@ impl<'a> Parser<'a> {
             return Ok(Expr::Compare(*operator, Box::new([left, self.sum()?])));
         }
         let negated = self.take("NOT");
-        if !negated && !self.sees(0, "IN") {
+        if !negated && !self.peek_is(0, "IN") {
             return Ok(left);
         }
         self.require("IN", &[])?;
@@ -144,7 +145,7 @@ impl<'a> Parser<'a> {
             return Ok(Expr::Call(name, self.arguments(")")?));
         }
         let path = self.path(name)?;
-        if self.sees(0, "(") {
+        if self.peek_is(0, "(") {
             let message = format!("`{path}` is not a function: only built-in functions exist");
             return Err(Diagnostic::new(self.source, path.root.offset, message));
         }
@@ -156,8 +157,8 @@ impl<'a> Parser<'a> {
             Token::String(text) => Some(Literal::String(text.clone())),
             Token::Integer(number) => Some(Literal::Integer(*number)),
             Token::Float(number) => Some(Literal::Float(*number)),
-            _ if self.sees(0, "TRUE") => Some(Literal::Bool(true)),
-            _ if self.sees(0, "FALSE") => Some(Literal::Bool(false)),
+            _ if self.peek_is(0, "TRUE") => Some(Literal::Bool(true)),
+            _ if self.peek_is(0, "FALSE") => Some(Literal::Bool(false)),
             _ => None,
         }
     }
@@ -174,9 +175,11 @@ impl<'a> Parser<'a> {
 
     fn case(&mut self) -> Parsed<Expr> {
         let boxed = |parser: &mut Self| parser.inner().map(Box::new);
-        let subject = (!self.sees(0, "WHEN")).then(|| boxed(self)).transpose()?;
+        let subject = (!self.peek_is(0, "WHEN"))
+            .then(|| boxed(self))
+            .transpose()?;
         let mut branches = Vec::new();
-        while branches.is_empty() || self.sees(0, "WHEN") {
+        while branches.is_empty() || self.peek_is(0, "WHEN") {
             self.require("WHEN", &[])?;
             let test = self.inner()?;
             self.require("THEN", &[])?;
@@ -198,7 +201,7 @@ impl<'a> Parser<'a> {
     /// The keys, indexes and range that follow `root`.
     pub(super) fn path(&mut self, root: Name) -> Parsed<Path> {
         let (mut steps, mut range) = (Vec::new(), None);
-        while range.is_none() && (self.sees(0, ".") || self.sees(0, "[")) {
+        while range.is_none() && (self.peek_is(0, ".") || self.peek_is(0, "[")) {
             if steps.len() == PATH_STEPS_MAX {
                 return Err(self.error(format!("the path has more than {PATH_STEPS_MAX} steps")));
             }
@@ -223,8 +226,8 @@ impl<'a> Parser<'a> {
 
     /// `first..last]`, if that is what follows an opening bracket.
     fn range(&mut self) -> Parsed<Option<(i64, i64)>> {
-        let has_sign = self.sees(0, "-") || self.sees(0, "+");
-        if !self.sees(1 + usize::from(has_sign), "..") {
+        let has_sign = self.peek_is(0, "-") || self.peek_is(0, "+");
+        if !self.peek_is(1 + usize::from(has_sign), "..") {
             return Ok(None);
         }
         let first = self.bound()?;
