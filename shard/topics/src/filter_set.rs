@@ -7,7 +7,8 @@ use crate::{FilterId, Index, SessionIndex, Subscription, TopicKey};
 /// Clients only look topics up here and add nothing, so the seed need not be secret.
 const SEED: Seed = Seed(0x7275_6c65);
 
-/// Filters, each with the numbers of its owners. A lookup's cost does not grow with their number.
+/// Filters, each with the IDs of its owners, such as rules. A lookup's cost does not grow with
+/// their number.
 #[derive(Debug)]
 pub struct FilterSet {
     index: Index,

@@ -44,6 +44,7 @@ pub struct Group {
     /// Those that are connected come first.
     pub(crate) members: Vec<Member>,
     pub(crate) online: u32,
+    /// The round-robin position.
     pub(crate) turn: u32,
     pub(crate) sticky: Option<SessionIndex>,
     /// See [`crate::Index::set_routed`].

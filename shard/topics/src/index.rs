@@ -141,8 +141,8 @@ impl Index {
             session,
             subscription,
         });
-        let is_other = local.plain() == 1 || local.has_persistent() != had_persistent;
-        if known.is_some() && is_other {
+        let affects_routes = local.non_shared() == 1 || local.has_persistent() != had_persistent;
+        if known.is_some() && affects_routes {
             self.versions.change(filter);
         }
         Subscribed {
@@ -164,7 +164,7 @@ impl Index {
         let local = self.filters.get_mut(id);
         let had_persistent = local.has_persistent();
         let subscription = local.remove(session)?;
-        let last = local.plain() == 0;
+        let last = local.non_shared() == 0;
         if last || local.has_persistent() != had_persistent {
             self.changed(id);
         }
@@ -179,7 +179,7 @@ impl Index {
             return self.group_by_hash(hash).map(Into::into);
         }
         let filter = self.filters.find(target.filter())?;
-        (self.filters.get(filter).plain() > 0).then(|| filter.into())
+        (self.filters.get(filter).non_shared() > 0).then(|| filter.into())
     }
 
     /// The shared subscription with this [`Group::hash`], if it has members on this shard.
@@ -236,7 +236,7 @@ impl Index {
             && let Some((id, local)) = self.filters.first_from(FilterId(from.0))
         {
             let id = id.into();
-            return Some((id, (local.plain() > 0).then(|| self.target(id))));
+            return Some((id, (local.non_shared() > 0).then(|| self.target(id))));
         }
         let group = from.group().map_or(0, |group| group.0);
         let id = GroupId(self.groups.first_from(group)?.0).into();
@@ -265,7 +265,8 @@ impl Index {
         self.groups.get_mut(id.0)
     }
 
-    /// Sets whether a group is part of the routes that a sole shard derives from its index, as a new group is.
+    /// Includes a group in, or excludes it from, the routes of a standalone process with one shard.
+    /// A new group is included.
     pub fn set_routed(&mut self, id: GroupId, is_routed: bool) {
         let group = self.groups.get_mut(id.0);
         if core::mem::replace(&mut group.is_routed, is_routed) != is_routed {
@@ -312,8 +313,8 @@ impl Index {
         })
     }
 
-    /// Updates the versions after a filter loses a group or its last plain or stored subscriber.
-    /// Removes the filter if it is unused.
+    /// Updates the versions after a filter loses a group or its last non-shared or persistent
+    /// subscriber. Removes the filter if it is unused.
     fn changed(&mut self, id: FilterId) {
         let filter = trusted(self.filters.text(id));
         if self.filters.get(id).is_empty() {
@@ -363,7 +364,7 @@ impl<'a> Entry<'a> {
     /// Number of non-shared subscribers.
     #[must_use]
     pub fn subscribers_count(self) -> usize {
-        self.index.filters.get(self.id).plain()
+        self.index.filters.get(self.id).non_shared()
     }
 
     /// Whether a non-shared subscriber's session is stored.

@@ -27,7 +27,7 @@ pub use self::nodes::InterestChange;
 pub use self::remote::node_shard;
 pub use self::walk::ScanPosition;
 
-/// What kind of session subscribes.
+/// The persistence mark of a subscription: whether its session outlives the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mark {
     /// Its session outlives its connection: acknowledgements wait for its shard.
@@ -56,6 +56,7 @@ pub struct Interest {
     seed: Seed,
     epochs: Arc<Epochs>,
     owned: Slice,
+    /// The filters with a leading wildcard, which every shard holds.
     everywhere: Slice,
     everywhere_version: u32,
     depths: DepthCounts,
@@ -68,7 +69,7 @@ pub struct Interest {
 }
 
 impl Interest {
-    /// A slice without filters for `shard`.
+    /// Creates the empty interest table of `shard`.
     #[must_use]
     pub fn new(shard: ShardId, seed: Seed, epochs: Arc<Epochs>) -> Self {
         let remote = epochs
@@ -89,7 +90,7 @@ impl Interest {
         }
     }
 
-    /// The shard whose slice this is.
+    /// The shard that this table belongs to.
     #[must_use]
     pub const fn shard(&self) -> ShardId {
         self.shard
@@ -154,7 +155,7 @@ impl Interest {
         }
     }
 
-    /// The opposite of [`Self::join`], with the member's present state.
+    /// The opposite of [`Self::join`], with the member's current presence.
     ///
     /// # Panics
     ///
@@ -174,7 +175,8 @@ impl Interest {
         }
     }
 
-    /// A member of a shared subscription connects or loses its connection.
+    /// Updates a member of a shared subscription that has connected or disconnected. `now` is its
+    /// new state.
     pub fn present(
         &mut self,
         group: ShareGroup<'_>,
@@ -229,7 +231,8 @@ impl Interest {
         }
     }
 
-    /// Adds the filters that every shard holds.
+    /// Adds to `route` the matches among the filters with a leading wildcard, which every shard
+    /// holds.
     pub fn everywhere(&self, key: TopicKey<'_>, route: &mut Route) {
         if self.everywhere.has_patterns() {
             self.everywhere.route(key, route);
@@ -239,7 +242,7 @@ impl Interest {
         }
     }
 
-    /// Counts the changes of the filters that every shard holds.
+    /// Counts the changes of the filters with a leading wildcard.
     #[must_use]
     pub const fn everywhere_version(&self) -> u32 {
         self.everywhere_version
@@ -275,6 +278,8 @@ impl Interest {
         }
     }
 
+    /// Updates the non-shared interest in a filter through `exact` or `wildcard`, whichever
+    /// applies. Returns whether routes changed.
     fn change_plain(
         &mut self,
         (filter, added): (FilterRef<'_>, Option<Summary>),
@@ -308,6 +313,8 @@ impl Interest {
         changed
     }
 
+    /// Updates the shared subscriptions of a filter. Returns the result of `act` and the filter's
+    /// ID.
     fn change_shared(
         &mut self,
         (filter, added): (FilterRef<'_>, Option<Summary>),
@@ -360,6 +367,7 @@ impl Interest {
         self.epochs.set_depths(self.shard, depths);
     }
 
+    /// Invalidates the cached routes that depend on `key`, if `changed`.
     fn changed(&mut self, key: FilterKey, changed: bool) {
         match key {
             _ if !changed => {}

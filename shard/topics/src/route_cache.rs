@@ -105,7 +105,7 @@ impl RouteCache {
         self.entries.clear();
     }
 
-    /// Whether the topic matches one of those filters.
+    /// Whether the topic matches a rule's filter: see [`Self::set_tapped`].
     #[must_use]
     pub fn is_tapped(&self, topic: TopicRef<'_>) -> bool {
         let tapped = self.tapped.as_ref();

@@ -48,7 +48,7 @@ pub(crate) struct Versions {
     counters: Box<[u32]>,
     depths: DepthCounts,
     /// Counts changes of the depths in use and of the filters that start with a wildcard.
-    common: u32,
+    global: u32,
 }
 
 impl Versions {
@@ -57,7 +57,7 @@ impl Versions {
             seed,
             counters: vec![0; BUCKETS].into(),
             depths: DepthCounts::new(),
-            common: 0,
+            global: 0,
         }
     }
 
@@ -68,7 +68,7 @@ impl Versions {
     /// Records an added filter.
     pub(crate) fn add(&mut self, filter: FilterRef<'_>) {
         if let FilterKey::Prefix(_, depth) = filter_key(filter, self.seed) {
-            self.common = self.common.wrapping_add(self.depths.add(depth).into());
+            self.global = self.global.wrapping_add(self.depths.add(depth).into());
         }
         self.change(filter);
     }
@@ -76,7 +76,7 @@ impl Versions {
     /// Records a removed filter.
     pub(crate) fn remove(&mut self, filter: FilterRef<'_>) {
         if let FilterKey::Prefix(_, depth) = filter_key(filter, self.seed) {
-            self.common = self.common.wrapping_add(self.depths.remove(depth).into());
+            self.global = self.global.wrapping_add(self.depths.remove(depth).into());
         }
         self.change(filter);
     }
@@ -84,7 +84,7 @@ impl Versions {
     /// Records a change to a filter's subscribers.
     pub(crate) fn change(&mut self, filter: FilterRef<'_>) {
         match filter_key(filter, self.seed) {
-            FilterKey::Everywhere => self.common = self.common.wrapping_add(1),
+            FilterKey::Everywhere => self.global = self.global.wrapping_add(1),
             FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _) => {
                 let counter = &mut self.counters[bucket.index()];
                 *counter = counter.wrapping_add(1);
@@ -92,13 +92,13 @@ impl Versions {
         }
     }
 
-    /// The sum of the counters of `buckets` and of what concerns every topic. Counters only grow,
-    /// so it stays the same only while all of them do.
+    /// The sum of the counters of `buckets` and the global counter. Counters only grow, so it stays
+    /// the same only while all of them do.
     #[inline]
     pub(crate) fn sum(&self, buckets: &[Bucket]) -> u64 {
         let counters = buckets
             .iter()
             .map(|bucket| u64::from(self.counters[bucket.index()]));
-        counters.fold(u64::from(self.common), |sum, counter| sum + counter)
+        counters.fold(u64::from(self.global), |sum, counter| sum + counter)
     }
 }

@@ -10,7 +10,7 @@ use super::{Entry, FilterId, Filters, LEAVES, NODE_DEPTH_MAX};
 
 /// The location of a filter's slot, at the end of its path.
 #[derive(Clone, Copy, Debug)]
-struct Home {
+struct Location {
     node: u32,
     /// The number of runs on the path before the last.
     depth: usize,
@@ -63,8 +63,8 @@ impl<V> Filters<V> {
             return self.entries.remove(id.0).value;
         }
         let mut path = Vec::new();
-        let home = self.home(id.0, |node, run, key| path.push((node, run, key)));
-        self.table.remove(home.key, Target::Filter(id.0).pack());
+        let location = self.locate(id.0, |node, run, key| path.push((node, run, key)));
+        self.table.remove(location.key, Target::Filter(id.0).pack());
         // Bottom up, so that an emptied node is unlinked from its parent.
         let mut below = None;
         for (node, run, key) in path.into_iter().rev() {
@@ -137,12 +137,12 @@ impl<V> Filters<V> {
         if !text.iter().any(|byte| matches!(byte, b'+' | b'#')) {
             return false;
         }
-        let home = self.home(id, |_, _, _| ());
-        home.node == node && home.depth == depth && home.run.kind == Kind::Plus
+        let location = self.locate(id, |_, _, _| ());
+        location.node == node && location.depth == depth && location.run.kind == Kind::Plus
     }
 
     /// Follows a wildcard filter's path from the root to its slot.
-    fn home(&self, id: u32, mut pass: impl FnMut(u32, Run, u32)) -> Home {
+    fn locate(&self, id: u32, mut visit: impl FnMut(u32, Run, u32)) -> Location {
         let mut node = ROOT;
         for (depth, run) in self
             .hasher
@@ -150,10 +150,10 @@ impl<V> Filters<V> {
             .enumerate()
         {
             let key = self.hasher.key(node, &run);
-            pass(node, run, key);
+            visit(node, run, key);
             let here = |value| (Target::unpack(value) == Target::Filter(id)).then_some(());
             if self.table.find(key, here).is_some() {
-                return Home {
+                return Location {
                     node,
                     depth,
                     run,

@@ -19,7 +19,7 @@ pub(super) enum Local {
 
 #[derive(Debug, Default)]
 pub(super) struct Many {
-    plain: Subscribers,
+    non_shared: Subscribers,
     /// Sorted.
     groups: Vec<GroupId>,
 }
@@ -36,9 +36,9 @@ impl Local {
     }
 
     /// Number of non-shared subscribers.
-    pub(super) const fn plain(&self) -> usize {
+    pub(super) const fn non_shared(&self) -> usize {
         match self {
-            Self::Many(many) => many.plain.len(),
+            Self::Many(many) => many.non_shared.len(),
             Self::None => 0,
             Self::One { .. } => 1,
         }
@@ -47,7 +47,7 @@ impl Local {
     /// Whether a non-shared subscriber's session is stored.
     pub(super) const fn has_persistent(&self) -> bool {
         match self {
-            Self::Many(many) => many.plain.has_persistent(),
+            Self::Many(many) => many.non_shared.has_persistent(),
             Self::None => false,
             Self::One { options, .. } => is_persistent(*options),
         }
@@ -63,7 +63,7 @@ impl Local {
     /// The subscription of `session`.
     pub(super) fn find(&self, session: SessionIndex) -> Option<Subscription> {
         match self {
-            Self::Many(many) => many.plain.find(session),
+            Self::Many(many) => many.non_shared.find(session),
             Self::None => None,
             Self::One {
                 options,
@@ -81,7 +81,7 @@ impl Local {
             Self::One { session, .. } => *session == member.session.0,
         };
         if !alone {
-            return self.many().plain.insert(member);
+            return self.many().non_shared.insert(member);
         }
         let old = self.find(member.session);
         *self = Self::one(member);
@@ -91,7 +91,7 @@ impl Local {
     /// Removes a subscriber and returns its options.
     pub(super) fn remove(&mut self, session: SessionIndex) -> Option<Subscription> {
         let old = match self {
-            Self::Many(many) => many.plain.remove(session),
+            Self::Many(many) => many.non_shared.remove(session),
             Self::None | Self::One { .. } => {
                 let old = self.find(session);
                 if old.is_some() {
@@ -125,7 +125,7 @@ impl Local {
             Self::Many(many) => Some(many),
             Self::None | Self::One { .. } => None,
         };
-        let many = many.into_iter().flat_map(|many| many.plain.iter());
+        let many = many.into_iter().flat_map(|many| many.non_shared.iter());
         self.only().into_iter().chain(many)
     }
 
@@ -133,7 +133,7 @@ impl Local {
     #[inline]
     pub(super) fn for_each(&self, each: impl FnMut(Subscriber)) {
         match self {
-            Self::Many(many) => many.plain.iter().for_each(each),
+            Self::Many(many) => many.non_shared.iter().for_each(each),
             Self::None | Self::One { .. } => self.only().into_iter().for_each(each),
         }
     }
@@ -167,7 +167,7 @@ impl Local {
         if !matches!(self, Self::Many(_)) {
             let mut many = Box::<Many>::default();
             self.iter().for_each(|member| {
-                many.plain.insert(member);
+                many.non_shared.insert(member);
             });
             *self = Self::Many(many);
         }
@@ -181,9 +181,9 @@ impl Local {
     fn shrink(&mut self) {
         if let Self::Many(many) = self
             && many.groups.is_empty()
-            && many.plain.len() <= 1
+            && many.non_shared.len() <= 1
         {
-            let last = many.plain.iter().next();
+            let last = many.non_shared.iter().next();
             *self = last.map_or(Self::None, Self::one);
         }
     }

@@ -28,12 +28,13 @@ impl ExactInterest {
         }
     }
 
-    /// Adds one session; true if the set of shards or of marks changed.
+    /// Adds one session; true if the set of shards, or of those with a persistent session, changed.
     pub(super) fn add(&mut self, hash: u64, shard: ShardId, mark: Mark) -> bool {
         self.change(hash, |set| set.add(shard, mark))
     }
 
-    /// Removes one session. Returns true if the set of shards or marks changed.
+    /// Removes one session. Returns true if the set of shards, or of those with a persistent
+    /// session, changed.
     pub(super) fn remove(&mut self, hash: u64, shard: ShardId, mark: Mark) -> bool {
         self.change(hash, |set| set.remove(shard, mark))
     }

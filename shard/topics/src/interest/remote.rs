@@ -35,7 +35,7 @@ pub(super) struct RemoteNodes {
     pub(super) is_announcing: bool,
     /// Whether nodes announce which filters persistent sessions subscribe to.
     pub(super) announces_marks: bool,
-    /// Persistent destinations of every topic.
+    /// The shards that every route includes as persistent destinations, whatever their interest.
     pub(super) fallback: Option<ShardSet>,
     pub(super) changes: Vec<InterestChange>,
 }
@@ -64,7 +64,8 @@ impl RemoteNodes {
         let wanted = self.wanted(key);
         for shard in self.shards_of(wanted.peers) {
             route.shards.insert(shard);
-            // Without marks, only the node knows whether its sessions are persistent, so assume that they are.
+            // Without persistence marks, only the node knows whether its sessions are persistent,
+            // so assume that they are.
             if !self.announces_marks {
                 route.persistent.insert(shard);
             }
@@ -80,7 +81,7 @@ impl RemoteNodes {
         }
     }
 
-    /// Adds the fallback, and the shared subscriptions of other nodes that every shard holds.
+    /// Adds the fallback, and the shared subscriptions of other nodes with a leading wildcard.
     pub(super) fn everywhere(&self, key: TopicKey<'_>, route: &mut Route) {
         self.add_fallback(key, route);
         if !self.filters.has_leading_wildcard() {
@@ -101,6 +102,7 @@ impl RemoteNodes {
         }
     }
 
+    /// The nodes and the remote groups that subscribe to a topic.
     fn wanted(&self, key: TopicKey<'_>) -> Wanted {
         let mut wanted = Wanted::default();
         if !is_local(key) {
@@ -113,7 +115,8 @@ impl RemoteNodes {
         peers.iter().map(|peer| node_shard(peer, self.shards))
     }
 
-    /// A node that runs an earlier version counts as one online member.
+    /// Adds the remote members of a group to `route`. A node that runs an earlier version counts as
+    /// one online member.
     fn add_group(&self, group: &Group, route: &mut Route) {
         let members = self.filters.members(group);
         let members = members.map(|(peer, members)| GroupShard {

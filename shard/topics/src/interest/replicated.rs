@@ -36,8 +36,9 @@ impl Interest {
 
     /// Whether routes include everything that a remote shard had announced to this one at `position`.
     ///
-    /// A stream that is out of sync covers nothing, although this shard routes every topic to its node: publishers do
-    /// not query this shard for a wildcard filter whose depth they do not know.
+    /// A stream of announcements that is out of sync covers nothing, although this shard routes
+    /// every topic to its node: publishers do not query this shard for a wildcard filter whose
+    /// depth they do not know.
     #[must_use]
     pub fn covers(&self, peer: Peer, shard: ShardId, position: u64) -> bool {
         let remote = self.remote.as_ref();

@@ -41,7 +41,7 @@ impl ShardCounts {
         }
     }
 
-    /// Adds one session; true if the set of shards or of marks changed.
+    /// Adds one session; true if the set of shards, or of those with a persistent session, changed.
     pub(super) fn add(&mut self, shard: ShardId, mark: Mark) -> bool {
         let wanted = self.entry(shard);
         let fresh = wanted.transient == 0 && wanted.persistent == 0;
@@ -57,7 +57,8 @@ impl ShardCounts {
         }
     }
 
-    /// Removes one session. Returns true if the set of shards or marks changed.
+    /// Removes one session. Returns true if the set of shards, or of those with a persistent
+    /// session, changed.
     pub(super) fn remove(&mut self, shard: ShardId, mark: Mark) -> bool {
         let wanted = self.entry(shard);
         let count = match mark {

@@ -25,7 +25,7 @@ const SEEN_PAIRS: usize = 2048;
 pub(super) enum Admission {
     /// While there is room. In-flight windows look their topics up in the cache.
     Eager,
-    /// Only while there are few entries.
+    /// Only while there are few entries. After that, a topic must be seen again.
     Repeated,
 }
 

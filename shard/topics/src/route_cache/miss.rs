@@ -56,7 +56,8 @@ impl RouteCache {
         })
     }
 
-    /// The only shard that can have a subscriber to the topic, if the summaries say so and nothing better is known.
+    /// The only shard that can have a subscriber to the topic, according to the bucket summaries.
+    /// `None` also if its route was prefetched.
     #[inline]
     fn only_shard(
         &self,
