@@ -110,7 +110,7 @@ impl Input {
     }
 }
 
-/// What an instance can reach.
+/// The host state that the imported functions of an instance use.
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) limits: StoreLimits,
@@ -123,7 +123,7 @@ pub(crate) struct Host {
     pub(crate) written: Vec<(u32, Box<[u8]>)>,
     pub(crate) publications: Vec<HookMessage>,
     pub(crate) may_publish: bool,
-    /// What the last call of an SQL function has not used.
+    /// The fuel that remained after the last call of an SQL function.
     pub(crate) fuel_left: u64,
 }
 
@@ -263,6 +263,7 @@ fn log(mut caller: Caller<'_, Host>, level: u32, at: u32, length: u32) -> Result
     Ok(())
 }
 
+/// Adds `amount` to one of the counters that the plugin's manifest declares.
 fn count(mut caller: Caller<'_, Host>, name: u32, length: u32, amount: u32) -> Result<(), Error> {
     charge(&mut caller, length as usize)?;
     let (memory, host) = memory_and_host(&mut caller)?;

@@ -12,7 +12,7 @@ use crate::instance::Export;
 use crate::limits::ARGUMENTS_MAX;
 use crate::suspensions::Requester;
 
-/// The results of hooks.
+/// The return codes of hooks.
 const CONTINUE: i32 = 0;
 const ALLOW: i32 = 1;
 const DENY: i32 = 2;
@@ -54,7 +54,7 @@ pub struct Request<'a> {
     pub retain: bool,
 }
 
-/// What an access hook says.
+/// The decision of an authentication or authorization hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// The next hook decides.
@@ -70,7 +70,7 @@ pub enum Access {
 }
 
 impl Plugin {
-    /// Calls `on_authenticate`. It waits while another thread that is no shard calls the plugin.
+    /// Calls `on_authenticate`. It waits while another control plane thread calls the plugin.
     pub fn authenticate(&self, cx: &mut HookContext, login: &Login<'_>) -> Access {
         let fill = |input: &mut Input| {
             input.set_client(&login.client);

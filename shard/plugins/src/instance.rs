@@ -214,7 +214,7 @@ impl Instance {
                 // Its stack pointer and its allocator may be in any state.
                 self.running = None;
                 if let (Some(TrapCode::OutOfFuel), Some(who)) = (error.as_trap_code(), requester) {
-                    self.suspensions.strike(export, who, now_ms);
+                    self.suspensions.record_exhaustion(export, who, now_ms);
                 }
                 Err(self.explain(&error))
             }

@@ -25,10 +25,10 @@ pub const START_FUEL_FACTOR: u64 = 10;
 pub const EXHAUSTIONS_MAX: u32 = 8;
 
 /// Clients for which an instance counts such calls. Full: those of further clients are not counted.
-pub const SUSPECTS_MAX: usize = 1024;
+pub const TRACKED_CLIENTS_MAX: usize = 1024;
 
 /// Milliseconds since a client's last such call. Full: its count is forgotten.
-pub const STRIKE_MS: i64 = 10_000;
+pub const EXHAUSTION_EXPIRY_MS: i64 = 10_000;
 
 /// Milliseconds for which a client's calls are suspended. Full: one call is tried.
 pub const SUSPENSION_MS: i64 = 1000;

@@ -60,7 +60,7 @@ pub enum LoadError {
 #[derive(Debug)]
 pub struct Plugin {
     pub(crate) settings: Arc<PluginSettings>,
-    /// One for each shard, whose lock nobody else takes, and last one for all other threads.
+    /// One per shard, whose lock is uncontended. All other threads share the last one.
     slots: Box<[Slot]>,
     log: Mutex<Receiver<LogLine>>,
     failure: (SyncSender<String>, Mutex<Receiver<String>>),
@@ -74,7 +74,8 @@ struct Slot {
 }
 
 impl Plugin {
-    /// Compiles and starts `wasm` for a node with so many shards. It takes milliseconds for each.
+    /// Compiles and starts `wasm` for a node with `shards` shards, which takes milliseconds per
+    /// shard.
     ///
     /// # Errors
     ///

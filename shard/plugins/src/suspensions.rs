@@ -7,7 +7,7 @@ use shard_rules::Client;
 use wire_message::Seed;
 
 use crate::instance::Export;
-use crate::limits::{EXHAUSTIONS_MAX, STRIKE_MS, SUSPECTS_MAX, SUSPENSION_MS};
+use crate::limits::{EXHAUSTION_EXPIRY_MS, EXHAUSTIONS_MAX, SUSPENSION_MS, TRACKED_CLIENTS_MAX};
 
 /// The client on whose behalf a hook is called.
 #[derive(Clone, Copy, Debug)]
@@ -22,15 +22,16 @@ type Key = (usize, Option<IpAddr>, [u64; 3]);
 
 /// Calls in a row that ran out of fuel.
 #[derive(Clone, Copy, Debug)]
-struct Strikes {
+struct Exhaustions {
     count: u32,
     last_ms: i64,
 }
 
-/// The strikes of one instance. Calls cost nothing here while there are none.
+/// The fuel exhaustions of one instance, by hook and client. Calls cost nothing here while there
+/// are none.
 #[derive(Debug, Default)]
 pub(crate) struct Suspensions {
-    strikes: BTreeMap<Key, Strikes>,
+    exhaustions: BTreeMap<Key, Exhaustions>,
     swept_ms: i64,
 }
 
@@ -54,38 +55,39 @@ impl Suspensions {
     /// Whether this call is to fail without running.
     #[inline]
     pub(crate) fn is_active(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
-        !self.strikes.is_empty() && self.look_up(export, who, now_ms)
+        !self.exhaustions.is_empty() && self.look_up(export, who, now_ms)
     }
 
+    /// The slow path of `is_active`, which also removes expired counts.
     #[cold]
     fn look_up(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
         let is_within = |span_ms, since_ms| (0..span_ms).contains(&(now_ms - since_ms));
         if !is_within(SUSPENSION_MS, self.swept_ms) {
             self.swept_ms = now_ms;
-            self.strikes
-                .retain(|_, it| is_within(STRIKE_MS, it.last_ms));
+            self.exhaustions
+                .retain(|_, it| is_within(EXHAUSTION_EXPIRY_MS, it.last_ms));
         }
-        let strikes = self.strikes.get(&who.key(export));
-        strikes
+        let exhaustions = self.exhaustions.get(&who.key(export));
+        exhaustions
             .is_some_and(|it| it.count >= EXHAUSTIONS_MAX && is_within(SUSPENSION_MS, it.last_ms))
     }
 
     /// Notes a call that has ended within its fuel.
     #[inline]
     pub(crate) fn clear(&mut self, export: Export, who: Requester<'_>) {
-        if !self.strikes.is_empty() {
-            self.strikes.remove(&who.key(export));
+        if !self.exhaustions.is_empty() {
+            self.exhaustions.remove(&who.key(export));
         }
     }
 
     /// Notes a call that has run out of fuel.
     #[cold]
-    pub(crate) fn strike(&mut self, export: Export, who: Requester<'_>, last_ms: i64) {
+    pub(crate) fn record_exhaustion(&mut self, export: Export, who: Requester<'_>, last_ms: i64) {
         let key = who.key(export);
-        let before = self.strikes.remove(&key).map_or(0, |it| it.count);
-        if self.strikes.len() < SUSPECTS_MAX {
+        let before = self.exhaustions.remove(&key).map_or(0, |it| it.count);
+        if self.exhaustions.len() < TRACKED_CLIENTS_MAX {
             let count = before.saturating_add(1);
-            self.strikes.insert(key, Strikes { count, last_ms });
+            self.exhaustions.insert(key, Exhaustions { count, last_ms });
         }
     }
 }

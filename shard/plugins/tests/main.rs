@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use shard_plugins::limits::{
-    EXHAUSTIONS_MAX, PUBLICATIONS_MAX, STRIKE_MS, SUSPECTS_MAX, SUSPENSION_MS,
+    EXHAUSTION_EXPIRY_MS, EXHAUSTIONS_MAX, PUBLICATIONS_MAX, SUSPENSION_MS, TRACKED_CLIENTS_MAX,
 };
 use shard_plugins::{Access, LoadError, LogLevel, Login, Plugin, PluginSettings};
 use shard_rules::{
@@ -211,10 +211,10 @@ fn the_counts_of_clients_are_bounded_and_expire() {
         guest(PluginSettings { fuel, ..settings() }),
         &mut HookContext::default(),
     );
-    for number in 0..SUSPECTS_MAX {
+    for number in 0..TRACKED_CLIENTS_MAX {
         publish_as(&number.to_string(), &plugin, cx, "Loop");
     }
-    for (now_ms, expected) in [(0, Verdict::Pass), (STRIKE_MS, Verdict::Refuse)] {
+    for (now_ms, expected) in [(0, Verdict::Pass), (EXHAUSTION_EXPIRY_MS, Verdict::Refuse)] {
         cx.now_ms = now_ms;
         for _ in 0..EXHAUSTIONS_MAX {
             publish(&plugin, cx, "Loop");

@@ -36,7 +36,7 @@ impl Coarse {
     }
 }
 
-/// The tick in which the point itself lies does not count as elapsed.
+/// One extra tick while `now` is still in the tick of `from`, which does not count as elapsed.
 fn first_tick(from: Coarse, now: Instant, tick: Duration) -> Duration {
     if from == Coarse::at(now) {
         tick

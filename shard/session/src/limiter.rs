@@ -57,7 +57,7 @@ impl Limiter {
 
     /// Consumes `units` tokens if they are available.
     pub fn charge(&mut self, units: u64, rate: Rate, now: Instant) -> Charge {
-        let missing = self.full_at.max(now);
+        let refill_from = self.full_at.max(now);
         let capacity = nanos(rate.burst, rate);
         let needed = nanos(units.min(rate.burst), rate);
         // The available tokens are those accrued from `full_at - capacity` until now.
@@ -71,7 +71,7 @@ impl Limiter {
             return Charge::Wait(passes_at);
         }
         let cost = nanos(units, rate);
-        self.full_at = Instant::from_nanos(missing.as_nanos().saturating_add(cost));
+        self.full_at = Instant::from_nanos(refill_from.as_nanos().saturating_add(cost));
         Charge::Passed
     }
 }

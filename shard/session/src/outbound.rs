@@ -94,7 +94,7 @@ impl Outbound {
         flight.restore(id, stage, Coarse::at(now));
     }
 
-    /// The kept delivery with this ID, if it awaits PUBACK or PUBREC.
+    /// The delivery kept for retransmission under this ID, if it awaits PUBACK or PUBREC.
     #[must_use]
     pub fn delivery(&self, id: PacketId) -> Option<&Delivery> {
         self.flight.as_ref()?.stage(id)?.delivery()
@@ -163,7 +163,7 @@ impl Outbound {
         })
     }
 
-    /// Whether `count` messages that are not kept fit into the window.
+    /// Whether `count` messages that are not kept for retransmission fit into the window.
     #[inline]
     #[must_use]
     pub fn has_room_for(&self, count: usize) -> bool {
@@ -354,16 +354,16 @@ impl Outbound {
         self.take(id, |_| true)?.into_delivery()
     }
 
-    fn finish(&mut self, id: PacketId, fits: impl FnOnce(&Stage) -> bool) -> Acknowledged {
-        let stage = self.take(id, fits);
+    fn finish(&mut self, id: PacketId, is_expected: impl FnOnce(&Stage) -> bool) -> Acknowledged {
+        let stage = self.take(id, is_expected);
         stage.map_or(Acknowledged::Unknown, |stage| {
             Acknowledged::Done(stage.into_delivery())
         })
     }
 
-    fn take(&mut self, id: PacketId, fits: impl FnOnce(&Stage) -> bool) -> Option<Stage> {
+    fn take(&mut self, id: PacketId, is_expected: impl FnOnce(&Stage) -> bool) -> Option<Stage> {
         let flight = self.flight.as_mut()?;
-        let entry = flight.take(id, fits)?;
+        let entry = flight.take(id, is_expected)?;
         if flight.len() == 0 {
             self.flight = None;
         }

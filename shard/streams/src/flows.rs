@@ -137,6 +137,7 @@ impl Flows {
         let Some(flow) = self.streams.get_mut(&stream) else {
             return;
         };
+        // The control stream is never marked as blocked.
         let is_late = flow.check_progress(unwritten, now) && stream != Stream::CONTROL;
         self.sent += flow.take_sent();
         let max = self.limits.unsent_bytes_max as usize * BLOCKED_BYTES_FACTOR;
@@ -167,8 +168,8 @@ impl Flows {
         }
     }
 
-    /// Parks a delivery in the engine. Over the limits, drops either the oldest of the stream that
-    /// has most, or the new one.
+    /// Parks a delivery: the engine keeps the message, and only its ID is queued here. Over the
+    /// limits, drops either the oldest of the stream that has most, or the new one.
     fn park(&mut self, stream: Stream, (id, dup): (PacketId, bool), bytes: usize) {
         self.report.blocked.push(id);
         self.parked.0 += 1;

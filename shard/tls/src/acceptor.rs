@@ -221,7 +221,7 @@ impl TlsAcceptor {
         self.shared().flat_map(|shared| &shared.certificates.0)
     }
 
-    /// The rustls configurations: for ordinary TLS and for RFC 8998.
+    /// The rustls configurations: for ordinary TLS, and for TLS with SM cipher suites (RFC 8998).
     fn shared(&self) -> impl Iterator<Item = &Arc<RustlsContext>> {
         let both = match &self.0 {
             Kind::Certificates(shared) => [Some(shared), None],

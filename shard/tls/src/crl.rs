@@ -46,7 +46,7 @@ pub(crate) struct Crl {
     key_id: Option<AuthorityKeyIdentifier>,
     scope: Option<IssuingDistributionPoint>,
     /// `thisUpdate`, then the length and the digits of the CRL number: greater is newer.
-    age: (SystemTime, usize, Vec<u8>),
+    recency: (SystemTime, usize, Vec<u8>),
     pub(crate) next_update: Option<Time>,
     serials: BTreeSet<Box<[u8]>>,
     content: Vec<u8>,
@@ -102,7 +102,7 @@ impl Crl {
             issuer: content.issuer.value().to_vec(),
             key_id: extension(&extensions, KEY_ID).unwrap_or_default(),
             scope,
-            age: (content.this_update.to_system_time(), number.len(), number),
+            recency: (content.this_update.to_system_time(), number.len(), number),
             next_update: content.next_update,
             serials: entries.iter().map(|it| it.serial.value().into()).collect(),
             content: signed.content.to_der()?,
@@ -117,7 +117,7 @@ impl Crl {
     pub(crate) fn replaces(&self, other: &Self) -> bool {
         let keys = self.key_id.as_ref().zip(other.key_id.as_ref());
         let keys = keys.and_then(|(a, b)| a.key_identifier.as_ref().zip(b.key_identifier.as_ref()));
-        self.age > other.age
+        self.recency > other.recency
             && self.issuer == other.issuer
             && self.scope == other.scope
             && keys.is_none_or(|(own, other)| own == other)

@@ -67,7 +67,7 @@ impl DtlsAcceptor {
     ///
     /// A file cannot be used, or OpenSSL refuses it.
     pub fn new(settings: &TlsSettings, tls: TlsAcceptor) -> Result<Self, TlsSettingsError> {
-        let mut context = context(settings).map_err(|error| library(&error))?;
+        let mut context = context(settings).map_err(|error| library_error(&error))?;
         if let Some(path) = &settings.shared_keys {
             crate::psk::dtls::use_keys(&mut context, path, settings.psk_format)?;
         } else {
@@ -77,7 +77,7 @@ impl DtlsAcceptor {
         Ok(Self {
             context: context.build(),
             tls,
-            cookie_key: cookie_key.map_err(|error| library(&error))?,
+            cookie_key: cookie_key.map_err(|error| library_error(&error))?,
         })
     }
 
@@ -143,7 +143,7 @@ pub fn random() -> u64 {
     u64::from_ne_bytes(bytes)
 }
 
-fn library(error: &dyn ToString) -> TlsSettingsError {
+fn library_error(error: &dyn ToString) -> TlsSettingsError {
     TlsSettingsError::Library(error.to_string())
 }
 

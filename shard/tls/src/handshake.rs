@@ -68,6 +68,7 @@ impl Handshake {
         }
     }
 
+    /// Whether the first `ClientHello` has been answered.
     pub(crate) const fn is_running(&self) -> bool {
         self.running.is_some()
     }

@@ -181,6 +181,7 @@ fn write(
 ) -> Result<usize, QuicWriteError> {
     let copied_at_once = bytes.len().min(quic.current_mtu().into());
     let mut stream = quic.send_stream(stream.into());
+    // libc copies up to this size with vector instructions, for which page offsets do not matter.
     if copied_at_once <= COPIED_AT_ONCE {
         return stream.write(bytes);
     }

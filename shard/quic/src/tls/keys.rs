@@ -6,7 +6,8 @@ use rustls::quic::{self, Version};
 
 use super::version::{is_version_2, renumbered};
 
-/// Keys of an encryption level whose packets have long headers, or short ones if `one_rtt`.
+/// Converts the keys of an encryption level whose packets have long headers, or short ones if
+/// `one_rtt`.
 pub(super) fn keys(keys: quic::Keys, version: Version, one_rtt: bool) -> Keys {
     let packet = |key: Box<dyn quic::PacketKey>| -> Box<dyn PacketKey> {
         if is_version_2(version) && !one_rtt {

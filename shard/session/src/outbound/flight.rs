@@ -74,6 +74,7 @@ impl Flight {
         self.open
     }
 
+    /// The bytes kept for retransmission by the entries sent on the current connection.
     pub(super) const fn open_bytes(&self) -> usize {
         self.open_bytes
     }
@@ -202,21 +203,21 @@ impl Flight {
         }
     }
 
-    /// Takes out an entry whose stage `fits`.
+    /// Removes and returns an entry if its stage satisfies `is_expected`.
     pub(super) fn take(
         &mut self,
         id: PacketId,
-        fits: impl FnOnce(&Stage) -> bool,
+        is_expected: impl FnOnce(&Stage) -> bool,
     ) -> Option<Entry> {
         let ring_index = self.ring_index(id);
         let in_ring = ring_index.and_then(|ring_index| self.ring.get_mut(ring_index));
         let entry = if let Some(entry @ Some(_)) = in_ring {
-            let entry = entry.take_if(|entry| fits(&entry.stage))?;
+            let entry = entry.take_if(|entry| is_expected(&entry.stage))?;
             self.in_ring -= 1;
             entry
         } else {
             let (_, entry) = self.stragglers.get(&id)?;
-            if !fits(&entry.stage) {
+            if !is_expected(&entry.stage) {
                 return None;
             }
             self.stragglers.remove(&id)?.1

@@ -150,7 +150,8 @@ impl DtlsSession {
         }
     }
 
-    /// Verifies the chain that the client has shown, if any, and marks the session as established.
+    /// Verifies the chain that the client has presented, if any, and marks the session as
+    /// established.
     fn verify(&mut self) -> Result<(), TlsError> {
         let ssl = self.stream.ssl();
         if let (Some(own), Some(verifier)) = (ssl.peer_certificate(), &self.verifier) {

@@ -52,6 +52,7 @@ impl PskHandshake {
         }
     }
 
+    /// Whether the first `ClientHello` has been answered.
     pub(crate) const fn is_running(&self) -> bool {
         self.running.is_some()
     }

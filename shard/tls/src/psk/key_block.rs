@@ -59,11 +59,11 @@ impl KeyBlock {
 fn expand(hash: hmac::Algorithm, secret: &[u8], label: &[u8], seed: &[u8], out: &mut [u8]) {
     let key = hmac::Key::new(hash, secret);
     let seed = [label, seed].concat();
-    let mut link = hmac::sign(&key, &seed);
-    for part in out.chunks_mut(link.as_ref().len()) {
-        let bytes = hmac::sign(&key, &[link.as_ref(), &seed].concat());
+    let mut chain_value = hmac::sign(&key, &seed);
+    for part in out.chunks_mut(chain_value.as_ref().len()) {
+        let bytes = hmac::sign(&key, &[chain_value.as_ref(), &seed].concat());
         part.copy_from_slice(&bytes.as_ref()[..part.len()]);
-        link = hmac::sign(&key, link.as_ref());
+        chain_value = hmac::sign(&key, chain_value.as_ref());
     }
 }
 

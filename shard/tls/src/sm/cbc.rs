@@ -84,7 +84,8 @@ impl Sm4Cbc {
         bool::from(is_valid & outer.finalize().ct_eq(&received)).then_some(length)
     }
 
-    /// A hash that has taken the MAC key under `pad`, RFC 2104 section 2.
+    /// An SM3 state that has absorbed the MAC key XOR `pad`: HMAC's `ipad` or `opad`, RFC 2104
+    /// section 2.
     fn keyed(&self, pad: u8) -> Sm3 {
         let mut block = Zeroizing::new([pad; sm3::BLOCK_SIZE]);
         xor(&mut *block, &*self.mac_key);

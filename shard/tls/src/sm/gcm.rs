@@ -73,6 +73,7 @@ impl Sm4Gcm {
         batch
     }
 
+    /// Encrypts or decrypts `text` with the keystream, whose first batch is `first`.
     fn apply(&self, nonce: &[u8; NONCE_BYTES], first: &Batch, text: &mut [u8]) {
         let first = first[1..].as_flattened();
         let (front, rest) = text.split_at_mut(text.len().min(first.len()));

@@ -10,7 +10,7 @@ pub(crate) const RFC8998_SUITE: &str = "TLS_SM4_GCM_SM3";
 pub(super) struct TlcpSuite {
     pub(super) id: u16,
     pub(super) name: &'static str,
-    /// The name in Tongsuo.
+    /// The name in Tongsuo, a fork of OpenSSL.
     alias: &'static str,
     /// SM2 key agreement; otherwise the client encrypts the premaster secret.
     pub(super) is_ephemeral: bool,

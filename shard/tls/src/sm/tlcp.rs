@@ -83,6 +83,7 @@ impl TlcpHandshake {
         }
     }
 
+    /// Whether the `ClientHello` has been answered.
     pub(super) const fn is_running(&self) -> bool {
         self.negotiation.is_some()
     }

@@ -50,7 +50,8 @@ pub(super) struct Negotiation {
 /// The client's certificate and public keys.
 struct ClientKeys {
     certificate: ClientCertificate,
-    /// Whether a CA vouches for them. ECDHE needs the keys even if the listener verifies nothing.
+    /// Whether the certificates were verified against a CA. ECDHE needs the keys even if the
+    /// listener verifies nothing.
     is_verified: bool,
     signing: Sm2PublicKey,
     encryption: Option<Sm2PublicKey>,
