@@ -235,11 +235,11 @@ impl Client {
         for old in &mut self.abandoned {
             old.act(self.version, context)?;
         }
-        for place in (0..self.abandoned.len()).rev() {
-            if !self.abandoned[place].is_over() {
+        for position in (0..self.abandoned.len()).rev() {
+            if !self.abandoned[position].is_over() {
                 continue;
             }
-            let old = self.abandoned.swap_remove(place);
+            let old = self.abandoned.swap_remove(position);
             let is_broken = context.links[old.link].is_broken;
             let got_disconnect = old.disconnect_reason == Some(ReasonCode::SessionTakenOver);
             let is_silent = self.version != Version::V5 || is_broken || old.sent_disconnect;

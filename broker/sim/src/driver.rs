@@ -82,7 +82,7 @@ impl Driver {
         let settings = Arc::new(context.plan.settings.clone());
         let shards = context.plan.shards;
         let seed = opened.map_or(Seed(context.plan.seed), |opened| opened.seed);
-        let place = ShardInfo {
+        let info = ShardInfo {
             shard,
             shards,
             seed,
@@ -91,7 +91,7 @@ impl Driver {
             clock: context.process.clock(),
             store: opened.map(|opened| opened.first),
         };
-        let engine = Engine::new(settings, place, context.time());
+        let engine = Engine::new(settings, info, context.time());
         Self {
             shard,
             engine,
@@ -302,6 +302,7 @@ impl Driver {
         Ok(())
     }
 
+    /// Tells the engine which of its outgoing rings have gained free slots.
     fn report_room(&mut self, context: &mut SimContext) -> Checked {
         for index in 0..context.plan.shards {
             let to = ShardId(u8::try_from(index).expect("the shard count is small"));

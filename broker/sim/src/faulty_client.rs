@@ -74,8 +74,8 @@ impl FaultyClient {
         match context.rng.below(8) {
             // Only truncate: with a changed version, the monitor would misdecode the replies.
             0 => {
-                let place = context.rng.below(self.unsent.len());
-                self.unsent.truncate(place);
+                let position = context.rng.below(self.unsent.len());
+                self.unsent.truncate(position);
             }
             1 => self.unsent.clear(),
             _ => {}

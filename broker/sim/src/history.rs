@@ -86,11 +86,11 @@ pub(crate) struct Subscription {
     /// When SUBACK arrived: it is in force from here.
     pub(crate) granted: Option<Seq>,
     /// When UNSUBSCRIBE was sent: it may be out of force from here.
-    pub(crate) withdrawn: Option<Seq>,
+    pub(crate) unsubscribe_sent: Option<Seq>,
     /// When another SUBSCRIBE for the same filter was sent: other options may hold from here.
     pub(crate) replaced: Option<Seq>,
     /// When UNSUBACK arrived: it is out of force from here.
-    pub(crate) gone: Option<Seq>,
+    pub(crate) unsubscribed: Option<Seq>,
 }
 
 impl Subscription {
@@ -101,19 +101,22 @@ impl Subscription {
     }
 
     /// Whether the client has neither ended nor replaced it.
-    pub(crate) const fn is_wanted(&self) -> bool {
-        self.withdrawn.is_none() && self.replaced.is_none()
+    pub(crate) const fn is_current(&self) -> bool {
+        self.unsubscribe_sent.is_none() && self.replaced.is_none()
     }
 
     /// Whether it may apply to a message first sent at `sent`, which is `None` for a will.
     pub(crate) fn may_apply(&self, sent: Option<Seq>, arrived: Seq) -> bool {
-        let is_over = self.gone.zip(sent).is_some_and(|(gone, sent)| gone < sent);
+        let is_over = self
+            .unsubscribed
+            .zip(sent)
+            .is_some_and(|(unsubscribed, sent)| unsubscribed < sent);
         self.requested < arrived && !is_over
     }
 
     /// Whether it is certainly in force from `sent` on, possibly with other options.
     pub(crate) fn applies(&self, sent: Seq) -> bool {
-        self.granted.is_some_and(|granted| granted < sent) && self.withdrawn.is_none()
+        self.granted.is_some_and(|granted| granted < sent) && self.unsubscribe_sent.is_none()
     }
 
     /// The filter with its `$share` prefix.
@@ -184,7 +187,7 @@ pub(crate) struct Connection {
     /// The Session Present flag.
     pub(crate) is_resumed: bool,
     /// Whether the session ends with the connection.
-    pub(crate) is_session_short: bool,
+    pub(crate) ends_session: bool,
     /// When and how it ended for its client.
     pub(crate) ended: Option<(Seq, Instant, Ending)>,
     /// Stream offset after a DISCONNECT that discards the will.
@@ -225,7 +228,7 @@ pub(crate) struct History {
     /// The entries of the rules' buffer, if there is no store.
     pub(crate) buffered: Vec<Box<[u8]>>,
     /// When faults had ended and all clients had reconnected.
-    pub(crate) calm: Option<Seq>,
+    pub(crate) quiesced: Option<Seq>,
 }
 
 impl Published {
@@ -273,7 +276,7 @@ impl Published {
 }
 
 /// The number that a payload carries, if it is not empty.
-pub(crate) fn number_in(payload: &[u8]) -> Option<PublishId> {
+pub(crate) fn publish_id_in(payload: &[u8]) -> Option<PublishId> {
     let number = payload.first_chunk::<4>()?;
     Some(PublishId(u32::from_le_bytes(*number) as usize))
 }
@@ -312,7 +315,7 @@ impl History {
             session: None,
             connected: None,
             is_resumed: false,
-            is_session_short: false,
+            ends_session: false,
             ended: None,
             disconnect_end: None,
             awaiting: VecDeque::new(),
@@ -361,10 +364,10 @@ impl History {
     /// be published again after each restart.
     pub(crate) fn copies(&self, id: PublishId) -> usize {
         let message = self.message(id);
-        let is_own = message.is_will() || message.delay_s.is_some();
-        let is_again = is_own && message.qos != Qos::ExactlyOnce;
-        let again = if is_again { self.restarts.len() } else { 0 };
-        message.copies() + again
+        let is_from_broker = message.is_will() || message.delay_s.is_some();
+        let may_repeat = is_from_broker && message.qos != Qos::ExactlyOnce;
+        let repeats = if may_repeat { self.restarts.len() } else { 0 };
+        message.copies() + repeats
     }
 
     pub(crate) fn message(&self, id: PublishId) -> &Published {

@@ -7,7 +7,7 @@ use wire_message::{Instant, ShardId};
 use wire_mqtt::{DecodeError, Frame, Packet, Publish, Side, Version, frame};
 
 use crate::context::{DISK_GRACE, SimContext};
-use crate::history::{ClientNumber, History, PublishId, number_in};
+use crate::history::{ClientNumber, History, PublishId, publish_id_in};
 use crate::links::LinkId;
 use crate::violation::{Checked, Violation, ensure};
 
@@ -71,7 +71,7 @@ impl Monitors {
 
     /// Counts a message in a ring.
     pub(crate) fn entry(&mut self, from: ShardId, to: ShardId, payload: &[u8]) {
-        if let Some(id) = number_in(payload) {
+        if let Some(id) = publish_id_in(payload) {
             *self.entries.entry((id, from, to)).or_default() += 1;
         }
     }
@@ -126,14 +126,14 @@ impl Monitors {
                 }
             }
             // [v5 3.2.0-1]: CONNACK comes first; [v5 3.14.0-1]: no DISCONNECT before it.
-            let is_in_turn = monitor.is_accepted || matches!(packet, Packet::Connack(_));
-            ensure(is_in_turn, "well_formed", || {
+            let is_in_order = monitor.is_accepted || matches!(packet, Packet::Connack(_));
+            ensure(is_in_order, "well_formed", || {
                 format!("{packet:?} before CONNACK on {link:?}")
             })?;
             if let Packet::Publish(publish) = &packet {
                 // Retransmissions are exempt from expiry.
                 if !publish.dup {
-                    is_unexpired(publish, link, history, now, grace)?;
+                    check_unexpired(publish, link, history, now, grace)?;
                 }
             }
         }
@@ -143,14 +143,14 @@ impl Monitors {
 /// Checks that an expired message is not sent, [v5 3.3.2-5].
 ///
 /// `grace` covers a delivery that has begun and then waits for the disk.
-fn is_unexpired(
+fn check_unexpired(
     publish: &Publish<'_>,
     link: LinkId,
     history: &History,
     now: Instant,
     grace: Duration,
 ) -> Checked {
-    let message = number_in(publish.payload).and_then(|id| history.published.get(id.0));
+    let message = publish_id_in(publish.payload).and_then(|id| history.published.get(id.0));
     let Some(message) = message else {
         return Ok(());
     };

@@ -163,7 +163,7 @@ impl Plan {
 }
 
 impl Plan {
-    /// Whether no client subscribes to `#` until the end, so that some topics are wanted by one shard only.
+    /// Whether no client subscribes to `#` until the end, so that some topics have subscribers on one shard only.
     pub(crate) const fn is_selective(&self) -> bool {
         self.defect.is_none() && self.seed % 3 == 2
     }
@@ -226,7 +226,7 @@ impl StorePlan {
     }
 
     /// Reseeds the disk faults for the next process.
-    pub(crate) fn renew(&mut self, seed: u64) {
+    pub(crate) fn reseed(&mut self, seed: u64) {
         self.faults.seed = seed;
     }
 }

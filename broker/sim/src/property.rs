@@ -39,7 +39,7 @@ pub(crate) fn check(
     counters: &Counters,
 ) -> Result<u64, Violation> {
     delivered::check(history, counters)?;
-    let owed = acknowledged::check(history)?;
+    let required = acknowledged::check(history)?;
     duplicates::check(history)?;
     let full = context.storage.as_ref().map_or(0, Storage::full);
     ordered::check(history, context.stats.disk_full + full > 0)?;
@@ -48,5 +48,5 @@ pub(crate) fn check(
     shared::check(history, counters)?;
     entries::check(history, context)?;
     ended_sessions::check(history)?;
-    Ok(owed)
+    Ok(required)
 }

@@ -6,6 +6,9 @@
 //! divisible by three use only QoS 1; the others add QoS 2 and wills. In half of the seeds the
 //! logs are so short that followers need snapshots.
 //!
+//! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
+//! published after the faults, to check that service has returned.
+//!
 //! | Property | Meaning |
 //! | --- | --- |
 //! | `acknowledged` | An acknowledged message reaches each stored subscription that was in force. |
@@ -26,7 +29,7 @@
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |
 //! | `store` | Each store passes its consistency check. |
 //! | `liveness` | Service returns, with one connection per client ID, and the outboxes drain. |
-//! | `balanced` | In a quarter of the runs, which go on for it: the balancer evens out the map. |
+//! | `balanced` | In a quarter of the runs, which are extended for this check: the balancer evens out the map. |
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
 //! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 

@@ -138,19 +138,19 @@ impl Rings {
         take(&mut self.answers[pair], now)
     }
 
-    /// Exchanges the last two entries of a ring, if both satisfy `fit`.
+    /// Exchanges the last two entries of a ring, if both satisfy `predicate`.
     pub(crate) fn swap_last(
         &mut self,
         from: ShardId,
         to: ShardId,
-        fit: impl Fn(&RingMessage) -> bool,
+        predicate: impl Fn(&RingMessage) -> bool,
     ) -> bool {
         let pair = self.pair(from, to);
         let ring = &mut self.entries[pair];
         let Some(before) = ring.len().checked_sub(2) else {
             return false;
         };
-        if !fit(&ring[before].1.0) || !fit(&ring[before + 1].1.0) {
+        if !predicate(&ring[before].1.0) || !predicate(&ring[before + 1].1.0) {
             return false;
         }
         ring.swap(before, before + 1);

@@ -50,16 +50,16 @@ stats! {
     broken,
     /// Publishes that met a full ring.
     ring_full,
-    /// Ring entries with messages between shards.
-    entries,
-    /// Ring entries that several messages of the general path shared.
-    entries_shared,
+    /// Messages pushed to a ring between shards.
+    ring_messages,
+    /// Ring entries that batch several messages outside the fast path.
+    batched_entries,
     /// Ring entries with a message that was routed speculatively, without a known subscriber.
-    guessed,
+    speculative_entries,
     /// Queries for several routes.
-    prefetched,
+    batched_route_queries,
     /// Ring entries with retained messages that took the fast path after being stored.
-    retained_ahead,
+    retained_fast_path,
     /// Deliveries dropped because a queue was full.
     queue_full,
     /// Deliveries dropped at the global limit for offline clients.
@@ -71,9 +71,9 @@ stats! {
     /// Retained messages that arrived at new subscriptions.
     retained,
     /// Required deliveries that the oracle checked.
-    owed,
+    required_deliveries,
     /// Required rule outputs that the oracle checked.
-    tapped,
+    required_rule_outputs,
     /// Processes that were killed.
     killed,
     /// Processes that lost their power.
@@ -85,11 +85,11 @@ stats! {
     /// Sessions recovered at startup.
     restored,
     /// Sessions resumed after a restart.
-    resumed_after_start,
+    resumed_after_restart,
     /// Batches for the store.
     batches,
     /// Store reads.
-    questions,
+    store_reads,
     /// Durability watermarks sent between shards.
     watermarks,
     /// Commit groups that found the disk full.
@@ -103,5 +103,5 @@ stats! {
     /// Connections refused by overload protection.
     overloaded,
     /// Times that the injected defect took effect.
-    harmed,
+    defects_injected,
 }

@@ -81,11 +81,10 @@ impl Storage {
     /// Whether the store is unhealthy or lags behind a shard.
     pub(crate) fn is_behind(&self) -> bool {
         let shards = (0..).map(ShardId).zip(&self.shard_states);
-        let waits = |(shard, queues): (ShardId, &ShardState)| {
+        let lag = |(shard, queues): (ShardId, &ShardState)| {
             queues.submitted.0 - self.store.written(shard).0
         };
-        self.state() != StoreState::Healthy
-            || shards.map(waits).any(|waits| waits > LAG_BATCHES_MAX)
+        self.state() != StoreState::Healthy || shards.map(lag).any(|lag| lag > LAG_BATCHES_MAX)
     }
 
     /// Runs a random number of steps. Returns whether any made progress.
@@ -189,8 +188,8 @@ impl Storage {
                 queues.events.push_back((due, event));
             }
         }
-        if let Some(place) = queues.answers.iter().position(|(due, _)| *due <= now) {
-            return Some(queues.answers.swap_remove(place).1);
+        if let Some(position) = queues.answers.iter().position(|(due, _)| *due <= now) {
+            return Some(queues.answers.swap_remove(position).1);
         }
         queues
             .events

@@ -98,9 +98,10 @@ impl World {
     /// Checks the properties of the history.
     fn check_properties(&mut self) -> Checked {
         let counters = self.counters()?;
-        let owed = crate::property::check(&self.context.history, &self.context, &counters)?;
-        self.context.stats.owed = owed;
-        self.context.stats.tapped =
+        let required_deliveries =
+            crate::property::check(&self.context.history, &self.context, &counters)?;
+        self.context.stats.required_deliveries = required_deliveries;
+        self.context.stats.required_rule_outputs =
             crate::property::check_rule_outputs(&self.context.history, &self.context)?;
         Ok(())
     }
@@ -142,15 +143,15 @@ impl World {
     /// Advances time and schedules one random actor.
     fn step(&mut self) -> Checked {
         let context = &mut self.context;
-        let often = context
+        let typical = context
             .plan
             .pipe_delay
             .max(context.plan.ring_delay)
             .max(Duration::from_micros(50));
         let longest = match context.rng.below(1000) {
             0..30 => Duration::from_millis(500),
-            30..300 => often,
-            _ => often / 20,
+            30..300 => typical,
+            _ => typical / 20,
         };
         context.now = context.now + context.rng.delay(longest);
         if context.rng.chance(context.plan.breaks) {

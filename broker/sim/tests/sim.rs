@@ -52,7 +52,7 @@ fn part(part: u64) {
         // A few seeds need not cover every rare event.
         return;
     }
-    for (name, count) in sum.iter().filter(|(name, _)| *name != "harmed") {
+    for (name, count) in sum.iter().filter(|(name, _)| *name != "defects_injected") {
         assert!(count > 0, "no run met `{name}`");
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct ConnectOptions {
     /// Topic alias maximum.
     pub(super) aliases_max: u16,
     /// The expected Session Present flag, if it is predictable.
-    expects: Option<bool>,
+    expected_present: Option<bool>,
     /// Will and delay.
     will: Option<(PublishId, u32)>,
 }
@@ -53,12 +53,14 @@ impl Client {
         if pending.is_some_and(|link| link.closed_by_broker.is_none()) {
             return Ok(None);
         }
-        let wants = match behavior {
+        let should_connect = match behavior {
             Behavior::Random => self.kind == Kind::Observer || context.rng.chance(100),
             Behavior::Quiescing => true,
             Behavior::Leaving => !self.has_left,
         };
-        wants.then(|| self.connect(behavior, context)).transpose()
+        should_connect
+            .then(|| self.connect(behavior, context))
+            .transpose()
     }
 
     /// Connects, taking over any existing connection.
@@ -98,19 +100,19 @@ impl Client {
         context: &mut SimContext,
     ) -> ConnectOptions {
         let rng = &mut context.rng;
-        let is_settled = behavior != Behavior::Random || self.kind == Kind::Observer;
+        let is_stable = behavior != Behavior::Random || self.kind == Kind::Observer;
         let clean_start = behavior == Behavior::Leaving
             || self.version == Version::V31
             || self.session_state.is_uncertain
-            || (!is_settled && rng.chance(200));
+            || (!is_stable && rng.chance(200));
         let expiry_s = match self.version {
             _ if behavior == Behavior::Leaving || self.kind == Kind::Transient => 0,
             Version::V31 | Version::V311 if clean_start => 0,
             Version::V31 | Version::V311 => V3_EXPIRY_S,
-            Version::V5 if is_settled => LONG_S,
+            Version::V5 if is_stable => LONG_S,
             Version::V5 => rng.pick(&[0, 2, LONG_S, LONG_S]),
         };
-        let expects = match self.session_state.expiry_s {
+        let expected_present = match self.session_state.expiry_s {
             _ if clean_start || self.session_state.session.is_none() => Some(false),
             0 => Some(false),
             V3_EXPIRY_S.. => Some(true),
@@ -131,7 +133,7 @@ impl Client {
                 .rng
                 .pick(&[None, NonZeroU16::new(1), NonZeroU16::new(10)]),
             aliases_max: context.rng.pick(&[0, 2, 10]),
-            expects,
+            expected_present,
             will: None,
         };
         if self.kind == Kind::Observer || !is_v5 {
@@ -212,12 +214,14 @@ impl Client {
         // [v5 3.1.2-4] to [v5 3.1.2-6], [v5 3.2.2-2], [v5 3.2.2-3], [v311 3.2.2-1] to
         // [v311 3.2.2-3]
         ensure(
-            options.expects.is_none_or(|expected| expected == present),
+            options
+                .expected_present
+                .is_none_or(|expected| expected == present),
             "takeover",
             || {
                 format!(
                     "{} on {link:?}: session present {present}, not {:?}",
-                    self.id, options.expects
+                    self.id, options.expected_present
                 )
             },
         )?;
@@ -229,13 +233,13 @@ impl Client {
                 self.id
             )
         })?;
-        context.stats.resumed_after_start += u64::from(present && self.has_restarted(context));
+        context.stats.resumed_after_restart += u64::from(present && self.has_restarted(context));
         self.forget_retained(context);
         let now = context.history.next();
         context.stats.connected += 1;
         context.stats.resumed += u64::from(present);
-        let kept = self.session_state.session.filter(|_| present);
-        let session = kept.unwrap_or_else(|| {
+        let resumed = self.session_state.session.filter(|_| present);
+        let session = resumed.unwrap_or_else(|| {
             if let Some(former) = self.session_state.session {
                 context
                     .history
@@ -254,7 +258,7 @@ impl Client {
         connection.session = Some(session);
         connection.connected = Some((now, context.now));
         connection.is_resumed = present;
-        connection.is_session_short = options.expiry_s == 0;
+        connection.ends_session = options.expiry_s == 0;
         self.record_resent(context);
         Ok(())
     }
@@ -352,9 +356,9 @@ impl Client {
             }
         } else {
             // The broker may or may not have processed CONNECT, so the session state is unknown.
-            let keeps = self.session_state.expiry_s >= V3_EXPIRY_S
+            let is_persistent = self.session_state.expiry_s >= V3_EXPIRY_S
                 && transport.options.expiry_s >= V3_EXPIRY_S;
-            self.session_state.is_uncertain |= transport.options.clean_start || !keeps;
+            self.session_state.is_uncertain |= transport.options.clean_start || !is_persistent;
             self.session_state.pending = Some(transport.link);
         }
     }

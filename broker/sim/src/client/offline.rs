@@ -16,7 +16,7 @@ impl Client {
             .session
             .filter(|_| self.kind == Kind::Member && is_persistent)?;
         let mut subscriptions = context.history.sessions[session.0].subscriptions.iter();
-        let is_member = |one: &&Subscription| one.is_wanted() && one.granted.is_some();
+        let is_member = |one: &&Subscription| one.is_current() && one.granted.is_some();
         subscriptions
             .find(is_member)
             .and_then(|one| one.group.clone())

@@ -7,7 +7,7 @@ use super::connect::request_violation;
 use super::event::{Arrival, OwnedEvent};
 use super::{Behavior, Client};
 use crate::context::SimContext;
-use crate::history::{Delivery, PublishId, number_in};
+use crate::history::{Delivery, PublishId, publish_id_in};
 use crate::violation::{Checked, Violation, ensure};
 
 impl Client {
@@ -59,7 +59,7 @@ impl Client {
                 self.session_state.retained.extend(arrival.packet_id);
             }
         }
-        let id = number_in(&arrival.payload);
+        let id = publish_id_in(&arrival.payload);
         if let Some(id) = id {
             self.check(&arrival, id, context)?;
         }

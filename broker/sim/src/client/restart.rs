@@ -16,13 +16,13 @@ const EXPIRY_GRACE: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Whether a session with a short expiry interval has certainly expired.
-    pub(super) fn has_expired(&self, short_s: u32, context: &SimContext) -> bool {
-        let life = Duration::from_secs(u64::from(short_s)) + EXPIRY_GRACE;
+    pub(super) fn has_expired(&self, expiry_s: u32, context: &SimContext) -> bool {
+        let lifetime = Duration::from_secs(u64::from(expiry_s)) + EXPIRY_GRACE;
         let connections = &context.history.connections;
         let is_own = |number: &usize| connections[*number].client == Some(self.number);
         let is_long_ago = |at: Instant| {
             let from = at.max(context.process.started);
-            context.now.since(from) > life
+            context.now.since(from) > lifetime
         };
         // Skip the current connection, which is already in the history.
         let mut earlier = (0..connections.len() - 1).filter(is_own);
@@ -50,8 +50,8 @@ impl Client {
         let was_in_use = last.process + 1 == history.process()
             && last.connected.is_some()
             && context.links[LinkId(number)].detached_at == ended;
-        let life = Duration::from_secs(u64::from(self.session_state.expiry_s));
-        was_in_use && !options.clean_start && context.now.since(context.process.started) < life
+        let lifetime = Duration::from_secs(u64::from(self.session_state.expiry_s));
+        was_in_use && !options.clean_start && context.now.since(context.process.started) < lifetime
     }
 
     /// Whether the session began in an earlier process.

@@ -34,10 +34,10 @@ impl Client {
             let request = self.request(text, context);
             let requested = context.history.next();
             let (group, filter) = split(text);
-            let known = context.history.session(session);
-            replace(&mut known.subscriptions, text, requested);
-            indices.push(known.subscriptions.len());
-            known.subscriptions.push(Subscription {
+            let recorded = context.history.session(session);
+            replace(&mut recorded.subscriptions, text, requested);
+            indices.push(recorded.subscriptions.len());
+            recorded.subscriptions.push(Subscription {
                 filter,
                 group,
                 qos: request.qos,
@@ -46,9 +46,9 @@ impl Client {
                 identifier,
                 requested,
                 granted: None,
-                withdrawn: None,
+                unsubscribe_sent: None,
                 replaced: None,
-                gone: None,
+                unsubscribed: None,
             });
             requests.push(request);
         }
@@ -70,7 +70,7 @@ impl Client {
         Ok(())
     }
 
-    /// A request with options that suit the client.
+    /// A request with random options that are valid for the client's role and protocol version.
     fn request<'a>(&self, filter: &'a str, context: &mut SimContext) -> FilterRequest<'a> {
         let all = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
         if matches!(self.kind, Kind::Observer | Kind::Transient) {
@@ -104,7 +104,7 @@ impl Client {
         let is_needed = !is_pending
             && self.session_state.session.is_some_and(|session| {
                 let mut all = context.history.session(session).subscriptions.iter();
-                !all.any(|one| one.is_wanted() && one.granted.is_some())
+                !all.any(|one| one.is_current() && one.granted.is_some())
             });
         if is_needed {
             self.subscribe(context)
@@ -122,22 +122,22 @@ impl Client {
             return Ok(());
         };
         let requested = context.history.next();
-        let known = &mut context.history.session(session).subscriptions;
-        let live: Vec<usize> = (0..known.len())
-            .filter(|index| known[*index].is_wanted())
+        let recorded = &mut context.history.session(session).subscriptions;
+        let live: Vec<usize> = (0..recorded.len())
+            .filter(|index| recorded[*index].is_current())
             .collect();
         if live.is_empty() {
             return Ok(());
         }
         let index = context.rng.pick(&live);
-        let known = &mut context.history.session(session).subscriptions;
-        let text = known[index].text();
+        let recorded = &mut context.history.session(session).subscriptions;
+        let text = recorded[index].text();
         // UNSUBSCRIBE also ends the earlier subscriptions to this filter.
-        let indices: Vec<usize> = (0..known.len())
-            .filter(|index| known[*index].text() == text)
+        let indices: Vec<usize> = (0..recorded.len())
+            .filter(|index| recorded[*index].text() == text)
             .collect();
         for index in &indices {
-            known[*index].withdrawn.get_or_insert(requested);
+            recorded[*index].unsubscribe_sent.get_or_insert(requested);
         }
         context.log(format_args!("{} unsubscribes from {text}", self.id));
         let none = UserProperties::NONE;
@@ -172,7 +172,7 @@ impl Client {
         for (index, code) in indices.into_iter().zip(codes) {
             let subscription = &mut subscriptions[index];
             if code.is_error() && may_disk_fail {
-                subscription.withdrawn.get_or_insert(now);
+                subscription.unsubscribe_sent.get_or_insert(now);
                 continue;
             }
             // [v5 3.9.3-1], and no filter of these is refused.
@@ -203,7 +203,7 @@ impl Client {
         let now = context.history.next();
         let subscriptions = &mut context.history.session(session).subscriptions;
         for index in indices {
-            subscriptions[index].gone.get_or_insert(now);
+            subscriptions[index].unsubscribed.get_or_insert(now);
         }
         Ok(())
     }
@@ -223,15 +223,15 @@ impl Client {
 }
 
 /// Marks the subscriptions that a new SUBSCRIBE replaces.
-fn replace(known: &mut [Subscription], text: &str, requested: Seq) {
-    for subscription in known {
+fn replace(recorded: &mut [Subscription], text: &str, requested: Seq) {
+    for subscription in recorded {
         if subscription.text() == text {
             subscription.replaced.get_or_insert(requested);
         }
     }
 }
 
-/// A filter that suits the client.
+/// A random topic filter for the client's role.
 fn filter(kind: Kind, number: usize, context: &mut SimContext) -> String {
     let topic = context.rng.below(context.plan.topics);
     let is_selective = context.plan.is_selective();

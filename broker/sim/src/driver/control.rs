@@ -60,9 +60,9 @@ impl Driver {
 
     /// Gives the engine the answers that are due; the connection may be gone by now.
     pub(super) fn poll_control(&mut self, context: &mut SimContext) -> Checked {
-        for place in (0..self.replies.len()).rev() {
-            if self.replies[place].due <= context.now {
-                let reply = self.replies.swap_remove(place);
+        for position in (0..self.replies.len()).rev() {
+            if self.replies[position].due <= context.now {
+                let reply = self.replies.swap_remove(position);
                 context.progress += 1;
                 self.input(Input::Control(Box::new(reply.input)), context)?;
             }

@@ -54,7 +54,7 @@ impl Driver {
         let Some(ControlOutput::Reply {
             reply: AdminReply::Diagnostics(diagnostics),
             ..
-        }) = answer.map(|place| self.reports.remove(place))
+        }) = answer.map(|position| self.reports.remove(position))
         else {
             let text = format!("shard {} has no diagnostics for {client:?}", self.shard);
             return Err(Violation::new("contract", text));

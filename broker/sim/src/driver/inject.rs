@@ -40,15 +40,15 @@ impl Driver {
                     context,
                 )?;
                 if is_early {
-                    context.stats.harmed += 1;
+                    context.stats.defects_injected += 1;
                     self.forged.push((to, request));
-                    self.forged_inputs.push(known(to, request));
+                    self.forged_inputs.push(applied_reply(to, request));
                 }
                 Ok(())
             }
             RingMessage::RetainedStore(request, message, retaining, is_urgent) => {
                 if context.injects(Defect::RetainedLost, 200) {
-                    context.stats.harmed += 1;
+                    context.stats.defects_injected += 1;
                     self.forged_inputs.push(Input::Answer {
                         from: to,
                         answer: RingReply::Stored(request, 0),
@@ -91,18 +91,18 @@ impl Driver {
         context: &mut SimContext,
     ) -> Checked {
         if context.injects(Defect::EntryDropped, 50) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             return Ok(());
         }
         self.push(to, entry(payload.clone()), None, context)?;
         if context.injects(Defect::EntryDuplicated, 50) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             return self.push(to, entry(payload), None, context);
         }
         if context.injects(Defect::EntryPerSubscriber, 50)
             && let Some(message) = first
         {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             // The copy has no recipient, so only the entry count is wrong.
             let copy = Publish {
                 message,
@@ -128,7 +128,7 @@ impl Driver {
                 )
             };
             let is_swapped = context.rings.swap_last(self.shard, to, is_message);
-            context.stats.harmed += u64::from(is_swapped);
+            context.stats.defects_injected += u64::from(is_swapped);
         }
     }
 
@@ -137,15 +137,17 @@ impl Driver {
         let RingReply::Applied(request) = answer else {
             return false;
         };
-        let place = self
+        let position = self
             .forged
             .iter()
             .position(|forged| *forged == (from, *request));
-        place.map(|place| self.forged.swap_remove(place)).is_some()
+        position
+            .map(|position| self.forged.swap_remove(position))
+            .is_some()
     }
 }
 
-const fn known(from: ShardId, request: RequestId) -> Input {
+const fn applied_reply(from: ShardId, request: RequestId) -> Input {
     Input::Answer {
         from,
         answer: RingReply::Applied(request),

@@ -105,7 +105,7 @@ impl Driver {
             self.shard, removed.link
         ));
         if context.injects(Defect::CloseSkipped, 500) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             return Ok(());
         }
         context.monitors.closed(removed.link);
@@ -121,7 +121,7 @@ impl Driver {
 
     fn resume(&mut self, key: ConnectionKey, context: &mut SimContext) -> Checked {
         if context.injects(Defect::ResumeSkipped, 100) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             return Ok(());
         }
         self.connection_mut(key)?.state = State::Again;
@@ -138,22 +138,23 @@ impl Driver {
     ) -> Checked {
         match &entry {
             RingMessage::Packets(packets) => {
-                context.stats.guessed += u64::from(packets.is_speculative);
-                context.stats.retained_ahead += u64::from(packets.messages().any(|it| it.retain));
+                context.stats.speculative_entries += u64::from(packets.is_speculative);
+                context.stats.retained_fast_path +=
+                    u64::from(packets.messages().any(|it| it.retain));
                 for message in packets.messages() {
-                    context.stats.entries += 1;
+                    context.stats.ring_messages += 1;
                     context.monitors.entry(self.shard, to, message.payload);
                 }
             }
             RingMessage::Publish(publish) => self.record_publish(to, publish, context),
             RingMessage::Publishes(all) => {
-                context.stats.entries_shared += 1;
+                context.stats.batched_entries += 1;
                 for publish in all {
                     self.record_publish(to, publish, context);
                 }
             }
             RingMessage::RouteQuery(_, query) => {
-                context.stats.prefetched += u64::from(query.is_batch());
+                context.stats.batched_route_queries += u64::from(query.is_batch());
             }
             RingMessage::Handover(_)
             | RingMessage::ExclusiveClaim(..)
@@ -187,7 +188,7 @@ impl Driver {
     }
 
     fn record_publish(&self, to: ShardId, publish: &Publish, context: &mut SimContext) {
-        context.stats.entries += 1;
+        context.stats.ring_messages += 1;
         // Shared deliveries are redispatched when a member leaves, so they are not counted.
         if publish.picks.is_none() {
             let payload = publish.message.payload();
@@ -235,7 +236,7 @@ impl Driver {
             format!("{unsent} bytes wait for {link:?}")
         })?;
         if context.injects(Defect::BytesLost, 5) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             let connection = self.connection_mut(key)?;
             connection.unsent.truncate(unsent - bytes.len());
             return Ok(());

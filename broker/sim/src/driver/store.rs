@@ -61,17 +61,17 @@ impl Driver {
         self.reads.record_batch(&batch);
         let through = batch.sequence;
         if context.injects(Defect::BatchLost, 50) && !batch.operations.is_empty() {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             batch.operations.clear();
         }
         if context.injects(Defect::RemovalLost, 500) {
             let before = batch.operations.len();
             let is_removal = |operation: &Operation| matches!(operation, Operation::Remove(_));
             batch.operations.retain(|operation| !is_removal(operation));
-            context.stats.harmed += u64::from(batch.operations.len() < before);
+            context.stats.defects_injected += u64::from(batch.operations.len() < before);
         }
         if context.injects(Defect::DurableEarly, 1_000) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             self.forged_inputs
                 .push(Input::Store(Event::Durable { through }));
         }
@@ -90,7 +90,7 @@ impl Driver {
             "shard {}: asks {request:?} {read:?}",
             self.shard
         ));
-        context.stats.questions += 1;
+        context.stats.store_reads += 1;
         self.reads.record_read(request, &read);
         let storage = context.storage.as_mut().ok_or_else(no_store)?;
         storage.submit_read(self.shard, request, read)
@@ -99,7 +99,7 @@ impl Driver {
     /// Queues a durability watermark for another shard, unless the defect drops it.
     pub(super) fn send_watermark(&mut self, to: ShardId, through: u64, context: &mut SimContext) {
         if context.injects(Defect::WatermarkLost, 1_000) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             return;
         }
         context.stats.watermarks += 1;
@@ -112,14 +112,14 @@ fn corrupt_event(event: Event, context: &mut SimContext) -> Event {
     match event {
         Event::Answer(request, Answer::Flights(flights)) if !flights.is_empty() => {
             if context.injects(Defect::InflightLost, 1_000) {
-                context.stats.harmed += 1;
+                context.stats.defects_injected += 1;
                 return Event::Answer(request, Answer::Flights(Vec::new()));
             }
             Event::Answer(request, Answer::Flights(flights))
         }
         Event::Answer(request, Answer::Receipts(receipts)) if !receipts.is_empty() => {
             if context.injects(Defect::DedupRecordsLost, 1_000) {
-                context.stats.harmed += 1;
+                context.stats.defects_injected += 1;
                 return Event::Answer(request, Answer::Receipts(Vec::new()));
             }
             Event::Answer(request, Answer::Receipts(receipts))

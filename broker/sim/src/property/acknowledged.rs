@@ -14,7 +14,7 @@ use crate::violation::{Violation, ensure};
 ///
 /// Returns the number of required deliveries.
 pub(super) fn check(history: &History) -> Result<u64, Violation> {
-    let (mut missed, mut owed) = (BTreeMap::<ClientNumber, Vec<_>>::new(), 0);
+    let (mut missed, mut required) = (BTreeMap::<ClientNumber, Vec<_>>::new(), 0);
     for session in history
         .sessions
         .iter()
@@ -28,7 +28,7 @@ pub(super) fn check(history: &History) -> Result<u64, Violation> {
         for (number, message) in history.published.iter().enumerate() {
             let id = PublishId(number);
             if required_qos(session, message).is_some_and(|qos| qos > Qos::AtMostOnce) {
-                owed += 1;
+                required += 1;
                 if !arrived.contains(&id) {
                     let topic = message.topic.clone();
                     missed.entry(session.client).or_default().push((id, topic));
@@ -46,7 +46,7 @@ pub(super) fn check(history: &History) -> Result<u64, Violation> {
         "acknowledged",
         || format!("missing {missed:?}; dropped {drops:?} and {unattributed} unattributed"),
     )?;
-    Ok(owed)
+    Ok(required)
 }
 
 /// The quality of service at which the session must get the message, if it must.

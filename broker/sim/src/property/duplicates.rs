@@ -22,7 +22,7 @@ pub(super) fn check(history: &History) -> Checked {
     let mut per_connection = BTreeMap::<(LinkId, PublishId), usize>::new();
     let has_restarted = !history.restarts.is_empty();
     // A restart loses track of which member had an unacknowledged message.
-    let mut again = BTreeMap::<(ClientNumber, PublishId), usize>::new();
+    let mut repeats = BTreeMap::<(ClientNumber, PublishId), usize>::new();
     for (number, session) in history.sessions.iter().enumerate() {
         // A group's only member gets its unacknowledged messages again as new ones.
         let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
@@ -33,9 +33,9 @@ pub(super) fn check(history: &History) -> Checked {
         {
             let Some(id) = delivery.message else { continue };
             let sent = history.message(id).first_sent();
-            let starts = sent.map_or(0, |sent| history.restarts_since(Some(sent)));
+            let restart_count = sent.map_or(0, |sent| history.restarts_since(Some(sent)));
             if is_shared {
-                again.insert((session.client, id), starts);
+                repeats.insert((session.client, id), restart_count);
             }
             if !may_be_redelivered(delivery, is_shared) {
                 let is_once = delivery.qos == Qos::ExactlyOnce;
@@ -44,14 +44,14 @@ pub(super) fn check(history: &History) -> Checked {
                 *per_receiver.entry((receiver, id)).or_default() += 1;
             }
             // A resuming member may also get its own redispatched messages.
-            if !(is_shared && (delivery.dup || starts > 0)) {
+            if !(is_shared && (delivery.dup || restart_count > 0)) {
                 *per_connection.entry((delivery.link, id)).or_default() += 1;
             }
         }
     }
     for (((client, ..), id), count) in per_receiver {
-        let again = again.get(&(client, id)).copied().unwrap_or(0);
-        let copies = history.copies(id) + again;
+        let repeats = repeats.get(&(client, id)).copied().unwrap_or(0);
+        let copies = history.copies(id) + repeats;
         ensure(count <= copies, "duplicates", || {
             format!("{client:?} got {id:?} {count} times, which was sent {copies} times")
         })?;

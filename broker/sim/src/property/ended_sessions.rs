@@ -1,12 +1,12 @@
 //! An ended session stays ended: a session created after a restart gets no message from before it.
 //!
-//! Source: \[v5 3.1.2-4\], \[v5 4.1.0-2\], \[v311 3.1.2-6\], and design/persistence.md: no message is
-//! left that no session waits for.
+//! Source: \[v5 3.1.2-4\], \[v5 4.1.0-2\], \[v311 3.1.2-6\], and design/persistence.md: a message is
+//! deleted once no session references it.
 
 use crate::history::{Delivery, History, Session};
 use crate::violation::{Checked, ensure};
 
-/// Checks the property for every delivery after a start.
+/// Checks the property for every delivery after a restart.
 pub(super) fn check(history: &History) -> Checked {
     for session in &history.sessions {
         // Messages of an ended member session may be redispatched.

@@ -83,7 +83,7 @@ fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
     if session.ended.is_some() || !last.is_some_and(|last| is_open(last.link)) {
         return Ok(());
     }
-    let Some(((last, qos, is_copy), before)) = seen.split_last() else {
+    let Some(((last, qos, is_replayed), before)) = seen.split_last() else {
         return Ok(());
     };
     // With Retain As Published, live messages have the flag too.
@@ -94,7 +94,7 @@ fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
     let last = history.message(*last);
     let newer = before.iter().find(|(newer, other, _)| {
         let newer = history.message(*newer);
-        let is_ordered = (*is_copy && is_distinguishable) || newer.publisher == last.publisher;
+        let is_ordered = (*is_replayed && is_distinguishable) || newer.publisher == last.publisher;
         other == qos && is_ordered && supersedes(newer, last)
     });
     ensure(newer.is_none(), "retained", || {

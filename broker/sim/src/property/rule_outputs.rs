@@ -11,7 +11,7 @@ use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
 
 use crate::context::SimContext;
-use crate::history::{History, PublishId, number_in};
+use crate::history::{History, PublishId, publish_id_in};
 use crate::rules::BUFFER;
 use crate::violation::{Violation, ensure};
 
@@ -25,7 +25,7 @@ fn buffered(context: &SimContext) -> BTreeMap<PublishId, usize> {
         let output = scratch
             .restore(output, &environment)
             .expect("a rule wrote it");
-        if let Some(id) = number_in(
+        if let Some(id) = publish_id_in(
             template
                 .render(&output)
                 .expect("the size is within the limit"),
@@ -56,7 +56,7 @@ pub(crate) fn check(history: &History, context: &SimContext) -> Result<u64, Viol
     if context.plan.settings.rules.entries().is_empty() {
         return Ok(0);
     }
-    let (counts, mut owed) = (buffered(context), 0);
+    let (counts, mut required) = (buffered(context), 0);
     for (number, message) in history.published.iter().enumerate() {
         let id = PublishId(number);
         let count = counts.get(&id).copied().unwrap_or(0);
@@ -74,7 +74,7 @@ pub(crate) fn check(history: &History, context: &SimContext) -> Result<u64, Viol
         ensure((least..=most).contains(&count), "rule_outputs", || {
             format!("rules saw {id:?} {count} times instead of {least} to {most}: {message:?}")
         })?;
-        owed += least as u64;
+        required += least as u64;
     }
-    Ok(owed)
+    Ok(required)
 }

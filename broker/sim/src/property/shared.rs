@@ -41,14 +41,14 @@ fn check_one(
         .filter(|delivery| delivery.message == Some(id))
         .collect();
     let fresh = deliveries.iter().filter(|delivery| !delivery.dup).count();
-    let again = match message.qos {
+    let repeats = match message.qos {
         Qos::AtMostOnce => 0,
         Qos::AtLeastOnce | Qos::ExactlyOnce => counters.delivery_redispatched,
     };
     // A restart loses track of which member had an unacknowledged message.
-    let starts = history.restarts_since(message.first_sent());
+    let restart_count = history.restarts_since(message.first_sent());
     ensure(
-        fresh as u64 <= (message.copies() as u64 + again) * (1 + starts as u64),
+        fresh as u64 <= (message.copies() as u64 + repeats) * (1 + restart_count as u64),
         "shared",
         || format!("group {group} got {id:?} {fresh} times"),
     )?;
@@ -58,7 +58,7 @@ fn check_one(
         // After a failed read, the session may end before its stored messages have moved to another member.
         let may_move = may_move && !history.failed_reads.contains(&session.client.id());
         let mut own = session.subscriptions.iter().filter(|one| is_in(one, group));
-        own.all(|one| one.qos > Qos::AtMostOnce && one.withdrawn.is_none())
+        own.all(|one| one.qos > Qos::AtMostOnce && one.unsubscribe_sent.is_none())
             && (may_move || session.ended.is_none())
     });
     let is_owed = message.qos > Qos::AtMostOnce
@@ -76,7 +76,7 @@ fn check_one(
 
 /// Whether the session was a member from before the publish until the end of the run.
 fn is_owed(session: &Session, message: &Published, group: &str) -> bool {
-    let alone = Session {
+    let non_shared = Session {
         subscriptions: session
             .subscriptions
             .iter()
@@ -89,7 +89,7 @@ fn is_owed(session: &Session, message: &Published, group: &str) -> bool {
         deliveries: Vec::new(),
         ..*session
     };
-    session.ended.is_none() && required_qos(&alone, message).is_some()
+    session.ended.is_none() && required_qos(&non_shared, message).is_some()
 }
 
 fn is_in(subscription: &Subscription, group: &str) -> bool {

@@ -25,10 +25,10 @@ pub(super) fn check(history: &History, context: &SimContext, counters: &Counters
         return Ok(());
     };
     // QoS 0 wills may be lost while the observer is offline.
-    let back = history.connections.iter().rev();
-    let mut back = back.filter(|connection| connection.client == Some(observer.client));
-    let back = back.find_map(|connection| connection.connected);
-    let granted = back.map_or(granted, |(back, _)| granted.max(back));
+    let reconnect = history.connections.iter().rev();
+    let mut reconnect = reconnect.filter(|connection| connection.client == Some(observer.client));
+    let reconnect = reconnect.find_map(|connection| connection.connected);
+    let granted = reconnect.map_or(granted, |(reconnect, _)| granted.max(reconnect));
     for (number, connection) in history.connections.iter().enumerate() {
         let Some((will, delay_s)) = connection.will else {
             continue;
@@ -36,10 +36,14 @@ pub(super) fn check(history: &History, context: &SimContext, counters: &Counters
         let link = LinkId(number);
         let count = arrived(observer, will);
         // Each restart may republish the will and, below QoS 2, also redeliver the earlier copy.
-        let starts = (history.process() - connection.process) as usize;
+        let restart_count = (history.process() - connection.process) as usize;
         let is_once = history.message(will).qos == Qos::ExactlyOnce;
-        let again = if is_once { starts } else { 2 * starts };
-        ensure(count <= 1 + again, "wills", || {
+        let repeats = if is_once {
+            restart_count
+        } else {
+            2 * restart_count
+        };
+        ensure(count <= 1 + repeats, "wills", || {
             format!("the will of {link:?} came {count} times")
         })?;
         let forbidden = is_forbidden(history, context, link, connection, delay_s);
@@ -70,6 +74,7 @@ fn arrived(observer: &Session, will: PublishId) -> usize {
     usize::from(first.is_some()) + all.filter(|one| !one.dup).count()
 }
 
+/// Whether the connection's will must not have been published.
 fn is_forbidden(
     history: &History,
     context: &SimContext,
@@ -84,23 +89,24 @@ fn is_forbidden(
     if connection.process < history.process() {
         return false;
     }
-    let was = &context.links[link];
+    let transport = &context.links[link];
     if connection
         .disconnect_end
-        .is_some_and(|end| was.consumed >= end)
+        .is_some_and(|end| transport.consumed >= end)
     {
         return true;
     }
     // The session was resumed before the delay was over.
     let next = next_connection(history, link, connection).filter(|next| next.is_resumed);
     let resumed = next.and_then(|next| next.connected).map(|(_, at)| at);
-    let gap = was
+    let gap = transport
         .detached_at
         .zip(resumed)
         .map(|(ended, resumed)| resumed.since(ended));
     delay_s > 0 && gap.is_some_and(|gap| gap.as_secs() < u64::from(delay_s))
 }
 
+/// Whether the connection's will must have been published.
 fn is_due(history: &History, link: LinkId, connection: &Connection, delay_s: u32) -> bool {
     if connection.connected.is_none() || connection.process < history.process() {
         return false;
@@ -109,7 +115,7 @@ fn is_due(history: &History, link: LinkId, connection: &Connection, delay_s: u32
         .ended
         .is_some_and(|(_, _, ending)| ending != Ending::Clean);
     let next = next_connection(history, link, connection);
-    let is_over = connection.is_session_short
+    let is_over = connection.ends_session
         || next.is_some_and(|next| next.connected.is_some() && !next.is_resumed);
     is_unclean && (delay_s == 0 || is_over)
 }

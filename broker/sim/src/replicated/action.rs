@@ -20,7 +20,7 @@ use super::oracle::Oracle;
 use crate::rules::BUFFER;
 use crate::violation::{Checked, ensure};
 
-/// Its outputs are in upper case, so that they do not pass for copies of the message itself.
+/// The rule set. Its outputs are in upper case, so that they are not mistaken for the message itself.
 pub(super) fn rules() -> Arc<RuleSet> {
     let rule = Rule::compile("all", r##"SELECT upper(payload) AS text FROM "#""##);
     let buffer = BufferTarget {
@@ -46,10 +46,10 @@ pub(super) fn outputs_in(bytes: &[u8]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Like the real one, it reads only as many entries as the shards' events make it expect.
+/// The simulated action. Like the real one, it reads only as many entries as the shards have reported.
 #[derive(Default)]
 pub(super) struct Action {
-    /// By term: the number of unread entries, and where they begin.
+    /// By leadership term: the number of unread entries, and where they begin.
     unread: BTreeMap<Number, (u64, Number)>,
     /// Removals on their way to a shard.
     releases: Vec<(Instant, Number, Release)>,
@@ -62,7 +62,7 @@ impl Action {
         oracle: &mut Oracle,
         context: &mut Context,
     ) {
-        self.follow(machine, context);
+        self.handle_buffer_events(machine, context);
         let now = context.now;
         for (_, term, release) in self.releases.extract_if(.., |it| it.0 <= now) {
             let shard = PartitionId(partition(term)).shard(machine.engines.len());
@@ -108,7 +108,7 @@ impl Action {
         }
     }
 
-    fn follow(&mut self, machine: &mut Machine, context: &mut Context) {
+    fn handle_buffer_events(&mut self, machine: &mut Machine, context: &mut Context) {
         for event in core::mem::take(&mut machine.buffer_events) {
             match event {
                 BufferEvent::Leading(term) => {

@@ -100,7 +100,7 @@ impl Connection {
                     .send(self.socket, &core::mem::take(&mut self.unsent), now);
             }
             if self.is_closing {
-                node.machine.lose(self.socket, now);
+                node.machine.disconnect(self.socket, now);
             }
         }
     }
@@ -118,7 +118,7 @@ pub(super) struct Client {
     home: Option<usize>,
     protocol: wire_client::Client,
     connection: Option<Connection>,
-    /// Earlier connections that the broker still has.
+    /// Earlier connections that are still open on the broker.
     abandoned: Vec<Connection>,
     connects: usize,
     /// Its next or pending CONNECT discards the stored session.

@@ -38,11 +38,11 @@ fn registration(member: Member) -> Registration {
 }
 
 impl Consensus {
-    pub(super) fn new(founders: &[Member], machines: usize, context: &mut Context) -> Self {
+    pub(super) fn new(initial_members: &[Member], machines: usize, context: &mut Context) -> Self {
         let map = PartitionMap::new(
             PARTITIONS,
             REPLICAS,
-            founders.iter().copied().map(registration),
+            initial_members.iter().copied().map(registration),
         );
         let map = map.expect("the sizes are valid");
         log_map(&map, None, context);
@@ -70,7 +70,7 @@ impl Consensus {
         })
     }
 
-    fn connects(&self, from: Process, to: Process, network: &Network, now: Instant) -> bool {
+    fn can_reach(&self, from: Process, to: Process, network: &Network, now: Instant) -> bool {
         now >= self.cut_until[from.machine_index()].max(self.cut_until[to.machine_index()])
             && network.reaches(from, to)
     }
@@ -79,14 +79,14 @@ impl Consensus {
         let voters = network
             .responsive
             .iter()
-            .filter(|it| self.connects(**it, leader, network, now));
+            .filter(|it| self.can_reach(**it, leader, network, now));
         voters.count() * 2 > self.cut_until.len()
     }
 
     pub(super) fn is_reachable(&self, from: Process, network: &Network, now: Instant) -> bool {
         self.leader
             .as_ref()
-            .is_some_and(|(leader, _)| self.connects(from, *leader, network, now))
+            .is_some_and(|(leader, _)| self.can_reach(from, *leader, network, now))
     }
 
     fn can_commit(&self, network: &Network, now: Instant) -> bool {

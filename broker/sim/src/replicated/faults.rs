@@ -11,6 +11,7 @@ use super::world::World;
 /// An event that the next fault waits for. The fault hits the node concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trigger {
+    /// The controller appoints a partition leader.
     Appointment,
     Connack,
     Delivery,
@@ -43,7 +44,9 @@ const QOS2_TRIGGERS: [Trigger; 4] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
+    /// A network partition between two nodes.
     BrokenPair,
+    /// A node loses only its consensus traffic.
     ConsensusCut,
     Crash,
     DiskLoss,
@@ -51,8 +54,10 @@ enum Fault {
     Pause,
     PowerLoss,
     QuickRestart,
+    /// A random subset of a node's connections to other nodes is closed.
     Reset,
     SlowSockets(Role),
+    /// Two nodes are partitioned from the rest.
     Split,
     StalledDisk,
     StalledShard,
@@ -89,6 +94,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
+    /// Schedules the next fault for now and on `node`, if `event` is its trigger.
     pub(super) fn observe(&mut self, event: Trigger, node: NodeId) {
         if self.trigger == Some(event) {
             (self.due, self.target) = (Instant::ZERO, Some(machine_index(node)));
@@ -147,7 +153,7 @@ impl Schedule {
         let target = self.target.take().unwrap_or(context.rng.below(machines));
         self.due = match context.rng.below(5) {
             0 => {
-                // A second fault destroys what the first has held up.
+                // A second fault on the same node loses the work that the first has delayed.
                 self.target = Some(target);
                 context.after(5, 500)
             }
@@ -253,7 +259,7 @@ impl World {
             }
         }
         host.persisted = node.crash();
-        // Clearing a link uses the numbers after the incarnation's.
+        // Leave a gap: clearing a link consumes the incarnation numbers that follow.
         host.process.member.incarnation.0 += 1000;
         if context.rng.chance(300) {
             host.process.shards = context.rng.pick(&[1, 2, 3]);

@@ -97,6 +97,7 @@ impl Logs {
         clippy::wildcard_enum_match_arm,
         reason = "no other operation changes a log"
     )]
+    /// Applies an operation that a node has synced to the model of its log, and checks that it is valid there.
     pub(super) fn synced(&mut self, node: NodeId, operation: Operation) -> Checked {
         match operation {
             Operation::ApplyLog {
@@ -162,7 +163,7 @@ impl Logs {
         })
     }
 
-    /// Gives a disk the applied entries through `index`, which it does not store.
+    /// Resets a disk's log to start after `index`, as after a snapshot or trim. The model keeps the earlier entries.
     fn start_after(&mut self, node: NodeId, partition: u16, index: u64, epoch: u64) -> Checked {
         // They are committed, so some disk has synced them, though maybe not their application.
         let mut disks = self.0[usize::from(partition)].disks.values();

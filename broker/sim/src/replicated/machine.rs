@@ -19,7 +19,7 @@ use store_memory::{Disk, FaultPlan, MemoryStore, Rng};
 use store_model::{Event, Operation, Sequence, WallClock};
 use wire_message::{Instant, Seed, ShardId};
 
-/// The same on all nodes, as a cluster's key file says.
+/// The hash seed. All nodes share it, as they do through the key file of a real cluster.
 pub(crate) const SEED: Seed = Seed(7);
 
 /// Slots of a ring.
@@ -215,7 +215,7 @@ impl Machine {
     }
 
     /// A client's connection is lost.
-    pub(crate) fn lose(&mut self, connection_id: ConnectionId, now: Instant) {
+    pub(crate) fn disconnect(&mut self, connection_id: ConnectionId, now: Instant) {
         let state = self.client_sockets.remove(&connection_id);
         if let Some(location) = state.and_then(|state| state.location) {
             self.keys.remove(&location);

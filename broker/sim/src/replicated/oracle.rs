@@ -1,4 +1,4 @@
-//! What the cluster owes its subscribers, derived from what the clients have seen.
+//! The required deliveries (*obligations*), derived from what the clients have seen.
 
 mod buffered;
 mod group;
@@ -69,7 +69,7 @@ struct Subscription {
 }
 
 impl Subscription {
-    /// To be called whenever the subscription is known to exist.
+    /// Fails if a message was acknowledged with fewer than two copies. Call it when the subscription is known to exist.
     fn check_copies(&self) -> Checked {
         let Some(message) = self.unreplicated else {
             return Ok(());
@@ -169,7 +169,7 @@ impl Oracle {
         self.check_output_copies(message, context)?;
         self.retained.acknowledge(message, context)?;
         let kind = self.messages[message].kind;
-        if let Some(outbox) = kind.holder() {
+        if let Some(outbox) = kind.holding_partition() {
             ensure(self.logs.copies(outbox, message) >= 2, "copies", || {
                 format!(
                     "m{message} was not on two disks of p{} when acknowledged",
@@ -185,7 +185,7 @@ impl Oracle {
             if !self.deliveries.contains_key(&(it.client, message)) {
                 it.owed.insert(message);
             }
-            if kind.holder().is_none()
+            if kind.holding_partition().is_none()
                 && it.unreplicated.is_none()
                 && self.logs.copies(it.partition, message) < 2
             {
@@ -306,7 +306,7 @@ impl Oracle {
         }
     }
 
-    /// The session was connected on its leader at `at` or later.
+    /// Postpones the earliest expiry: the session was connected on its leader at `at` or later.
     pub(super) fn renew_session(&mut self, client: usize, at: Instant, expiry_s: u32) {
         let lifetime = Duration::from_millis(u64::from(expiry_s * 1000 - CLOCK_SKEW_MS));
         self.expiries.insert(client, at + lifetime);
@@ -342,7 +342,7 @@ impl Oracle {
         Ok(())
     }
 
-    pub(super) fn is_owed(&self, client: usize) -> bool {
+    pub(super) fn has_missing_deliveries(&self, client: usize) -> bool {
         self.subscriptions
             .iter()
             .any(|it| it.client == client && it.state == State::Active && !it.owed.is_empty())
@@ -356,7 +356,7 @@ impl Oracle {
             .is_some()
     }
 
-    /// To be called while all clients are connected.
+    /// Checks that all required deliveries have arrived. All clients must be connected.
     pub(super) fn check_delivered(&self) -> Checked {
         self.check_group()?;
         for it in self

@@ -99,6 +99,6 @@ impl Streams {
         nodes
             .iter()
             .flatten()
-            .try_for_each(|it| oracle::check_heads(it.machine.image()))
+            .try_for_each(|it| oracle::check_retention(it.machine.image()))
     }
 }

@@ -77,17 +77,17 @@ impl World {
             start_at: Instant::ZERO,
         });
         let mut hosts: Vec<_> = hosts.collect();
-        let mut founders = members.len();
-        if founders > REPLICAS && context.rng.chance(300) {
-            founders -= 1;
-            hosts[founders].start_at = context.after(1000, 6000);
+        let mut initial_size = members.len();
+        if initial_size > REPLICAS && context.rng.chance(300) {
+            initial_size -= 1;
+            hosts[initial_size].start_at = context.after(1000, 6000);
             context.stats.joins += 1;
         }
         Self {
             hosts,
             nodes: members.iter().map(|_| None).collect(),
             network: Network::default(),
-            consensus: Consensus::new(&members[..founders], members.len(), &mut context),
+            consensus: Consensus::new(&members[..initial_size], members.len(), &mut context),
             clients: Client::all(members.len(), &mut context),
             schedule: Schedule::default(),
             may_lose_disk: true,

@@ -50,7 +50,7 @@ impl World {
         self.settle(Behavior::Quiescing, Client::is_settled)?;
         self.context.is_quiescent = true;
         let now = self.context.history.next();
-        self.context.history.calm = Some(now);
+        self.context.history.quiesced = Some(now);
         Ok(())
     }
 
@@ -203,6 +203,7 @@ impl World {
         Ok(())
     }
 
+    /// Advances the clock by `time`, and runs every client, every shard and the store once.
     pub(super) fn round(&mut self, time: Duration, behavior: Behavior) -> Checked {
         self.context.now = self.context.now + time;
         for index in 0..self.clients.len() {

@@ -19,7 +19,7 @@ use crate::storage::Storage;
 use crate::violation::{Checked, Violation, ensure};
 
 /// Steps allowed for the store to finish its remaining work.
-const REST_STEPS_MAX: usize = 10_000;
+const DRAIN_STEPS_MAX: usize = 10_000;
 
 /// Maximum number of shards.
 const SHARDS_MAX: usize = 4;
@@ -99,7 +99,7 @@ impl World {
         let shards = context.plan.shards;
         context.rings = Rings::new(shards, context.plan.ring_entries, context.plan.ring_delay);
         if let Some(store) = &mut context.plan.store {
-            store.renew(context.rng.number());
+            store.reseed(context.rng.number());
             let (process, seed) = (&context.process, context.plan.seed);
             let storage = Storage::open(disk, store.clone(), shards, process, seed)?;
             context.storage = Some(storage);
@@ -119,7 +119,7 @@ impl World {
         let Some(storage) = &mut self.context.storage else {
             return Ok(());
         };
-        for _ in 0..REST_STEPS_MAX {
+        for _ in 0..DRAIN_STEPS_MAX {
             if !storage.step() {
                 break;
             }

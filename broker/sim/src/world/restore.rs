@@ -68,7 +68,7 @@ impl World {
         let context = &mut self.context;
         context.log(format_args!("restored: {session:?}"));
         if context.injects(Defect::SessionLost, 200) {
-            context.stats.harmed += 1;
+            context.stats.defects_injected += 1;
             return;
         }
         context.stats.restored += 1;

@@ -48,11 +48,11 @@ impl Client {
         if connection.request.is_some() {
             return;
         }
-        let roams = has_faults
+        let reconnects = has_faults
             && context
                 .rng
                 .chance(if self.home.is_some() { 10 } else { 40 });
-        if roams || connection.expiry_s != self.expiry_s {
+        if reconnects || connection.expiry_s != self.expiry_s {
             let closes = context.rng.chance(500);
             self.leave(
                 if closes {
@@ -96,7 +96,7 @@ impl Client {
             self.protocol.forget_unreleased();
             self.unreleased = 0;
         }
-        // A will from after the faults would pass for a probe.
+        // A will from after the faults would be mistaken for a probe.
         let may_have_will = context.has_qos2() && (context.has_faults || self.connects == 0);
         let will = (may_have_will && expiry_s > 0 && context.rng.chance(500)).then(|| {
             let topic = context.rng.pick(&TOPICS);
@@ -183,7 +183,8 @@ impl Client {
         }
     }
 
-    /// The last writer wins by the clock, which a restart can set back, so a new connection lets the skew pass first.
+    /// Sometimes publishes a retained message. Conflicts are resolved by wall clock, which a restart can set back, so a
+    /// new connection first waits out the clock skew.
     fn publish_retained(&mut self, environment: &mut Environment<'_>) {
         let context = &mut *environment.context;
         let since = self.connection.as_ref().and_then(|it| it.connected_at);
@@ -234,7 +235,7 @@ impl Client {
         let (now, message) = (environment.context.now, environment.oracle.next_message());
         let text = payload(message);
         let retain = topic == RETAINED;
-        // Only clean publishers stay on one machine. A deposed leader may stamp a stored one's old message late.
+        // Only clean publishers stay on one machine. A deposed leader may stamp a stored one's old message with a later time.
         let full_topic = match (retain, self.expiry_s) {
             (false, _) => prefix + topic,
             (true, 0) => format!("{topic}/c{}", self.number),
@@ -277,7 +278,8 @@ impl Client {
                 .connected_at
                 .is_some_and(|at| context.now.since(at) >= RESPONSE_TIMEOUT);
         // Giving up a subscription while a message is owed would hide the loss of that message.
-        let may_give_up = context.has_faults && !environment.oracle.is_owed(self.number);
+        let may_give_up =
+            context.has_faults && !environment.oracle.has_missing_deliveries(self.number);
         let unsubscribes = if environment.schedule.awaits_subscriber() {
             400
         } else {

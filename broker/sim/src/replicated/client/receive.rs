@@ -185,13 +185,13 @@ impl Client {
             .acknowledged(message, environment.context)
     }
 
-    /// The successor of a deposed leader may have started the expiry interval and published the will.
+    /// Whether the connection's leader is still current. A successor may have started the expiry and published the will.
     fn has_current_leader(&self, connection: &Connection, environment: &Environment<'_>) -> bool {
         let latest = environment.consensus.map().partition(self.partition());
         latest.is_some_and(|it| it.leader == connection.leader)
     }
 
-    /// The stored session had this connection at `at` or later.
+    /// Tells the oracle that the session had this connection at `at` or later.
     fn renew(&self, connection: &Connection, at: Instant, environment: &mut Environment<'_>) {
         let oracle = &mut *environment.oracle;
         oracle.renew_session(self.number, at, connection.expiry_s);
@@ -288,6 +288,7 @@ impl Client {
         )
     }
 
+    /// Handles SUBACK, UNSUBACK or PINGRESP.
     fn answered(
         &self,
         connection: &mut Connection,

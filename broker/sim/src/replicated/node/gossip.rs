@@ -121,7 +121,7 @@ impl Node {
                 .iter()
                 .any(|via| network.reaches(own, *via) && network.reaches(*via, other));
             if other != own && is_heard && !(context.has_faults && context.rng.chance(200)) {
-                self.hear(other, network, context);
+                self.mark_alive(other, network, context);
             }
         }
         let is_silent = |it: &Socket| {
@@ -157,7 +157,7 @@ impl Node {
         unreachable
     }
 
-    fn hear(&mut self, other: Process, network: &mut Network, context: &mut Context) {
+    fn mark_alive(&mut self, other: Process, network: &mut Network, context: &mut Context) {
         let index = usize::from(self.identify(other, context.now).peer.0);
         let peer = &mut self.peers[index];
         peer.last_received = context.now;

@@ -12,6 +12,7 @@ impl Message {
         self.is_acknowledged && !self.topic.starts_with('$')
     }
 
+    /// Whether rules see it before it is acknowledged, unlike a will or a delayed message.
     const fn is_tapped_on_arrival(&self) -> bool {
         matches!(self.kind, Kind::Qos1 | Kind::Qos2(_))
     }

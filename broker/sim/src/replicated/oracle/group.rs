@@ -1,4 +1,4 @@
-//! What the shared subscription is owed. It is in force from its first SUBACK, since that member never leaves.
+//! The required deliveries of the shared subscription. It is in force from its first SUBACK, since that member never leaves.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub(super) struct Group {
     /// What an ended member of the second group has left unacknowledged.
     abandoned: BTreeSet<usize>,
     /// What members of the second group have acknowledged.
-    taken: BTreeSet<usize>,
+    acknowledged: BTreeSet<usize>,
 }
 
 impl Oracle {
@@ -58,7 +58,7 @@ impl Oracle {
         }
     }
 
-    /// The copies may be in a member's queue or in any outbox.
+    /// Checks that a message for the group has two copies, which may be in a member's queue or in any outbox.
     pub(super) fn check_group_copies(&self, message: usize, context: &mut Context) -> Checked {
         if !self.group.expected.contains(&message) {
             return Ok(());
@@ -77,7 +77,7 @@ impl Oracle {
         context: &mut Context,
     ) -> Checked {
         if filter == SECOND_GROUP {
-            self.group.taken.insert(message);
+            self.group.acknowledged.insert(message);
         } else {
             self.group.delivered.insert(message);
         }
@@ -103,7 +103,12 @@ impl Oracle {
     }
 
     pub(super) fn check_group(&self) -> Checked {
-        if let Some(first) = self.group.abandoned.difference(&self.group.taken).next() {
+        if let Some(first) = self
+            .group
+            .abandoned
+            .difference(&self.group.acknowledged)
+            .next()
+        {
             return Err(Violation::new(
                 "redispatched",
                 format!("m{first} ended with its member"),

@@ -33,7 +33,7 @@ impl Kind {
     }
 
     /// The partition that holds the message when it is acknowledged, in place of its subscribers'.
-    pub(super) const fn holder(self) -> Option<PartitionId> {
+    pub(super) const fn holding_partition(self) -> Option<PartitionId> {
         match self {
             Self::Qos1 | Self::Will => None,
             Self::Qos2(outbox) => outbox,

@@ -29,7 +29,7 @@ impl Oracle {
         self.messages.len() - 1
     }
 
-    /// The will of a session on `host` was not due yet at `at`.
+    /// Adds the subscriptions from before `at`, when the session on `host` was still connected, to the will's recipients.
     pub(in crate::replicated) fn renew_will(&mut self, will: usize, host: NodeId, at: Instant) {
         for (index, it) in self.subscriptions.iter().enumerate() {
             if it.state != State::Ended

@@ -105,7 +105,7 @@ impl StreamClient {
             || is_due && context.has_faults && context.rng.chance(40)
         {
             context.log(format_args!("r{} is disconnected", self.session.number));
-            node.machine.lose(self.connection_id, now);
+            node.machine.disconnect(self.connection_id, now);
             (self.node, self.act_at) = (None, context.after(1, 600));
             return Ok(());
         }

@@ -104,7 +104,7 @@ impl StreamOracle {
 }
 
 /// Checks that the stored counts are exact and within the limits.
-pub(super) fn check_heads(image: &Image) -> Checked {
+pub(super) fn check_retention(image: &Image) -> Checked {
     let read = Read::Sessions {
         after: None,
         until: None,
