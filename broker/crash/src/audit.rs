@@ -32,7 +32,7 @@ pub(crate) enum ViolationKind {
     Misordered { after: MessageId },
     /// No subscription of the session can have matched it when it was published.
     NotSubscribed,
-    /// Deliveries on one connection rewound more often than publisher reconnects explain.
+    /// Deliveries on one connection went back to an earlier message more often than publisher reconnects explain.
     Repeated { times: usize },
     /// The retained value is missing, or older than the last acknowledged one.
     RetainedLost {

@@ -128,11 +128,11 @@ impl Device {
         self.mqtt.client.forget_unreleased();
     }
 
-    pub(crate) fn has(&self, filter: &str) -> bool {
+    pub(crate) fn is_subscribed(&self, filter: &str) -> bool {
         self.granted.contains(filter)
     }
 
-    pub(crate) fn is_waiting(&self) -> bool {
+    pub(crate) fn has_pending_request(&self) -> bool {
         !self.requests.is_empty()
     }
 
@@ -186,7 +186,7 @@ impl Device {
     }
 
     /// Sends DISCONNECT and lets the broker close.
-    pub(crate) fn leave(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         // Without a connection there is nothing to do.
         let _ = self
             .mqtt
@@ -283,7 +283,7 @@ impl Device {
         // Read even after a send error: bytes received before the close still count.
         let sent = connection.send(&mut self.mqtt.out);
         let received = connection.receive(&mut bytes);
-        for event in self.mqtt.take(&bytes) {
+        for event in self.mqtt.handle_input(&bytes) {
             self.handle_event(event, log);
         }
         let answered = match &mut self.connection {
@@ -320,7 +320,9 @@ impl Device {
                 log.record(Event::Fault(self.id, why));
                 self.close(log);
             }
-            ClientEvent::Requested(packet_id, granted) => self.requested(packet_id, granted, log),
+            ClientEvent::RequestAnswered(packet_id, granted) => {
+                self.request_answered(packet_id, granted, log);
+            }
             ClientEvent::Acknowledged(packet_id) => {
                 if let Some((id, is_acknowledged)) = self.publishing.get_mut(&packet_id) {
                     *is_acknowledged = true;
@@ -349,7 +351,7 @@ impl Device {
         }
     }
 
-    fn requested(&mut self, packet_id: PacketId, granted: bool, log: &mut Log) {
+    fn request_answered(&mut self, packet_id: PacketId, granted: bool, log: &mut Log) {
         let Some(request) = self.requests.remove(&packet_id) else {
             return;
         };

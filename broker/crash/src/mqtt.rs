@@ -21,7 +21,7 @@ pub(crate) enum ClientEvent {
     Finished(PacketId, ReasonCode),
     Refused(String),
     /// SUBACK or UNSUBACK, and whether it grants all that was asked for.
-    Requested(PacketId, bool),
+    RequestAnswered(PacketId, bool),
     /// PUBREC.
     Acknowledged(PacketId),
 }
@@ -47,7 +47,7 @@ impl Mqtt {
     }
 
     /// Decodes input into events. A protocol error becomes the last event.
-    pub(crate) fn take(&mut self, bytes: &[u8]) -> Vec<ClientEvent> {
+    pub(crate) fn handle_input(&mut self, bytes: &[u8]) -> Vec<ClientEvent> {
         let (mut events, seed) = (Vec::new(), self.seed);
         let result = self
             .client
@@ -83,9 +83,9 @@ impl ClientEvent {
             Event::Refused(connack) => ended("refused", connack.reason),
             Event::Subscribed(suback) => {
                 let granted = suback.codes.iter().all(|code| !code.is_error());
-                Self::Requested(suback.packet_id, granted)
+                Self::RequestAnswered(suback.packet_id, granted)
             }
-            Event::Unsubscribed(unsuback) => Self::Requested(unsuback.packet_id, true),
+            Event::Unsubscribed(unsuback) => Self::RequestAnswered(unsuback.packet_id, true),
             Event::Auth(_) => Self::Refused("unsolicited AUTH".to_owned()),
             Event::Pong | Event::Released(_) | Event::Stray(..) => return None,
         };

@@ -65,7 +65,7 @@ struct Round<'a> {
     changes: u32,
 }
 
-/// Plays a round on loopback, and returns its operations. Rounds with consecutive seeds can run at the same time.
+/// Runs a round on loopback, and returns its operations. Rounds with consecutive seeds can run at the same time.
 ///
 /// # Errors
 ///
@@ -111,12 +111,12 @@ impl Round<'_> {
         }
         if self.rng.once_in(2) {
             steps.push("a stop right after forming".to_owned());
-            self.check_tolerance()?;
+            self.check_fault_tolerance()?;
         }
         let mut queues = Queues::new(self.rng.draw());
         for _ in 0..STEPS {
             queues.fill(self.nodes[0].address)?;
-            self.change(0)?;
+            self.change_rules(0)?;
             let operation = self.choose();
             steps.push(format!("{operation:?} with {} nodes", self.nodes.len()));
             match operation {
@@ -129,9 +129,9 @@ impl Round<'_> {
                 Operation::RollingRestart => self.restart_all()?,
             }
             self.check_agreement()?;
-            self.check_tolerance()?;
+            self.check_fault_tolerance()?;
         }
-        self.change(0)?;
+        self.change_rules(0)?;
         self.check_agreement()?;
         queues.check(self.nodes[0].address)?;
         self.nodes.iter().try_for_each(Node::check_log)
@@ -154,7 +154,7 @@ impl Round<'_> {
     }
 
     /// The index of a random node.
-    fn any(&mut self) -> usize {
+    fn random_node(&mut self) -> usize {
         *self.rng.pick(&(0..self.nodes.len()).collect::<Vec<_>>())
     }
 
@@ -163,8 +163,8 @@ impl Round<'_> {
         Ipv4Addr::from_bits(self.address)
     }
 
-    /// Adds or deletes a rule through one node, at the first attempt.
-    fn change(&mut self, node: usize) -> Result<(), String> {
+    /// Adds or deletes a rule through one node, which must succeed without a retry.
+    fn change_rules(&mut self, node: usize) -> Result<(), String> {
         let node = &self.nodes[node % self.nodes.len()];
         if self.rng.once_in(3)
             && let Some(id) = self.rules.pop_first()
@@ -210,7 +210,7 @@ impl Round<'_> {
     }
 
     /// Stops or kills a node whose data will be deleted, sometimes after an evacuation.
-    fn take_out(&mut self, node: usize) -> Result<(), String> {
+    fn stop_for_removal(&mut self, node: usize) -> Result<(), String> {
         self.until_replicated()?;
         // Without an evacuation, the other of two nodes would wait for `cluster.recover_after`.
         if self.rng.once_in(3) || self.nodes.len() == 2 {
@@ -221,8 +221,8 @@ impl Round<'_> {
 
     fn scale_down(&mut self) -> Result<(), String> {
         for _ in 0..self.rng.within(1, self.nodes.len() as u64 - 1) {
-            let node = self.any();
-            self.take_out(node)?;
+            let node = self.random_node();
+            self.stop_for_removal(node)?;
             let node = self.nodes.remove(node);
             node.check_log()?;
             until(|| self.nodes[0].cluster(&format!("remove {}", node.name)))?;
@@ -231,12 +231,12 @@ impl Round<'_> {
     }
 
     fn replace(&mut self, operation: Operation) -> Result<(), String> {
-        let node = self.any();
+        let node = self.random_node();
         if operation == Operation::RestoreOne {
             self.nodes[node].back_up()?;
-            self.change(node + 1)?;
+            self.change_rules(node + 1)?;
         }
-        self.take_out(node)?;
+        self.stop_for_removal(node)?;
         if operation == Operation::RestoreOne {
             self.nodes[node].restore()?;
         } else {
@@ -246,7 +246,7 @@ impl Round<'_> {
             self.nodes[node].address = self.next_address();
         }
         self.join(node)?;
-        // The vote and the replicas pass on without `remove`.
+        // The new node takes over the vote and the replicas before `cluster remove`.
         self.until_replicated()?;
         self.check_agreement()?;
         let other = &self.nodes[(node + 1) % self.nodes.len()];
@@ -255,14 +255,14 @@ impl Round<'_> {
 
     fn restore_all(&mut self) -> Result<(), String> {
         for node in 0..self.nodes.len() {
-            self.change(node)?;
+            self.change_rules(node)?;
             self.nodes[node].back_up()?;
         }
         for node in &mut self.nodes {
             node.stop(false)?;
             node.restore()?;
         }
-        let (first, count) = (self.any(), self.nodes.len());
+        let (first, count) = (self.random_node(), self.nodes.len());
         let seeds: Vec<_> = self.nodes.iter().map(|node| node.address).collect();
         for turn in 0..count {
             let join_wait = if turn == 0 { "0s" } else { LONG_WAIT };
@@ -279,7 +279,7 @@ impl Round<'_> {
             }
             self.nodes[node].stop(true)?;
             if self.nodes.len() > 2 {
-                self.change(node + 1)?;
+                self.change_rules(node + 1)?;
             }
             // As in Kubernetes, the next node stops as soon as this one is ready.
             self.start(node, LONG_WAIT)?;
@@ -328,16 +328,16 @@ impl Round<'_> {
     }
 
     /// Stops or kills one of three or more nodes, and changes the configuration without it.
-    fn check_tolerance(&mut self) -> Result<(), String> {
+    fn check_fault_tolerance(&mut self) -> Result<(), String> {
         if self.nodes.len() < 3 {
             return Ok(());
         }
-        let (node, is_graceful) = (self.any(), self.rng.once_in(2));
+        let (node, is_graceful) = (self.random_node(), self.rng.once_in(2));
         if !is_graceful {
             self.until_replicated()?;
         }
         self.nodes[node].stop(is_graceful)?;
-        self.change(node + 1)?;
+        self.change_rules(node + 1)?;
         self.start(node, LONG_WAIT)?;
         self.until_replicated()?;
         self.check_agreement()

@@ -24,10 +24,10 @@ pub(crate) fn encode(seed: u64, id: MessageId, padding: usize) -> Vec<u8> {
 pub(crate) fn decode(seed: u64, bytes: &[u8]) -> Option<MessageId> {
     let (head, stated) = bytes.split_last_chunk::<8>()?;
     let (magic, rest) = head.split_first_chunk::<8>()?;
-    let (of, rest) = rest.split_first_chunk::<8>()?;
+    let (round_seed, rest) = rest.split_first_chunk::<8>()?;
     let (id, _) = rest.split_first_chunk::<4>()?;
-    let whole = magic == MAGIC && checksum(head).to_le_bytes() == *stated;
-    (whole && *of == seed.to_le_bytes()).then(|| MessageId(u32::from_le_bytes(*id)))
+    let is_intact = magic == MAGIC && checksum(head).to_le_bytes() == *stated;
+    (is_intact && *round_seed == seed.to_le_bytes()).then(|| MessageId(u32::from_le_bytes(*id)))
 }
 
 /// FNV-1a, 64 bits.

@@ -6,5 +6,5 @@
 mod cut;
 mod disk_state;
 
-pub(crate) use cut::{Cut, cut};
+pub(crate) use cut::{DataLoss, cut};
 pub(crate) use disk_state::DiskState;

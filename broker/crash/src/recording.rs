@@ -78,10 +78,10 @@ fn read(line: &str, open: &mut BTreeMap<u32, (Duration, String)>) -> Option<Line
         let (at, begin) = open.remove(&thread)?;
         let whole = begin + end;
         let (text, result) = whole.rsplit_once(" = ")?;
-        return Some(Line::Ended(call(at, thread, text)?, success(result)));
+        return Some(Line::Ended(call(at, thread, text)?, parse_result(result)));
     }
     let (text, result) = rest.rsplit_once(" = ")?;
-    Some(Line::Whole(call(at, thread, text)?, success(result)))
+    Some(Line::Whole(call(at, thread, text)?, parse_result(result)))
 }
 
 /// The time that a line begins with, and the rest of it.
@@ -104,7 +104,7 @@ fn call(at: Duration, thread: u32, text: &str) -> Option<Call> {
     })
 }
 
-fn success(result: &str) -> Option<u64> {
+fn parse_result(result: &str) -> Option<u64> {
     let digits = result
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(result.len());

@@ -54,11 +54,14 @@ impl RetainedProbe {
         } = client_set;
         let mut are_over = true;
         for (device, _) in &mut clients[self.indices.clone()] {
-            are_over &= device.has(&self.filter);
+            are_over &= device.is_subscribed(&self.filter);
             if !device.is_open() {
                 // A starting broker may close early connections.
                 device.connect(addresses[device.node()], log);
-            } else if device.is_connected() && !device.has(&self.filter) && !device.is_waiting() {
+            } else if device.is_connected()
+                && !device.is_subscribed(&self.filter)
+                && !device.has_pending_request()
+            {
                 log.record(Event::ProbeStarted(device.id));
                 let spec = FilterSpec {
                     filter: Rc::clone(&self.filter),

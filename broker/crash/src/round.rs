@@ -9,7 +9,7 @@ use crate::broker::{Broker, Launch, is_error_line};
 use crate::client_set::{ClientSet, QUIET};
 use crate::history::Event;
 use crate::log::Log;
-use crate::power::{Cut, DiskState, cut};
+use crate::power::{DataLoss, DiskState, cut};
 use crate::retained_probe::RetainedProbe;
 use crate::rng::Rng;
 use crate::role::{Mode, Role};
@@ -38,7 +38,7 @@ struct Round<'a> {
     launch: Launch,
     client_set: ClientSet,
     run_count: usize,
-    lost: Cut,
+    lost: DataLoss,
     /// History time of the oldest unsynced log write at the last power loss.
     unsynced_since: Option<Duration>,
     /// Whether it was being synced then.
@@ -78,7 +78,7 @@ pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
     for line in &logged_errors {
         report.extend(["  in the broker's log: ", line, "\n"]);
     }
-    if result.is_err() || violation_count > 0 && !settings.is_control() {
+    if result.is_err() || violation_count > 0 && !settings.is_negative_control() {
         // Keep the evidence for debugging.
         let kept = folder.keep();
         report += "  log and data are kept in ";
@@ -124,7 +124,7 @@ impl<'a> Round<'a> {
             launch,
             client_set,
             run_count,
-            lost: Cut::default(),
+            lost: DataLoss::default(),
             unsynced_since: None,
             was_syncing: false,
             probes: 0,
@@ -133,11 +133,11 @@ impl<'a> Round<'a> {
     }
 
     fn run(&mut self) -> Result<(), String> {
-        let changes = self.rng.once_in(2);
+        let varies_shards = self.rng.once_in(2);
         self.launch.shards = *self.rng.pick(&[1, 2, 3]);
         let mut running = None;
         for run_number in 0..self.run_count {
-            if changes {
+            if varies_shards {
                 self.launch.shards = *self.rng.pick(&[1, 2, 3]);
             }
             let (mut broker, disk_state) = match running.take() {
@@ -252,7 +252,7 @@ impl<'a> Round<'a> {
     /// The time after which acknowledged data may be lost in a crash at `now`. `None` if none may
     /// be, which includes negative controls.
     fn rollback_point(&self, now: Duration) -> Option<Duration> {
-        if self.settings.is_control() {
+        if self.settings.is_negative_control() {
             return None;
         }
         let interval = self.settings.durability.sync_interval()?;

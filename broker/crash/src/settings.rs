@@ -54,7 +54,7 @@ pub struct Settings {
 
 impl Settings {
     /// Whether this is a negative control, which must fail the audit.
-    pub(crate) fn is_control(&self) -> bool {
+    pub(crate) fn is_negative_control(&self) -> bool {
         let is_late = self.durability == Durability::Late;
         self.ending == Ending::Wiped || is_late && self.ending == Ending::PowerLoss
     }

@@ -133,12 +133,12 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
             match check_delivery(index, record, arrival) {
                 Ok((id, ..)) if index.may_be_retransmitted(id, arrival.at) => {}
                 Ok((id, message, lifecycle)) if !arrival.delivery.retain => {
-                    let mut sends = index.sends(message, lifecycle);
+                    let mut publishes_max = index.publishes_max(message, lifecycle);
                     if counts.is_shared {
                         // A standalone broker serves a group again if a crash leaves the delivery in doubt.
-                        sends = sends.max(lifecycle.sent.len());
+                        publishes_max = publishes_max.max(lifecycle.sent.len());
                     }
-                    counts.count(client, arrival, id, sends, found);
+                    counts.count(client, arrival, id, publishes_max, found);
                 }
                 Ok(_) => {}
                 Err(kind) => {
@@ -237,8 +237,8 @@ fn check_delivery<'b>(
         return Err(ViolationKind::WrongQos(delivery.qos));
     }
     let known = |identifier| matching.iter().any(|one| one.identifier == identifier);
-    let named = !delivery.identifiers.is_empty() || known(0);
-    if !named
+    let has_identifier = !delivery.identifiers.is_empty() || known(0);
+    if !has_identifier
         || !delivery
             .identifiers
             .iter()
@@ -318,7 +318,7 @@ impl Counts {
         client: ClientId,
         arrival: &Arrival<'_>,
         id: MessageId,
-        sends: usize,
+        publishes_max: usize,
         found: &mut Vec<Violation>,
     ) {
         let exactly_once = arrival.delivery.qos == Qos::ExactlyOnce;
@@ -331,7 +331,7 @@ impl Counts {
         };
         *times += 1;
         let kind = match *times {
-            times if times != sends + 1 => return,
+            times if times != publishes_max + 1 => return,
             _ if exactly_once => ViolationKind::Qos2Duplicate,
             times if !self.is_shared => ViolationKind::Qos1Duplicate { times },
             _ => return,

@@ -119,7 +119,7 @@ impl<'a> HistoryIndex<'a> {
     }
 
     /// How many times the broker may publish a message.
-    pub(super) fn sends(&self, message: &Message, lifecycle: &Lifecycle) -> usize {
+    pub(super) fn publishes_max(&self, message: &Message, lifecycle: &Lifecycle) -> usize {
         let by_broker = matches!(message.kind, Kind::Delayed(_) | Kind::Will(_));
         match (message.qos, by_broker) {
             (Qos::ExactlyOnce, _) => 1,

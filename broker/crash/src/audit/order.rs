@@ -51,7 +51,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, found: &mut Vec<Violation>) {
             let kind = kind.filter(|kind| {
                 let misordered = matches!(kind, ViolationKind::Misordered { .. });
                 let may_replay = index.may_be_retransmitted(id, arrival.at);
-                !(misordered && is_new(index, record, id)) && (misordered || !may_replay)
+                !(misordered && may_predate_subscription(index, record, id))
+                    && (misordered || !may_replay)
             });
             if let Some(kind) = kind {
                 found.push(Violation {
@@ -77,7 +78,11 @@ fn ordered<'b>(
 
 /// Whether the first transmission may have matched no subscription, so that only the retransmission
 /// arrived. At QoS 1 that is a new message; at QoS 2 the first needed no deduplication record.
-fn is_new(index: &HistoryIndex<'_>, record: &ClientRecord<'_>, id: MessageId) -> bool {
+fn may_predate_subscription(
+    index: &HistoryIndex<'_>,
+    record: &ClientRecord<'_>,
+    id: MessageId,
+) -> bool {
     let (Some(message), Some(lifecycle)) = (index.history.message(id), index.lifecycle(id)) else {
         return false;
     };

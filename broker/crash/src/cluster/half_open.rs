@@ -38,7 +38,7 @@ const CUT_DURATION: Duration = Duration::from_millis(2_900);
 ///
 /// # Errors
 ///
-/// If the publisher is held for too long, or refused.
+/// If the publisher waits too long for its PUBACK, or is refused.
 pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
     // Many client IDs, so that the first node leads some of the sessions.
     for last in b'A'..=b'Z' {

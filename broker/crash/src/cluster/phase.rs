@@ -151,7 +151,7 @@ impl<'a> Phase<'a> {
     fn load(&mut self, time: Duration) -> Result<(), String> {
         self.client_set.mode = Mode::Load;
         let mut next = self.client_set.log.now();
-        let fed = self.run_until(time, |client_set| {
+        let result = self.run_until(time, |client_set| {
             while next < client_set.log.now() {
                 next += INTERVAL;
                 for (_, role) in &mut client_set.clients {
@@ -162,7 +162,7 @@ impl<'a> Phase<'a> {
             }
             false
         });
-        fed.map(|_| ())
+        result.map(|_| ())
     }
 
     /// Publishes a burst, so that the kill hits in-flight messages.

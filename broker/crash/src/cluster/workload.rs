@@ -13,7 +13,7 @@ use crate::workload::{fixed_subscriber, profile, publisher, spec, will_clients};
 /// Publishers on each node.
 const PUBLISHERS: u64 = 2;
 
-/// The `describe_message` of the client set in which clients with wills connect: after all subscriptions.
+/// The `run_number` of the client set in which clients with wills connect: after all subscriptions.
 pub(super) const WILL_RUN: usize = 1;
 
 /// Creates the clients for `nodes` nodes, with `prefix` as the prefix of ids and topics.
@@ -44,11 +44,13 @@ pub(super) fn create_clients(
         };
         for one in 0..PUBLISHERS {
             let (profile, mut publisher) = publisher(number * PUBLISHERS + one, rng);
-            let below = |topic: &Rc<str>| Rc::from(format!("{prefix}/{topic}"));
-            publisher.topics = publisher.topics.iter().map(below).collect();
+            let prefixed = |topic: &Rc<str>| Rc::from(format!("{prefix}/{topic}"));
+            publisher.topics = publisher.topics.iter().map(prefixed).collect();
             let retained = publisher.retained.iter();
-            publisher.retained = retained.map(|(topic, qos)| (below(topic), *qos)).collect();
-            publisher.delayed = below(&publisher.delayed);
+            publisher.retained = retained
+                .map(|(topic, qos)| (prefixed(topic), *qos))
+                .collect();
+            publisher.delayed = prefixed(&publisher.delayed);
             add(profile, Role::Publisher(publisher));
         }
         let exact = format!("t/{}", rng.within(0, 5));
@@ -60,13 +62,13 @@ pub(super) fn create_clients(
             ("away", Offline, vec!["t/+", "d/#", "w/#"]),
             ("flapping", Flapping, vec!["t/#"]),
         ];
-        for (place, (name, presence, filters)) in (number..).zip(plan) {
+        for (ordinal, (name, presence, filters)) in (number..).zip(plan) {
             let specs = filters.into_iter().map(|filter| {
                 let qos = qos(rng.within(1, 2));
                 spec(&format!("{prefix}/{filter}"), qos, 1)
             });
             let specs = specs.collect();
-            let mut profile = profile(&format!("{name}-{node}"), place, rng);
+            let mut profile = profile(&format!("{name}-{node}"), ordinal, rng);
             // A QoS 2 delivery waits for commits, so a small window cannot keep up with all topics.
             profile.receive_maximum = profile.receive_maximum.filter(|_| name == "exact");
             add(profile, Role::Subscriber(fixed_subscriber(presence, specs)));

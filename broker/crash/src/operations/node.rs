@@ -91,7 +91,7 @@ impl Node {
         self.run("data import --data-dir data --from backup.skein")
     }
 
-    /// Runs `skein cluster` with these words against this node.
+    /// Runs `skein cluster` with these space-separated arguments against this node.
     pub(super) fn cluster(&self, words: &str) -> Result<(), String> {
         self.run(&format!("cluster {words} --config skein.conf"))
     }

@@ -9,7 +9,7 @@ use crate::rng::Rng;
 
 /// The amount of data lost.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Cut {
+pub(crate) struct DataLoss {
     /// Bytes of the store's log that were written, and are gone or garbage.
     pub(crate) log_bytes: u64,
     /// The same for all files.
@@ -34,11 +34,11 @@ enum Tail {
 /// # Errors
 ///
 /// A file holds more than its recording says: it was written in a way that is not recorded.
-pub(crate) fn cut(disk_state: &DiskState, rng: &mut Rng) -> Result<Cut, String> {
+pub(crate) fn cut(disk_state: &DiskState, rng: &mut Rng) -> Result<DataLoss, String> {
     let tail = *rng.pick(&[Tail::Gone, Tail::Gone, Tail::Partial, Tail::Garbage]);
     // File systems with a journal keep names that were never synced, in most cases.
     let loses_entries = rng.once_in(2);
-    let mut cut = Cut::default();
+    let mut cut = DataLoss::default();
     for (path, item) in &disk_state.items {
         let done = check(path, item).and_then(|()| {
             if loses_entries && !item.is_entry_durable {
@@ -61,6 +61,7 @@ fn length(path: &Path) -> io::Result<Option<u64>> {
     }
 }
 
+/// Fails if a file is longer than its recorded writes explain.
 fn check(path: &Path, item: &Item) -> io::Result<()> {
     match length(path)? {
         Some(length) if length > item.written && !item.is_torn => {
@@ -81,7 +82,13 @@ fn revert_entry(path: &Path, item: &Item) -> io::Result<()> {
     }
 }
 
-fn truncate(path: &Path, item: &Item, tail: Tail, rng: &mut Rng, cut: &mut Cut) -> io::Result<()> {
+fn truncate(
+    path: &Path,
+    item: &Item,
+    tail: Tail,
+    rng: &mut Rng,
+    cut: &mut DataLoss,
+) -> io::Result<()> {
     let path = if path.exists() {
         Some(path)
     } else {
@@ -135,7 +142,11 @@ mod tests {
     use crate::recording::lines;
 
     /// Cuts a directory with one 10-byte file. If `synced`, its name and first 4 bytes are durable.
-    fn cut_one(seed: u64, recorded: u64, synced: bool) -> (Result<Cut, String>, Option<Vec<u8>>) {
+    fn cut_one(
+        seed: u64,
+        recorded: u64,
+        synced: bool,
+    ) -> (Result<DataLoss, String>, Option<Vec<u8>>) {
         let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let mut disk_state = DiskState::of(folder.path()).expect("it can be read");
         let path = folder.path().join("1.log");

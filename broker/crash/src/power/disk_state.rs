@@ -203,6 +203,7 @@ impl DiskState {
         Ok(())
     }
 
+    /// Whether a call touches the tracked directory.
     fn concerns(&self, call: &Call) -> bool {
         let inside =
             |path: Option<PathBuf>| path.is_some_and(|path| path.starts_with(&self.folder));

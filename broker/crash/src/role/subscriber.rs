@@ -40,7 +40,7 @@ impl Subscriber {
             device.connect(context.address, context.log);
             return;
         }
-        if !device.is_connected() || device.is_waiting() {
+        if !device.is_connected() || device.has_pending_request() {
             return;
         }
         if !self.subscribe(device, context) {
@@ -57,12 +57,12 @@ impl Subscriber {
         };
         if leaves {
             if context.rng.once_in(2) {
-                device.leave();
+                device.disconnect();
             } else {
                 device.close(context.log);
             }
         } else if context.rng.once_in(40) {
-            self.change(device, context);
+            self.toggle_subscription(device, context);
         }
     }
 
@@ -77,23 +77,23 @@ impl Subscriber {
 
     /// Requests missing subscriptions. Returns whether all are granted.
     fn subscribe(&self, device: &mut Device, context: &mut StepContext<'_>) -> bool {
-        let mut whole = true;
+        let mut are_granted = true;
         for spec in &self.specs {
-            if !device.has(&spec.filter) {
+            if !device.is_subscribed(&spec.filter) {
                 device.subscribe(spec, context.log);
-                whole = false;
+                are_granted = false;
             }
         }
-        whole
+        are_granted
     }
 
     /// Toggles one transient subscription.
-    fn change(&self, device: &mut Device, context: &mut StepContext<'_>) {
+    fn toggle_subscription(&self, device: &mut Device, context: &mut StepContext<'_>) {
         if self.transient.is_empty() {
             return;
         }
         let spec = context.rng.pick(&self.transient);
-        if device.has(&spec.filter) {
+        if device.is_subscribed(&spec.filter) {
             device.unsubscribe(&Rc::clone(&spec.filter), context.log);
         } else {
             device.subscribe(spec, context.log);

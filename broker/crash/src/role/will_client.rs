@@ -96,7 +96,7 @@ impl WillClient {
         if self.departure == Departure::Killed || !device.is_connected() {
             return;
         }
-        device.leave();
+        device.disconnect();
         let will = device.last_will.take();
         device.will = None;
         self.progress = will.map_or(Progress::Over, Progress::Leaving);
