@@ -64,7 +64,7 @@ pub struct Identity {
     pub node: String,
     /// The name of the connector, without its type.
     pub connector: String,
-    /// The sources of the connector, whether they run or not. `None` in a probe.
+    /// The sources of the connector, whether they run or not. `None` in a connectivity test.
     pub sources: Option<watch::Receiver<SourceSettings>>,
 }
 

@@ -37,7 +37,7 @@ impl JsonTemplate {
         let (template, mut sample) = (Self::split(skeleton), String::new());
         for field in &template.fields {
             sample.push_str(&field.before);
-            // No escape sequence can take an `x`, and no number a brace.
+            // These samples make the JSON invalid if the placeholder is inside an escape sequence or a number.
             sample.push_str(match field.place {
                 Place::Value | Place::WholeString => "{}",
                 Place::InString | Place::AfterBackslash => "x",

@@ -136,6 +136,7 @@ impl<C: Connector> AnyConnector for C {
 #[async_trait]
 pub(crate) trait AnyAction: Send + Sync {
     fn defaults(&self) -> Batching;
+    /// An empty batch, to which `push` adds rendered items.
     fn no_items(&self) -> Box<AnyItems>;
     fn push(&self, items: &mut AnyItems, output: &Output<'_>, entry: &Entry) -> Result<(), String>;
     async fn request(

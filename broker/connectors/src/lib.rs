@@ -11,7 +11,7 @@
 //! - An entry is released only after the target confirmed it, or after it expired, or after a fallback
 //!   action or the dead-letter queue took it.
 //! - Entries with the same key are first sent in the order of their positions, except for a probe
-//!   behind a full window.
+//!   beyond a full window.
 //! - An action holds a bounded window of its buffer in memory; see [`limits`].
 
 pub mod contract;

@@ -58,27 +58,27 @@ pub const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// The longest pause before a retry or a reconnect.
 pub const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Messages that a lane tries between two pauses while its oldest message is rejected.
+/// Later messages that a lane (one of an action's concurrent senders) tries between two pauses while its oldest message is rejected.
 ///
 /// Full: it goes on after the pause.
 pub const PROBES_MAX: u32 = 1024;
 
-/// Those of them that may get an error that is retried.
+/// How many of those may fail with a retryable error.
 ///
 /// Full: it goes on after the pause.
 pub const PROBES_RETRIED_MAX: u32 = 4;
 
-/// How often a message must get a retried error while others succeed.
+/// How often a message must fail with a retryable error while others succeed.
 ///
 /// Full: it is rejected, once `reject_after` has passed.
 pub const STRIKES: u32 = 3;
 
-/// How long a rejected message waits for a later one.
+/// How long a rejected message waits for a later one, whose success would show that the target works.
 ///
 /// Full: the next rejection is final, unless the action holds its backlog.
 pub const LONE_REJECTION_WAIT: Duration = Duration::from_secs(1);
 
-/// How long an action remembers which error messages cause, and that its target fails at random.
+/// How long an action remembers the last error that a poison message caused, and that its target fails at random.
 ///
 /// Full: it needs new evidence.
 pub const EVIDENCE_LIFETIME: Duration = Duration::from_mins(10);
@@ -88,7 +88,7 @@ pub const EVIDENCE_LIFETIME: Duration = Duration::from_mins(10);
 /// Full: it is doubled again, up to `batch_size`.
 pub const BATCHES_BEFORE_GROWTH: u32 = 16;
 
-/// How long a probe may take.
+/// The time limit of a connectivity test.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes of a packet from a remote MQTT broker.
@@ -103,5 +103,5 @@ pub const MQTT_PENDING_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes of unacknowledged messages on an MQTT connection that sources share with actions.
 ///
-/// Full: further messages of QoS 0 are dropped. At twice as much, the connection stands still.
+/// Full: further messages of QoS 0 are dropped. At twice as much, the connection is no longer read.
 pub const MQTT_INBOX_BYTES_MAX: usize = 8 << 20;

@@ -120,7 +120,7 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// The broker applies No Local only to what the subscribing connection has published.
+    /// The connections to publish on. No Local applies per connection, so with it only the subscribing one is used.
     fn publishers(&self) -> &[Session] {
         let no_local = self.sessions[0]
             .inbox
@@ -240,7 +240,7 @@ impl Mqtt {
             takes_all,
             is_persistent: takes_all && !self.settings.clean_start,
         };
-        // The end of a probe is not the end of the bridge.
+        // A connectivity test has no will, since its disconnect does not mean that the bridge is down.
         let will = self
             .settings
             .will
@@ -277,7 +277,7 @@ impl Mqtt {
         }
     }
 
-    /// `prefix:name:node`, or with a random end, so that it takes over no other connection.
+    /// `prefix:name:node`, or with a random suffix, so that it takes over no other connection.
     fn client_id(&self, name: &str, node: Option<&str>) -> String {
         let prefix = self.settings.clientid_prefix.as_deref().unwrap_or("skein");
         let end = node.map_or_else(|| format!("{:012x}", random() >> 16), str::to_owned);

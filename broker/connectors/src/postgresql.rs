@@ -26,7 +26,7 @@ const REJECTED_CLASSES: [&str; 7] = ["21", "22", "23", "27", "44", "54", "P0"];
 /// Reports a row that violates a security policy, with the code of a missing privilege.
 const ROW_SECURITY_ROUTINE: &str = "ExecWithCheckOptions";
 
-/// Errors of those classes that describe the database: a missing partition, and the stops that
+/// Errors of those classes that describe the database: a missing partition, and the write stops that
 /// prevent a wraparound of transaction IDs. Routine names, unlike messages, are not translated.
 const RETRIED_ROUTINES: [&str; 3] = [
     "ExecFindPartition",
@@ -148,6 +148,7 @@ impl Action for PostgreSqlAction {
 }
 
 impl PostgreSqlAction {
+    /// Prepares the statement, and returns and caches which parameters are `bytea`.
     async fn prepare(&self, session: &mut Session) -> Result<Arc<[bool]>, String> {
         let types = async {
             // The transaction keeps a connection pooler on one server connection.

@@ -3,8 +3,8 @@
 mod action;
 mod backoff;
 mod connector;
+mod detector;
 mod finish;
-mod judge;
 mod lane;
 mod metrics;
 mod monitor;

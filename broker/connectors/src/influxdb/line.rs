@@ -36,7 +36,7 @@ struct Line {
     timestamp: Option<Text>,
 }
 
-/// Unescaped text with holes.
+/// Unescaped text with placeholders.
 #[derive(Debug)]
 struct Text(Skeleton);
 

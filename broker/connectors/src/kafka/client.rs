@@ -19,6 +19,7 @@ const TOPICS_MAX: usize = 4096;
 pub(super) struct Context(Arc<Mutex<Option<String>>>);
 
 impl Context {
+    /// Describes an error. A generic one is replaced by the last connection error.
     pub(super) fn explain(&self, error: &KafkaError) -> String {
         use RDKafkaErrorCode as Code;
         let is_vague = matches!(
@@ -115,7 +116,7 @@ impl Producer {
     }
 
     /// Counts `topic` against the limit.
-    pub(super) fn note(&self, topic: &str) {
+    pub(super) fn track_topic(&self, topic: &str) {
         let mut topics = lock(&self.topics);
         if !topics.contains(topic) {
             topics.insert(topic.to_owned());

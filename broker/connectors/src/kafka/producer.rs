@@ -113,7 +113,7 @@ impl Action for KafkaAction {
 impl KafkaAction {
     fn enqueue(&self, producer: &Producer, record: &Record) -> Result<DeliveryFuture, Failure> {
         if self.topic.is_none() {
-            producer.note(&record.topic);
+            producer.track_topic(&record.topic);
         }
         let add = |headers: OwnedHeaders, (key, value): &(String, Vec<u8>)| {
             let value = Some(value);
@@ -193,8 +193,8 @@ fn configure(parameters: &KafkaParameters, kafka: &Kafka) -> ClientConfig {
     config
 }
 
-/// A missing topic rejects a record only if the message has chosen it.
-fn is_about_record(code: Code, has_chosen_topic: bool) -> bool {
+/// Whether the record caused the error. A topic error counts only if the topic is rendered from the message.
+fn is_about_record(code: Code, is_topic_templated: bool) -> bool {
     let record = [
         Code::MessageSizeTooLarge,
         Code::MessageBatchTooLarge,
@@ -207,7 +207,7 @@ fn is_about_record(code: Code, has_chosen_topic: bool) -> bool {
         Code::UnknownTopic,
         Code::UnknownTopicOrPartition,
     ];
-    record.contains(&code) || (has_chosen_topic && topic.contains(&code))
+    record.contains(&code) || (is_topic_templated && topic.contains(&code))
 }
 
 #[cfg(test)]

@@ -129,7 +129,7 @@ impl Action for MongoDbAction {
             let start = results.len();
             results.resize(start + run.len(), Ok(()));
             if let Err(error) = inserted
-                && let Err(failure) = record(&error.kind, run, &mut results[start..])
+                && let Err(failure) = record_results(&error.kind, run, &mut results[start..])
             {
                 results.truncate(start);
                 results.resize(inserts.len(), Err(failure));
@@ -145,7 +145,7 @@ impl Action for MongoDbAction {
 }
 
 /// Writes the result of each document, or returns why none is confirmed.
-fn record(
+fn record_results(
     error: &ErrorKind,
     run: &[Insert],
     results: &mut [Result<(), Failure>],
@@ -267,7 +267,7 @@ mod tests {
         ]};
         let error = ErrorKind::InsertMany(deserialize_from_document(errors).unwrap());
         let mut results = vec![Ok(()); 4];
-        record(&error, &run, &mut results).unwrap();
+        record_results(&error, &run, &mut results).unwrap();
         assert!(matches!(
             results[..],
             [

@@ -1,7 +1,7 @@
 //! The messages that sources receive on a connection that they share with the actions.
 //!
 //! A message is acknowledged when all configured sources that it matches have made it durable, and
-//! in the order of arrival. A resumed session delivers before the sources run, so they need not.
+//! in the order of arrival. A resumed session delivers before the sources run, so its messages wait for them here.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -164,7 +164,7 @@ impl Link {
             .client
             .handle_input(bytes, now, &mut self.packets, |event| {
                 *partial = 0;
-                end = take(&event, incoming).or(end.take());
+                end = handle_event(&event, incoming).or(end.take());
             });
         handled.map_err(|error| error.to_string())?;
         if self.partial > MQTT_PACKET_BYTES_MAX as usize {
@@ -181,7 +181,7 @@ impl Link {
 }
 
 /// Queues what `event` brings. Returns the reason if it ends the connection.
-fn take(event: &Event<'_>, incoming: &mut VecDeque<Incoming>) -> Option<String> {
+fn handle_event(event: &Event<'_>, incoming: &mut VecDeque<Incoming>) -> Option<String> {
     match event {
         Event::Refused(connack) => {
             let reason = reason(connack.reason, connack.properties.reason_string);

@@ -166,7 +166,7 @@ impl Publisher {
                 | ReasonCode::PayloadFormatInvalid
                 | ReasonCode::TopicNameInvalid
         );
-        // A missing permission is the message's fault only if the message has chosen the topic.
+        // A missing permission is the message's fault only if the topic is rendered from the message.
         let is_forbidden = code == ReasonCode::NotAuthorized && !self.has_constant_topic;
         // A PUBCOMP with this code follows a PUBREC, so the broker has the message.
         if !code.is_error() || code == ReasonCode::PacketIdentifierNotFound {

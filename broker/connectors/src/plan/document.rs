@@ -228,7 +228,7 @@ pub fn schemas() -> Vec<Value> {
         schema["properties"][OPTIONS] = json_schema::<HealthOptions>();
         schema
     };
-    let user = |parameters: fn() -> Value| {
+    let with_connector = |parameters: fn() -> Value| {
         general(json!({
             "type": "object",
             "required": ["connector"],
@@ -240,7 +240,7 @@ pub fn schemas() -> Vec<Value> {
     };
     let describe = |kind: &Kind| {
         let action = kind.action.as_ref().map(|part| {
-            let mut schema = user(part.schema);
+            let mut schema = with_connector(part.schema);
             extend(&mut schema, json_schema::<Fallbacks>());
             let options = &mut schema["properties"][OPTIONS];
             extend(options, json_schema::<DeliveryOptions>());
@@ -252,7 +252,7 @@ pub fn schemas() -> Vec<Value> {
             "title": kind.title,
             "connector": general((kind.connector.schema)()),
             "action": action,
-            "source": kind.source.as_ref().map(|part| user(part.schema)),
+            "source": kind.source.as_ref().map(|part| with_connector(part.schema)),
         })
     };
     KINDS.iter().map(describe).collect()

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::backoff::{Backoff, within};
 use super::connector::ConnectionSlot;
-use super::judge::Judge;
+use super::detector::PoisonDetector;
 use super::lane::Lane;
 use super::metrics::Counters;
 use super::unit::{Health, shortened};
@@ -33,8 +33,8 @@ pub(super) struct Producer {
     /// The result of the action's own health check.
     health: Health,
     problems: Mutex<Problems>,
-    pub(super) judge: Mutex<Judge>,
-    /// The origin of the judge's times.
+    pub(super) detector: Mutex<PoisonDetector>,
+    /// The origin of the detector's times.
     pub(super) started: Instant,
 }
 
@@ -56,7 +56,7 @@ impl Producer {
         window: Arc<Window>,
     ) -> Self {
         let options = plan.options;
-        let judge = Judge::new(options.hold_after_rejections, options.reject_after.0);
+        let detector = PoisonDetector::new(options.hold_after_rejections, options.reject_after.0);
         Self {
             plan,
             slot,
@@ -65,32 +65,35 @@ impl Producer {
             window,
             health: Health::default(),
             problems: Mutex::default(),
-            judge: Mutex::new(judge),
+            detector: Mutex::new(detector),
             started: Instant::now(),
         }
     }
 
-    /// Runs until it is aborted. `turn` is free again when all lanes have stopped too.
-    pub(super) async fn run(self: Arc<Self>, turn: OwnedMutexGuard<()>) {
-        let turn = Arc::new(turn);
+    /// Runs until it is aborted. `run_guard` is released when all lanes have stopped too.
+    pub(super) async fn run(self: Arc<Self>, run_guard: OwnedMutexGuard<()>) {
+        let run_guard = Arc::new(run_guard);
         let send = async {
             loop {
-                self.run_lanes(&turn).await;
+                self.run_lanes(&run_guard).await;
             }
         };
         tokio::join!(send, self.check_health());
     }
 
     /// Sends entries until some pass to another node. The lanes then drop all that they hold, to be read again.
-    async fn run_lanes(self: &Arc<Self>, turn: &Arc<OwnedMutexGuard<()>>) {
+    async fn run_lanes(self: &Arc<Self>, run_guard: &Arc<OwnedMutexGuard<()>>) {
         let revoked = self.window.revoked();
         let mut tasks = JoinSet::new();
         let lanes = (0..self.plan.batching.inflight).map(|index| {
             // The window bounds these queues.
             let (sender, queue) = mpsc::unbounded_channel();
-            let (lane, turn) = (Lane::new(Arc::clone(self), index, queue), Arc::clone(turn));
+            let (lane, run_guard) = (
+                Lane::new(Arc::clone(self), index, queue),
+                Arc::clone(run_guard),
+            );
             tasks.spawn(async move {
-                let _turn = turn;
+                let _run_guard = run_guard;
                 lane.run().await;
             });
             sender
@@ -121,7 +124,7 @@ impl Producer {
         };
     }
 
-    /// Why the last entry failed that did.
+    /// The reason for the most recent failure of an entry.
     pub(super) fn last_failure(&self) -> String {
         lock(&self.problems).last_failure.clone()
     }
@@ -150,7 +153,7 @@ impl Producer {
         let bytes = (batching.bytes * waiting).clamp(WINDOW_BYTES, 2 * BATCH_BYTES_MAX);
         let mut reader = self.window.reader(entries, bytes);
         let mut backoff = Backoff::new(self.plan.header.health);
-        let mut turn = 0;
+        let mut round_robin = 0;
         loop {
             // During an outage, following each commit would only take CPU time from the shards.
             if self.plan.options.request_ttl.0.is_none() {
@@ -163,10 +166,10 @@ impl Producer {
                 continue;
             };
             for entry in entries {
-                turn += 1;
+                round_robin += 1;
                 let key = match self.plan.options.dispatch_strategy {
                     Dispatch::PerClientid => entry.key,
-                    Dispatch::Random => turn,
+                    Dispatch::Random => round_robin,
                 };
                 let index = usize::try_from(key % lanes.len() as u64).unwrap_or_default();
                 _ = lanes[index].send(entry);

@@ -20,7 +20,7 @@ pub(super) struct ConnectionSlot {
     pub(super) health: Health,
     pub(super) sources: watch::Sender<SourceSettings>,
     connection: watch::Sender<Option<AnyConnection>>,
-    suspect: Notify,
+    check_requested: Notify,
     failed_connects: AtomicU64,
 }
 
@@ -31,7 +31,7 @@ impl ConnectionSlot {
             health: Health::default(),
             sources: watch::Sender::default(),
             connection: watch::Sender::new(None),
-            suspect: Notify::new(),
+            check_requested: Notify::new(),
             failed_connects: AtomicU64::new(0),
         }
     }
@@ -71,8 +71,8 @@ impl ConnectionSlot {
     }
 
     /// Asks for a health check ahead of time.
-    pub(super) fn suspect(&self) {
-        self.suspect.notify_one();
+    pub(super) fn request_check(&self) {
+        self.check_requested.notify_one();
     }
 
     pub(super) async fn run(self: Arc<Self>, identity: Identity) {
@@ -110,7 +110,7 @@ impl ConnectionSlot {
             tokio::select! {
                 () = sleep(options.health_check_interval.0) => {}
                 // The pause joins the requests of many failing batches into one check.
-                () = self.suspect.notified() => sleep(PAUSE_FIRST).await,
+                () = self.check_requested.notified() => sleep(PAUSE_FIRST).await,
             }
             let check = self.plan.connector.health(connection);
             if let Err(reason) = within(options.health_check_timeout.0, check).await {

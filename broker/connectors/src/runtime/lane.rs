@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::action::Producer;
 use super::backoff::{pause_max, timed_out};
-use super::judge::Ticket;
+use super::detector::SentRequest;
 use super::lock;
 use super::metrics::Counters;
 use super::schedule::{Schedule, Step, Verdict};
@@ -132,10 +132,10 @@ impl Lane {
         let now = self.producer.started.elapsed();
         let step = self
             .schedule
-            .next(has_more, &lock(&self.producer.judge), now);
+            .next(has_more, &lock(&self.producer.detector), now);
         match step {
             Step::Send(numbers) => self.send(connection, numbers).await,
-            Step::Scout => self.scout(&connection).await,
+            Step::ProbeAhead => self.probe_ahead(&connection).await,
             Step::Take => _ = self.take(Duration::ZERO).await,
             Step::Await(time) => {
                 drop(connection);
@@ -212,7 +212,7 @@ impl Lane {
 
     async fn send(&mut self, connection: AnyConnection, numbers: Range<usize>) {
         let at = self.batches.partition_point(|it| it.end() <= numbers.start);
-        let (ticket, result) = {
+        let (sent_request, result) = {
             let _inflight = Inflight::new(&self.producer.counters, numbers.len());
             let batch = &self.batches[at];
             self.request(&connection, batch, batch.indexes(&numbers))
@@ -220,10 +220,10 @@ impl Lane {
         };
         drop(connection);
         let (producer, batch) = (&*self.producer, &mut self.batches[at]);
-        let (sent, now) = ((numbers, ticket), producer.started.elapsed());
+        let (sent, now) = ((numbers, sent_request), producer.started.elapsed());
         let verdicts = self
             .schedule
-            .settle(sent, result, &mut lock(&producer.judge), now);
+            .settle(sent, result, &mut lock(&producer.detector), now);
         let (mut rejections, mut rejected_retried, mut is_confirmed) = (Vec::new(), 0, false);
         for (numbers, verdict) in verdicts {
             let indexes = batch.indexes(&numbers);
@@ -243,7 +243,7 @@ impl Lane {
                     let first = entries.len() as u64 - retried;
                     producer.counters.update(|it| it.retried += first);
                     batch.retried[indexes].fill(true);
-                    producer.slot.suspect();
+                    producer.slot.request_check();
                 }
             }
         }
@@ -254,18 +254,22 @@ impl Lane {
         }
     }
 
-    /// Sends an entry from behind the window, only to see whether the target takes it.
-    async fn scout(&mut self, connection: &AnyConnection) {
+    /// Sends an entry from beyond the window, only to see whether the target takes it.
+    async fn probe_ahead(&mut self, connection: &AnyConnection) {
         let interval = pause_max(self.producer.plan.header.health);
-        let entry = self.producer.window.scout(interval).await;
+        let entry = self.producer.window.probe_ahead(interval).await;
         let (batch, _) = self.render(entry.into_iter().collect());
         if batch.entries.is_empty() {
             return;
         }
-        let (ticket, result) = self.request(connection, &batch, 0..1).await;
+        let (sent_request, result) = self.request(connection, &batch, 0..1).await;
         if result.is_ok() || result == Err(Failure::Each(vec![Ok(())])) {
-            lock(&self.producer.judge).confirm(ticket, None, self.producer.started.elapsed());
-            self.schedule.scouted();
+            lock(&self.producer.detector).confirm(
+                sent_request,
+                None,
+                self.producer.started.elapsed(),
+            );
+            self.schedule.probe_succeeded();
         }
     }
 
@@ -274,15 +278,15 @@ impl Lane {
         connection: &AnyConnection,
         batch: &Batch,
         indexes: Range<usize>,
-    ) -> (Ticket, Result<(), Failure>) {
+    ) -> (SentRequest, Result<(), Failure>) {
         let plan = &self.producer.plan;
         let limit = plan.options.request_timeout.0;
         let limit = limit.min(plan.options.request_ttl.0.unwrap_or(limit));
-        let ticket = lock(&self.producer.judge).begin();
+        let sent_request = lock(&self.producer.detector).begin();
         let request = plan.action.request(connection, &*batch.items, indexes);
         let result = timeout(limit, request).await;
         let result = result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))));
-        (ticket, result)
+        (sent_request, result)
     }
 
     fn set_retrying(&mut self, reason: Option<&str>) {

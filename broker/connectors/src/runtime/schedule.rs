@@ -1,7 +1,7 @@
 //! Decides what a lane sends next. It reads no clock and does no I/O.
 //!
 //! A batch that fails is halved. While the oldest message fails alone, later ones are sent one by
-//! one as *probes*, to give the [`Judge`] its evidence. If they fail too, everything stays queued.
+//! one as *probes*, to give the [`PoisonDetector`] its evidence. If they fail too, everything stays queued.
 
 mod response;
 #[cfg(test)]
@@ -12,11 +12,11 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use self::response::runs;
-use super::judge::{Judge, Suspicion, Ticket};
+use super::detector::{FailureHistory, PoisonDetector, SentRequest};
 use crate::contract::Failure;
 use crate::limits::{BATCHES_BEFORE_GROWTH, PAUSE_FIRST, PROBES_MAX, PROBES_RETRIED_MAX};
 
-/// Connections lost in a row after sending one message, from which it may be the cause.
+/// Consecutive connection losses after sending the same message that make it a suspected cause.
 const LOST_CONNECTIONS: u32 = 3;
 
 /// How the status of an action begins while it holds its backlog.
@@ -31,8 +31,8 @@ pub(super) enum Step {
     Take,
     /// Wait this long for another message.
     Await(Duration),
-    /// Try a message behind the window, if there is one.
-    Scout,
+    /// Try a message beyond the window, if there is one.
+    ProbeAhead,
     /// Wait this long, and show why as the action's status.
     Pause(Duration, String),
 }
@@ -43,7 +43,7 @@ pub(super) enum Verdict {
     Confirmed,
     /// One message has failed for good, with this answer.
     Rejected(String),
-    /// They are sent again after an error that may pass.
+    /// They are sent again after a transient error.
     Retried,
 }
 
@@ -54,7 +54,7 @@ pub(super) struct Schedule {
     pause_max: Duration,
     /// In order. The first is the *head*.
     parts: VecDeque<Part>,
-    turn: Turn,
+    phase: Phase,
     pause: Duration,
     /// Why the head last failed.
     answer: String,
@@ -74,15 +74,15 @@ struct Part {
     /// How often it, or the part that it is half of, got an error that is retried.
     failures: u32,
     /// Of a single message that has failed.
-    suspicion: Option<Suspicion>,
+    history: Option<FailureHistory>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum Phase {
     Head,
     /// With this much left of the round's budget.
     Probe(u32),
-    Scout,
+    ProbeAhead,
     Pause,
     /// The short pause after halving.
     Halved,
@@ -94,7 +94,7 @@ impl Schedule {
             size_max,
             pause_max,
             parts: VecDeque::new(),
-            turn: Turn::Head,
+            phase: Phase::Head,
             pause: PAUSE_FIRST,
             answer: String::new(),
             size: (size_max, 0),
@@ -119,7 +119,7 @@ impl Schedule {
             batch: range.start,
             range,
             failures: 0,
-            suspicion: None,
+            history: None,
         });
     }
 
@@ -139,7 +139,7 @@ impl Schedule {
                 }
                 _ => self.parts.push_back(Part {
                     failures: 0,
-                    suspicion: None,
+                    history: None,
                     ..part
                 }),
             }
@@ -154,46 +154,52 @@ impl Schedule {
         };
         // Probes that followed the head may have found the connection closed.
         for part in self.parts.iter_mut().skip(1) {
-            part.suspicion.take_if(|it| it.failed_at > request);
+            part.history.take_if(|it| it.failed_at > request);
         }
         self.lost_connections += 1;
         if self.lost_connections >= LOST_CONNECTIONS && self.may_probe() {
-            self.turn = Turn::Probe(1);
+            self.phase = Phase::Probe(1);
         }
     }
 
     /// The next step while there is a head. `has_more`: the lane's queue is not empty.
-    pub(super) fn next(&mut self, has_more: bool, judge: &Judge, now: Duration) -> Step {
+    pub(super) fn next(
+        &mut self,
+        has_more: bool,
+        detector: &PoisonDetector,
+        now: Duration,
+    ) -> Step {
         let head = self.parts[0].clone();
-        match (self.turn, head.suspicion) {
-            (Turn::Probe(_), Some(it)) if !judge.has_evidence(it) => {
-                self.probe(has_more, judge.lone_wait(it, now))
+        match (self.phase, head.history) {
+            (Phase::Probe(_), Some(it)) if !detector.has_evidence(it) => {
+                self.probe(has_more, detector.evidence_wait(it, now))
             }
-            (Turn::Head | Turn::Probe(_), _) => Step::Send(head.range),
-            (Turn::Scout, _) => {
-                self.turn = Turn::Pause;
-                Step::Scout
+            (Phase::Head | Phase::Probe(_), _) => Step::Send(head.range),
+            (Phase::ProbeAhead, _) => {
+                self.phase = Phase::Pause;
+                Step::ProbeAhead
             }
-            (Turn::Halved, _) => {
-                self.turn = Turn::Head;
+            (Phase::Halved, _) => {
+                self.phase = Phase::Head;
                 Step::Pause(PAUSE_FIRST.min(self.pause_max), self.answer.clone())
             }
-            (Turn::Pause, suspicion) => {
+            (Phase::Pause, history) => {
                 let pause = self.pause.min(self.pause_max);
-                (self.turn, self.pause) = (Turn::Head, pause * 2);
-                let is_held = suspicion.is_some_and(|it| it.is_rejected) && judge.holds();
+                (self.phase, self.pause) = (Phase::Head, pause * 2);
+                let is_held = history.is_some_and(|it| it.is_rejected) && detector.holds_backlog();
                 let prefix = if is_held { HELD } else { "" };
                 Step::Pause(pause, format!("{prefix}{}", self.answer))
             }
         }
     }
 
-    fn probe(&mut self, has_more: bool, lone_wait: Option<Duration>) -> Step {
-        if let Some(at) = self.parts.iter().position(|it| it.suspicion.is_none()) {
+    /// Chooses a later message to send as a probe, or waits for one.
+    fn probe(&mut self, has_more: bool, evidence_wait: Option<Duration>) -> Step {
+        if let Some(at) = self.parts.iter().position(|it| it.history.is_none()) {
             self.split(at, 1);
             return Step::Send(self.parts[at].range.clone());
         }
-        match lone_wait {
+        match evidence_wait {
             _ if has_more => return Step::Take,
             Some(Duration::ZERO) => return Step::Send(self.parts[0].range.clone()),
             Some(left) => return Step::Await(left),
@@ -201,11 +207,11 @@ impl Schedule {
         }
         // The target may have recovered for all but the head.
         let others = self.parts.iter().skip(1);
-        let oldest = others.min_by_key(|part| part.suspicion.map(|it| it.failed_at));
+        let oldest = others.min_by_key(|part| part.history.map(|it| it.failed_at));
         let step;
-        (step, self.turn) = match oldest {
-            Some(part) => (Step::Send(part.range.clone()), Turn::Scout),
-            None => (Step::Scout, Turn::Pause),
+        (step, self.phase) = match oldest {
+            Some(part) => (Step::Send(part.range.clone()), Phase::ProbeAhead),
+            None => (Step::ProbeAhead, Phase::Pause),
         };
         step
     }
@@ -213,14 +219,14 @@ impl Schedule {
     /// Takes the response to [`Step::Send`]. Messages without a verdict are sent again.
     pub(super) fn settle(
         &mut self,
-        (range, ticket): (Range<usize>, Ticket),
+        (range, sent_request): (Range<usize>, SentRequest),
         result: Result<(), Failure>,
-        judge: &mut Judge,
+        detector: &mut PoisonDetector,
         now: Duration,
     ) -> Vec<(Range<usize>, Verdict)> {
         let at = self.parts.partition_point(|it| it.range.end <= range.start);
         if at == 0 {
-            self.head_request.get_or_insert(ticket.number);
+            self.head_request.get_or_insert(sent_request.number);
         }
         if matches!(result, Err(Failure::Rejected(_))) && range.len() > 1 {
             self.split(at, range.len() / 2);
@@ -230,7 +236,7 @@ impl Schedule {
         let runs = runs(range, result);
         let confirmed = runs.iter().rfind(|run| run.1.is_ok()).map(|run| run.0.end);
         if confirmed.is_some() {
-            judge.confirm(ticket, sent.suspicion, now);
+            detector.confirm(sent_request, sent.history, now);
             self.count_success();
         }
         let (mut verdicts, mut kept) = (Vec::new(), at);
@@ -241,10 +247,10 @@ impl Schedule {
             };
             // A later success in the same request is evidence enough.
             let is_final = is_rejected && confirmed.is_some_and(|end| end > range.end);
-            let is_judged = !is_final && range.len() == 1;
-            let fail = || judge.fail((ticket, sent.suspicion), (&answer, is_rejected), now);
-            let suspicion = is_judged.then(fail).flatten();
-            if is_final || is_judged && suspicion.is_none() {
+            let needs_detector = !is_final && range.len() == 1;
+            let fail = || detector.fail((sent_request, sent.history), (&answer, is_rejected), now);
+            let history = needs_detector.then(fail).flatten();
+            if is_final || needs_detector && history.is_none() {
                 verdicts.push((range, Verdict::Rejected(answer)));
                 continue;
             }
@@ -253,7 +259,7 @@ impl Schedule {
                 range,
                 batch: sent.batch,
                 failures: sent.failures.saturating_add(1),
-                suspicion,
+                history,
             };
             self.parts.insert(kept, part);
             if kept == 0 {
@@ -265,7 +271,7 @@ impl Schedule {
             self.after_probe(&verdicts);
         } else if kept > 0 {
             self.after_failure();
-        } else if confirmed.is_some() && sent.suspicion.is_some() {
+        } else if confirmed.is_some() && sent.history.is_some() {
             self.outage();
         } else {
             self.restart();
@@ -273,9 +279,9 @@ impl Schedule {
         verdicts
     }
 
-    /// The target has confirmed the message of [`Step::Scout`].
-    pub(super) const fn scouted(&mut self) {
-        (self.turn, self.pause) = (Turn::Head, PAUSE_FIRST);
+    /// The target has confirmed the message of [`Step::ProbeAhead`].
+    pub(super) const fn probe_succeeded(&mut self) {
+        (self.phase, self.pause) = (Phase::Head, PAUSE_FIRST);
     }
 
     fn count_success(&mut self) {
@@ -289,13 +295,13 @@ impl Schedule {
     fn after_probe(&mut self, verdicts: &[(Range<usize>, Verdict)]) {
         // A target that may be overloaded gets fewer probes than one that rejects.
         let cost = match verdicts {
-            [(_, Verdict::Confirmed)] => return self.scouted(),
+            [(_, Verdict::Confirmed)] => return self.probe_succeeded(),
             [(_, Verdict::Retried)] => PROBES_MAX / PROBES_RETRIED_MAX,
             _ => 1,
         };
-        if let Turn::Probe(left) = self.turn {
+        if let Phase::Probe(left) = self.phase {
             let rest = left.checked_sub(cost).filter(|rest| *rest > 0);
-            self.turn = rest.map_or(Turn::Pause, Turn::Probe);
+            self.phase = rest.map_or(Phase::Pause, Phase::Probe);
         }
     }
 
@@ -303,22 +309,22 @@ impl Schedule {
     fn after_failure(&mut self) {
         let (count, failures) = (self.parts[0].range.len(), self.parts[0].failures);
         // A batch is first repeated unchanged, so that a target can recognize the duplicate.
-        self.turn = if count > 1 && failures > 1 {
+        self.phase = if count > 1 && failures > 1 {
             if failures == 2 && count > self.size.0 / 2 {
                 self.size = (self.size.0.div_ceil(2), 0);
             }
             self.split(0, count / 2);
-            Turn::Halved
+            Phase::Halved
         } else if self.may_probe() {
-            Turn::Probe(PROBES_MAX)
+            Phase::Probe(PROBES_MAX)
         } else {
-            Turn::Pause
+            Phase::Pause
         };
     }
 
     fn may_probe(&self) -> bool {
-        let suspicion = self.parts.front().and_then(|head| head.suspicion);
-        suspicion.is_some_and(|it| it.allows_probes)
+        let history = self.parts.front().and_then(|head| head.history);
+        history.is_some_and(|it| it.allows_probes)
     }
 
     /// Splits a part after `count` messages, if it has more.
@@ -332,7 +338,7 @@ impl Schedule {
     }
 
     const fn restart(&mut self) {
-        (self.turn, self.pause) = (Turn::Head, PAUSE_FIRST);
+        (self.phase, self.pause) = (Phase::Head, PAUSE_FIRST);
         (self.head_request, self.lost_connections) = (None, 0);
     }
 }

@@ -35,7 +35,7 @@ impl Consumer {
                 result = source.consume(connector, &connection, &*self) => {
                     let Err(reason) = result;
                     self.health.set(Status::Disconnected, &reason);
-                    self.slot.suspect();
+                    self.slot.request_check();
                 }
                 () = self.slot.lost(&connection) => self.health.set(Status::Connecting, ""),
             }

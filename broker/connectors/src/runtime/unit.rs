@@ -130,7 +130,7 @@ struct InheritedState {
     counters: Arc<Counters>,
     window: Option<Arc<Window>>,
     /// Held by the running task, so that a replacement starts after it has stopped.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    run_lock: Arc<tokio::sync::Mutex<()>>,
     /// The totals of the buffer when the metrics were reset.
     baseline: Depth,
     dead_letter_baseline: Depth,
@@ -189,7 +189,7 @@ impl Unit {
         if !self.task.header().enable {
             return;
         }
-        let turn = Arc::clone(&self.inherited.turn).lock_owned();
+        let run_lock = Arc::clone(&self.inherited.run_lock).lock_owned();
         match &self.worker {
             Worker::Connector => {
                 let identity = Identity {
@@ -201,13 +201,13 @@ impl Unit {
             }
             Worker::Action(producer) => {
                 let producer = Arc::clone(producer);
-                let run = async move { producer.run(turn.await).await };
+                let run = async move { producer.run(run_lock.await).await };
                 self.spawned.spawn_on(run, handle)
             }
             Worker::Source(consumer) => {
                 let consumer = Arc::clone(consumer);
                 let run = async move {
-                    let _turn = turn.await;
+                    let _run_guard = run_lock.await;
                     consumer.run().await;
                 };
                 self.spawned.spawn_on(run, handle)

@@ -11,8 +11,8 @@ use super::lock;
 use crate::limits::WINDOW_BYTES;
 use crate::{Buffer, Depth, Entry};
 
-/// How long [`Window::scout`] waits for the buffer.
-const SCOUT_WAIT: Duration = Duration::from_secs(1);
+/// How long [`Window::probe_ahead`] waits for the buffer.
+const PROBE_AHEAD_WAIT: Duration = Duration::from_secs(1);
 
 /// The part of a buffer that has been read and not released.
 ///
@@ -22,8 +22,8 @@ pub(super) struct Window {
     buffer: Arc<dyn Buffer>,
     state: Mutex<State>,
     freed: Notify,
-    /// Where [`Window::scout`] goes on, and when it last read.
-    scouted: tokio::sync::Mutex<(u64, Option<Instant>)>,
+    /// Where [`Window::probe_ahead`] continues, and when it last read.
+    probe_cursor: tokio::sync::Mutex<(u64, Option<Instant>)>,
 }
 
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl Window {
             buffer,
             state: Mutex::default(),
             freed: Notify::new(),
-            scouted: tokio::sync::Mutex::default(),
+            probe_cursor: tokio::sync::Mutex::default(),
         }
     }
 
@@ -110,23 +110,28 @@ impl Window {
         }
     }
 
-    /// An entry behind a full window, further back each time, and at most one per `interval`.
+    /// An entry beyond the end of a full window, a later one each time, and at most one per `interval`.
     ///
     /// It stays in the buffer. Without it, a window of rejected entries would hide all good ones.
-    pub(super) async fn scout(&self, interval: Duration) -> Option<Entry> {
-        let mut scouted = self.scouted.try_lock().ok()?;
+    pub(super) async fn probe_ahead(&self, interval: Duration) -> Option<Entry> {
+        let mut probe_cursor = self.probe_cursor.try_lock().ok()?;
         let end = {
             let state = lock(&self.state);
             state.entries.back().filter(|_| state.is_full)?.0 + 1
         };
-        if scouted.1.is_some_and(|at| at.elapsed() < interval) {
+        if probe_cursor.1.is_some_and(|at| at.elapsed() < interval) {
             return None;
         }
-        let read = self.buffer.read(scouted.0.max(end), 4096, WINDOW_BYTES);
+        let read = self
+            .buffer
+            .read(probe_cursor.0.max(end), 4096, WINDOW_BYTES);
         // At the end of the buffer the read would wait, and the next one starts over.
-        let read = timeout(SCOUT_WAIT, read).await.ok().and_then(Result::ok);
+        let read = timeout(PROBE_AHEAD_WAIT, read)
+            .await
+            .ok()
+            .and_then(Result::ok);
         let entry = read.and_then(|mut entries| entries.pop());
-        *scouted = (
+        *probe_cursor = (
             entry.as_ref().map_or(0, |it| it.position + 1),
             Some(Instant::now()),
         );

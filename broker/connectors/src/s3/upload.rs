@@ -241,7 +241,7 @@ impl S3Action {
         object.map_err(|error| Failure::Rejected(error.to_string()))
     }
 
-    /// A name rejects an object only if the message has chosen it.
+    /// Classifies an error. A bad bucket or key rejects the object only if it is rendered from the message.
     fn failure(&self, Refusal { code, message }: Refusal) -> Failure {
         let is_about_bucket = ["NoSuchBucket", "InvalidBucketName"].contains(&code.as_str());
         if (self.key.is_none() && REJECTED_CODES.contains(&code.as_str()))

@@ -131,6 +131,7 @@ pub(crate) fn find_word(masked: &str, word: &str) -> Option<usize> {
     })
 }
 
+/// The range of the `VALUES` row, if a batch can be written as one multi-row `INSERT`.
 fn repeatable_row(masked: &str, dialect: Dialect) -> Option<Range<usize>> {
     let has = |word| find_word(masked, word).is_some();
     // A subquery would not see earlier rows, and `ON CONFLICT DO UPDATE` cannot change a row twice.

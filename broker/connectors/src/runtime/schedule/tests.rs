@@ -1,4 +1,4 @@
-//! A schedule and its judge against a scripted target, in simulated time.
+//! A schedule and its poison detector against a scripted target, in simulated time.
 
 use super::*;
 use crate::limits::PAUSE_MAX;
@@ -8,7 +8,7 @@ const MINUTE: Duration = Duration::from_mins(1);
 /// One lane. Every request takes a millisecond.
 struct Lane {
     schedule: Schedule,
-    judge: Judge,
+    detector: PoisonDetector,
     now: Duration,
     /// The messages that wait in its queue.
     queue: Range<usize>,
@@ -22,7 +22,7 @@ impl Lane {
     fn new(batch_size: usize, messages: usize) -> Self {
         Self {
             schedule: Schedule::new(batch_size, PAUSE_MAX),
-            judge: Judge::new(5, Some(Duration::from_secs(10))),
+            detector: PoisonDetector::new(5, Some(Duration::from_secs(10))),
             now: Duration::ZERO,
             queue: 0..messages,
             requests: Vec::new(),
@@ -47,7 +47,7 @@ impl Lane {
     fn step(&mut self, target: &mut impl FnMut(Range<usize>) -> Result<(), Failure>) -> bool {
         let has_more = !self.queue.is_empty();
         let step = match self.schedule.head() {
-            Some(_) => self.schedule.next(has_more, &self.judge, self.now),
+            Some(_) => self.schedule.next(has_more, &self.detector, self.now),
             None => Step::Take,
         };
         match step {
@@ -58,7 +58,7 @@ impl Lane {
             }
             Step::Send(range) => self.send(range.clone(), target(range)),
             Step::Await(time) => self.now += time,
-            Step::Scout => {}
+            Step::ProbeAhead => {}
             Step::Pause(time, reason) => {
                 (self.now, self.status) = (self.now + time, Some(reason));
                 return false;
@@ -70,10 +70,10 @@ impl Lane {
     fn send(&mut self, range: Range<usize>, result: Result<(), Failure>) {
         self.requests.push(range.clone());
         self.now += Duration::from_millis(1);
-        let sent = (range, self.judge.begin());
+        let sent = (range, self.detector.begin());
         for (range, verdict) in self
             .schedule
-            .settle(sent, result, &mut self.judge, self.now)
+            .settle(sent, result, &mut self.detector, self.now)
         {
             match verdict {
                 Verdict::Confirmed => self.confirmed.extend(range),
@@ -239,22 +239,23 @@ fn successes_of_other_lanes_are_evidence() {
     for _ in 0..8 {
         lane.run(Duration::ZERO, |_| Err(retry()));
         assert_eq!(lane.rejected.is_empty(), lane.requests.len() < 8);
-        let other = lane.judge.begin();
-        lane.judge.confirm(other, None, lane.now);
+        let other = lane.detector.begin();
+        lane.detector.confirm(other, None, lane.now);
     }
     lane.assert_finished([0]);
 }
 
 #[test]
 fn a_success_during_a_request_is_no_evidence_against_it() {
-    let mut judge = Judge::new(1, None);
-    let fail = |judge: &mut Judge, sent| judge.fail(sent, ("no", true), Duration::ZERO);
-    let first = judge.begin();
-    let suspicion = fail(&mut judge, (first, None));
+    let mut detector = PoisonDetector::new(1, None);
+    let fail =
+        |detector: &mut PoisonDetector, sent| detector.fail(sent, ("no", true), Duration::ZERO);
+    let first = detector.begin();
+    let history = fail(&mut detector, (first, None));
     // The target recovers between these two requests, and answers the second one first.
-    let (again, other) = (judge.begin(), judge.begin());
-    judge.confirm(other, None, Duration::ZERO);
-    assert!(fail(&mut judge, (again, suspicion)).is_some());
+    let (again, other) = (detector.begin(), detector.begin());
+    detector.confirm(other, None, Duration::ZERO);
+    assert!(fail(&mut detector, (again, history)).is_some());
 }
 
 #[test]
@@ -285,7 +286,7 @@ fn after_an_outage_the_oldest_message_goes_first() {
 #[test]
 fn both_judgements_can_be_turned_off() {
     let mut lane = Lane::new(4, 20);
-    lane.judge = Judge::new(0, None);
+    lane.detector = PoisonDetector::new(0, None);
     lane.run(60 * MINUTE, failing(retry(), |it| it == 0));
     assert!(lane.requests.iter().all(|range| range.start == 0));
     lane.run(MINUTE, |_| Err(rejected()));

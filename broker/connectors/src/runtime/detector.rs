@@ -1,7 +1,7 @@
-//! Decides whether a message is the cause of its failure. It reads no clock and does no I/O.
+//! Detects poison messages: those that cause their own failure. It reads no clock and does no I/O.
 //!
 //! An error code does not prove that. The evidence is a *strike*: the message fails, the target
-//! confirms another one, and the message fails again. All lanes of an action share one judge.
+//! confirms another one, and the message fails again. All lanes of an action share one detector.
 
 use core::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::limits::{EVIDENCE_LIFETIME, LONE_REJECTION_WAIT, STRIKES};
 
 /// The recent history of an action's requests. Times are relative to the start of the action.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct PoisonDetector {
     hold_after: u32,
     reject_after: Option<Duration>,
     /// Requests are numbered from 1, in the order in which they are sent.
@@ -19,21 +19,21 @@ pub(super) struct Judge {
     /// Different messages that the target rejected since it last confirmed one.
     rejections: u32,
     /// The kind of retried error that a message was last found to cause, and when.
-    precedent: Option<(String, Duration)>,
+    known_error: Option<(String, Duration)>,
     /// The most strikes after which a message succeeded after all, and when.
     flakiness: (u32, Duration),
 }
 
 /// A request, with what was known when it was sent.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ticket {
+pub(super) struct SentRequest {
     pub(super) number: u64,
     confirmed: u64,
 }
 
 /// The failures of one message that was sent alone, or got an answer of its own.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Suspicion {
+pub(super) struct FailureHistory {
     since: Duration,
     strikes: u32,
     /// The latest request when it last failed.
@@ -43,8 +43,8 @@ pub(super) struct Suspicion {
     pub(super) allows_probes: bool,
 }
 
-impl Judge {
-    /// A judge with these `resource_opts`.
+impl PoisonDetector {
+    /// A detector with these `resource_opts`.
     pub(super) fn new(hold_after: u32, reject_after: Option<Duration>) -> Self {
         Self {
             hold_after,
@@ -54,32 +54,37 @@ impl Judge {
     }
 
     /// Numbers a request that is about to be sent.
-    pub(super) const fn begin(&mut self) -> Ticket {
+    pub(super) const fn begin(&mut self) -> SentRequest {
         self.requests += 1;
-        Ticket {
+        SentRequest {
             number: self.requests,
             confirmed: self.confirmed,
         }
     }
 
     /// Records that the target confirmed a message, which may have failed before.
-    pub(super) fn confirm(&mut self, ticket: Ticket, suspicion: Option<Suspicion>, now: Duration) {
-        self.confirmed = self.confirmed.max(ticket.number);
+    pub(super) fn confirm(
+        &mut self,
+        sent_request: SentRequest,
+        history: Option<FailureHistory>,
+        now: Duration,
+    ) {
+        self.confirmed = self.confirmed.max(sent_request.number);
         self.rejections = 0;
-        if let Some(suspicion) = suspicion.filter(|it| it.strikes >= self.flakiness(now)) {
-            self.flakiness = (suspicion.strikes, now);
+        if let Some(history) = history.filter(|it| it.strikes >= self.flakiness(now)) {
+            self.flakiness = (history.strikes, now);
         }
     }
 
     /// Records that a message has failed with `answer`. `None`: the message is the cause.
     pub(super) fn fail(
         &mut self,
-        (ticket, before): (Ticket, Option<Suspicion>),
+        (sent_request, before): (SentRequest, Option<FailureHistory>),
         (answer, is_rejected): (&str, bool),
         now: Duration,
-    ) -> Option<Suspicion> {
-        let is_strike = before.is_some_and(|it| ticket.confirmed > it.failed_at);
-        let mut suspicion = Suspicion {
+    ) -> Option<FailureHistory> {
+        let is_strike = before.is_some_and(|it| sent_request.confirmed > it.failed_at);
+        let mut history = FailureHistory {
             since: before.map_or(now, |it| it.since),
             strikes: before.map_or(0, |it| it.strikes) + u32::from(is_strike),
             failed_at: self.requests,
@@ -89,39 +94,39 @@ impl Judge {
         if is_rejected {
             if !before.is_some_and(|it| it.is_rejected) {
                 self.rejections = self.rejections.saturating_add(1);
-                return (self.hold_after > 0).then_some(suspicion);
+                return (self.hold_after > 0).then_some(history);
             }
-            let is_lone = self.lone_wait(suspicion, now) == Some(Duration::ZERO);
-            return (!is_strike && !is_lone).then_some(suspicion);
+            let has_timed_out = self.evidence_wait(history, now) == Some(Duration::ZERO);
+            return (!is_strike && !has_timed_out).then_some(history);
         }
-        let precedent = self.precedent.as_ref();
-        let has_precedent =
-            precedent.is_some_and(|it| it.0 == kind(answer) && now < it.1 + EVIDENCE_LIFETIME);
-        let is_overdue = |wait| has_precedent || now >= suspicion.since + wait;
-        suspicion.allows_probes = self.reject_after.is_some_and(is_overdue);
+        let known_error = self.known_error.as_ref();
+        let is_known_error =
+            known_error.is_some_and(|it| it.0 == kind(answer) && now < it.1 + EVIDENCE_LIFETIME);
+        let is_overdue = |wait| is_known_error || now >= history.since + wait;
+        history.allows_probes = self.reject_after.is_some_and(is_overdue);
         // A target that fails at random, or limits the rate, gives strikes to any message.
-        let needed = 2 * self.flakiness(now) + if has_precedent { 1 } else { STRIKES };
-        if is_strike && suspicion.allows_probes && suspicion.strikes >= needed {
-            self.precedent = Some((kind(answer).to_owned(), now));
+        let needed = 2 * self.flakiness(now) + if is_known_error { 1 } else { STRIKES };
+        if is_strike && history.allows_probes && history.strikes >= needed {
+            self.known_error = Some((kind(answer).to_owned(), now));
             return None;
         }
-        Some(suspicion)
+        Some(history)
     }
 
     /// Whether another failure of this message would be a strike.
-    pub(super) const fn has_evidence(&self, suspicion: Suspicion) -> bool {
-        self.confirmed > suspicion.failed_at
+    pub(super) const fn has_evidence(&self, history: FailureHistory) -> bool {
+        self.confirmed > history.failed_at
     }
 
     /// Whether the target rejects everything, so that the backlog is held.
-    pub(super) const fn holds(&self) -> bool {
+    pub(super) const fn holds_backlog(&self) -> bool {
         self.rejections >= self.hold_after
     }
 
     /// How much longer a rejected message waits for evidence; `None` if there is no limit.
-    pub(super) fn lone_wait(&self, suspicion: Suspicion, now: Duration) -> Option<Duration> {
-        let left = (suspicion.since + LONE_REJECTION_WAIT).saturating_sub(now);
-        (suspicion.is_rejected && !self.holds()).then_some(left)
+    pub(super) fn evidence_wait(&self, history: FailureHistory, now: Duration) -> Option<Duration> {
+        let left = (history.since + LONE_REJECTION_WAIT).saturating_sub(now);
+        (history.is_rejected && !self.holds_backlog()).then_some(left)
     }
 
     fn flakiness(&self, now: Duration) -> u32 {
