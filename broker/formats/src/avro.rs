@@ -37,11 +37,11 @@ enum Type {
 struct Field {
     name: String,
     kind: usize,
-    default: Option<Fallback>,
+    default: Option<DefaultValue>,
 }
 
 /// The default value of a field.
-enum Fallback {
+enum DefaultValue {
     Json(String),
     Bytes(Vec<u8>),
 }
@@ -58,7 +58,7 @@ impl Avro {
     }
 }
 
-/// The library expands the defaults of nested records, which can take exponential time.
+/// Renames the `default` attributes. The library would expand those of nested records, which can take exponential time.
 fn hide_defaults(schema: &mut Json) {
     match schema {
         Json::Array(all) => all.iter_mut().for_each(hide_defaults),
@@ -136,9 +136,9 @@ impl Compiler {
         let default = default.map(|default| match (&self.types[kind], default) {
             // Each code point stands for one byte.
             (Type::Bytes | Type::Fixed(_), Json::String(text)) => {
-                Fallback::Bytes(text.chars().flat_map(u8::try_from).collect())
+                DefaultValue::Bytes(text.chars().flat_map(u8::try_from).collect())
             }
-            _ => Fallback::Json(default.to_string()),
+            _ => DefaultValue::Json(default.to_string()),
         });
         Ok(Field {
             name: field.name.clone(),

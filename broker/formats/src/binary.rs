@@ -16,6 +16,7 @@ pub(crate) fn invalid(problem: impl Display) -> EvalError {
     EvalError::Format(abridged(problem).into())
 }
 
+/// Shortens a long message by cutting out its middle.
 pub(crate) fn abridged(message: impl Display) -> String {
     let message = message.to_string();
     match message.char_indices().nth(MESSAGE_CHARACTERS_MAX) {

@@ -41,7 +41,7 @@ pub struct SchemaCompiler {
 }
 
 impl CompiledSchema {
-    /// Compiles `source` in this process, without limits. `peak_bytes` is what its trial took.
+    /// Compiles `source` in this process, without limits. `peak_bytes` is the memory of its test compilation.
     pub(crate) fn new(source: &Source, peak_bytes: u64) -> Result<Arc<Self>, String> {
         let schema = source.compile(crate::limits::COMPILER_STACK_BYTES)?;
         let bytes = match &schema {

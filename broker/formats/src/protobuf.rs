@@ -153,6 +153,7 @@ impl Protobuf {
         names + ITEM_BYTES * fields.chain(values).sum::<usize>()
     }
 
+    /// The index of the message type with this name.
     fn position(&self, name: Option<&str>) -> Result<usize> {
         let problem = match name.map(|name| (name, self.names.get(name))) {
             Some((_, Some(&at))) => return Ok(at),

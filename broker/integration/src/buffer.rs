@@ -29,7 +29,7 @@ const RELEASE_DELAY: Duration = Duration::from_millis(20);
 const RELEASED_MAX: usize = 4096;
 
 /// How long a purge waits for an entry that is counted and not yet written.
-const PURGE_PATIENCE: Duration = Duration::from_secs(2);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All buffers of a node by name.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub(crate) struct Buffers {
 
 #[derive(Debug, Default)]
 struct Backing {
-    /// The store, and the position from which its entries are of this run. Set before the first read.
+    /// The store, and the position from which its entries were written by this process. Set before the first read.
     store: OnceLock<(StoreHandle, Number)>,
     /// Changes when any buffer has new entries.
     appended: watch::Sender<()>,
@@ -53,9 +53,10 @@ struct Backing {
 #[derive(Debug)]
 pub(crate) struct Queue {
     pub(crate) name: Arc<str>,
+    /// Its fill level in entries and bytes, which the shards share.
     pub(crate) level: Arc<BufferLevel>,
     backing: Arc<Backing>,
-    /// Set when `level` includes the entries of earlier runs.
+    /// Set when `level` includes the entries of earlier processes.
     counted: OnceCell<()>,
     state: Mutex<State>,
     /// Takes the place of `state` on a cluster node.
@@ -68,8 +69,8 @@ struct State {
     released_below: u64,
     /// The entries before this position have been read at least once.
     read_below: u64,
-    /// Position and cost of those that are read and not finished.
-    open: VecDeque<(u64, u64)>,
+    /// Position and charged bytes of those that are read and not finished.
+    unreleased: VecDeque<(u64, u64)>,
     /// Finished entries that the store still has.
     finished: Vec<Number>,
     /// The entries themselves, on a node without a store.
@@ -128,7 +129,7 @@ impl Buffers {
         self.backing.appended.send_replace(());
     }
 
-    /// Has the store remove finished entries, for ever.
+    /// The background task that removes finished entries from the store.
     pub(crate) async fn remove_released(&self, broker: &BrokerHandle) {
         loop {
             self.backing.released.notified().await;
@@ -181,7 +182,7 @@ fn to_entry(position: u64, entry: &BufferEntry<'_>) -> Entry {
 }
 
 impl Queue {
-    /// Adds the entries of earlier runs to the level, once.
+    /// Adds the entries of earlier processes to the level, once.
     pub(crate) async fn count(&self) -> Result<(), String> {
         let count = async || {
             let Some((store, first)) = self.backing.store.get().cloned() else {
@@ -221,7 +222,7 @@ impl Queue {
     pub(crate) async fn purge(&self) {
         while self.count().await.is_ok() && self.depth().entries > 0 {
             let read =
-                tokio::time::timeout(PURGE_PATIENCE, self.read(0, RELEASED_MAX, 16 << 20)).await;
+                tokio::time::timeout(PURGE_TIMEOUT, self.read(0, RELEASED_MAX, 16 << 20)).await;
             let Some(last) = read
                 .ok()
                 .and_then(Result::ok)
@@ -310,7 +311,7 @@ impl Buffer for Queue {
                 let from = from.max(state.released_below);
                 (
                     from,
-                    from < state.read_below || self.level.entries() > state.open.len() as u64,
+                    from < state.read_below || self.level.entries() > state.unreleased.len() as u64,
                 )
             };
             let entries = if may_have_more {
@@ -323,7 +324,7 @@ impl Buffer for Queue {
                 for entry in &entries {
                     if entry.position >= state.read_below {
                         state
-                            .open
+                            .unreleased
                             .push_back((entry.position, BufferLevel::cost(entry.output.len())));
                         state.read_below = entry.position + 1;
                     }
@@ -345,10 +346,10 @@ impl Buffer for Queue {
         let state = &mut *lock(&self.state);
         state.released_below = state.released_below.max(below.min(state.read_below));
         let count = state
-            .open
+            .unreleased
             .partition_point(|(position, _)| *position < below);
         let mut bytes = 0;
-        for (position, cost) in state.open.drain(..count) {
+        for (position, cost) in state.unreleased.drain(..count) {
             bytes += cost;
             if state.memory.pop_front().is_none() {
                 state.finished.push(Number(position));

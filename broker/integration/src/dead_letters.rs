@@ -30,7 +30,7 @@ const WRITE_WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct Removals {
     /// Held from reading the start of a queue until removing it.
-    turn: tokio::sync::Mutex<()>,
+    exclusive: tokio::sync::Mutex<()>,
     /// By action, the messages dropped since an operator last replayed or purged its queue.
     dropped: Mutex<BTreeMap<String, u64>>,
 }
@@ -111,7 +111,7 @@ impl DeadLetters {
         lock(&shared.removals.dropped).remove(&self.action);
         // Messages that are rejected again come after the first `total`.
         while moved < total {
-            let _turn = shared.removals.turn.lock().await;
+            let _guard = shared.removals.exclusive.lock().await;
             let (mut effects, mut below) = (RuleEffects::default(), None);
             for entry in self.oldest(DEAD_LETTER_READ_MAX).await? {
                 if moved == total || target.level.bytes() >= target.bytes_max / 2 {
@@ -192,7 +192,7 @@ impl DeadLetters {
     async fn remove_while(&self, is_due: impl Fn(&Entry, u64, u64) -> bool) -> Result<u64, String> {
         let (mut removed, mut count) = (0, 1);
         loop {
-            let _turn = self.shared.removals.turn.lock().await;
+            let _guard = self.shared.removals.exclusive.lock().await;
             let entries = self.oldest(count).await?;
             let (mut bytes, mut below) = (self.queue.depth().bytes, None);
             for entry in &entries {

@@ -22,13 +22,13 @@ pub struct RuleDefinition {
     /// Whether it runs.
     #[serde(default = "enabled")]
     pub enable: bool,
-    /// For people.
+    /// A free-text description.
     #[serde(default)]
     pub description: String,
     /// A display name.
     #[serde(default)]
     pub name: String,
-    /// For tools. The API keeps `created_at` and `last_modified_at` here, in Unix milliseconds.
+    /// Arbitrary metadata. The API keeps `created_at` and `last_modified_at` here, in Unix milliseconds.
     #[serde(default)]
     pub metadata: Map<String, Value>,
 }

@@ -232,7 +232,7 @@ fn columns_of(evaluation: &mut Evaluation<'_>) -> Value {
 }
 
 impl Integration {
-    /// Samples this node's traffic for `span`, and compares what `rule` and `sql` make of it. Must run to its end.
+    /// Samples this node's traffic for `span`, and compares the outputs of `rule` and `sql`. Not cancel-safe.
     ///
     /// # Errors
     ///

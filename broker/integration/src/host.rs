@@ -38,7 +38,7 @@ impl Host for BridgeHost {
     async fn ingest(&self, source: &str, messages: Vec<SourceMessage>) -> Result<(), String> {
         let (shared, name) = (self.shared()?, Arc::<str>::from(source));
         let stream = Stream::Source(Arc::clone(&name));
-        if !stream.is_read(&shared.rule_sets.borrow().workers) {
+        if !stream.has_reader(&shared.rule_sets.borrow().workers) {
             return Err("paused: no enabled rule reads this source".to_owned());
         }
         let worker = lock(&self.workers)

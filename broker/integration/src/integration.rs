@@ -27,7 +27,7 @@ use crate::{Catalog, metrics, reports, worker};
 
 pub(crate) const STOPPING: &str = "the broker is stopping";
 
-/// The rules, schemas and bridges of a node. Clones are the same.
+/// The rules, schemas and bridges of a node. Clones share the state.
 #[derive(Clone)]
 pub struct Integration(pub(crate) Arc<Shared>);
 
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     bridges: Bridges,
     pub(crate) dry_runs: DryRuns,
     pub(crate) broker: OnceLock<BrokerHandle>,
-    /// The tasks of deferred rules by buffer name. Locked while the shards are updated, so that the latest set wins.
+    /// The workers of deferred rules (those that call jq) by buffer name. Locked while the shards are updated, so that the latest set wins.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
     editing: tokio::sync::Mutex<()>,
     /// Held while the catalog is replaced, so that a purge never meets a new buffer of the same name.
@@ -56,7 +56,7 @@ impl fmt::Debug for Integration {
 }
 
 impl Integration {
-    /// Compiles `config` for a node with so many shards. Nothing runs before [`Self::start`].
+    /// Compiles `config` for a node with `shards` shards. Nothing runs before [`Self::start`].
     ///
     /// # Errors
     ///
@@ -143,7 +143,7 @@ impl Integration {
             .await;
     }
 
-    /// Compiles `config` without changing anything, but for fetching the plugin packages that this node lacks.
+    /// Compiles `config` without changing anything, except for fetching the plugin packages that this node lacks.
     ///
     /// # Errors
     ///
@@ -170,11 +170,11 @@ impl Integration {
         name: &str,
         document: &serde_json::Value,
     ) -> Result<Arc<CompiledSchema>, String> {
-        let turn = Arc::clone(&self.0.precompiling).lock_owned().await;
+        let permit = Arc::clone(&self.0.precompiling).lock_owned().await;
         let (shared, name, document) = (Arc::clone(&self.0), name.to_owned(), document.clone());
         blocking(move || {
             // The work outlasts a request that is cancelled.
-            let _turn = turn;
+            let _permit = permit;
             let compiled = shared.compiler.schemas.precompile(&name, &document);
             compiled.map_err(|error| schema_error(&error))
         })
@@ -250,7 +250,7 @@ impl Integration {
         &self.0.compiler.plugins
     }
 
-    /// To be held from reading a document until its change is answered.
+    /// Locks out other edits. Hold it for a whole read-modify-write of a configuration document.
     pub async fn edit(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.0.editing.lock().await
     }
@@ -266,7 +266,7 @@ impl Shared {
         Arc::clone(&self.catalog.borrow())
     }
 
-    /// Starts what `catalog` needs beside the shards.
+    /// Starts the bridges and rule workers of `catalog`.
     async fn run(self: &Arc<Self>, catalog: &Catalog) {
         for (name, _) in catalog.plan.actions() {
             // The action reports a store that can't be read.

@@ -159,8 +159,8 @@ pub(crate) fn families(catalog: &Catalog) -> Vec<Family> {
         samples: Vec::new(),
     });
     for (id, rule) in &catalog.rules {
-        for (count, place) in COUNTS {
-            if let Some((family, result)) = place {
+        for (count, series) in COUNTS {
+            if let Some((family, result)) = series {
                 families[family].samples.push(Sample {
                     labels: vec![("rule", id.clone()), ("result", result.to_owned())],
                     value: rule.state.counters.total(count).into(),

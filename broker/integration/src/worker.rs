@@ -1,4 +1,4 @@
-//! Running rules beside the shards: on sources, on alarms, and where they call `jq`.
+//! Running rules outside the shards: on sources, on alarms, and where they call `jq`.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -47,7 +47,7 @@ impl Input {
         }
     }
 
-    /// Calls `act` with its event, with what orders its outputs, and with its lineage.
+    /// Calls `act` with its event, the ordering key of its outputs, and the chain of rules that caused it.
     fn with_event(&self, act: impl FnOnce(&Event<'_>, &str, Lineage) -> bool) -> bool {
         match self {
             Self::Alarm(alarm) => {
@@ -110,7 +110,7 @@ pub(crate) enum Stream {
 
 impl Stream {
     /// Whether an enabled rule takes its inputs. Otherwise they wait.
-    pub(crate) fn is_read(&self, set: &RuleSet) -> bool {
+    pub(crate) fn has_reader(&self, set: &RuleSet) -> bool {
         match self {
             Self::Alarms => true,
             Self::Rule(id) => set.entries().iter().any(|entry| entry.id == *id),
@@ -154,7 +154,7 @@ impl Worker {
         }
     }
 
-    /// Takes inputs until the effects should be submitted, or until one needs a full buffer.
+    /// Takes inputs until the effects should be submitted, or until one is blocked by a full buffer (`true`).
     fn run_some(&mut self, sets: &RuleSets) -> (RuleEffects, bool) {
         let (mut effects, started) = (RuleEffects::default(), Instant::now());
         // A rule that republishes to itself must not wait for the buffer that it empties.
@@ -193,7 +193,7 @@ impl Worker {
     /// Runs some of the inputs once a rule reads them, and returns when their outputs are durable.
     async fn step(mut self, shared: &Shared) -> Result<Self, String> {
         let mut changes = shared.rule_sets.subscribe();
-        let read = changes.wait_for(|sets| self.stream.is_read(&sets.workers));
+        let read = changes.wait_for(|sets| self.stream.has_reader(&sets.workers));
         let sets = RuleSets::clone(&*read.await.map_err(|_| STOPPING)?);
         let (effects, is_blocked);
         ((effects, is_blocked), self) = blocking(move || Ok((self.run_some(&sets), self))).await?;

@@ -5,7 +5,7 @@ mod integration;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::emqx::expression::anywhere;
+use crate::emqx::expression::unanchored;
 use crate::limits::{PAGE_ROWS, PROBLEMS_MAX, ROWS_MAX};
 use crate::section::{Fields, text};
 
@@ -160,10 +160,10 @@ impl Import<'_, '_> {
             rows.extend_from_slice(page);
             // Older versions have only `count`, and some lists neither.
             let meta = &answer["meta"];
-            let is_short = meta["count"]
+            let has_more = meta["count"]
                 .as_u64()
                 .map(|count| (rows.len() as u64) < count);
-            if meta["hasnext"].as_bool().or(is_short) == Some(false) {
+            if meta["hasnext"].as_bool().or(has_more) == Some(false) {
                 break;
             }
         }
@@ -175,7 +175,7 @@ impl Import<'_, '_> {
         for row in self.rows("/banned")? {
             let mut ban = pick(&row, &["as", "at", "by", "reason", "until", "who"]);
             if text(&ban["as"]).ends_with("_re") {
-                ban["who"] = anywhere(&text(&row["who"])).into();
+                ban["who"] = unanchored(&text(&row["who"])).into();
             }
             let subject = format!("ban of {} {}", text(&row["as"]), text(&row["who"]));
             self.send(&subject, 1, "/banned/bulk", &json!([ban]))?;
@@ -293,11 +293,11 @@ impl Import<'_, '_> {
     }
 }
 
-/// One rule for each topic, with expressions for whole names.
+/// One rule for each topic, with its regular expressions converted to match whole names.
 fn acl_rule(rule: &Value) -> Vec<Value> {
     let mut fields = rule.as_object().cloned().unwrap_or_default();
     for (_, pattern) in fields.iter_mut().filter(|(name, _)| name.ends_with("_re")) {
-        *pattern = anywhere(&text(pattern)).into();
+        *pattern = unanchored(&text(pattern)).into();
     }
     let topics = rule["topic"].as_array();
     let topics = topics.map_or(core::slice::from_ref(&rule["topic"]), Vec::as_slice);

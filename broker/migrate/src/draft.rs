@@ -148,7 +148,7 @@ impl Draft {
         tree
     }
 
-    /// Validates the settings and writes them down, under the name of the other `broker`.
+    /// Validates the settings and renders the file, whose header names the source `broker`.
     pub(crate) fn finish(mut self, broker: &str) -> Result<Migration, MigrationError> {
         let config = self.errors.is_empty().then(|| self.validate()).flatten();
         let Some(config) = config else {
@@ -177,7 +177,7 @@ impl Draft {
     /// Loads the settings, and drops the optional ones that Skein refuses.
     fn validate(&mut self) -> Option<Config> {
         loop {
-            // As changes, each with its position as the author, so that a finding names its setting.
+            // Each setting is loaded as a change with its index in `by`, so that an error can be traced to it.
             let paths: Vec<_> = self.settings.keys().cloned().collect();
             let changes = self.settings.iter().enumerate();
             let changes = Changes(changes.map(|(at, it)| change(at, it)).collect());
@@ -187,7 +187,7 @@ impl Draft {
             };
             let (mut errors, before) = (Vec::new(), self.settings.len());
             for Finding { origin, message } in &findings {
-                let path = author(origin).and_then(|at| paths.get(at));
+                let path = setting_index(origin).and_then(|at| paths.get(at));
                 let setting = path.and_then(|path| self.settings.get(path));
                 let from = setting.map_or("the translation", |it| &it.from).to_owned();
                 match path.filter(|_| setting.is_some_and(|it| it.is_optional)) {
@@ -217,7 +217,7 @@ fn change(position: usize, (path, setting): (&Vec<String>, &Setting)) -> (String
     (quoted.collect::<Vec<_>>().join("."), change)
 }
 
-fn author(origin: &Origin) -> Option<usize> {
+fn setting_index(origin: &Origin) -> Option<usize> {
     match origin {
         Origin::Change { by, .. } => by.parse().ok(),
         Origin::Default | Origin::File { .. } | Origin::Variable { .. } => None,

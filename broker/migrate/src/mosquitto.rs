@@ -21,7 +21,7 @@ use crate::{Migration, MigrationError};
 const GLOBAL: &[Row] = &[
     ("max_packet_size", Move("mqtt.max_packet_size", packet_size)),
     ("retain_available", Move("mqtt.retain_available", boolean)),
-    ("max_inflight_messages", TryMove("mqtt.max_inflight", window)),
+    ("max_inflight_messages", TryMove("mqtt.max_inflight", inflight_limit)),
     ("max_queued_messages", TryMove("mqtt.max_mqueue_len", unlimited)),
     ("max_queued_bytes", TryMove("mqtt.max_mqueue_bytes", unlimited)),
     ("queue_qos0_messages", TryMove("mqtt.mqueue_store_qos0", boolean)),
@@ -79,7 +79,7 @@ pub fn from_mosquitto(file: &Path) -> Result<Migration, MigrationError> {
     draft.finish("Mosquitto")
 }
 
-/// Skein's defaults would refuse large messages and end sessions after two hours.
+/// Translates size and expiry limits. Skein's defaults would refuse large messages and end sessions after two hours.
 fn limits(global: &mut Section, draft: &mut Draft) {
     let packet = global
         .get("max_packet_size")
@@ -120,7 +120,7 @@ fn log(global: &mut Section, draft: &mut Draft) {
         let items = global.take(name).unwrap_or_default();
         items.as_array().into_iter().flatten().map(text).collect()
     };
-    let (kinds, places) = (take("log_type"), take("log_dest"));
+    let (kinds, destinations) = (take("log_type"), take("log_dest"));
     let is_wanted = |kind: &str| {
         kinds
             .iter()
@@ -133,9 +133,12 @@ fn log(global: &mut Section, draft: &mut Draft) {
     } else if !kinds.is_empty() {
         draft.dropped("log_type", "see `skein trace`");
     }
-    let mut has_console = places.is_empty();
-    for place in &places {
-        match place.split_once(char::is_whitespace).unwrap_or((place, "")) {
+    let mut has_console = destinations.is_empty();
+    for destination in &destinations {
+        match destination
+            .split_once(char::is_whitespace)
+            .unwrap_or((destination, ""))
+        {
             ("file", path) => {
                 draft.set("log.file.enable", true, "log_dest");
                 draft.set("log.file.path", path.trim(), "log_dest");
@@ -160,7 +163,7 @@ fn boolean(value: &Value) -> Value {
     flag(value).map_or_else(|| value.clone(), Value::from)
 }
 
-fn window(value: &Value) -> Value {
+fn inflight_limit(value: &Value) -> Value {
     if *value == 0 {
         u16::MAX.into()
     } else {

@@ -1,6 +1,6 @@
 //! EMQX's flat keys for authenticators and ACL sources, and the configuration's nested ones.
 //!
-//! The keys of the backend's section (`http`, `database` or `ldap`) and of `questions` stand at the top level of the flat
+//! The keys of the backend's section (`http`, `database` or `ldap`) and of `questions` (backend request settings) stand at the top level of the flat
 //! shape, a few under other names. What is unknown is passed on, for the configuration to refuse. A `kind` is
 //! the ID of an entry in the API, such as `password_based:mysql`, `jwt` or `file`.
 
@@ -21,7 +21,7 @@ pub struct ShapeError(pub String);
 
 static DECLARED: LazyLock<Vec<Key>> = LazyLock::new(keys);
 
-/// What answers add, and tuning of EMQX's drivers that has no counterpart here.
+/// Read-only fields of API responses, and tuning of EMQX's drivers that has no counterpart here.
 pub(crate) const IGNORED: [&str; 19] = [
     "algorithm",
     "auto_reconnect",
@@ -75,6 +75,7 @@ fn section(kind: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether Skein's configuration has this key in a section of an authenticator.
 fn is_declared(section: &str, name: &str) -> bool {
     let path = format!("authentication[].{section}.{name}");
     DECLARED.iter().any(|key| key.path == path)
@@ -160,11 +161,11 @@ pub fn nested_entry(kind: &str, flat: Value) -> Result<Value, ShapeError> {
     let is_secure = ssl
         .get("enable")
         .is_some_and(|it| *it == true || *it == "true");
-    hashing(kind, &mut fields)?;
+    translate_hashing(kind, &mut fields)?;
     match (kind, section) {
         ("file", _) => rules(&mut fields)?,
-        ("jwt", _) => tokens(&mut fields),
-        (_, Some("ldap")) => directory(&mut fields, is_secure),
+        ("jwt", _) => translate_jwt(&mut fields),
+        (_, Some("ldap")) => translate_ldap(&mut fields, is_secure),
         _ => {}
     }
     fields.retain(|name, _| !IGNORED.contains(&name.as_str()));
@@ -220,7 +221,7 @@ pub fn add_entry_defaults(kind: &str, entry: &mut Value) {
     }
 }
 
-fn hashing(kind: &str, fields: &mut Fields) -> Result<(), ShapeError> {
+fn translate_hashing(kind: &str, fields: &mut Fields) -> Result<(), ShapeError> {
     let mut hash = take_object(fields, "password_hash_algorithm");
     // The length is that of the stored hash.
     hash.remove("dk_length");
@@ -249,7 +250,7 @@ fn hashing(kind: &str, fields: &mut Fields) -> Result<(), ShapeError> {
     Ok(())
 }
 
-fn tokens(fields: &mut Fields) {
+fn translate_jwt(fields: &mut Fields) {
     let algorithm = fields.get("algorithm").and_then(Value::as_str);
     let unused: &[&str] = match (fields.get("use_jwks").and_then(Value::as_bool), algorithm) {
         (Some(true), _) => &["public_key", "public_key_file", "secret", "secret_file"],
@@ -282,7 +283,7 @@ fn tokens(fields: &mut Fields) {
     }
 }
 
-fn directory(fields: &mut Fields, is_secure: bool) {
+fn translate_ldap(fields: &mut Fields, is_secure: bool) {
     if let Some(Value::String(server)) = fields.remove("server") {
         let scheme = match (server.contains("://"), is_secure) {
             (true, _) => "",
@@ -313,7 +314,7 @@ fn rules(fields: &mut Fields) -> Result<(), ShapeError> {
         })?;
         text.clear();
         for warning in &translation.warnings {
-            // A String takes everything.
+            // Writing to a String cannot fail.
             _ = writeln!(
                 text,
                 "# Differs from EMQX, {}",

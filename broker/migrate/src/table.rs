@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::draft::Draft;
 use crate::section::{Section, text};
 
-/// Changes the spelling of a value.
+/// Converts a value to Skein's notation.
 pub(crate) type Convert = fn(&Value) -> Value;
 
 /// Names of settings, separated by spaces, and what becomes of them. A name also covers the keys below it, and `*` stands

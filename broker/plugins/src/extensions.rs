@@ -99,8 +99,8 @@ impl Extensions {
             ListenAddress::Unix(_) => None,
         });
         let extensions = Self {
-            plugins: each(&config.plugins.installed.0, plugin)?,
-            servers: each(&config.exhook.servers.0, server)?,
+            plugins: compile_all(&config.plugins.installed.0, plugin)?,
+            servers: compile_all(&config.exhook.servers.0, server)?,
             ports: ports.collect(),
         };
         extensions.check_functions()?;
@@ -152,7 +152,7 @@ pub(crate) fn are_same<T>(ours: &[Arc<T>], theirs: &[Arc<T>]) -> bool {
 }
 
 /// Compiles the items of a list, whose names must differ.
-fn each<T>(
+fn compile_all<T>(
     documents: &[Document],
     compile: impl Fn(&Document) -> Result<T, String>,
 ) -> Result<Vec<T>, String> {

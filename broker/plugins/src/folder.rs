@@ -1,4 +1,4 @@
-//! The files of plugins in a data directory: packages by their checksum, and allowances for uploads.
+//! The files of plugins in a data directory: packages by their checksum, and one-time upload permissions (*allowances*).
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _};

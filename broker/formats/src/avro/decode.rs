@@ -90,6 +90,7 @@ fn bytes<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8]> {
     take(rest, length)
 }
 
+/// Reads the index of a union branch or an enum symbol, and returns that element.
 fn choose<'s, T>(choices: &'s [T], rest: &mut &[u8]) -> Result<&'s T> {
     let index = long(rest)?;
     let chosen = usize::try_from(index).ok().and_then(|at| choices.get(at));

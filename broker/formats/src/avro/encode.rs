@@ -2,7 +2,7 @@
 
 use shard_rules::{Buffer, Context, EvalError, Value};
 
-use super::{Avro, Fallback, Type};
+use super::{Avro, DefaultValue, Type};
 use crate::binary::{
     Bytes, Result, deeper, expected, in_field, invalid, to_array, to_bytes, to_f32, to_f64,
     to_integer, to_map, to_text, write_varint, zigzag,
@@ -62,10 +62,12 @@ impl Avro {
                 to_map(value)?;
                 fields.iter().try_for_each(|field| {
                     let value = match (value.member(field.name.as_bytes()), &field.default) {
-                        (Value::Undefined, Some(Fallback::Json(text))) => {
+                        (Value::Undefined, Some(DefaultValue::Json(text))) => {
                             cx.parse_json(text.as_bytes())?
                         }
-                        (Value::Undefined, Some(Fallback::Bytes(bytes))) => Value::String(bytes),
+                        (Value::Undefined, Some(DefaultValue::Bytes(bytes))) => {
+                            Value::String(bytes)
+                        }
                         (given, _) => given,
                     };
                     let written = self.write(cx, out, field.kind, value, deeper(depth)?);

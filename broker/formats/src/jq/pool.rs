@@ -117,6 +117,7 @@ impl Process {
         Ok(process)
     }
 
+    /// Makes `program` the current one of the process, which compiles it if necessary.
     fn select(&mut self, program: &str) -> Reply<()> {
         if self.program.as_deref() == Some(program) {
             return Ok(Ok(()));

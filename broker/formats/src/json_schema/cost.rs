@@ -70,6 +70,7 @@ impl Costs {
         self.apply(cx, &[0], value, 0)
     }
 
+    /// Charges the budget for applying the subschemas at the positions `all` to `value`.
     fn apply(&self, cx: &Context<'_>, all: &[usize], value: Value<'_>, depth: usize) -> Result<()> {
         for node in all.iter().map(|&at| &self.0[at]) {
             if depth == APPLICATION_DEPTH_MAX {
@@ -157,6 +158,7 @@ struct Builder<'s> {
 }
 
 impl<'s> Builder<'s> {
+    /// The position of a subschema, which is added on first use.
     fn position(&mut self, schema: &'s Json) -> usize {
         let entry = self.positions.entry(core::ptr::from_ref(schema));
         *entry.or_insert_with(|| {

@@ -12,7 +12,7 @@ use store_model::Number;
 pub(super) struct Merge {
     parts: BTreeMap<Number, Part>,
     /// The merged entries that are not released, with their positions in the sequence.
-    open: VecDeque<(u64, Location)>,
+    unreleased: VecDeque<(u64, Location)>,
     last_position: u64,
     entries: u64,
     bytes: u64,
@@ -64,13 +64,13 @@ impl Merge {
 
     /// Forgets a part, and returns whether a reader may hold entries of it.
     pub(super) fn remove(&mut self, term: Number) -> bool {
-        let before = self.open.len();
+        let before = self.unreleased.len();
         if let Some(part) = self.parts.remove(&term) {
             self.entries -= part.entries;
             self.bytes -= part.bytes;
-            self.open.retain(|(_, it)| it.term != term);
+            self.unreleased.retain(|(_, it)| it.term != term);
         }
-        self.open.len() < before
+        self.unreleased.len() < before
     }
 
     /// The parts whose next entry is not indexed: each one's term, cursor and unread entries.
@@ -101,41 +101,43 @@ impl Merge {
                 .map(|(created, it)| Reverse((*created, it.term)))
         };
         let mut heads: BinaryHeap<_> = self.parts.values().filter_map(head).collect();
-        let before = self.open.len();
-        while self.open.len() - before < count
+        let before = self.unreleased.len();
+        while self.unreleased.len() - before < count
             && let Some(Reverse((_, term))) = heads.pop()
             && let Some(part) = self.parts.get_mut(&term)
             && let Some((_, location)) = part.ahead.pop_front()
         {
             self.last_position += 1;
-            self.open.push_back((self.last_position, location));
+            self.unreleased.push_back((self.last_position, location));
             if part.ahead.is_empty() && part.unread > 0 {
                 break;
             }
             heads.extend(head(part));
         }
-        self.open.len() > before
+        self.unreleased.len() > before
     }
 
     /// The merged entries from a position on.
     pub(super) fn merged(&self, from: u64) -> impl ExactSizeIterator<Item = (u64, Location)> {
-        self.open
-            .range(self.open.partition_point(|it| it.0 < from)..)
+        self.unreleased
+            .range(self.unreleased.partition_point(|it| it.0 < from)..)
             .copied()
     }
 
     /// Whether there is an entry from a position on, merged or not.
     pub(super) fn has_entries(&self, from: u64) -> bool {
-        self.entries > self.open.len() as u64 || self.merged(from).len() > 0
+        self.entries > self.unreleased.len() as u64 || self.merged(from).len() > 0
     }
 
     pub(super) fn contains(&self, position: u64) -> bool {
-        self.open.binary_search_by_key(&position, |it| it.0).is_ok()
+        self.unreleased
+            .binary_search_by_key(&position, |it| it.0)
+            .is_ok()
     }
 
     /// Releases the merged entries before a position.
     pub(super) fn release(&mut self, below: u64) {
-        while let Some((_, location)) = self.open.pop_front_if(|it| it.0 < below) {
+        while let Some((_, location)) = self.unreleased.pop_front_if(|it| it.0 < below) {
             let part = self
                 .parts
                 .get_mut(&location.term)

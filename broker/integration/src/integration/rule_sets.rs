@@ -45,7 +45,7 @@ impl Shared {
         let enabled = || catalog.rules.values().filter(|rule| rule.definition.enable);
         let decoders = || enabled().filter(|rule| rule.rule.uses_sparkplug());
         let here = decoders().take(1).map(|_| RuleMode::Inline(Arc::new([])));
-        // The worker of a jq rule has aliases of its own, so it gets the births through its queue.
+        // The worker of a jq rule has aliases of its own, so it gets the birth messages through its queue.
         let queued = decoders()
             .filter(|rule| is_for_shards && rule.rule.needs_worker())
             .map(|rule| self.deferred_mode(rule));

@@ -84,7 +84,7 @@ fn chain(entries: Vec<Section>, paths: &Paths<'_>, draft: &mut Draft) -> Vec<Val
     chain
 }
 
-/// Tells whether every client's user name is authenticated.
+/// Translates all authenticator chains, and returns whether every client's user name is authenticated.
 fn authentication(
     root: &mut Section,
     all: AuthScopes,
@@ -161,7 +161,7 @@ fn check(listener: &ListenerAuth, chain: &[Value], draft: &mut Draft) -> bool {
         );
         draft.error(&listener.key, &why);
     }
-    let proves = |entry: &Value| match entry["mechanism"].as_str() {
+    let verifies_username = |entry: &Value| match entry["mechanism"].as_str() {
         Some("jwt") => {
             entry["from"] == "username" || text(&entry["verify_claims"]).contains("${username}")
         }
@@ -171,9 +171,10 @@ fn check(listener: &ListenerAuth, chain: &[Value], draft: &mut Draft) -> bool {
     listener
         .certificate_names
         .contains(&"peer_cert_as_username")
-        || (authenticates && chain.iter().all(proves))
+        || (authenticates && chain.iter().all(verifies_username))
 }
 
+/// Translates an ACL source of type `file` into one with inline rules.
 fn acl_file(
     mut source: Section,
     authenticates_usernames: bool,

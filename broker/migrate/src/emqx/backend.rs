@@ -75,6 +75,7 @@ fn tls(entry: &mut Section, draft: &mut Draft) {
     entry.insert("ssl", kept);
 }
 
+/// Turns `file://` secrets into `*_file` keys, and resolves the path of the public key.
 fn secrets(entry: &mut Section, paths: &Paths<'_>) {
     for name in ["password", "secret"] {
         if let Some(file) = text(entry.get(name)).strip_prefix("file://") {
@@ -112,6 +113,7 @@ fn conditions(entry: &mut Section, draft: &mut Draft) {
     }
 }
 
+/// Notes that the built-in database needs a separate import, and drops an unusable bootstrap file.
 fn built_in(kind: &str, entry: &mut Section, draft: &mut Draft) {
     let what = if kind.contains(':') { "users" } else { "rules" };
     let why = format!(
@@ -129,7 +131,7 @@ fn built_in(kind: &str, entry: &mut Section, draft: &mut Draft) {
     }
 }
 
-/// EMQX's defaults differ from Skein's.
+/// Fills in EMQX's LDAP defaults, which differ from Skein's.
 fn ldap(kind: &str, entry: &mut Section) {
     entry.set_default("filter", "(objectClass=mqttUser)");
     if kind.contains(':') {

@@ -31,8 +31,8 @@ pub(super) fn translate(written: &Value) -> Result<String, String> {
     Ok(all.ok_or(UNSUPPORTED)?.join(" and "))
 }
 
-/// An expression for whole texts that matches where `pattern` matches a part, as EMQX searches.
-pub(crate) fn anywhere(pattern: &str) -> String {
+/// Wraps a regular expression so that it matches a substring, as in EMQX. Skein's match the whole text.
+pub(crate) fn unanchored(pattern: &str) -> String {
     format!("(?s:.*)(?:{pattern})(?s:.*)")
 }
 
@@ -44,20 +44,20 @@ fn condition(rest: &mut &str, depth: usize) -> Option<String> {
         "is_empty_val" => format!("{} == ''", variable(rest)?),
         "regex_match" => {
             let name = variable(rest)?;
-            sign(rest, ',')?;
+            expect_char(rest, ',')?;
             let (quote, pattern) = quoted(rest)?;
-            format!("{name} ~ {quote}{}{quote}", anywhere(pattern))
+            format!("{name} ~ {quote}{}{quote}", unanchored(pattern))
         }
         "str_eq" => equality(rest)?,
         "str_neq" => format!("not ({})", equality(rest)?),
         _ => return None,
     };
-    sign(rest, ')').map(|()| translated)
+    expect_char(rest, ')').map(|()| translated)
 }
 
 fn equality(rest: &mut &str) -> Option<String> {
     let left = variable(rest)?;
-    sign(rest, ',')?;
+    expect_char(rest, ',')?;
     if let Some((quote, text)) = quoted(rest) {
         return Some(format!("{left} == {quote}{text}{quote}"));
     }
@@ -68,8 +68,8 @@ fn equality(rest: &mut &str) -> Option<String> {
     ))
 }
 
-fn sign(rest: &mut &str, sign: char) -> Option<()> {
-    *rest = rest.trim_start().strip_prefix(sign)?;
+fn expect_char(rest: &mut &str, expected: char) -> Option<()> {
+    *rest = rest.trim_start().strip_prefix(expected)?;
     Some(())
 }
 

@@ -34,11 +34,11 @@ const NO_TYPE: &str = "Skein does not have this type";
 
 struct Integration<'a> {
     draft: &'a mut Draft,
-    /// What is left of actions and sources, as `actions.http:name`.
+    /// The actions and sources that were translated, as `actions.http:name`.
     kept: BTreeSet<String>,
 }
 
-/// Translates what `root` has of all this.
+/// Translates the bridges, rules and schemas of `root`.
 pub(crate) fn translate(root: &mut Section, draft: &mut Draft) {
     let mut all = Integration {
         draft,

@@ -82,7 +82,7 @@ pub(super) struct AuthScopes {
 struct Listeners<'a> {
     paths: &'a Paths<'a>,
     psk: Psk,
-    /// `mqtt` and `zones`, which say what a certificate stands for.
+    /// `mqtt` and `zones`, which hold the `peer_cert_as_*` settings.
     protocol: Value,
     scopes: AuthScopes,
 }
@@ -130,7 +130,7 @@ impl Listeners<'_> {
         let taken: Vec<_> = binds.filter_map(|(_, bind)| port(bind)).collect();
         for (kind, usual_port) in KINDS {
             let mut named = section.take_section(kind);
-            // Beside a listener on its port, the implied one can't have been open.
+            // The implicit default listener cannot have run if another listener has its port.
             let has_no_bind = |it: &Value| it.is_object() && it["bind"].is_null();
             let is_taken = taken.contains(&usual_port) || named.fields.values().any(has_no_bind);
             if kind != "quic" && !is_taken {

@@ -45,19 +45,19 @@ pub(super) struct Paths<'a> {
 
 impl<'a> Paths<'a> {
     fn new(files: &[PathBuf], environment: &'a BTreeMap<String, String>) -> Self {
-        let whole = |path: &Path| absolute(path).unwrap_or_else(|_| path.to_owned());
+        let to_absolute = |path: &Path| absolute(path).unwrap_or_else(|_| path.to_owned());
         let mut others = files.iter().filter(|file| !file.ends_with(CLUSTER));
         let beside = others
             .next()
-            .and_then(|file| Some(whole(file).parent()?.to_owned()));
+            .and_then(|file| Some(to_absolute(file).parent()?.to_owned()));
         let above_data = files.iter().find_map(|file| {
-            let file = whole(file);
+            let file = to_absolute(file);
             let is_usual = file.ends_with("data/configs/cluster.hocon");
             Some(file.ancestors().nth(3).filter(|_| is_usual)?.join("etc"))
         });
         let named = environment
             .get("EMQX_ETC_DIR")
-            .map(|it| whole(Path::new(it)));
+            .map(|it| to_absolute(Path::new(it)));
         let etc = named.or(beside).or(above_data);
         let etc = etc.unwrap_or_else(|| "/etc/emqx".into());
         // An archive or a container has `etc` below the working directory.
@@ -112,10 +112,12 @@ pub(super) fn load<'a>(
     let mut layers = Vec::new();
     for file in input.files {
         refuse_empty(file)?;
-        layers.push((rank(file), layer(file, &mut reader)?));
+        layers.push((precedence(file), layer(file, &mut reader)?));
     }
     let main = paths.etc.join("emqx.conf");
-    if layers.iter().all(|(rank, _)| *rank != 2) && !matches!(main.try_exists(), Ok(false)) {
+    if layers.iter().all(|(precedence, _)| *precedence != 2)
+        && !matches!(main.try_exists(), Ok(false))
+    {
         layers.push((2, layer(&main, &mut reader)?));
         draft.note(&main.display().to_string(), "also read, as EMQX does");
     }
@@ -138,14 +140,14 @@ pub(super) fn load<'a>(
         }
         let name = file.display().to_string();
         if !matches!(file.try_exists(), Ok(false)) {
-            layers.push((rank(&file), layer(&file, &mut reader)?));
+            layers.push((precedence(&file), layer(&file, &mut reader)?));
             draft.note(&name, "also read, as EMQX does");
         } else if file.ends_with(CLUSTER) {
             let why = "not found. It holds what was set in the dashboard, authentication included: if it is elsewhere, name it too";
             draft.note(&name, why);
         }
     }
-    layers.sort_by_key(|(rank, _)| *rank);
+    layers.sort_by_key(|(precedence, _)| *precedence);
     let mut tree = json!({});
     for (_, layer) in layers {
         merge(&mut tree, layer);
@@ -167,8 +169,8 @@ pub(super) fn load<'a>(
     Ok((Section::new("", fields), paths))
 }
 
-/// Later ranks override earlier ones. Variables have rank 3.
-fn rank(file: &Path) -> u8 {
+/// A higher precedence overrides a lower one. Environment variables have 3.
+fn precedence(file: &Path) -> u8 {
     match file.file_name().and_then(|name| name.to_str()) {
         Some(BASE) => 0,
         Some(CLUSTER) => 1,
@@ -177,6 +179,7 @@ fn rank(file: &Path) -> u8 {
     }
 }
 
+/// Parses one configuration file.
 fn layer(file: &Path, reader: &mut Reader<'_>) -> Result<Value, MigrationError> {
     let failed = |why: &str| MigrationError::new(file.display(), why);
     reader.file(file, 0).map_err(|why| match read(file) {

@@ -55,7 +55,7 @@ const API: &[Row] = &[
     ("*", MISSING),
 ];
 
-/// Skein has one level and one file.
+/// Translates `log`. Skein has one level and one file.
 pub(super) fn log(mut log: Section, draft: &mut Draft) {
     log.rename("console_handler", "console");
     log.rename("file_handlers", "file");
@@ -106,7 +106,7 @@ pub(super) fn log(mut log: Section, draft: &mut Draft) {
     apply(LOG, &log, "log", draft);
 }
 
-/// Skein's API has one listener, which is HTTPS if EMQX has both.
+/// Translates `dashboard`. Skein's API has one listener, which is HTTPS if EMQX has both.
 pub(super) fn dashboard(mut dashboard: Section, paths: &Paths<'_>, draft: &mut Draft) {
     let mut listeners = dashboard.take_section("listeners");
     let (mut http, mut https) = (
@@ -220,7 +220,7 @@ fn discovery(cluster: &mut Section, draft: &mut Draft) -> Fields {
     Fields::from_iter([(key.to_owned(), seeds)])
 }
 
-/// Where the successor of the Erlang node `name@host` listens.
+/// The cluster address of the Skein node that replaces the Erlang node `name@host`.
 fn peer(node: &str) -> String {
     match node.rsplit_once('@').map_or("127.0.0.1", |(_, host)| host) {
         host if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{CLUSTER_PORT}"),

@@ -73,7 +73,7 @@ impl<'a> Reader<'a> {
         folder: &Path,
         read: impl FnOnce(&mut Parser<'_, '_>) -> Result<Value, String>,
     ) -> Result<Value, String> {
-        self.spend(text.len())?;
+        self.count_bytes(text.len())?;
         let mut parser = Parser {
             reader: self,
             rest: text,
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn spend(&mut self, bytes: usize) -> Result<(), String> {
+    fn count_bytes(&mut self, bytes: usize) -> Result<(), String> {
         self.bytes += bytes;
         if self.bytes > INPUT_BYTES_MAX {
             return Err(format!(
@@ -122,9 +122,9 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    fn eat(&mut self, sign: &str) -> bool {
+    fn eat(&mut self, token: &str) -> bool {
         self.skip();
-        let rest = self.rest.strip_prefix(sign);
+        let rest = self.rest.strip_prefix(token);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
@@ -230,14 +230,14 @@ impl<'a> Parser<'a, '_> {
             }
             return Ok(items.into());
         }
-        // Parts that touch each other make one text.
+        // Adjacent parts are concatenated.
         let mut value = self.part(depth)?;
         while self
             .rest
             .starts_with(|it: char| !it.is_whitespace() && !"{}[],:=#/".contains(it))
         {
             let part = self.part(depth)?;
-            self.reader.spend(text(&value).len())?;
+            self.reader.count_bytes(text(&value).len())?;
             value = (text(&value) + &text(&part)).into();
         }
         if self.rest.trim_start().starts_with(['=', ':']) {
@@ -269,8 +269,8 @@ impl<'a> Parser<'a, '_> {
         let earlier = path.try_fold(&self.root, |value, name| value.get(name));
         let variable = || self.reader.environment.get(name).map(|text| scalar(text));
         match earlier.cloned().or_else(variable) {
-            Some(value) if depth + height(&value) > DEPTH_MAX => Err(too_deep()),
-            Some(value) => self.reader.spend(text(&value).len()).map(|()| value),
+            Some(value) if depth + nesting_depth(&value) > DEPTH_MAX => Err(too_deep()),
+            Some(value) => self.reader.count_bytes(text(&value).len()).map(|()| value),
             None if name != written => Ok(Value::Null),
             None => Err(format!(
                 "`${{{name}}}` is neither an earlier key nor an environment variable"
@@ -319,10 +319,10 @@ fn too_deep() -> String {
     format!("keys, lists and includes are nested more than {DEPTH_MAX} levels deep")
 }
 
-fn height(value: &Value) -> usize {
+fn nesting_depth(value: &Value) -> usize {
     let members = value.as_object().into_iter().flat_map(Fields::values);
     let children = members.chain(value.as_array().into_iter().flatten());
-    children.map(|it| 1 + height(it)).max().unwrap_or(0)
+    children.map(|it| 1 + nesting_depth(it)).max().unwrap_or(0)
 }
 
 fn unindent(block: &str) -> String {

@@ -18,14 +18,16 @@ pub(super) fn translate(listeners: &[ListenerAuth], draft: &mut Draft) {
     }
     let mut sources = Vec::new();
     for file in &files {
-        let users: Vec<_> = listeners
+        let file_listeners: Vec<_> = listeners
             .iter()
             .filter(|it| it.acl_file.as_deref() == *file)
             .collect();
-        let mut rules =
-            file.map_or_else(|| "allow all\n".to_owned(), |file| acl(file, &users, draft));
+        let mut rules = file.map_or_else(
+            || "allow all\n".to_owned(),
+            |file| acl(file, &file_listeners, draft),
+        );
         if files.len() > 1 {
-            let ids: Vec<_> = users.iter().map(|it| it.id.as_str()).collect();
+            let ids: Vec<_> = file_listeners.iter().map(|it| it.id.as_str()).collect();
             rules = rules
                 .lines()
                 .map(|rule| restricted(rule, &ids.join(",")))
@@ -107,10 +109,11 @@ fn acl(file: &str, listeners: &[&ListenerAuth], draft: &mut Draft) -> String {
     for warning in &translation.warnings {
         draft.differs(file, &warning.to_string());
     }
-    let is_unproved =
+    let is_unauthenticated =
         |it: &&ListenerAuth| it.allows_anonymous && !it.has_identity && it.password_file.is_none();
     let mut rules = translation.rules.lines();
-    if listeners.iter().any(is_unproved) && rules.any(|rule| rule.starts_with("deny user ")) {
+    if listeners.iter().any(is_unauthenticated) && rules.any(|rule| rule.starts_with("deny user "))
+    {
         let why = "denies a user name, but without `password_file` Skein would not apply the rule";
         draft.error(file, why);
     }

@@ -171,7 +171,7 @@ fn zone(listener: &mut Section, (key, zone): (&str, &str), draft: &mut Draft) {
     }
 }
 
-/// Tells whether TLS gives the user name.
+/// Translates the TLS options, and returns whether the certificate or PSK identity is the user name.
 fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Draft) -> bool {
     let from = listener.name();
     let set = |draft: &mut Draft, name: &str, value: Value| {

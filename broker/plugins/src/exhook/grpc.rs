@@ -57,7 +57,7 @@ pub(super) enum CallError {
 }
 
 impl CallError {
-    /// For an error in place of the response's headers, RFC 9113, 8.7.
+    /// Classifies an error that arrives before the response headers, see RFC 9113, 8.7.
     fn unanswered(error: h2::Error) -> Self {
         match error.reason().filter(|_| error.is_remote()) {
             // Only the streams above its last stream ID get the error of a GOAWAY.

@@ -56,7 +56,7 @@ fn peer_host(client: &Client<'_>) -> String {
     host.unwrap_or_default()
 }
 
-fn names(node: &Node, client: &Client<'_>) -> Fields {
+fn identity_fields(node: &Node, client: &Client<'_>) -> Fields {
     let username = client.username.unwrap_or_default();
     with_field_1(&node.name)
         .bytes(2, client.id)
@@ -65,7 +65,7 @@ fn names(node: &Node, client: &Client<'_>) -> Fields {
 
 /// `ClientInfo`. A field that is added again replaces the one here.
 pub(super) fn client_info(node: &Node, client: &Client<'_>) -> Fields {
-    names(node, client)
+    identity_fields(node, client)
         .bytes(5, peer_host(client))
         .bytes(7, "mqtt")
         .integer(10, client.username.is_none())
@@ -88,7 +88,7 @@ pub(super) fn connected_info(node: &Node, connection: &Connection<'_>) -> Fields
 
 /// `ConnInfo`
 pub(super) fn conn_info(node: &Node, connection: &Connection<'_>) -> Fields {
-    names(node, connection.client)
+    identity_fields(node, connection.client)
         .bytes(4, peer_host(connection.client))
         .integer(5, connection.local.map_or(0, |local| local.port()))
         .bytes(6, connection.protocol_name)

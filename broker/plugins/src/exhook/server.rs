@@ -39,7 +39,7 @@ pub enum ServerStatus {
     Disabled,
     /// Calls wait for an attempt to connect.
     Connecting,
-    /// It has been loaded.
+    /// It has answered `OnProviderLoaded`.
     Connected,
     /// The last attempt has failed for this reason, and calls fail at once.
     Disconnected(String),
