@@ -76,7 +76,7 @@ pub(crate) use self::retained_replay::{
 };
 pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub(crate) use self::rewrite::{
-    EffectiveTopic, Placeholders, is_within_limits, named, rewritten, split_prefix,
+    EffectiveTopic, Placeholders, is_within_limits, rewrite_and_mount, rewritten, split_prefix,
 };
 pub(crate) use self::session::{Identity, Redispatch, Session};
 pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
@@ -112,7 +112,7 @@ pub(crate) struct Clients {
     /// Empty between calls.
     pub(crate) answers: Vec<u8>,
     /// Subscribers excluded from a batched delivery. Empty between calls.
-    pub(crate) apart: Vec<Subscriber>,
+    pub(crate) unbatched: Vec<Subscriber>,
     /// The message currently being delivered to stored sessions.
     pub(crate) writing: Writing,
     /// Connections with a session.
@@ -151,7 +151,7 @@ impl Clients {
             backpressure: Backpressure::new(seed),
             memory: MemoryGuard::default(),
             answers: Vec::new(),
-            apart: Vec::new(),
+            unbatched: Vec::new(),
             writing: Writing::default(),
             live: 0,
             queued: 0,
@@ -289,7 +289,7 @@ impl Clients {
         };
         // Queued acknowledgements were never sent, so they can be discarded.
         connection.acks = None;
-        if connection.silent {
+        if connection.connack_queued {
             let session = connection.session.and_then(|it| self.sessions.get(it));
             let is_replicated = session.is_some_and(|it| it.number.partition().is_some());
             if is_replicated

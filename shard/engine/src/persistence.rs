@@ -224,6 +224,7 @@ impl Persistence {
         self.journal.is_settled() && self.deferred.is_empty() && self.waiters.is_empty()
     }
 
+    /// A shard's ID together with the shard count, as dedup records store it.
     pub(super) fn home_of(&self, shard: ShardId) -> Home {
         Home::new(shard, self.rings.len()).expect("the shard index is in range")
     }

@@ -70,6 +70,7 @@ impl Authorizer {
         &mut self.cache
     }
 
+    /// Whether the policy can deny anything to a connected client.
     pub(crate) const fn is_restricted(&self) -> bool {
         self.is_restricted
     }

@@ -24,7 +24,7 @@ pub(crate) struct AclCache {
     /// The current [`Access::acl_version`].
     acl_version: u64,
     /// Whether the cache may hold decisions of an earlier version.
-    has_earlier: bool,
+    has_stale: bool,
 }
 
 /// A connection and its peer address. A decision is valid for that address only.
@@ -57,7 +57,7 @@ impl AclCache {
             quotas: Recent::new(DECISIONS_MAX, seed),
             quota_max: access.decisions_max(),
             acl_version: access.acl_version(),
-            has_earlier: false,
+            has_stale: false,
         }
     }
 
@@ -70,7 +70,7 @@ impl AclCache {
             self.clear(access);
         } else if acl_version > self.acl_version {
             self.acl_version = acl_version;
-            self.has_earlier = !self.recent.is_empty();
+            self.has_stale = !self.recent.is_empty();
         }
     }
 
@@ -88,12 +88,16 @@ impl AclCache {
     }
 
     /// Whether the cache may hold decisions of an earlier version.
-    pub(crate) const fn has_earlier(&self) -> bool {
-        self.has_earlier
+    pub(crate) const fn has_stale(&self) -> bool {
+        self.has_stale
     }
 
     /// The version of the cached decision for this action, if it is older than the current one.
-    pub(crate) fn earlier(&mut self, requester: Requester, action: &AclAction<'_>) -> Option<u64> {
+    pub(crate) fn stale_version(
+        &mut self,
+        requester: Requester,
+        action: &AclAction<'_>,
+    ) -> Option<u64> {
         let acl_version = self
             .entry(requester, action, self.hash(action))?
             .acl_version;
@@ -186,8 +190,8 @@ impl AclCache {
     /// The table key. It omits the address, so that after an address change the new decision
     /// replaces the old one.
     #[inline]
-    fn slot(&self, hash: u64, (connection, _, rest): RequestKey) -> u64 {
-        self.seed.hash_one((hash, connection, rest))
+    fn slot(&self, hash: u64, (connection, _, flags): RequestKey) -> u64 {
+        self.seed.hash_one((hash, connection, flags))
     }
 
     /// The entry for this action, even if expired or stale. `hash` is the topic hash.
@@ -212,11 +216,11 @@ impl AclCache {
 }
 
 fn request_key((connection, address): Requester, action: &AclAction<'_>) -> RequestKey {
-    let rest = match action {
+    let flags = match action {
         AclAction::Publish { qos, retain, .. } => qos.bits() | u8::from(*retain) << 2,
         AclAction::Subscribe { qos, .. } => qos.bits() | 1 << 3,
     };
-    (connection, address.ip_bits(), rest)
+    (connection, address.ip_bits(), flags)
 }
 
 #[cfg(test)]
@@ -315,7 +319,7 @@ mod tests {
         assert_eq!((known(1, "a"), known(1, "b")), (None, None));
         assert_eq!(known(2, "a"), Some(Permission::Allow));
         assert_eq!(
-            decisions.earlier(from(1), &on("a")),
+            decisions.stale_version(from(1), &on("a")),
             Some(NEVER_AUTHORIZED),
             "it cannot be revalidated"
         );

@@ -24,9 +24,9 @@ pub(crate) struct DecisionCounts {
     pub(crate) allowed: u64,
     pub(crate) denied: u64,
     /// Decided by the control plane after a cache miss.
-    pub(crate) asked: u64,
+    pub(crate) cache_misses: u64,
     /// Decided by the cache.
-    pub(crate) remembered: u64,
+    pub(crate) cache_hits: u64,
     pub(crate) of_superuser: u64,
     pub(crate) unmatched: u64,
 }
@@ -37,9 +37,9 @@ impl DecisionCounts {
     pub(crate) const fn source(self) -> &'static str {
         if self.of_superuser > 0 {
             "superuser"
-        } else if self.asked > 0 {
+        } else if self.cache_misses > 0 {
             "external"
-        } else if self.remembered > 0 {
+        } else if self.cache_hits > 0 {
             "cache"
         } else if self.unmatched < self.allowed + self.denied {
             "acl"
@@ -54,13 +54,13 @@ impl Counters {
     pub(crate) const fn count_decisions(&mut self, decision_counts: DecisionCounts) {
         self.authorization_allow += decision_counts.allowed;
         self.authorization_deny += decision_counts.denied;
-        self.authorization_cache_hit += decision_counts.remembered;
-        self.authorization_cache_miss += decision_counts.asked;
+        self.authorization_cache_hit += decision_counts.cache_hits;
+        self.authorization_cache_miss += decision_counts.cache_misses;
         self.authorization_superuser += decision_counts.of_superuser;
         self.authorization_nomatch += decision_counts.unmatched;
     }
 
-    /// Counts `count` allowed simple publishes.
+    /// Counts `count` publishes that the fast path has allowed.
     #[inline]
     pub(crate) fn count_allowed(&mut self, reason: DecisionReason, count: u32) {
         if matches!(reason, DecisionReason::Unrestricted) {

@@ -1,6 +1,6 @@
 //! Connect rate limits per client and per address. Exceeding one refuses the CONNECT, but bans nobody.
 //!
-//! A client is its id at its address, so that the same id elsewhere cannot use up its rate. The address as a whole is charged
+//! A client is identified by its ID and address, so that the same id elsewhere cannot use up its rate. The address as a whole is charged
 //! after that. All shards share one table, because the clients of one address live on many shards.
 
 use core::fmt;

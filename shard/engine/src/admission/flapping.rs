@@ -79,7 +79,7 @@ impl Flapping {
         is_over
     }
 
-    pub(crate) fn bans(&mut self, key: u64, now: Instant) -> bool {
+    pub(crate) fn is_banned(&mut self, key: u64, now: Instant) -> bool {
         let known = self.recent.find(key);
         known.is_some_and(|disconnects| disconnects.banned_until > now)
     }

@@ -60,7 +60,7 @@ pub(super) struct Overload {
     late: Duration,
     is_active: bool,
     /// The end of [`START_UP`], or `None` before the first connection.
-    settled_at: Option<Instant>,
+    start_up_ends_at: Option<Instant>,
 }
 
 impl Overload {
@@ -69,7 +69,7 @@ impl Overload {
             settings,
             late: Duration::ZERO,
             is_active: false,
-            settled_at: None,
+            start_up_ends_at: None,
         }
     }
 
@@ -79,7 +79,7 @@ impl Overload {
 
     /// Starts the grace period on the first connection.
     pub(super) fn record_connect(&mut self, now: Instant) {
-        self.settled_at.get_or_insert(now + START_UP);
+        self.start_up_ends_at.get_or_insert(now + START_UP);
     }
 
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
@@ -105,8 +105,12 @@ impl Overload {
         } = *settings;
         let before = self.is_active;
         let bound = if before { delay_max / 2 } else { delay_max };
-        let is_settled = self.settled_at.is_some_and(|at| at <= now);
-        let divisor = if before || !is_settled { HYSTERESIS } else { 1 };
+        let is_past_start_up = self.start_up_ends_at.is_some_and(|at| at <= now);
+        let divisor = if before || !is_past_start_up {
+            HYSTERESIS
+        } else {
+            1
+        };
         if busy > bound {
             let counted = busy.min(patience / LATE_TURNS_MIN) / divisor;
             self.late = patience.min(self.late + counted);
@@ -136,7 +140,7 @@ mod tests {
     /// A shard with default settings, past its grace period.
     fn shard() -> Overload {
         let mut shard = Overload::new(Some(OverloadSettings::default()));
-        shard.settled_at = Some(Instant::ZERO);
+        shard.start_up_ends_at = Some(Instant::ZERO);
         shard
     }
 
@@ -237,7 +241,7 @@ mod tests {
                 shard.record_connect(at);
             }
             if first_at == Some(Instant::ZERO) {
-                shard.settled_at = Some(start);
+                shard.start_up_ends_at = Some(start);
             }
             let begins = changes_after(&mut shard, &[(60, 0)]);
             assert_eq!(begins, Some(expected), "{first_at:?}");

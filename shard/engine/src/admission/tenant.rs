@@ -58,7 +58,7 @@ pub struct TenantPermit {
     /// This client's subscription count.
     subscriptions: AtomicU32,
     /// A further permit whose limits also apply to the client.
-    beside: Option<Arc<Self>>,
+    chained: Option<Arc<Self>>,
 }
 
 impl Tenant {
@@ -97,15 +97,15 @@ impl Tenant {
         admitted.map(|()| TenantPermit {
             tenant: Arc::clone(self),
             subscriptions: AtomicU32::new(0),
-            beside: None,
+            chained: None,
         })
     }
 }
 
 impl TenantPermit {
     /// Chains another permit, so that the limits of both apply.
-    pub(crate) fn beside(mut self, other: Option<Arc<Self>>) -> Self {
-        self.beside = other;
+    pub(crate) fn chained(mut self, other: Option<Arc<Self>>) -> Self {
+        self.chained = other;
         self
     }
 
@@ -117,13 +117,13 @@ impl TenantPermit {
             settings.bytes_rate,
             settings.subscribes_rate,
         ];
-        rates.iter().any(Option::is_some) || self.beside.as_deref().is_some_and(Self::is_limited)
+        rates.iter().any(Option::is_some) || self.chained.as_deref().is_some_and(Self::is_limited)
     }
 
     /// Whether any delivery rate limit applies.
     pub(crate) fn limits_deliveries(&self) -> bool {
         let is_limited = self.tenant.settings.delivery_rates.is_limited();
-        is_limited || self.beside.as_deref().is_some_and(Self::limits_deliveries)
+        is_limited || self.chained.as_deref().is_some_and(Self::limits_deliveries)
     }
 
     /// Reserves tokens for an inbound packet. Returns when it may proceed, or `None` for
@@ -138,9 +138,9 @@ impl TenantPermit {
             bytes: settings.bytes_rate,
         };
         let own = limiter.reserve(&rates, cost, now);
-        let beside = self.beside.as_ref();
-        let beside = beside.and_then(|permit| permit.reserve(cost, now));
-        own.max(beside)
+        let chained = self.chained.as_ref();
+        let chained = chained.and_then(|permit| permit.reserve(cost, now));
+        own.max(chained)
     }
 
     /// Like [`Self::reserve`], for a delivery.
@@ -149,9 +149,9 @@ impl TenantPermit {
             settings, limiter, ..
         } = &*self.tenant;
         let own = limiter.reserve_delivery(&settings.delivery_rates.into(), cost, now);
-        let beside = self.beside.as_ref();
-        let beside = beside.and_then(|permit| permit.reserve_delivery(cost, now));
-        own.max(beside)
+        let chained = self.chained.as_ref();
+        let chained = chained.and_then(|permit| permit.reserve_delivery(cost, now));
+        own.max(chained)
     }
 
     /// Counts a new subscription. Returns false if the limit is reached.
@@ -159,7 +159,7 @@ impl TenantPermit {
         if !self.add_own_subscription() {
             return false;
         }
-        let is_added = self.beside.as_deref().is_none_or(Self::add_subscription);
+        let is_added = self.chained.as_deref().is_none_or(Self::add_subscription);
         if !is_added {
             let order = Ordering::Relaxed;
             self.subscriptions.fetch_sub(1, order);
@@ -180,8 +180,8 @@ impl TenantPermit {
     /// Sets the client's subscription count without checking the limit.
     pub(crate) fn set_subscriptions(&self, count: usize) {
         self.set_own_subscriptions(count);
-        if let Some(beside) = &self.beside {
-            beside.set_subscriptions(count);
+        if let Some(chained) = &self.chained {
+            chained.set_subscriptions(count);
         }
     }
 
@@ -278,7 +278,7 @@ mod tests {
             let [own, other] = tenants
                 .each_ref()
                 .map(|it| it.admit(now).expect("there is room"));
-            let permit = own.beside(Some(Arc::new(other)));
+            let permit = own.chained(Some(Arc::new(other)));
             assert!(permit.is_limited());
             assert!(permit.add_subscription() && !permit.add_subscription());
             let subscriptions = tenants.each_ref();

@@ -50,7 +50,7 @@ impl Clients {
             return false;
         }
         let flapping = self.admission.flapping_mut();
-        let is_banned = flapping.bans(flapping.key(client, user), self.now);
+        let is_banned = flapping.is_banned(flapping.key(client, user), self.now);
         self.counters.client_flapping_refused += u64::from(is_banned);
         is_banned
     }

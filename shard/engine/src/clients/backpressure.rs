@@ -86,6 +86,7 @@ impl Backpressure {
         }
     }
 
+    /// Schedules a check of whether a session must block publishers.
     pub(crate) fn check(&mut self, key: SessionKey) {
         if self.changed.last() != Some(&key) {
             self.changed.push(key);

@@ -11,8 +11,8 @@ use crate::key::SessionKey;
 /// The cluster state of a shard's sessions.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterSessions {
-    /// The numbers of the claims of clean sessions, by session index.
-    epochs: BTreeMap<u32, u64>,
+    /// The number of each clean session's claim to its client ID, by session index.
+    claim_numbers: BTreeMap<u32, u64>,
     /// `Some`: clients are redirected to other nodes.
     evacuation: Option<Arc<Evacuation>>,
     filter: DeliveryFilter,
@@ -22,20 +22,20 @@ pub(crate) struct ClusterSessions {
 
 impl ClusterSessions {
     /// The number of a clean session's claim, or 0 for a session that runs on its partition's leader.
-    pub(crate) fn epoch(&self, key: SessionKey) -> u64 {
-        self.epochs.get(&key.index()).copied().unwrap_or(0)
+    pub(crate) fn claim_number(&self, key: SessionKey) -> u64 {
+        self.claim_numbers.get(&key.index()).copied().unwrap_or(0)
     }
 
     pub(crate) fn claim_count(&self) -> usize {
-        self.epochs.len()
+        self.claim_numbers.len()
     }
 
-    pub(crate) fn set_epoch(&mut self, key: SessionKey, epoch: u64) {
-        self.epochs.insert(key.index(), epoch);
+    pub(crate) fn set_claim_number(&mut self, key: SessionKey, claim_number: u64) {
+        self.claim_numbers.insert(key.index(), claim_number);
     }
 
-    pub(crate) fn take_epoch(&mut self, key: SessionKey) -> Option<u64> {
-        self.epochs.remove(&key.index())
+    pub(crate) fn take_claim_number(&mut self, key: SessionKey) -> Option<u64> {
+        self.claim_numbers.remove(&key.index())
     }
 
     pub(crate) fn evacuation(&self) -> Option<Arc<Evacuation>> {

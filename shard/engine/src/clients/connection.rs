@@ -65,10 +65,10 @@ pub(crate) struct Connection {
     /// Whether acknowledgements wait for durability.
     pub(crate) strict: bool,
     /// Whether CONNACK is still queued, which blocks all other packets.
-    pub(crate) silent: bool,
+    pub(crate) connack_queued: bool,
     /// Whether the client has re-authenticated, so that earlier external ACL decisions may be
     /// stale.
-    pub(crate) renewed: bool,
+    pub(crate) reauthenticated: bool,
     /// Whether the client set the bridge bit of the protocol level.
     pub(crate) is_bridge: bool,
     /// The Clean Start flag of its CONNECT.
@@ -126,8 +126,8 @@ impl Connection {
             congested: false,
             has_backlog: false,
             strict: false,
-            silent: false,
-            renewed: false,
+            connack_queued: false,
+            reauthenticated: false,
             is_bridge: false,
             clean_start: false,
         }

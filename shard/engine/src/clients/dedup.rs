@@ -22,7 +22,9 @@ impl Clients {
     }
 }
 
-/// The hashes of the `groups` that already have a message. A record proves nothing if one of its groups is gone.
+/// The hashes of the `groups` that already have a message.
+///
+/// A record holds the XOR of its groups' hashes, so it is ignored if one of them no longer exists.
 pub(crate) fn served(records: &[StoredReceipt], groups: &[GroupRoute]) -> Vec<u64> {
     if records.is_empty() {
         return Vec::new();
@@ -30,12 +32,12 @@ pub(crate) fn served(records: &[StoredReceipt], groups: &[GroupRoute]) -> Vec<u6
     let hashes: Vec<u64> = groups.iter().map(|group| group.hash).collect();
     let serving = records.iter().filter(|it| it.receipt.groups != 0);
     serving
-        .flat_map(|it| parts_of(it.receipt.groups, &hashes))
+        .flat_map(|it| subset_with_xor(it.receipt.groups, &hashes))
         .collect()
 }
 
 /// The `hashes` whose XOR is `all`.
-fn parts_of(all: u64, hashes: &[u64]) -> Vec<u64> {
+fn subset_with_xor(all: u64, hashes: &[u64]) -> Vec<u64> {
     if hashes.contains(&all) {
         return vec![all];
     }
@@ -52,13 +54,16 @@ fn parts_of(all: u64, hashes: &[u64]) -> Vec<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::parts_of;
+    use super::subset_with_xor;
 
     #[test]
     fn groups_are_recovered_from_their_xor() {
         let hashes = [0x11, 0x202, 0x4004, 0x8_0008];
-        assert_eq!(parts_of(0x202, &hashes), [0x202]);
-        assert_eq!(parts_of(0x8_401d, &hashes), [0x11, 0x4004, 0x8_0008]);
-        assert!(parts_of(0x511, &hashes).is_empty(), "one group is gone");
+        assert_eq!(subset_with_xor(0x202, &hashes), [0x202]);
+        assert_eq!(subset_with_xor(0x8_401d, &hashes), [0x11, 0x4004, 0x8_0008]);
+        assert!(
+            subset_with_xor(0x511, &hashes).is_empty(),
+            "one group is gone"
+        );
     }
 }

@@ -49,8 +49,8 @@ impl Clients {
             return self.enqueue(key, options, envelope);
         };
         let account = (&self.listeners, &mut self.counters);
-        if let Some(until) = connection.delays(account, envelope.message(), now) {
-            self.hold_back(connection_key, until);
+        if let Some(until) = connection.charge_delivery(account, envelope.message(), now) {
+            self.schedule_throttled(connection_key, until);
             return self.enqueue(key, options, envelope);
         }
         let unbounded = connection.packet_bytes_max == u32::MAX;
@@ -260,7 +260,7 @@ impl Clients {
             Some(Resend::Publish(id, delivery)) => {
                 let delivery = delivery.clone();
                 if !self.send_again(connection, id, &delivery, now, out) {
-                    self.give_up(key, id, now);
+                    self.discard_inflight(key, id, now);
                 }
                 true
             }
@@ -268,16 +268,16 @@ impl Clients {
     }
 
     /// Discards a delivery that the client cannot accept, as if it were acknowledged.
-    pub(crate) fn give_up(&mut self, key: SessionKey, id: PacketId, now: Instant) {
+    pub(crate) fn discard_inflight(&mut self, key: SessionKey, id: PacketId, now: Instant) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let number = session.number;
-        let mut given_up = session.outbound.puback(id);
-        if given_up == Acknowledged::Unknown {
-            given_up = session.outbound.pubrec(id, true, now);
+        let mut discarded = session.outbound.puback(id);
+        if discarded == Acknowledged::Unknown {
+            discarded = session.outbound.pubrec(id, true, now);
         }
-        if let Acknowledged::Done(Some(delivery)) = given_up {
+        if let Acknowledged::Done(Some(delivery)) = discarded {
             self.write_removal(number, &delivery, Some(id));
         }
     }

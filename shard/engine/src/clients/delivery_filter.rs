@@ -10,12 +10,12 @@ use store_model::{Number, Operation, PutSequence};
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryFilter {
     leader_epochs: Vec<u64>,
-    /// The highest number delivered, by partition and producer. Producers are the partitions and the shards of all nodes.
+    /// The highest sequence number delivered, by partition and producer. A producer is a partition's outbox or a shard of any node.
     delivered: BTreeMap<(Option<u16>, u64), u64>,
     /// The tag of the message that is being delivered.
     tag: Option<DeliveryTag>,
     /// The partitions that get it, if it is numbered.
-    entered: BTreeSet<Option<u16>>,
+    admitted: BTreeSet<Option<u16>>,
 }
 
 impl DeliveryFilter {
@@ -24,7 +24,7 @@ impl DeliveryFilter {
         self.leader_epochs = leaders.map(|it| it.map_or(0, |it| it.epoch.0)).collect();
     }
 
-    /// Restores the committed numbers of a partition, by producer.
+    /// Restores a partition's highest committed sequence number for each producer.
     pub(crate) fn load(&mut self, partition: u16, numbers: Vec<(u64, u64)>) {
         for (producer, number) in numbers {
             self.delivered.insert((Some(partition), producer), number);
@@ -38,7 +38,7 @@ impl DeliveryFilter {
         });
     }
 
-    /// Forgets the numbers that unreplicated sessions have had.
+    /// Forgets the sequence numbers delivered to unreplicated sessions.
     pub(crate) fn forget_unreplicated(&mut self) {
         self.delivered
             .retain(|(partition, _), _| partition.is_some());
@@ -50,13 +50,13 @@ impl DeliveryFilter {
 
     /// Whether a partition gets the current message, which is addressed to it.
     pub(crate) fn admits_partition(&mut self, partition: PartitionId) -> bool {
-        self.enter(Some(partition.0))
+        self.admit(Some(partition.0))
     }
 
     /// Whether a session gets the current message.
     #[inline]
     pub(crate) fn admits(&mut self, session: Number) -> bool {
-        self.tag.is_none() || self.enter(session.partition())
+        self.tag.is_none() || self.admit(session.partition())
     }
 
     #[inline(never)]
@@ -69,7 +69,8 @@ impl DeliveryFilter {
         core::mem::replace(last, number.max(*last))
     }
 
-    fn enter(&mut self, partition: Option<u16>) -> bool {
+    /// Admits the current message to a partition, unless it is for another leader epoch or is a duplicate.
+    fn admit(&mut self, partition: Option<u16>) -> bool {
         let tag = self.tag.unwrap_or_default();
         let epoch = partition.map_or(0, |it| self.leader_epochs[usize::from(it)]);
         if !(tag.first_epoch..=tag.last_epoch).contains(&epoch) {
@@ -79,7 +80,7 @@ impl DeliveryFilter {
             if self.delivered.get(&(partition, tag.producer)) >= Some(&tag.number) {
                 return false;
             }
-            self.entered.insert(partition);
+            self.admitted.insert(partition);
         }
         true
     }
@@ -90,7 +91,7 @@ impl DeliveryFilter {
             producer, number, ..
         } = self.tag.take()?;
         let mut partitions = Vec::new();
-        while let Some(partition) = self.entered.pop_first() {
+        while let Some(partition) = self.admitted.pop_first() {
             self.delivered.insert((partition, producer), number);
             partitions.extend(partition);
         }

@@ -54,9 +54,9 @@ impl DeliveryLimiter {
             let rates = settings.total_delivery_rates.into();
             let listener = settings.limiter.reserve_delivery(&rates, cost, now);
             let tenant = tenant.and_then(|permit| permit.reserve_delivery(cost, now));
-            let together = listener.max(tenant);
-            self.is_reserved = together.is_some();
-            together
+            let shared_wait = listener.max(tenant);
+            self.is_reserved = shared_wait.is_some();
+            shared_wait
         });
         self.until = wait.unwrap_or(self.until);
         wait
@@ -83,7 +83,7 @@ impl DeliveryLimiter {
 impl Connection {
     /// Charges a delivery. Returns when it may be sent, or `None` for immediately.
     #[inline]
-    pub(crate) fn delays(
+    pub(crate) fn charge_delivery(
         &mut self,
         (listeners, counters): (&Listeners, &mut Counters),
         message: &MessageRef<'_>,
@@ -131,15 +131,15 @@ impl Clients {
             return false;
         };
         let account = (&self.listeners, &mut self.counters);
-        let wait = connection.delays(account, message, now);
+        let wait = connection.charge_delivery(account, message, now);
         if let Some(until) = wait {
-            self.hold_back(key, until);
+            self.schedule_throttled(key, until);
         }
         wait.is_some()
     }
 
     /// Schedules a retry of throttled deliveries.
-    pub(super) fn hold_back(&mut self, key: ConnectionKey, until: Instant) {
+    pub(super) fn schedule_throttled(&mut self, key: ConnectionKey, until: Instant) {
         self.arm_connection(key, until);
         let connection = self.connections.get(key);
         if let Some(session) = connection.and_then(|connection| connection.session) {

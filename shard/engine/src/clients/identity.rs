@@ -5,7 +5,7 @@ use std::sync::Arc;
 use wire_message::ClientId;
 use wire_mqtt::Connect;
 
-use super::{Clients, Identity, Placeholders, named};
+use super::{Clients, Identity, Placeholders, rewrite_and_mount};
 use crate::access::{Certificate, Granted, Principal};
 use crate::key::ConnectionKey;
 use crate::settings::RewriteAction;
@@ -53,7 +53,7 @@ impl Clients {
             let filter = placeholders.fill(&automatic.filter);
             let canonical = self.streams.catalog.canonical(&filter, mount);
             let filter = canonical.as_deref().unwrap_or(&filter);
-            named(&settings.rewrite, mount, filter, action, names).into_owned()
+            rewrite_and_mount(&settings.rewrite, mount, filter, action, names).into_owned()
         });
         filters.collect()
     }

@@ -18,7 +18,7 @@ pub(crate) const STORE_BACKLOG: &str = "128 MiB of writes per shard that wait fo
 pub(crate) const SUBSCRIBER_QUEUE: &str =
     "`mqtt.max_mqueue_bytes` or `mqtt.max_mqueue_len` of a subscriber";
 pub(crate) const SUBSCRIPTIONS: &str = "`mqtt.max_subscriptions`";
-pub(crate) const SUBSCRIPTIONS_TOGETHER: &str =
+pub(crate) const SUBSCRIPTIONS_TOTAL: &str =
     "`tenants.max_subscriptions` or `zones.NAME.limits.max_subscriptions`";
 pub(crate) const SUBSCRIPTIONS_WILDCARD: &str = "`mqtt.max_wildcard_subscriptions`";
 pub(crate) const TOPIC: &str = "`mqtt.max_topic_levels` or `mqtt.max_topic_length`";

@@ -18,6 +18,7 @@ struct Listener {
     is_running: bool,
 }
 
+/// The progress of disconnecting a listener's clients: the next connection index, or finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Drain {
     From(u32),

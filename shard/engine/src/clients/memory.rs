@@ -80,20 +80,20 @@ impl Clients {
         self.lacks_memory(from)
     }
 
-    /// Takes the sweep a step further. Returns the sessions that are to be shed.
+    /// Continues the scan for large sessions. Returns those above the current threshold.
     pub(crate) fn sweep_memory(&mut self, now: Instant) -> Vec<SessionKey> {
         let pressure = self.memory.pressure;
         let sweep = self.memory.sweep.take();
         let Some(mut sweep) = sweep.filter(|_| pressure > MemoryPressure::Normal) else {
             return Vec::new();
         };
-        let (floor_bytes, rest) = pressure.sweep_limits();
+        let (floor_bytes, pause) = pressure.sweep_limits();
         let (mut large, mut work, mut due) = (Vec::new(), 0, now);
         while work < SWEEP_WORK_MAX {
             let Some(key) = self.sessions.key_from(sweep.next) else {
                 sweep.next = 0;
                 sweep.threshold_bytes = floor_bytes.max(sweep.threshold_bytes / 4);
-                due = now + rest;
+                due = now + pause;
                 break;
             };
             sweep.next = key.index() + 1;

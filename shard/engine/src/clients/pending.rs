@@ -52,7 +52,7 @@ pub(crate) struct Pending {
     pub(crate) client: Option<ClientId>,
     /// The result of authentication.
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
-    /// Its CONNECT stops after authentication.
+    /// Whether the CONNECT pauses after authentication, for a gateway.
     pub(crate) is_held: bool,
     /// The partition on whose leader the CONNECT runs. `None` for a session that stays on the accepting node.
     pub(crate) partition: Option<PartitionId>,

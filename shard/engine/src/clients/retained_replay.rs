@@ -41,7 +41,7 @@ impl RetainedReplays {
         replays.any(|replay| is_session_state(&replay.subscription) && !replay.is_finished())
     }
 
-    /// A newer message on `topic` is being delivered.
+    /// Drops the replays' messages on `topic`, because a newer one is being delivered.
     pub(crate) fn supersede(&mut self, topic: TopicRef<'_>) {
         for replay in &mut self.queue {
             if !replay.filter.as_ref().matches(topic) {
@@ -64,7 +64,7 @@ impl RetainedReplays {
         replays.for_each(|replay| replay.is_marked_pending = false);
     }
 
-    /// The subscription has ended.
+    /// Cancels the replay of a subscription that has ended.
     pub(crate) fn remove(&mut self, id: SubscriptionId) {
         if !self.may_have(id) {
             return;

@@ -20,9 +20,9 @@ pub(crate) struct RetainedRuns {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Run {
     pub(crate) packets: u32,
-    /// Of those that are not consumed yet.
+    /// The size of the packets that are not consumed yet.
     pub(crate) bytes: u32,
-    /// Whether nothing is left to do but deliver and acknowledge them: they have a payload.
+    /// Whether the fast path may deliver them. False for deletions, which have an empty payload.
     pub(crate) is_forwardable: bool,
 }
 

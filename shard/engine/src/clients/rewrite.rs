@@ -95,7 +95,7 @@ impl Clients {
             && others.all(|template| {
                 fits(template, wildcards)
                     && !is_spoofable(template)
-                    && !(mountpoint.is_empty() && values.hides(template))
+                    && !(mountpoint.is_empty() && values.expands_to_reserved(template))
             })
             && filters
                 .clone()
@@ -145,14 +145,16 @@ impl Clients {
         if action == RewriteAction::Subscribe
             && let Some(text) = self.streams.catalog.canonical(text, session.mount())
         {
-            return Cow::Owned(named(rules, session.mount(), &text, action, client).into_owned());
+            return Cow::Owned(
+                rewrite_and_mount(rules, session.mount(), &text, action, client).into_owned(),
+            );
         }
-        named(rules, session.mount(), text, action, client)
+        rewrite_and_mount(rules, session.mount(), text, action, client)
     }
 }
 
 /// Rewrites a topic or filter and mounts it under `mount`.
-pub(crate) fn named<'t>(
+pub(crate) fn rewrite_and_mount<'t>(
     rules: &[RewriteRule],
     mount: &str,
     text: &'t str,

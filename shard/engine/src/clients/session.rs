@@ -43,13 +43,12 @@ pub(crate) struct Session {
     /// When the connection was lost; meaningless while there is one.
     pub(crate) detached_at: Instant,
     pub(crate) expiry: SessionExpiry,
-    /// The mark of its interest at the filters' owners. Fixed at creation, because removal must use
-    /// the same mark.
+    /// Whether its filters are registered with their owners as persistent or transient. Removal must use the same value.
     pub(crate) mark: Mark,
     /// The zone of the listener that the client last connected through.
     pub(crate) zone: Zone,
     /// Whether it was recovered at startup and is not yet loaded.
-    pub(crate) unread: bool,
+    pub(crate) never_loaded: bool,
 }
 
 /// Session fields that few clients need, boxed.
@@ -149,7 +148,7 @@ impl Session {
         self.username().filter(|_| self.is_user())
     }
 
-    /// The client as rules see it.
+    /// The client's principal, for ACL checks.
     pub(crate) fn who<'a>(
         &'a self,
         connection: &Connection,

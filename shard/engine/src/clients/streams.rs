@@ -14,7 +14,7 @@ use crate::routing::{DeliveryOptions, Envelope};
 use crate::streams::{StreamReader, delivery_of, gap_notice};
 
 impl Clients {
-    /// Stores a message for a subscriber that is no session, unless an earlier transmission has.
+    /// Appends a message to the stream that subscribes under `index`, unless it is a duplicate.
     #[cold]
     #[inline(never)]
     pub(crate) fn append_to_stream(&mut self, index: SessionIndex, message: &MessageRef<'_>) {
@@ -99,7 +99,7 @@ impl Clients {
         Some(())
     }
 
-    /// Sends a message of a queue. The queue keeps it until it is settled, so the session does not store it.
+    /// Sends a message leased from a queue. The queue keeps it until it is acknowledged, so the session does not store it.
     fn send_leased(
         &mut self,
         reader: &mut StreamReader,

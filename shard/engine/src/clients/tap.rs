@@ -165,7 +165,7 @@ impl Tap {
         self.state.set.may_refuse(&self.state.selected)
     }
 
-    /// The name of such a buffer, if an output for this message would meet one.
+    /// The name of a full, refusing buffer that a rule would write to for this message.
     pub(crate) fn refusing_buffer(
         &mut self,
         (client, message): (&Client<'_>, &MessageRef<'_>),

@@ -30,15 +30,17 @@ impl Clients {
         key: ConnectionKey,
         mut granted: Granted,
     ) -> Result<Granted, ReasonCode> {
-        let Some(together) = &self.mqtt_at(key).shared_limits else {
+        let Some(shared_limits) = &self.mqtt_at(key).shared_limits else {
             return Ok(granted);
         };
-        let permit = together.admit(self.now).map_err(|refused| match refused {
-            Refused::Rate => ReasonCode::ConnectionRateExceeded,
-            Refused::Connections | Refused::Stopping => ReasonCode::QuotaExceeded,
-        })?;
+        let permit = shared_limits
+            .admit(self.now)
+            .map_err(|refused| match refused {
+                Refused::Rate => ReasonCode::ConnectionRateExceeded,
+                Refused::Connections | Refused::Stopping => ReasonCode::QuotaExceeded,
+            })?;
         let grant = Arc::make_mut(granted.full.get_or_insert_default());
-        grant.tenant = Some(Arc::new(permit.beside(grant.tenant.take())));
+        grant.tenant = Some(Arc::new(permit.chained(grant.tenant.take())));
         Ok(granted)
     }
 

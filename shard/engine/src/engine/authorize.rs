@@ -37,7 +37,7 @@ impl Clients {
         self.evaluate(key, action).0
     }
 
-    /// Converts an effective topic or filter to the form that ACL rules match against.
+    /// Converts `named`, a rewritten and mounted topic or filter, to the form that ACL rules match against.
     pub(super) fn acl_topic<'t>(&self, key: SessionKey, named: &'t str) -> &'t str {
         let (_, topic) = split_prefix(named);
         let session = self.sessions.get(key);
@@ -205,7 +205,7 @@ impl AclHandler<'_> {
         act: fn(AclRequest) -> DeniedAction,
         out: &mut Outputs,
     ) -> Authorization {
-        if self.clients.authorizer.cache_mut().has_earlier() {
+        if self.clients.authorizer.cache_mut().has_stale() {
             self.renew_decisions(key, &principal, checked);
         }
         let has_valid_reply = self.has_valid_reply(key, &principal, checked);
@@ -240,7 +240,10 @@ impl AclHandler<'_> {
         };
         let cache_key = (key, connection.peer);
         for (action, _) in checked {
-            if let Some(version) = clients.authorizer.cache_mut().earlier(cache_key, action)
+            if let Some(version) = clients
+                .authorizer
+                .cache_mut()
+                .stale_version(cache_key, action)
                 && let Some(principal) = principal(clients)
                 && let who = principal.principal()
                 && clients
@@ -366,21 +369,21 @@ impl AclHandler<'_> {
         let undecided = undecided.count() as u64;
         let pending = self.clients.pending(key);
         let reply = pending.and_then(|it| it.authorized.as_ref());
-        let asked = reply.map_or(0, |reply| reply.verdicts.len() as u64);
-        let asked = asked.min(undecided);
+        let cache_misses = reply.map_or(0, |reply| reply.verdicts.len() as u64);
+        let cache_misses = cache_misses.min(undecided);
         let grant = self.clients.sessions.get(session).and_then(|it| it.grant());
         let is_superuser = grant.is_some_and(|grant| grant.superuser);
         DecisionCounts {
             allowed,
             denied,
-            asked,
-            remembered: undecided - asked,
+            cache_misses,
+            cache_hits: undecided - cache_misses,
             of_superuser: if is_superuser { allowed } else { 0 },
             unmatched,
         }
     }
 
-    /// After the actions of a packet were authorized.
+    /// Passes a packet's ACL decisions to the tracer, if it traces rules.
     #[cold]
     pub(crate) fn trace_decisions(
         &mut self,

@@ -1,6 +1,6 @@
 //! Clustering. To a publisher, each other node is one more shard.
 //!
-//! Routes name a node by a number behind those of the shards ([`node_shard`]), so a publish reaches
+//! Routes address a node by a virtual shard ID above the local ones ([`node_shard`]), so a publish reaches
 //! another machine as it reaches another core: one ring message for each node however many sessions
 //! match there, with the same backpressure and acknowledgement. What comes from a node is delivered to
 //! local sessions only: the node has sent it to all others itself.
@@ -227,7 +227,7 @@ impl Engine {
         link.push(entry, must_keep, self.info.clock, now)
     }
 
-    /// Marks a node as away until it reconnects.
+    /// Marks a node as unreachable, so that it exerts no backpressure until it reconnects.
     pub fn mark_node_away(&mut self, link: &mut OutboundLink, now: Instant) {
         if let Some(dropped) = link.mark_away(now) {
             self.cluster.away.insert(link.peer());
@@ -255,7 +255,7 @@ impl Engine {
         }
     }
 
-    /// Runs one step of the replication. Without a cluster it returns the default.
+    /// Runs one step of retained message replication. Without a cluster it returns the default.
     pub(crate) fn replicate<T: Default>(
         &mut self,
         now: Instant,
@@ -285,8 +285,7 @@ impl Engine {
             .copy_retained(message, self.clients.store.journal());
     }
 
-    /// Whether the retained messages that match a filter are here, as far as this shard owns them.
-    /// If not they are fetched: ask again.
+    /// Whether this shard has its retained messages that match a filter. If not, starts fetching them, and the caller must retry.
     pub(crate) fn has_retained_for(
         &mut self,
         filter: &TopicFilter,
@@ -319,7 +318,7 @@ impl Engine {
         false
     }
 
-    /// There is a new connection to a node, or a new incarnation of it: requests may be lost.
+    /// Restarts anti-entropy with a node that has reconnected or restarted, since requests may be lost.
     pub(crate) fn restart_replica_repair(&mut self, with: Peer) {
         self.replicate(self.clients.now, |it| it.cancel_repair(with));
         self.compare_replicas(Some(with));

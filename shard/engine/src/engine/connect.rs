@@ -144,8 +144,8 @@ impl Engine {
         if self.clients.lacks_memory_for(client) {
             return Some(ReasonCode::ServerBusy);
         }
-        let late = self.unavailable_reason(negotiated);
-        late.or_else(|| {
+        let unavailable = self.unavailable_reason(negotiated);
+        unavailable.or_else(|| {
             let is_unlimited = negotiated.packet_bytes_max == u32::MAX;
             let fits =
                 is_unlimited || self.connack_fits(key, connect, negotiated, granted.own_id(client));

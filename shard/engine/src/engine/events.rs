@@ -45,7 +45,7 @@ impl EventHandler<'_> {
         &mut self,
         (connection, key): (ConnectionKey, SessionKey),
         connect: &Connect<'_>,
-        terms: &Negotiated<'_>,
+        negotiated: &Negotiated<'_>,
     ) {
         let is_enabled = self.clients.settings.events.connected;
         let Some((to_rules, to_system)) = self.event_targets(EventKind::Connected, is_enabled)
@@ -60,9 +60,9 @@ impl EventHandler<'_> {
         let view = EventClient::new(session, Some(connection));
         let client = view.client();
         let connection = shard_rules::Connection {
-            keep_alive_s: terms.keep_alive_s,
-            session_expiry_s: terms.session_expiry.interval_s(),
-            receive_maximum: terms.window,
+            keep_alive_s: negotiated.keep_alive_s,
+            session_expiry_s: negotiated.session_expiry.interval_s(),
+            receive_maximum: negotiated.window,
             mountpoint: Some(session.mount()).filter(|mount| !mount.is_empty()),
             properties: Some(&connect.properties),
             ..clients.event_connection(&client, connection)

@@ -121,7 +121,7 @@ impl Engine {
 
         let is_here = is_local || route.shards.contains(here);
         let local = if is_here { current.local } else { &[] };
-        let receivers = if takes_blocks(route, &first, (is_local, is_stored), info.shards) {
+        let receivers = if can_send_as_block(route, &first, (is_local, is_stored), info.shards) {
             Receivers::of(local, filters, &mut self.receivers)
         } else {
             None
@@ -297,9 +297,10 @@ impl Engine {
     }
 }
 
-/// Whether all messages of a run go to the same places, and no other shard stores them. Other nodes take only plain packets so.
+/// Whether a run can be forwarded as one block: its messages have the same destinations, and no other local shard stores them.
+/// Blocks for other nodes must have neither RETAIN nor properties.
 #[inline]
-fn takes_blocks(
+fn can_send_as_block(
     route: &Route,
     first: &RawPublish<'_>,
     (is_local, is_stored): (bool, bool),

@@ -118,6 +118,7 @@ impl Engine {
         step
     }
 
+    /// Checks a PUBLISH against the receive quota, and detects QoS 2 duplicates.
     fn admit_inbound(
         &mut self,
         key: SessionKey,
@@ -159,14 +160,14 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<EffectiveTopic<'t>, Step> {
         let checked = self.check_publish(key, publish, topic);
-        let named = checked.and_then(|()| {
-            let named = self
+        let effective = checked.and_then(|()| {
+            let effective = self
                 .clients
                 .effective_topic(session, topic, RewriteAction::Publish);
-            named.map_err(Fault::Refuse)
+            effective.map_err(Fault::Refuse)
         });
-        match named {
-            Ok(named) => Ok(named),
+        match effective {
+            Ok(effective) => Ok(effective),
             Err(Fault::Disconnect(reason)) => {
                 self.clients.counters.packets_publish_error += 1;
                 Err(self.disconnect(key, reason, now, out))
@@ -184,7 +185,7 @@ impl Engine {
         }
     }
 
-    /// A PUBLISH that `is_repeated` has been delivered before, and goes only to the rules.
+    /// Validates, authorizes and publishes. One that `is_repeated` has been delivered before, and goes only to the rules.
     fn new_publish(
         &mut self,
         (key, session): (ConnectionKey, SessionKey),
@@ -193,14 +194,14 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let named = match self.checked_topic((key, session), publish, topic, now, out) {
-            Ok(named) => named,
+        let effective = match self.checked_topic((key, session), publish, topic, now, out) {
+            Ok(effective) => effective,
             Err(step) => return step,
         };
-        let check = ("publish", named.as_ref().as_str(), 0);
+        let check = ("publish", effective.as_ref().as_str(), 0);
         let (authorization, decision_counts) =
             self.acl_handler()
-                .authorize_publish(key, session, publish, named.as_ref(), out);
+                .authorize_publish(key, session, publish, effective.as_ref(), out);
         if !authorization.allows_all() {
             self.clients
                 .raise_authorization(session, check, (&authorization, decision_counts));
@@ -210,7 +211,7 @@ impl Engine {
             return step;
         }
         let mut scratch = Vec::new();
-        let message = self.message_of(session, publish, named.as_ref(), &mut scratch, now);
+        let message = self.message_of(session, publish, effective.as_ref(), &mut scratch, now);
         let step = self.publish_allowed((key, session), publish, (message, is_repeated), now, out);
         // A parked packet is counted on its retry.
         if step == Step::Done {

@@ -79,7 +79,7 @@ impl Engine {
             RingMessage::InterestRemove(interested) => {
                 self.interest_handler().remove_interest(&interested, from);
             }
-            RingMessage::Rpc(post) => self.handle_rpc(post.address, post.rpc, now, out),
+            RingMessage::Rpc(envelope) => self.handle_rpc(envelope.address, envelope.rpc, now, out),
             RingMessage::NodeReconnected(peer) => self.restart_replica_repair(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => {

@@ -196,7 +196,7 @@ impl Engine {
         }
     }
 
-    /// Names the limit, if one refused the filter.
+    /// Records a diagnostic if a limit caused the filter to be refused.
     #[cold]
     fn record_refused_filter(&mut self, session: SessionKey, item: &Item) {
         let mqtt = &self.clients.settings.mqtt;

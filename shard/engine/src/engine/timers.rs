@@ -86,8 +86,8 @@ impl Engine {
         connection.armed = UNARMED;
         let in_grace = now < self.grace_until;
         let is_refused = !in_grace && connection.check_store_wait(now);
-        let is_paced = connection.is_delivery_limited();
-        let paced = connection.session.filter(|_| is_paced);
+        let is_rate_limited = connection.is_delivery_limited();
+        let throttled = connection.session.filter(|_| is_rate_limited);
         let waiting = connection.waiting();
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
@@ -97,7 +97,7 @@ impl Engine {
         if is_refused {
             self.clients.resume(key, Wait::Store, out);
         }
-        if let Some(session) = paced {
+        if let Some(session) = throttled {
             self.pump(session, now, out);
         }
         match self.connection_due(key, now) {
@@ -170,8 +170,8 @@ impl Engine {
             });
         }
         // Keep-alive is suspended while the connection is parked.
-        let silent = connection.keep_alive.due(now);
-        let silent = silent.filter(|_| !connection.is_waiting());
+        let keep_alive = connection.keep_alive.due(now);
+        let keep_alive = keep_alive.filter(|_| !connection.is_waiting());
         let waiting = connection.keep_alive.due(now);
         let waiting = waiting.filter(|_| connection.is_waiting());
         let stall_max = settings.zone(connection.zone).connect_timeout;
@@ -182,11 +182,11 @@ impl Engine {
             Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
         };
-        let held = match connection.pending.as_deref() {
+        let store_wait = match connection.pending.as_deref() {
             Some(pending) if pending.waiting == Some(Wait::Store) => pending.until,
             Some(_) | None => None,
         };
-        let paced = connection.throttled_until(now);
+        let throttled = connection.throttled_until(now);
         let acks = connection.acks.as_ref();
         let acks = acks.map(|acks| acks.since() + settings.store_wait_max);
         let session = connection
@@ -197,12 +197,12 @@ impl Engine {
         let timeout = self.clients.listeners.of(connection.listener).send_timeout;
         let send = (connection.stalled != UNARMED).then(|| connection.stalled + timeout);
         [
-            silent.map(|due| (due, Overdue::KeepAlive)),
+            keep_alive.map(|due| (due, Overdue::KeepAlive)),
             packet.map(|due| (due, Overdue::Packet)),
             again.map(|due| (due, Overdue::Rate)),
             rate.map(|due| (due, Overdue::Rate)),
-            held.map(|due| (due, Overdue::Rate)),
-            paced.map(|due| (due, Overdue::Rate)),
+            store_wait.map(|due| (due, Overdue::Rate)),
+            throttled.map(|due| (due, Overdue::Rate)),
             acks.map(|due| (due, Overdue::Disk)),
             send.map(|due| (due, Overdue::Send)),
             granted.map(|due| (due, Overdue::Grant)),

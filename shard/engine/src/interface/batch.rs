@@ -1,4 +1,6 @@
 //! Batches of raw PUBLISH packets for one destination: collected once, then read in place.
+//!
+//! A *simple publish* is one that the fast path forwards undecoded. A *plain* packet also has neither RETAIN nor properties.
 
 use cluster_link::link::PacketsPayload;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef, append};

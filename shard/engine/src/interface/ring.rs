@@ -103,7 +103,7 @@ pub enum RingMessage {
     /// Whether the sender's journal is full. While it is, publishes to its stored sessions are
     /// parked.
     StoreBehind(bool),
-    /// Like [`Self::Barrier`], but waits for every node that the partition map has as live. It takes no request slot, because that can last.
+    /// Like [`Self::Barrier`], but waits for every node that the partition map has as live. It takes no request slot, because the wait can be long.
     StoredBarrier(RequestId),
     /// The answer to [`Self::StoredBarrier`].
     StoredBarrierPassed(RequestId),
@@ -138,7 +138,7 @@ pub struct Publish {
     pub picks: Option<Box<Picks>>,
     /// The deduplication tag of a QoS 2 message that must not be stored twice.
     pub dedup: Option<Box<DedupTag>>,
-    /// Whether plain subscriptions get it too.
+    /// Whether non-shared subscriptions get it too.
     pub plain: bool,
     /// Whether the recipients include stored sessions, so that the sender needs a durability
     /// notification.
@@ -296,7 +296,7 @@ pub struct DedupTag {
     pub origin: Origin,
     /// The dedup record: the number of shards that store the message, and its receive time.
     pub receipt: Receipt,
-    /// Evidence of deliveries in earlier attempts, before a crash.
+    /// The dedup records of attempts before a crash.
     pub earlier_records: Vec<StoredReceipt>,
 }
 

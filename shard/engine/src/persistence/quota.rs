@@ -37,7 +37,7 @@ impl Quota {
         self.bytes.saturating_sub(self.max)
     }
 
-    /// Whether it has been full, and a sixteenth is not free yet.
+    /// Whether the limit was reached, and usage has not yet fallen by a sixteenth of it.
     pub(crate) const fn is_full(&self) -> bool {
         self.is_full && self.bytes > self.max - self.max / 16
     }

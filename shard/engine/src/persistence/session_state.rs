@@ -239,7 +239,7 @@ impl Trimming {
         }
     }
 
-    /// The next entry to drop, its bytes, and a QoS of its class; `None` if the store must be asked.
+    /// The next entry to evict, its size, and its QoS, with 2 reported as 1. `None` if the store must be read first.
     pub(crate) fn next(&mut self) -> Option<(EntryPlace, u64, Qos)> {
         let (place, bytes) = self.victims.pop_front()?;
         if self.victims.is_empty() {

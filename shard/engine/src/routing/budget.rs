@@ -13,7 +13,7 @@ use crate::limits::{MATCHES_FREE_MAX, MATCHES_PER_TURN_MAX};
 pub(crate) struct MatchBudget {
     spent: usize,
     /// At most one for each ring.
-    rests: VecDeque<(ShardId, EntryRest)>,
+    remainders: VecDeque<(ShardId, EntryRest)>,
     /// Whether internal publishes and other nodes' frames have yielded.
     internal_waits: bool,
 }
@@ -59,24 +59,24 @@ impl MatchBudget {
     /// Defers the remainder of a ring entry to the next turn.
     pub(crate) fn defer_entry(&mut self, from: ShardId, rest: EntryRest) {
         self.renew();
-        self.rests.push_back((from, rest));
+        self.remainders.push_back((from, rest));
     }
 
     /// How many rings have yielded.
     #[inline]
     pub(crate) fn deferred_entries(&self) -> usize {
-        self.rests.len()
+        self.remainders.len()
     }
 
     /// Whether the ring from this shard has yielded.
     #[inline]
     pub(crate) fn has_entry_of(&self, from: ShardId) -> bool {
-        !self.rests.is_empty() && self.rests.iter().any(|(shard, _)| *shard == from)
+        !self.remainders.is_empty() && self.remainders.iter().any(|(shard, _)| *shard == from)
     }
 
     /// Takes the oldest deferred entry.
     pub(crate) fn take_entry(&mut self) -> Option<(ShardId, EntryRest)> {
-        self.rests.pop_front()
+        self.remainders.pop_front()
     }
 
     /// Internal publishes and other nodes' frames yield until [`Self::begin_turn`].

@@ -122,7 +122,7 @@ impl<'a> Envelope<'a> {
         &self.message
     }
 
-    /// Evidence of deliveries in earlier attempts, before a crash.
+    /// The dedup records of attempts before a crash.
     pub(crate) fn earlier_records(&self) -> &[StoredReceipt] {
         self.dedup
             .as_ref()
@@ -211,7 +211,7 @@ impl Encoded {
     }
 }
 
-/// A position in the output's bytes.
+/// Converts a byte offset or length to `u32`.
 pub(crate) fn index(position: usize) -> u32 {
     u32::try_from(position).expect("one call of the engine makes less than 4 GiB of output")
 }

@@ -1,4 +1,4 @@
-//! The plain subscribers of all filters that match a topic.
+//! The non-shared subscribers of all filters that match a topic.
 
 use shard_topics::{Entry, FilterId, Index, Subscriber};
 

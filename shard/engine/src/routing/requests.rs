@@ -42,7 +42,7 @@ pub(crate) enum Request {
 /// connection has at most one packet that waits to send more.
 #[derive(Debug)]
 pub(crate) struct Requests {
-    asked: Slab<Request>,
+    outstanding: Slab<Request>,
     resolving: Slab<(Resolving, bool), OfResolving>,
     by_topic: Map<Box<str>, ResolvingKey>,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Requests {
 impl Requests {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
-            asked: Slab::new(),
+            outstanding: Slab::new(),
             resolving: Slab::new(),
             by_topic: Map::with_hasher(seed),
         }
@@ -58,14 +58,16 @@ impl Requests {
 
     /// Registers a request and returns its ID.
     pub(super) fn insert(&mut self, request: Request) -> RequestId {
-        RequestId(self.asked.insert(request).index())
+        RequestId(self.outstanding.insert(request).index())
     }
 
     /// Removes the request that a reply belongs to.
     pub(crate) fn take(&mut self, id: RequestId) -> Request {
-        let key = self.asked.key_from(id.0);
+        let key = self.outstanding.key_from(id.0);
         let key = key.expect("each request gets exactly one reply");
-        self.asked.remove(key).expect("the key was just found")
+        self.outstanding
+            .remove(key)
+            .expect("the key was just found")
     }
 
     /// The topic's pending route query that other publishes may join.
@@ -78,15 +80,15 @@ impl Requests {
         self.resolving.get_mut(key).map(|(resolving, _)| resolving)
     }
 
-    /// Registers a route query. Other publishes may join it if it is `listed`.
+    /// Registers a route query. Other publishes may join it if `is_joinable` is set.
     pub(crate) fn insert_resolving(
         &mut self,
         topic: &str,
         resolving: Resolving,
-        listed: bool,
+        is_joinable: bool,
     ) -> ResolvingKey {
-        let key = self.resolving.insert((resolving, listed));
-        if listed {
+        let key = self.resolving.insert((resolving, is_joinable));
+        if is_joinable {
             self.by_topic.insert(topic.into(), key);
         }
         key
@@ -94,8 +96,8 @@ impl Requests {
 
     pub(crate) fn remove_resolving(&mut self, key: ResolvingKey) -> Resolving {
         let removed = self.resolving.remove(key);
-        let (resolving, listed) = removed.expect("the route query is pending");
-        if listed {
+        let (resolving, is_joinable) = removed.expect("the route query is pending");
+        if is_joinable {
             self.by_topic.remove(resolving.topic());
         }
         resolving
@@ -103,7 +105,7 @@ impl Requests {
 
     /// Whether no answer is awaited.
     pub(super) fn is_empty(&self) -> bool {
-        self.asked.is_empty()
+        self.outstanding.is_empty()
     }
 }
 

@@ -230,11 +230,11 @@ impl Ring {
             let Some(entry) = self.outbox.front() else {
                 return;
             };
-            let asks = entry.is_request();
-            if asks && self.outstanding == REQUESTS_PER_PEER_MAX {
+            let is_request = entry.is_request();
+            if is_request && self.outstanding == REQUESTS_PER_PEER_MAX {
                 return;
             }
-            self.outstanding += usize::from(asks);
+            self.outstanding += usize::from(is_request);
             self.room -= 1;
             self.pushed += 1;
             let entry = self.outbox.pop_front().expect("the outbox is not empty");

@@ -60,7 +60,7 @@ impl RuleCounters {
 
 /// How full an action's buffer is. Shards add entries, and the action's consumer removes them.
 ///
-/// The amounts are signed because entries of an earlier run can be removed before they have been counted.
+/// The amounts are signed because entries from before a restart can be removed before they have been counted.
 ///
 /// In a cluster, the bytes are those of the fullest node, and the consumer counts the entries itself.
 #[derive(Debug, Default)]
@@ -115,7 +115,7 @@ impl BufferLevel {
         self.refresh();
     }
 
-    /// Forgets the entries that were appended here, since their leaders count them.
+    /// Resets the bytes to those of the fullest node. Entries appended here are counted by their partitions' leaders.
     pub(crate) fn refresh(&self) {
         let fullest = self.own().max(self.remote.load(Relaxed));
         self.bytes.store(fullest.cast_signed(), Relaxed);

@@ -14,7 +14,7 @@ use crate::limits::{RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX};
 /// The publisher of a republished message. The IDs of clients are odd.
 pub(super) const REPUBLISHED: PublisherId = PublisherId(2);
 
-/// The publisher of a message that descends from a message event. It raises no such event itself, which would never end.
+/// The publisher of a message that descends from a message event. It raises no such event itself, to prevent an endless loop.
 pub(crate) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
 
 /// A shard's report about rules to the control plane.
@@ -111,7 +111,7 @@ impl RuleEffects {
         });
     }
 
-    /// Adds a message of the hook `name`, unless the effects are full. It raises no message event, which could never end.
+    /// Adds a message of the hook `name`, unless the effects are full. It raises no message event, to prevent an endless loop.
     pub fn publish_for_hook(&mut self, name: &str, message: &HookMessage, now: Instant) {
         let (messages, bytes) = self.used;
         if messages >= RULE_JOB_MESSAGES_MAX || bytes >= RULE_JOB_BYTES_MAX {

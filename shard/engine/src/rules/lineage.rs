@@ -4,7 +4,7 @@ use crate::limits::{RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX};
 
 const ACKNOWLEDGED: u8 = 1;
 const FROM_MESSAGE_EVENT: u8 = 2;
-const HAS_SHARE: u8 = 4;
+const HAS_BUDGET: u8 = 4;
 
 /// The chain of rules that caused an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,25 +16,25 @@ pub struct Lineage {
     /// The tag of the last of their rules; 0 if there is none.
     pub(super) last_rule: u64,
     pub(super) is_from_message_event: bool,
-    pub(super) share: Share,
-    /// Whether it has left the job of its root, whose count no longer bounds it. Then `share` does.
+    pub(super) budget: Budget,
+    /// Whether it continues outside the job of the original message. `budget` then limits it in place of that job's count.
     pub(super) is_detached: bool,
 }
 
 /// The part of the root's republish budget that is left for the descendants of one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Share {
+pub(super) struct Budget {
     messages: u32,
     bytes: u32,
 }
 
-impl Default for Share {
+impl Default for Budget {
     fn default() -> Self {
         Self::new((RULE_JOB_MESSAGES_MAX, RULE_JOB_BYTES_MAX))
     }
 }
 
-impl Share {
+impl Budget {
     fn new((messages, bytes): (usize, usize)) -> Self {
         let narrow = |amount| u32::try_from(amount).unwrap_or(u32::MAX);
         Self {
@@ -43,7 +43,7 @@ impl Share {
         }
     }
 
-    /// Whether this usage exhausts the share.
+    /// Whether this usage exhausts the budget.
     pub(super) const fn is_spent_by(self, (messages, bytes): (usize, usize)) -> bool {
         messages >= self.messages as usize || bytes >= self.bytes as usize
     }
@@ -82,13 +82,13 @@ impl Lineage {
             depth: *depth,
             last_rule: u64::from_be_bytes(*last_rule),
             is_from_message_event: flags & FROM_MESSAGE_EVENT != 0,
-            share: Share::default(),
-            is_detached: flags & HAS_SHARE != 0,
+            budget: Budget::default(),
+            is_detached: flags & HAS_BUDGET != 0,
         };
         if lineage.is_detached {
             let (messages, rest) = event.split_first_chunk::<4>()?;
             let (bytes, rest) = rest.split_first_chunk::<4>()?;
-            lineage.share = Share {
+            lineage.budget = Budget {
                 messages: u32::from_be_bytes(*messages),
                 bytes: u32::from_be_bytes(*bytes),
             };
@@ -97,16 +97,20 @@ impl Lineage {
         Some((lineage, event))
     }
 
-    /// The entry for [`Self::split`]. It has a share only if a republish led to it: otherwise it is a root itself.
+    /// The entry for [`Self::split`]. It has a budget only if a republish led to it: otherwise it is a root itself.
     pub(super) fn join(self, event: &[u8]) -> Box<[u8]> {
-        let has_share = self.depth > 0;
+        let has_budget = self.depth > 0;
         let flags = (u8::from(self.is_acknowledged) * ACKNOWLEDGED)
             | (u8::from(self.is_from_message_event) * FROM_MESSAGE_EVENT)
-            | (u8::from(has_share) * HAS_SHARE);
-        let share = [self.share.messages, self.share.bytes].map(u32::to_be_bytes);
-        let share = if has_share { share.as_flattened() } else { &[] };
+            | (u8::from(has_budget) * HAS_BUDGET);
+        let budget = [self.budget.messages, self.budget.bytes].map(u32::to_be_bytes);
+        let budget = if has_budget {
+            budget.as_flattened()
+        } else {
+            &[]
+        };
         let last_rule = self.last_rule.to_be_bytes();
-        [&[self.depth, flags][..], &last_rule, share, event]
+        [&[self.depth, flags][..], &last_rule, budget, event]
             .concat()
             .into()
     }
@@ -134,7 +138,7 @@ mod tests {
         let lineage = Lineage {
             depth: 2,
             last_rule: 7,
-            share: Share::new((8, 522)).divide((2, 10), 2),
+            budget: Budget::new((8, 522)).divide((2, 10), 2),
             ..Lineage::root(true)
         };
         assert_eq!(*lineage.join(b"event"), *stored);

@@ -171,10 +171,10 @@ impl RuleRunner {
         if used.0 + deferred == 0 {
             return;
         }
-        lineage.share = lineage.share.divide(used, used.0 + deferred);
+        lineage.budget = lineage.budget.divide(used, used.0 + deferred);
         let republished = effects.republications.range_mut(first..);
         for (_, child) in republished.filter_map(|it| it.origin.as_mut()) {
-            child.share = lineage.share;
+            child.budget = lineage.budget;
         }
         for entry in entries.filter(|entry| entry.is_deferred()).take(deferred) {
             run_one(entry, lineage, effects);
@@ -222,7 +222,7 @@ impl Run<'_> {
         (now.0 - before.0, now.1 - before.1)
     }
 
-    /// Returns the last error.
+    /// Runs the rule and its actions. Returns the last error.
     fn evaluate(&mut self, evaluation: &mut Evaluation<'_>) -> Result<(), String> {
         let entry = self.entry;
         let actions = match &entry.mode {
@@ -285,7 +285,7 @@ impl Run<'_> {
         Err(error)
     }
 
-    /// The consumer of a buffer counts the outcome of its entries.
+    /// Performs one action. The outcome of a buffered one is counted later, by the buffer's consumer.
     fn act(&mut self, action: &RuleAction, output: &Output<'_>) -> Result<(), Failure> {
         match action {
             RuleAction::Buffer(buffer) => return self.append(buffer, output.encode()?.into()),
@@ -352,7 +352,7 @@ impl Run<'_> {
         let (messages, bytes) = self.effects.used;
         if messages >= RULE_JOB_MESSAGES_MAX
             || bytes >= RULE_JOB_BYTES_MAX
-            || self.lineage.is_detached && self.lineage.share.is_spent_by(self.used())
+            || self.lineage.is_detached && self.lineage.budget.is_spent_by(self.used())
         {
             return Err(Failure::Discarded(
                 "republish: one message caused too many others",

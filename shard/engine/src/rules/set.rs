@@ -220,7 +220,7 @@ impl RuleSet {
             }
             Arc::new(tapped)
         };
-        let names_publishers = DELIVERY_EVENTS.iter().any(|kind| events.contains(*kind));
+        let needs_publishers = DELIVERY_EVENTS.iter().any(|kind| events.contains(*kind));
         let buffers = entries.iter().flat_map(RuleEntry::buffers);
         let refusing = buffers.filter(|it| it.refuses).map(|it| (&it.name, it));
         let refusing: BTreeMap<_, _> = refusing.collect();
@@ -232,7 +232,7 @@ impl RuleSet {
             tapped,
             events,
             hook_events,
-            publishers: names_publishers.then(Publishers::new),
+            publishers: needs_publishers.then(Publishers::new),
             by_event,
         }
     }

@@ -62,19 +62,23 @@ impl StreamRpc {
         let rest = &mut frame;
         Some(Self {
             name: text(rest)?.into(),
-            shard: ShardId(word(rest)?.try_into().ok()?),
-            requester: word(rest)?,
-            sequence: word(rest)?,
+            shard: ShardId(read_u64(rest)?.try_into().ok()?),
+            requester: read_u64(rest)?,
+            sequence: read_u64(rest)?,
             body: body(rest, clock)?,
         })
     }
 }
 
 fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
-    Some(match word(rest)? {
+    Some(match read_u64(rest)? {
         FETCH => StreamBody::Fetch(Fetch {
-            count: word(rest)?.try_into().ok()?,
-            position: StreamPosition::from_words([word(rest)?, word(rest)?, word(rest)?])?,
+            count: read_u64(rest)?.try_into().ok()?,
+            position: StreamPosition::from_words([
+                read_u64(rest)?,
+                read_u64(rest)?,
+                read_u64(rest)?,
+            ])?,
             filter: match text(rest)? {
                 "" => None,
                 filter => Some(filter.try_into().ok()?),
@@ -83,8 +87,8 @@ fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
         }),
         LEAVE => StreamBody::Leave,
         POLL => StreamBody::Poll(Poll {
-            id: word(rest)?,
-            credit: word(rest)?.try_into().ok()?,
+            id: read_u64(rest)?,
+            credit: read_u64(rest)?.try_into().ok()?,
             filter: text(rest)?.try_into().ok()?,
             held: list(rest)?,
             settled: list(rest)?,
@@ -94,15 +98,15 @@ fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
         STATS => StreamBody::Stats,
         PAGE => {
             let mut page = StreamPage {
-                id: word(rest)?,
-                next: word(rest)?,
-                end: word(rest)?,
-                skipped: word(rest)?,
+                id: read_u64(rest)?,
+                next: read_u64(rest)?,
+                end: read_u64(rest)?,
+                skipped: read_u64(rest)?,
                 records: Vec::new(),
             };
             while !rest.is_empty() {
                 page.records.push(
-                    StreamEntry::read(word(rest)?, &[], bytes(rest)?)
+                    StreamEntry::read(read_u64(rest)?, &[], bytes(rest)?)
                         .ok()?
                         .record(clock),
                 );
@@ -112,7 +116,7 @@ fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
         REPORT => {
             let mut stats = StreamStats::default();
             for field in fields(&mut stats) {
-                *field = word(rest)?;
+                *field = read_u64(rest)?;
             }
             StreamBody::Report(stats)
         }
@@ -150,16 +154,16 @@ fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-fn word(rest: &mut &[u8]) -> Option<u64> {
+fn read_u64(rest: &mut &[u8]) -> Option<u64> {
     rest.try_get_u64().ok()
 }
 
 fn list(rest: &mut &[u8]) -> Option<Vec<u64>> {
-    (0..word(rest)?).map(|_| word(rest)).collect()
+    (0..read_u64(rest)?).map(|_| read_u64(rest)).collect()
 }
 
 fn bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = usize::try_from(word(rest)?).ok()?;
+    let length = usize::try_from(read_u64(rest)?).ok()?;
     rest.split_off(..length)
 }
 

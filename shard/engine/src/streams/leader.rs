@@ -29,7 +29,7 @@ pub(crate) struct Leader {
     requests: Requests,
     queue: Queue,
     replies: Replies,
-    /// The jobs take turns, one at a time. The last one is the latest.
+    /// Maintenance jobs in round-robin order. One runs at a time, and the most recently started is last.
     jobs: [Job; 3],
     maintenance: Maintenance,
     is_trim_due: bool,
@@ -154,7 +154,7 @@ impl Leader {
                 if fetch.position.id == id
                     && matches!(fetch.position.start, StreamStart::Offset(it) if it > next)
                 {
-                    // The stream has lost its end, as in a restore. The next commit shows that this is no deposed leader.
+                    // The stream was truncated, as by a restore. The next commit shows that this is no deposed leader.
                     (fetch.position, after) = (StreamPosition::at(id, next), next + 1);
                 } else if fetch.position.id != 0 {
                     after = 0;
@@ -203,7 +203,7 @@ impl Leader {
             .collect()
     }
 
-    /// Does what has become possible, once the stream's filter is in force. Consumers are served if `has_room`.
+    /// Starts maintenance and answers pending requests; consumers only if `has_room`. Call it once the stream's filter is routed.
     pub(crate) fn advance(
         &mut self,
         has_room: bool,

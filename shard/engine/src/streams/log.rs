@@ -19,6 +19,7 @@ pub(crate) struct Log {
     index: SessionIndex,
     /// The number of its session record, which a purge replaces.
     pub(crate) number: Number,
+    /// The stream's metadata: its offsets and counters.
     pub(crate) head: StreamHead,
     /// The head as it was last written.
     written: StreamHead,

@@ -1,6 +1,6 @@
 //! A queue on its leader: the oldest unsettled messages, and their leases to consumers.
 //!
-//! A settled message is deleted, so the stored messages are the whole shared position. Leases are only in memory: each
+//! A settled (acknowledged) message is deleted, so no consumer offset is stored. Leases are only in memory: each
 //! consumer reports what it holds, which repairs lost replies and informs a new leader.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,6 +103,7 @@ impl Queue {
         Some(record)
     }
 
+    /// Applies a consumer's report: its settled, failed and held messages, and its credit.
     pub(super) fn poll(
         &mut self,
         (from, sequence): (Requester, u64),
@@ -122,7 +123,7 @@ impl Queue {
             .get(&from)
             .is_some_and(|it| it.sequence == sequence && it.credit.is_none())
         {
-            // It has crossed the reply, whose messages it does not list.
+            // The poll was sent before the last reply arrived, so it does not list that reply's messages.
             return;
         }
         self.remove(from);

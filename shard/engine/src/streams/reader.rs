@@ -20,8 +20,9 @@ pub(crate) struct StreamReader {
     pub(crate) session: SessionKey,
     pub(crate) subscription: SubscriptionId,
     pub(crate) name: Arc<str>,
+    /// Whether it consumes a queue, as opposed to reading a stream.
     pub(crate) is_consumer: bool,
-    /// After what the session has taken.
+    /// The position after the last message handed to the session.
     pub(crate) position: StreamPosition,
     /// The SUBSCRIBE that waits for the first page, and its deadline.
     pub(crate) suback: Option<(SubscribeKey, Instant)>,

@@ -19,7 +19,7 @@ pub(super) struct Requests {
     /// Those that wait for `end` to grow.
     parked: BTreeSet<Requester>,
     /// Those that need the store. They take turns, so a stream has one such read at a time.
-    behind: BTreeSet<Requester>,
+    uncached: BTreeSet<Requester>,
     /// The latest read, with its sequence number.
     read: Option<(Requester, u64)>,
     is_reading: bool,
@@ -85,6 +85,7 @@ impl Requests {
         );
     }
 
+    /// Queues a request for statistics until the messages below `after` are readable.
     pub(super) fn report(&mut self, from: Requester, after: u64, now: Instant) {
         self.reports.entry(from).or_insert((after, now));
     }
@@ -98,7 +99,7 @@ impl Requests {
 
     pub(super) fn leave(&mut self, from: Requester) {
         self.all.remove(&from);
-        for set in [&mut self.due, &mut self.parked, &mut self.behind] {
+        for set in [&mut self.due, &mut self.parked, &mut self.uncached] {
             set.remove(&from);
         }
     }
@@ -152,11 +153,11 @@ impl Requests {
             {
                 self.answer(from, chunk, log, replies);
             } else {
-                self.behind.insert(from);
+                self.uncached.insert(from);
             }
         }
         while !self.is_reading
-            && let Some(from) = self.next_behind()
+            && let Some(from) = self.next_uncached()
         {
             let Some(request) = self.all.get(&from).filter(|it| it.is_open) else {
                 continue;
@@ -182,16 +183,16 @@ impl Requests {
         }
     }
 
-    fn next_behind(&mut self) -> Option<Requester> {
+    fn next_uncached(&mut self) -> Option<Requester> {
         let after = self
             .read
             .map_or(Bound::Unbounded, |(last, _)| Bound::Excluded(last));
         let next = *self
-            .behind
+            .uncached
             .range((after, Bound::Unbounded))
             .next()
-            .or(self.behind.first())?;
-        self.behind.take(&next)
+            .or(self.uncached.first())?;
+        self.uncached.take(&next)
     }
 
     /// Takes the result of the read. After a failure, the requester's repetition starts another.
@@ -212,7 +213,7 @@ impl Requests {
         }
     }
 
-    /// Replies, unless the reader would learn nothing that it needs now.
+    /// Replies with a page. An empty one is held back, as in long polling, unless the reader needs its position or gap.
     fn answer(&mut self, from: Requester, chunk: StreamChunk, log: &Log, replies: &mut Replies) {
         let Some(request) = self.all.get_mut(&from) else {
             return;

@@ -19,7 +19,7 @@ pub(crate) struct Congestion(BTreeMap<ConnectionKey, Period>);
 #[derive(Debug)]
 struct Period {
     since: Instant,
-    /// When the client had caught up.
+    /// When the client caught up; `None` while it is congested.
     until: Option<Instant>,
 }
 
@@ -44,7 +44,7 @@ impl Congestion {
     }
 
     /// Marks a connection as caught up.
-    pub(crate) fn ease(&mut self, key: ConnectionKey, now: Instant) {
+    pub(crate) fn mark_caught_up(&mut self, key: ConnectionKey, now: Instant) {
         if let Some(period) = self.0.get_mut(&key) {
             period.until = Some(now);
         }
@@ -86,7 +86,7 @@ mod tests {
         let threshold = Duration::from_mins(1);
         for second in 0..60 {
             congestion.begin(key(1), at(second * 1_000));
-            congestion.ease(key(1), at(second * 1_000 + 900));
+            congestion.mark_caught_up(key(1), at(second * 1_000 + 900));
         }
         assert_eq!(congestion.count(threshold, at(59_999)), 0);
         assert_eq!(congestion.count(threshold, at(60_000)), 1);
@@ -110,7 +110,7 @@ mod tests {
         let count = |it: &Congestion, ms| it.count(Duration::from_secs(1), at(ms));
         assert_eq!(count(&congestion, 1_000), CONGESTED_MAX as u64);
         // A client that has caught up frees its slot.
-        congestion.ease(key(0), at(1_000));
+        congestion.mark_caught_up(key(0), at(1_000));
         congestion.begin(key(more), at(2_000));
         assert_eq!(count(&congestion, 3_000), CONGESTED_MAX as u64);
     }

@@ -141,8 +141,8 @@ impl Clients {
         acks.push(waits, packet, &out.bytes[start..]);
         out.bytes.truncate(start);
         connection.acks = Some(Box::new(acks));
-        connection.silent |= matches!(packet, QueuedPacket::Connack(_));
-        connection.congested |= connection.silent;
+        connection.connack_queued |= matches!(packet, QueuedPacket::Connack(_));
+        connection.congested |= connection.connack_queued;
         self.store.register(unmet, DurableWaiter::Connection(key));
         self.arm_connection(key, now + self.settings.store_wait_max);
     }

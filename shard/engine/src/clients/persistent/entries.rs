@@ -26,14 +26,14 @@ pub(crate) struct Writing {
     entries: Vec<Queued>,
     /// The offline sessions among the recipients.
     pub(super) waiting: Vec<SessionKey>,
-    /// Evidence of deliveries in earlier attempts.
+    /// The dedup records of attempts before a crash, which show the sessions that already have the message.
     pub(crate) earlier_records: Vec<StoredReceipt>,
     /// Entries being redispatched, which their own session must skip when reading.
     pub(crate) moving: BTreeMap<(Number, u64), SessionKey>,
 }
 
 impl Writing {
-    /// Whether entries are collected.
+    /// Whether entries are being collected, between `begin_message` and `end_message`.
     pub(crate) const fn is_open(&self) -> bool {
         self.is_open
     }
@@ -142,7 +142,7 @@ impl Clients {
         }
     }
 
-    /// Writes an entry's flight record.
+    /// Writes an entry's in-flight record. `rank` is its position in the retransmission order.
     pub(super) fn write_flight(
         &mut self,
         session: Number,

@@ -7,6 +7,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::{Loading, ReadKind};
 
 impl Clients {
+    /// Cancels a session's load, and returns the connection that waits for it.
     pub(crate) fn take_loading(&mut self, key: SessionKey) -> Option<ConnectionKey> {
         let disk = self.disk_of(key)?;
         Some(disk.take_loading()?.connection)
@@ -19,7 +20,7 @@ impl Clients {
         connection: ConnectionKey,
     ) -> Option<ConnectionKey> {
         let session = self.sessions.get_mut(key)?;
-        let unread = session.unread;
+        let never_loaded = session.never_loaded;
         let disk = session.disk_mut();
         if let Some(loading) = disk.loading_mut() {
             let earlier = core::mem::replace(&mut loading.connection, connection);
@@ -33,7 +34,7 @@ impl Clients {
         disk.reading_mut().loading = Some(Box::new(Loading {
             connection,
             flights: None,
-            receipts: (!unread).then(Vec::new),
+            receipts: (!never_loaded).then(Vec::new),
             entries: Vec::new(),
             after: None,
             awaits_page: true,
@@ -43,7 +44,7 @@ impl Clients {
         self.read_session(key, ReadKind::Flights(generation), |session| {
             Read::Flights { session }
         });
-        if unread {
+        if never_loaded {
             self.read_session(key, ReadKind::Receipts(generation), |origin| {
                 Read::Receipts { origin }
             });
@@ -100,6 +101,7 @@ impl Clients {
         true
     }
 
+    /// The load in progress, unless the read `generation` is stale.
     pub(crate) fn loading(&mut self, key: SessionKey, generation: u16) -> Option<&mut Loading> {
         let disk = self.disk_of(key)?;
         if disk.generation == generation {

@@ -45,13 +45,13 @@ impl Session {
     }
 
     /// Whether the front of the queue is in memory, or on its way there.
-    fn is_read(&self) -> bool {
+    fn is_front_loaded(&self) -> bool {
         let disk = self.disk.as_ref();
         self.connection.is_some() || disk.is_some_and(|disk| disk.is_loaded || disk.is_reading_page)
     }
 
-    /// Whether the bound for all sessions together applies. A connected client keeps a share whatever the others hold.
-    pub(crate) fn is_under_quota(&self, limits: &QueueLimits) -> bool {
+    /// Whether the shard's disk quota applies. A connected client is exempt up to its in-memory queue limit.
+    pub(crate) fn is_subject_to_quota(&self, limits: &QueueLimits) -> bool {
         let on_disk = self.disk.as_ref().map_or(0, |disk| disk.bytes);
         self.is_stored() && (self.connection.is_none() || on_disk > limits.memory_bytes_max)
     }
@@ -80,7 +80,7 @@ impl Clients {
         }
         let overflow = limits.overflow;
         let overshoots = is_acknowledged && overflow == Overflow::RefusePublisher;
-        let is_full = session.is_under_quota(limits)
+        let is_full = session.is_subject_to_quota(limits)
             && !self.store.quota_mut().admits(waiting_bytes)
             && !(overshoots && self.store.quota().excess() < OVERSHOOT_BYTES_MAX);
         // QoS 0 publishers are never parked for a lagging store, so drop instead.
@@ -96,9 +96,9 @@ impl Clients {
         let fits = session.fits((1, cost), limits);
         let excess = (session.queued().1 + cost).saturating_sub(limits.bytes_max);
         let evicts = overflow.evicts() && cost <= limits.bytes_max && limits.messages_max > 0;
-        let unread = session.unread;
+        let never_loaded = session.never_loaded;
         let disk = session.disk_mut();
-        if unread && !disk.is_measured && !disk.is_measuring {
+        if never_loaded && !disk.is_measured && !disk.is_measuring {
             disk.is_measuring = true;
             self.read_session(key, ReadKind::Measure, |session| Read::Measure { session });
         }
@@ -120,13 +120,13 @@ impl Clients {
         }
     }
 
-    /// Drops what is in memory for a new message; false if the new one is to be dropped instead.
+    /// Evicts in-memory entries to fit a new message; false if the new one is to be dropped instead.
     fn evict_for(&mut self, key: SessionKey, (priority, qos): (u8, Qos), cost: u64) -> bool {
         let Some(session) = self.sessions.get_mut(key) else {
             return false;
         };
         let is_acknowledged = qos != Qos::AtMostOnce;
-        if !session.is_read() {
+        if !session.is_front_loaded() {
             return is_acknowledged || session.disk_mut().trimming_mut().qos0 != Qos0::Absent;
         }
         let limits = &self.settings.zone(session.zone).queue;
@@ -159,7 +159,10 @@ impl Clients {
     pub(super) fn trim(&mut self, key: SessionKey) {
         while let Some(session) = self.sessions.get_mut(key) {
             let limits = &self.settings.zone(session.zone).queue;
-            if !limits.overflow.evicts() || session.is_read() || session.fits((0, 0), limits) {
+            if !limits.overflow.evicts()
+                || session.is_front_loaded()
+                || session.fits((0, 0), limits)
+            {
                 return;
             }
             let disk = session.disk_mut();
@@ -203,13 +206,13 @@ impl Clients {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        let is_read = session.is_read();
+        let is_front_loaded = session.is_front_loaded();
         let Some(disk) = session.disk.as_mut() else {
             return;
         };
         disk.is_reading_oldest = false;
         // If they are in memory by now, they are dropped there.
-        if !is_read && disk.trimming_mut().answered(only_qos0, oldest) {
+        if !is_front_loaded && disk.trimming_mut().answered(only_qos0, oldest) {
             self.trim(key);
         }
     }

@@ -29,13 +29,13 @@ impl Clients {
         let mut waiting_bytes = 0;
         let lost = queue.take_all(limits, |delivery| {
             if delivery.record().is_some() {
-                waiting_bytes += part_of(delivery);
+                waiting_bytes += prorated_bytes(delivery);
             }
             delivery.record().is_none()
         });
         // In-flight messages count towards the disk quota, but not the queue limit: they have their
         // own bound.
-        waiting_bytes += outbound.deliveries().map(part_of).sum::<u64>();
+        waiting_bytes += outbound.deliveries().map(prorated_bytes).sum::<u64>();
         let (kept, bytes) = (queue.len() as u64, queue.bytes());
         for delivery in &lost {
             let (recent, message) = (self.diagnostics.recent_mut(), delivery.message());
@@ -137,8 +137,9 @@ impl Clients {
         session.subscriptions.contains(id).then(|| group.to_bits())
     }
 
-    /// Adds a page to the in-memory queue, plus the entries in its range that were written after
-    /// the read was issued.
+    /// Adds a page to the in-memory queue, plus the entries in its range that were written after the read was issued.
+    /// `after` is the cursor for the next page, and `seen` holds the numbers of the entries already read.
+    ///
     /// Returns whether the queue must be purged of revoked messages.
     pub(crate) fn merge_page(
         &mut self,
@@ -206,7 +207,7 @@ impl Clients {
 }
 
 /// The disk bytes charged to a delivery. A shared body is divided among its holders.
-fn part_of(delivery: &Delivery) -> u64 {
+fn prorated_bytes(delivery: &Delivery) -> u64 {
     let is_shared = delivery.record().is_some_and(|record| record.is_shared);
     let holders = if is_shared {
         Arc::strong_count(delivery.message())

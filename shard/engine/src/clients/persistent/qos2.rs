@@ -70,7 +70,7 @@ impl Clients {
         };
         let exchange = session.disk_mut().exchanges.entry(id).or_default();
         exchange.waits = waits.clone();
-        // Receipts of an earlier run are removed with those of this one.
+        // Dedup records from before a restart are removed together with the new ones.
         for part in parts {
             if !exchange.parts.contains(&part) {
                 exchange.parts.push(part);
@@ -79,6 +79,7 @@ impl Clients {
         exchange.partial = Vec::new();
     }
 
+    /// What must be durable before the PUBREC for `id` is sent.
     pub(crate) fn exchange_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let session = self.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());
@@ -86,7 +87,7 @@ impl Clients {
         exchange.map_or(Watermarks::NONE, |exchange| exchange.waits.clone())
     }
 
-    /// Whether an exchange was taken over from an earlier run or another node, which may not have run the rules.
+    /// Whether an exchange was recovered after a restart or a failover, so that the rules may not have seen its message.
     pub(crate) fn is_recovered_exchange(&self, key: SessionKey, id: PacketId) -> bool {
         let session = self.sessions.get(key);
         let disk = session.and_then(|session| session.disk.as_ref());

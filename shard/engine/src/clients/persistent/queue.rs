@@ -162,7 +162,7 @@ impl Clients {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        if !session.unread || all_bytes == 0 && session.disk.is_none() {
+        if !session.never_loaded || all_bytes == 0 && session.disk.is_none() {
             // The queue has since been loaded, or is empty.
             if let Some(disk) = session.disk.as_mut() {
                 disk.is_measuring = false;

@@ -50,9 +50,11 @@ impl Clients {
             return false;
         };
         let on_disk = |disk: &crate::persistence::StoredState| disk.more && !disk.is_loaded;
-        session.is_stored() && (session.unread || session.disk.as_deref().is_some_and(on_disk))
+        session.is_stored()
+            && (session.never_loaded || session.disk.as_deref().is_some_and(on_disk))
     }
 
+    /// Whether a stored entry is moving, or has just moved, to another group member.
     pub(crate) fn is_redispatching(&self, key: SessionKey, number: u64) -> bool {
         let session = self.sessions.get(key);
         let moving = &self.writing.moving;

@@ -12,7 +12,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
 impl Clients {
-    /// The number of a session that is stored.
+    /// A session's ID in the store, or `None` if it is only in memory.
     pub(crate) fn stored(&self, key: SessionKey) -> Option<Number> {
         let session = self.sessions.get(key)?;
         session.is_stored().then_some(session.number)

@@ -32,5 +32,5 @@ impl Clients {
 }
 
 const fn is_unmeasured(session: &Session) -> bool {
-    session.unread && session.disk.is_none()
+    session.never_loaded && session.disk.is_none()
 }

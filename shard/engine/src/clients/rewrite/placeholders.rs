@@ -38,7 +38,7 @@ impl Placeholders<'_> {
     }
 
     /// Whether a leading placeholder expands to a reserved `$` topic.
-    pub(super) fn hides(&self, template: &str) -> bool {
+    pub(super) fn expands_to_reserved(&self, template: &str) -> bool {
         let (_, topic) = split_prefix(template);
         let place = topic.strip_prefix("${").and_then(|it| it.split_once('}'));
         let is_name = place.is_some_and(|(name, _)| self.value(name).is_some());

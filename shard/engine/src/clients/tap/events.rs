@@ -320,12 +320,12 @@ impl Clients {
         &mut self,
         key: SessionKey,
         (action, topic, position): (&str, &str, usize),
-        (rights, decision_counts): (&Authorization, DecisionCounts),
+        (decisions, decision_counts): (&Authorization, DecisionCounts),
     ) {
         if self.rules.wants(EventKind::Authorization)
             && let Some(session) = self.sessions.get(key)
         {
-            let is_allowed = match rights {
+            let is_allowed = match decisions {
                 Authorization::Deferred => return,
                 Authorization::Disconnect => false,
                 Authorization::Known(verdicts) => verdicts.get(position).is_none_or(Result::is_ok),
@@ -348,13 +348,13 @@ impl Clients {
         &mut self,
         key: SessionKey,
         subscribe: &Subscribe<'_>,
-        rights: (&Authorization, DecisionCounts),
+        decisions: (&Authorization, DecisionCounts),
     ) {
         if !self.rules.is_active() {
             return;
         }
         for (position, request) in subscribe.requests.iter().enumerate() {
-            self.raise_authorization(key, ("subscribe", request.filter, position), rights);
+            self.raise_authorization(key, ("subscribe", request.filter, position), decisions);
         }
         let properties = subscribe.properties.user_properties.iter();
         let properties: OwnedProperties = properties

@@ -36,7 +36,7 @@ impl HookPoints {
 }
 
 impl Tap {
-    /// Calls `act` with the hooks, and with a way to call one.
+    /// Calls `act` with the hooks and their context, and records whether they produced effects.
     fn with_hooks<T>(
         &mut self,
         (clock, now): (WallClock, Instant),
@@ -90,7 +90,7 @@ struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// Turns what `hook` has left in the context into effects, which are applied like those of events.
+    /// Turns the messages and notifications that `hook` has emitted into effects.
     #[inline]
     fn collect(&mut self, hook: &dyn Hook) {
         if self.cx.publications.is_empty() && self.cx.notifications.is_empty() {
@@ -126,7 +126,7 @@ fn wants(hook: &dyn Hook, topic: TopicRef<'_>) -> bool {
 impl Clients {
     /// Runs the publish hooks. Each sees the message as the one before has left it.
     ///
-    /// Returns the verdict so far, and the rest of it if a hook decides later.
+    /// Returns the verdict so far, and a pending verdict if a hook decides asynchronously.
     pub(crate) fn hook_publish(
         &mut self,
         (key, session): (ConnectionKey, SessionKey),

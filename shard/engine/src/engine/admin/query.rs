@@ -166,6 +166,7 @@ impl Engine {
         true
     }
 
+    /// Disconnects a client and ends its session. Returns false for an unknown client.
     fn end_client(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {
         let Some(key) = self.clients.find(client) else {
             return false;

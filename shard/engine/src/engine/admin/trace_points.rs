@@ -33,7 +33,7 @@ impl TraceHandler<'_> {
         tracer.map_or_else(Vec::new, |tracer| tracer.topic_counts().to_vec())
     }
 
-    /// Before the bytes of a connection are handled.
+    /// Records the sender, before the bytes of its connection are handled.
     #[cold]
     pub(crate) fn receiving(&mut self, key: ConnectionKey) {
         if let Some(tracer) = &mut *self.tracer {
@@ -55,7 +55,7 @@ impl TraceHandler<'_> {
         }
     }
 
-    /// After the bytes of a connection were handled.
+    /// Traces the packets that were just consumed from a connection.
     #[cold]
     pub(crate) fn received(
         &mut self,
@@ -70,7 +70,7 @@ impl TraceHandler<'_> {
         }
     }
 
-    /// At the end of each call.
+    /// Traces the packets in `out`, at the end of each engine call.
     #[cold]
     pub(crate) fn sent(&mut self, now: Instant, out: &mut Outputs) {
         if let Some((tracer, context)) = self.tracing(now) {

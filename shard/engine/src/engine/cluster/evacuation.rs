@@ -31,7 +31,7 @@ const SCAN_PAUSE: Duration = Duration::from_secs(1);
 /// The evacuation state of a shard.
 #[derive(Debug)]
 pub(super) struct Evacuator {
-    terms: Arc<Evacuation>,
+    settings: Arc<Evacuation>,
     stage: Stage,
     ticked_at: Instant,
 }
@@ -55,15 +55,15 @@ enum Stage {
 
 impl Engine {
     /// Starts evacuating this node. Call it on every shard. Does nothing on a standalone broker.
-    pub fn evacuate(&mut self, terms: Arc<Evacuation>, now: Instant) {
+    pub fn evacuate(&mut self, settings: Arc<Evacuation>, now: Instant) {
         if !self.cluster.members.is_joined() {
             return;
         }
         self.clients
             .cluster
-            .set_evacuation(Some(Arc::clone(&terms)));
+            .set_evacuation(Some(Arc::clone(&settings)));
         self.cluster.evacuation = Some(Box::new(Evacuator {
-            terms,
+            settings,
             stage: Stage::Paused(now),
             ticked_at: now,
         }));
@@ -79,7 +79,7 @@ impl Engine {
     #[must_use]
     pub fn evacuation_remaining(&self) -> Option<u64> {
         let progress = self.cluster.evacuation.as_deref()?;
-        if progress.terms.is_whole {
+        if progress.settings.is_whole {
             return Some(self.accepted_connections());
         }
         Some(match progress.stage {
@@ -97,7 +97,7 @@ impl Engine {
             return;
         };
         let due = progress.due(shards, random, now);
-        let is_whole = progress.terms.is_whole;
+        let is_whole = progress.settings.is_whole;
         match progress.stage {
             Stage::Evicting {
                 next,
@@ -147,8 +147,8 @@ impl Engine {
                     // No connection can be evicted.
                     return Stage::Done;
                 }
-                let rest = if is_whole { SCAN_PAUSE } else { RECOUNT_DELAY };
-                return Stage::Paused(now + rest);
+                let pause = if is_whole { SCAN_PAUSE } else { RECOUNT_DELAY };
+                return Stage::Paused(now + pause);
             };
             next = key.index() + 1;
             if self.evict_connection(key, now, out) {
@@ -166,8 +166,8 @@ impl Engine {
 
     /// Disconnects a client that this node accepted. Returns false for any other connection.
     fn evict_connection(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) -> bool {
-        let terms = self.clients.cluster.evacuation();
-        let reason = terms.map_or(ReasonCode::UseAnotherServer, |terms| terms.reason);
+        let settings = self.clients.cluster.evacuation();
+        let reason = settings.map_or(ReasonCode::UseAnotherServer, |settings| settings.reason);
         if self.cluster.is_proxied(key) {
             self.end_proxied(key, reason, now, out);
         } else if !self.cluster.is_tunneled(key) && self.clients.session_of(key).is_some() {
@@ -219,7 +219,7 @@ impl Evacuator {
         self.ticked_at = now;
         let passed_us = u64::from(passed.subsec_micros()) + 1_000_000 * passed.as_secs();
         let (due, of) = (
-            u64::from(self.terms.rate) * passed_us,
+            u64::from(self.settings.rate) * passed_us,
             1_000_000 * shards as u64,
         );
         let due = due / of + u64::from(random % of < due % of);

@@ -113,7 +113,7 @@ pub(super) struct Members {
     is_joining: bool,
     /// Nodes with which there has been a link, in their last incarnation.
     linked: BTreeMap<Peer, PeerIncarnation>,
-    /// Nodes that were there before this process began, and have not been heard of since.
+    /// Nodes known from before this process started, which have had no link since.
     recalled: PeerSet,
     /// Nodes that are removed unless they reconnect. Their updates still in transit between shards
     /// are ignored.

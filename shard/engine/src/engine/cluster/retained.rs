@@ -281,9 +281,9 @@ impl Replicas {
         let first = u64::from(slice) << 48;
         let last = first | u64::MAX >> 16;
         let from = after.map_or(first, |after| after.clamp(first, last));
-        let is_behind = move |position: u64| after.is_none_or(|after| position > after);
+        let is_after = move |position: u64| after.is_none_or(|after| position > after);
         let known = self.entries.range(from..=last);
-        let known = known.filter(move |(position, _)| is_behind(**position));
+        let known = known.filter(move |(position, _)| is_after(**position));
         known.map(|(position, replica)| (*position, replica))
     }
 }

@@ -53,7 +53,7 @@ impl Engine {
             .count_authenticated(key, connect, (client, &granted));
         let session_present = old.is_some();
         let identity = self.clients.identity(key, connect, (client, &granted));
-        let (session, lost) = match old {
+        let (session, denied) = match old {
             Some(old) => old,
             None => (
                 self.new_session(key, client.clone(), negotiated, now),
@@ -86,7 +86,7 @@ impl Engine {
         }
         if session_present {
             self.clients.counters.session_resumed += 1;
-            self.revoke_on_resume(session, &lost, out);
+            self.revoke_on_resume(session, &denied, out);
             self.set_group_presence(session, true, out);
             self.clients.signal(session, Signal::Resumed);
         } else {
@@ -138,7 +138,7 @@ impl Engine {
         self.clients.sessions.get(session)?;
         if clean_start {
             self.clients.counters.session_discarded += 1;
-            self.replace_loading(session, now, out);
+            self.close_loading(session, now, out);
             self.end_session(session, now, out);
             return None;
         }
@@ -183,7 +183,7 @@ impl Engine {
                 Mark::Transient
             },
             zone: Zone::default(),
-            unread: false,
+            never_loaded: false,
         })
     }
 
@@ -212,6 +212,7 @@ impl Engine {
         }
     }
 
+    /// Binds a session to its new connection, with the client's identity and negotiated limits.
     fn attach(
         &mut self,
         key: ConnectionKey,
@@ -241,7 +242,7 @@ impl Engine {
             self.clients.arm_connection(key, expires_at);
         }
         // Retries need the in-flight messages to be kept.
-        let repeats = self.clients.settings.mqtt.retry_interval.is_some();
+        let has_retries = self.clients.settings.mqtt.retry_interval.is_some();
         let Some(session) = self.clients.sessions.get_mut(session) else {
             return;
         };
@@ -253,7 +254,7 @@ impl Engine {
         session.outbound.resume(negotiated.window);
         session
             .outbound
-            .set_keeps(repeats || negotiated.session_expiry.outlives_connection());
+            .set_keeps(has_retries || negotiated.session_expiry.outlives_connection());
         session.inbound.resume(now);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.mounted = !session.mount().is_empty();

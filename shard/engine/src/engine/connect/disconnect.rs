@@ -247,8 +247,8 @@ impl Engine {
         let Some(session) = self.clients.remove(key) else {
             return 0;
         };
-        if let Some(epoch) = self.clients.cluster.take_epoch(key) {
-            self.release_client_id(&session.client, epoch, out);
+        if let Some(claim_number) = self.clients.cluster.take_claim_number(key) {
+            self.release_client_id(&session.client, claim_number, out);
         }
         let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
         let stored_inflight = session.disk.as_ref().map_or(0, |disk| disk.inflight());

@@ -57,7 +57,7 @@ impl AuthHandler<'_> {
         true
     }
 
-    /// [v5 4.12.0-5]: with the method of CONNECT.
+    /// Sends AUTH with the method of CONNECT, \[v5 4.12.0-5\].
     fn send_auth(
         &mut self,
         key: ConnectionKey,
@@ -308,7 +308,7 @@ impl Engine {
         }
         session.set_grant(granted);
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.renewed = true;
+            connection.reauthenticated = true;
         }
         if let Some(at) = expires_at {
             let at = self.info.clock.instant(at);

@@ -129,7 +129,7 @@ impl Engine {
 
     /// Handles a change of the peer address, and rechecks the session: bans and ACL rules may
     /// depend on it.
-    // Rare, and large.
+    // Not inlined, because it is large and rarely called.
     #[inline(never)]
     pub(crate) fn handle_address_change(
         &mut self,
@@ -189,7 +189,7 @@ impl Engine {
         self.clients.report_closed(listener, peer, reason, now, out);
     }
 
-    /// Sets whether the CONNECT of a connection stops after authentication. Void keys are ignored.
+    /// Sets whether the CONNECT of a connection stops after authentication. Stale keys are ignored.
     ///
     /// A held CONNECT is refused as usual, or else answered with AUTH and left unconsumed. It stays
     /// on this shard and touches no session. After clearing the flag, the driver feeds a CONNECT

@@ -30,7 +30,7 @@ impl Engine {
     /// Streams are not ordered with each other, so outbound topic aliases are disabled. Returns
     /// `None` before CONNACK; retry after the next output to the client.
     pub fn enable_multi_stream(&mut self, connection: ConnectionKey) -> Option<StreamInfo> {
-        if self.clients.connections.get(connection)?.silent {
+        if self.clients.connections.get(connection)?.connack_queued {
             return None;
         }
         let proxied = self.cluster.proxied_stream_info(connection);
@@ -172,6 +172,6 @@ impl Clients {
         };
         self.note(key, cause, Some(delivery.message().topic().as_str()));
         self.raise_delivery_dropped(key, &(**delivery.message()).as_ref(), reason);
-        self.give_up(key, id, self.now);
+        self.discard_inflight(key, id, self.now);
     }
 }

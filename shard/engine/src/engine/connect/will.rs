@@ -78,13 +78,13 @@ impl WillHandler<'_> {
         out: &mut Outputs,
     ) {
         let clients = &mut *self.clients;
-        let named = connect.will.as_ref().and_then(|will| {
-            let named = clients.effective_topic(key, will.topic, RewriteAction::Publish);
+        let effective = connect.will.as_ref().and_then(|will| {
+            let effective = clients.effective_topic(key, will.topic, RewriteAction::Publish);
             let report = |reason: &_| clients.deny_will(|it| it.principal(key), will, *reason, out);
-            named.inspect_err(report).ok()
+            effective.inspect_err(report).ok()
         });
         self.clients.discard_will(key);
-        let (Some(will), Some(named)) = (connect.will.as_ref(), named) else {
+        let (Some(will), Some(effective)) = (connect.will.as_ref(), effective) else {
             return;
         };
         let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -93,7 +93,7 @@ impl WillHandler<'_> {
         let mut properties = Vec::new();
         will.properties.forward(&mut properties);
         let message = MessageRef {
-            topic: named.as_ref(),
+            topic: effective.as_ref(),
             payload: will.payload,
             properties: &properties,
             qos: will.qos,

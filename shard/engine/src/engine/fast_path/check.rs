@@ -228,7 +228,7 @@ impl FastCheck<'_> {
             let quota = usize::from(session.inbound.quota(&limits));
             return (quota > 0).then_some(quota.min(room));
         }
-        // That of a replicated session goes through the outbox.
+        // A QoS 2 publish of a replicated session goes through the outbox.
         let is_new = session.number.partition().is_none()
             && session.inbound.publish_qos2(id, &limits, self.now) == InboundOutcome::New;
         is_new.then_some(1)
@@ -288,7 +288,7 @@ impl Session {
         // skipped, unless re-authentication may have changed the identity.
         let known = acl.authorizer.cache_mut();
         let known = known.find_hashed(cache_key, &action, acl.hash, now);
-        if let Some(known) = known.filter(|_| !connection.renewed) {
+        if let Some(known) = known.filter(|_| !connection.reauthenticated) {
             return (known == Permission::Allow).then_some(DecisionReason::Cached);
         }
         let principal = self.who(connection, acl.listeners);

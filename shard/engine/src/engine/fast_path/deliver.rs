@@ -84,7 +84,7 @@ impl Clients {
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
-        let mut others = core::mem::take(&mut self.apart);
+        let mut others = core::mem::take(&mut self.unbatched);
         receivers.for_each(|subscriber| {
             if !self.deliver_verbatim::<true>(run, &subscriber, out) {
                 others.push(subscriber);
@@ -104,7 +104,7 @@ impl Clients {
             }
             others.clear();
         }
-        self.apart = others;
+        self.unbatched = others;
     }
 
     /// Delivers a run whose receivers include stored sessions. Returns the position of the writes.

@@ -98,11 +98,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Step> {
-        let is_short = self.clients.memory.pressure() > MemoryPressure::Normal;
+        let is_memory_low = self.clients.memory.pressure() > MemoryPressure::Normal;
         let is_acknowledged = publish.qos != Qos::AtMostOnce;
         let block = is_acknowledged.then(|| self.clients.backpressure.block_of(message.topic));
         let block = block.flatten();
-        if !is_short && block.is_none() {
+        if !is_memory_low && block.is_none() {
             return None;
         }
         // A message that is retained already must be routed too.
@@ -110,15 +110,15 @@ impl Engine {
         if pending.is_some_and(|it| matches!(it.retained.front(), Some(Ok(_)))) {
             return None;
         }
-        let lasts =
+        let is_long_lived =
             publish.retain && !publish.payload.is_empty() || self.is_delayed_topic(message.topic);
-        let from = if lasts {
+        let from = if is_long_lived {
             MemoryPressure::High
         } else {
             MemoryPressure::Critical
         };
         // Removing a retained message frees memory.
-        if (lasts || !publish.retain) && self.clients.lacks_memory(from) {
+        if (is_long_lived || !publish.retain) && self.clients.lacks_memory(from) {
             return Some(self.refuse_over_limit(key, publish, limit::MEMORY, now, out));
         }
         match block? {
@@ -239,11 +239,11 @@ impl Engine {
         waits: Watermarks,
         out: &mut Outputs,
     ) {
-        let told = self.is_v5(key);
+        let has_reason_codes = self.is_v5(key);
         let Some((session_key, session)) = self.clients.session_of(key) else {
             return;
         };
-        if reason.is_error() && told {
+        if reason.is_error() && has_reason_codes {
             session.inbound.refused(id);
         } else {
             self.clients.arm_release(session_key);

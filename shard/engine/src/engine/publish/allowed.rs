@@ -12,7 +12,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
 impl Engine {
-    /// A PUBLISH that `is_repeated` has been delivered before, and goes only to the rules.
+    /// Runs the hooks and dispatches a PUBLISH. One that `is_repeated` has been delivered before, and goes only to the rules.
     #[inline]
     pub(super) fn publish_allowed(
         &mut self,
@@ -174,7 +174,7 @@ const fn with_content<'a>(
     }
 }
 
-/// QoS 2 is an exchange with the publisher, which a hook can neither begin nor end.
+/// The QoS after a hook's change. It cannot change to or from QoS 2, whose handshake involves the publisher.
 fn changed_qos(original: Qos, wanted: Qos) -> Qos {
     if original == Qos::ExactlyOnce {
         original

@@ -48,7 +48,7 @@ impl Clients {
                 let (length, bytes) = session.queued();
                 let is_full = reaches(length, limits.messages_max.into())
                     || reaches(bytes, limits.bytes_max_of(session.is_stored()))
-                    || self.store.quota().is_full() && session.is_under_quota(limits);
+                    || self.store.quota().is_full() && session.is_subject_to_quota(limits);
                 is_full.then_some(Block::Refuse)
             }
             Overflow::DropNewest | Overflow::DropOldest | Overflow::Refuse => None,

@@ -40,7 +40,7 @@ const OUTBOX_RETRY: Duration = Duration::from_millis(10);
 pub(super) struct DelayedMessage {
     pub(super) message: Arc<Message>,
     pub(super) record: Option<DelayedKey>,
-    /// Present if a rule published it in this run of this node.
+    /// Present if a rule published it since this node started.
     pub(super) origin: Option<Box<Origin>>,
 }
 

@@ -219,12 +219,15 @@ impl Engine {
         if connection.unsent > limit / 2 {
             return;
         }
-        if connection.silent {
+        if connection.connack_queued {
             return;
         }
         connection.congested = false;
         connection.stalled = UNARMED;
-        self.clients.diagnostics.congestion_mut().ease(key, now);
+        self.clients
+            .diagnostics
+            .congestion_mut()
+            .mark_caught_up(key, now);
         if let Some(session) = connection.session {
             self.pump(session, now, out);
         }

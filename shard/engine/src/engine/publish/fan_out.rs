@@ -196,7 +196,7 @@ impl Engine {
     ) -> Option<(GroupId, Member)> {
         let id = self.router.index().group_by_hash(pick.hash)?;
         let group = self.router.index().group(id);
-        // The routes of a sole shard do not follow presence, and no other shard could take the message.
+        // With a single shard, routes do not track which members are online, and no other shard could take the message.
         if group.online() == 0 && pick.online && !self.info.epochs.is_alone() {
             return None;
         }
@@ -249,6 +249,7 @@ impl Engine {
         true
     }
 
+    /// Whether a message has expired. If so, counts it as dropped.
     pub(crate) fn is_expired(&mut self, message: &MessageRef<'_>, now: Instant) -> bool {
         let expired = message.expiry.is_past(now);
         if expired {

@@ -1,4 +1,4 @@
-//! Messages that wait for absent members of a shared subscription go to a member that connects.
+//! Messages queued for offline (absent) members of a shared subscription go to a member that connects.
 //!
 //! The member's shard pulls them: it asks each shard of the node in turn to redispatch one page,
 //! and asks for the next only while a connected member's queue is empty. Messages that were sent
@@ -243,7 +243,7 @@ impl BacklogHandler<'_> {
             session.is_some_and(|(_, session)| {
                 let on_disk = session.disk.as_ref().is_some_and(|it| it.entries() > 0);
                 session.connection.is_none()
-                    && (session.unread || on_disk || !session.queue.is_empty())
+                    && (session.never_loaded || on_disk || !session.queue.is_empty())
             })
         };
         let absent = group.members()[group.online()..]

@@ -40,7 +40,7 @@ struct InternalPublish {
     after: Vec<Operation>,
     route: Option<Box<PinnedRoute>>,
     /// Deduplication state for QoS 2.
-    once: Option<InternalDedup>,
+    dedup: Option<InternalDedup>,
     /// Set while the delivery still belongs to a disconnected group member.
     redispatch: Option<Box<Redispatch>>,
     /// Present if it is a will.
@@ -204,11 +204,11 @@ impl InternalPublishes {
     pub(crate) fn push_deduplicated(
         &mut self,
         message: Arc<Message>,
-        once: InternalDedup,
+        dedup: InternalDedup,
         after: Vec<Operation>,
     ) -> InternalKey {
         self.items.insert(InternalPublish {
-            once: Some(once),
+            dedup: Some(dedup),
             ..InternalPublish::new(message, Scope::All, after)
         })
     }
@@ -251,16 +251,19 @@ impl InternalPublishes {
     }
 
     /// The deduplication state of a publish.
-    pub(crate) fn once(&mut self, key: InternalKey) -> Option<&mut InternalDedup> {
-        self.items.get_mut(key)?.once.as_mut()
+    pub(crate) fn dedup(&mut self, key: InternalKey) -> Option<&mut InternalDedup> {
+        self.items.get_mut(key)?.dedup.as_mut()
     }
 
     /// Removes a publish that is fully delivered and returns its cleanup. `None` if it still has to
     /// be retained.
-    pub(crate) fn give_up(&mut self, key: InternalKey) -> Option<(InternalDedup, Vec<Operation>)> {
+    pub(crate) fn take_delivered(
+        &mut self,
+        key: InternalKey,
+    ) -> Option<(InternalDedup, Vec<Operation>)> {
         self.items.get(key).filter(|item| item.stored)?;
         let item = self.finish(key)?;
-        Some((item.once?, item.after))
+        Some((item.dedup?, item.after))
     }
 }
 
@@ -273,7 +276,7 @@ impl InternalPublish {
             waits: Watermarks::NONE,
             after,
             route: None,
-            once: None,
+            dedup: None,
             redispatch: None,
             will: None,
             author: None,

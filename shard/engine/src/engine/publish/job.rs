@@ -1,4 +1,4 @@
-//! The messages that follow from one input, and their requester.
+//! Rule jobs: the messages that rules republish for one publish or event, and what waits for them.
 
 use store_model::Operation;
 use wire_message::Qos;
@@ -9,7 +9,7 @@ use crate::key::ConnectionKey;
 use crate::persistence::Watermarks;
 use crate::rules::{Origin, RuleEffects};
 
-/// The messages that follow from one input.
+/// The rule outputs of one publish or event that are still to be applied.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(super) effects: RuleEffects,

@@ -130,7 +130,7 @@ impl Engine {
         waits
     }
 
-    /// The owner has stored or refused the last message of a connection's run.
+    /// Records whether the topic's owner retained the last message of a run, and resumes the connection after its last run.
     pub(crate) fn run_retained(
         &mut self,
         key: ConnectionKey,

@@ -191,6 +191,7 @@ impl Engine {
         self.advance_job(job, now, out);
     }
 
+    /// Runs the rules on a message that a rule published. `any` is whether it had a subscriber.
     fn tap_republished(
         &mut self,
         message: &MessageRef<'_>,
@@ -207,6 +208,7 @@ impl Engine {
         }
     }
 
+    /// Selects and runs the rules for a message that the broker itself published.
     fn tap_own(
         &mut self,
         (client, message): (&Client<'_>, &MessageRef<'_>),
@@ -225,10 +227,10 @@ impl Engine {
         }
     }
 
-    /// Applies what rules have produced on another thread, and answers `question` when that is durable.
+    /// Applies what rules have produced on another thread, and answers `request_id` when that is durable.
     pub(crate) fn apply_effects(
         &mut self,
-        question: ControlRequestId,
+        request_id: ControlRequestId,
         mut effects: RuleEffects,
         now: Instant,
         out: &mut Outputs,
@@ -245,10 +247,11 @@ impl Engine {
             };
             *message = Arc::new(stamped.to_message());
         }
-        let job = Job::new(effects, Watermarks::NONE, Requester::Control(question));
+        let job = Job::new(effects, Watermarks::NONE, Requester::Control(request_id));
         self.advance_job(job, now, out);
     }
 
+    /// Submits the buffer entries and reports that events have produced.
     fn flush_events(&mut self, out: &mut Outputs) {
         if self.cluster.is_replicated() {
             let appends = core::mem::take(&mut self.clients.rules.state.pending.appends);
@@ -308,7 +311,7 @@ impl Engine {
         true
     }
 
-    /// Delays a republished message whose topic says so, or drops one whose topic is beyond the limits.
+    /// Schedules a republished `$delayed` message, or drops one whose topic exceeds the limits. Returns false for any other.
     fn delay_or_drop(
         &mut self,
         (message, origin): (&MessageRef<'_>, &Origin),
@@ -334,8 +337,8 @@ impl Engine {
                 self.send_acknowledgement(key, ack, job.waits, out);
                 self.clients.resume(key, Wait::Rules, out);
             }
-            Requester::Control(question) => {
-                self.clients.answer_when_durable(question, job.waits, out);
+            Requester::Control(request_id) => {
+                self.clients.answer_when_durable(request_id, job.waits, out);
             }
             Requester::Events => {
                 self.clients.rules.state.has_event_job = false;

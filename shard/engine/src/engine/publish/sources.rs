@@ -17,7 +17,7 @@ use crate::persistence::Watermarks;
 use crate::rules::{Origin, Publisher};
 
 impl Engine {
-    /// Publishes the will of a connection that was open when the previous run ended.
+    /// Publishes the will of a connection that was open when the process last stopped.
     pub(crate) fn recover_will(&mut self, stored: &StoredDelayed, now: Instant) {
         let recorded = (*stored.message).as_ref();
         // The expiry interval counts from publication, not from CONNECT.
@@ -40,7 +40,7 @@ impl Engine {
             return;
         };
         if let Some(will) = session.take_will() {
-            let retaining = if session.unread {
+            let retaining = if session.never_loaded {
                 Retaining::RecoveredWill
             } else {
                 Retaining::Internal

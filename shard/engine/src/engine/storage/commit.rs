@@ -209,7 +209,7 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
-        connection.silent = false;
+        connection.connack_queued = false;
         connection.congested = connection.unsent > connection.unsent_max;
         if let Some(session) = connection.session {
             self.pump(session, now, out);

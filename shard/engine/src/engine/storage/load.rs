@@ -93,7 +93,7 @@ impl Engine {
     }
 
     /// Cancels the load of a session discarded by a takeover, and closes the waiting connection.
-    pub(crate) fn replace_loading(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    pub(crate) fn close_loading(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         if let Some(connection) = self.clients.take_loading(key)
             && self.clients.connections.contains(connection)
         {
@@ -113,7 +113,7 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
-        let unread = core::mem::take(&mut session.unread);
+        let never_loaded = core::mem::take(&mut session.never_loaded);
         let mut outbound = session.outbound.emptied();
         let disk = session.disk_mut();
         let Some(loading) = disk.take_loading() else {
@@ -131,7 +131,7 @@ impl Engine {
         if self.clients.connections.get(connection).is_none() {
             // The client has disconnected. The next connection loads the session again.
             disk.cancel_page_read();
-            session.unread = unread;
+            session.never_loaded = never_loaded;
             return;
         }
         disk.is_loaded = true;
@@ -165,7 +165,7 @@ impl Engine {
             };
             outbound.restore(id, delivery, now);
         }
-        if unread {
+        if never_loaded {
             let base = if inflight_count == 0 {
                 random_id(random)
             } else {

@@ -48,8 +48,8 @@ impl StoredPublisher<'_> {
             return self.internal.push(message, cleanup);
         }
         let receipts = Vec::new();
-        let once = InternalDedup { number, receipts };
-        let key = self.internal.push_deduplicated(message, once, cleanup);
+        let dedup = InternalDedup { number, receipts };
+        let key = self.internal.push_deduplicated(message, dedup, cleanup);
         if self.info.store.is_some_and(|first| number < first) {
             self.read_dedup_records(key);
         } else if !self.info.epochs.is_alone() {
@@ -90,8 +90,8 @@ impl StoredPublisher<'_> {
 
     /// Reads the dedup records of a recovered message.
     pub(crate) fn read_dedup_records(&mut self, key: InternalKey) {
-        if let Some(once) = self.internal.once(key) {
-            let origin = once.number;
+        if let Some(dedup) = self.internal.dedup(key) {
+            let origin = dedup.number;
             self.clients
                 .queue_read(Reader::Internal(key), Read::Receipts { origin });
         }
@@ -107,15 +107,15 @@ impl StoredPublisher<'_> {
         };
         let own = receipts.into_iter();
         let own: Vec<StoredReceipt> = own.filter(|one| one.key.packet_id.is_none()).collect();
-        let Some(once) = self.internal.once(key) else {
+        let Some(dedup) = self.internal.dedup(key) else {
             return;
         };
         let has_all = is_fully_stored(&own);
-        once.receipts = own;
-        match has_all.then(|| self.internal.give_up(key)).flatten() {
-            Some((once, cleanup)) => {
+        dedup.receipts = own;
+        match has_all.then(|| self.internal.take_delivered(key)).flatten() {
+            Some((dedup, cleanup)) => {
                 let cleanup =
-                    once.with_dedup_cleanup(cleanup, &Watermarks::NONE, &self.clients.store);
+                    dedup.with_dedup_cleanup(cleanup, &Watermarks::NONE, &self.clients.store);
                 self.clients.write_after(Watermarks::NONE, cleanup);
             }
             None => self.internal.make_ready(key),
@@ -125,7 +125,7 @@ impl StoredPublisher<'_> {
 
 impl InternalDedup {
     /// The dedup tag that accompanies the message.
-    pub(crate) fn dedup(&self, store: &Persistence, now: Instant) -> DedupTag {
+    pub(crate) fn tag(&self, store: &Persistence, now: Instant) -> DedupTag {
         DedupTag {
             origin: self.origin(),
             receipt: Receipt::only(store.clock().at(now)),

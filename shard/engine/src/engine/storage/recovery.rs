@@ -98,7 +98,7 @@ impl Engine {
             expiry: SessionExpiry::of(stored.expiry_s),
             mark: Mark::Persistent,
             zone: self.clients.listeners.zone_named(&stored.zone),
-            unread: true,
+            never_loaded: true,
         };
         if let Some(will) = will_of(stored) {
             session.set_will(will);
@@ -160,7 +160,7 @@ impl Engine {
             let group = self.router.index_mut().group_mut(group);
             group.set_online(index, false);
         }
-        self.count_restored(target);
+        self.count_in_gauges(target);
         if self.add_reader(
             key,
             subscribed.id,

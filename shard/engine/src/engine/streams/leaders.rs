@@ -180,7 +180,7 @@ impl Engine {
         Some(())
     }
 
-    /// Counts the answer to an announcement.
+    /// Counts an owner's confirmation of a stream's filter, and wakes all streams after the last one.
     pub(crate) fn confirm_stream_filter(&mut self) {
         self.clients.streams.unconfirmed -= 1;
         if self.clients.streams.unconfirmed == 0 {
@@ -259,6 +259,7 @@ impl Engine {
         }
     }
 
+    /// Publishes a stream's dead letters and answers its pending requests.
     pub(super) fn run_leader(
         &mut self,
         index: SessionIndex,

@@ -108,7 +108,7 @@ impl Engine {
         }
     }
 
-    /// Notes a PUBACK with an error, before it ends its exchange.
+    /// Marks a queue's delivery as failed after a PUBACK with an error. Call it while the packet ID is still in flight.
     #[cold]
     pub(crate) fn refuse_leased(&mut self, connection: ConnectionKey, id: PacketId) -> Option<()> {
         let key = self.clients.connections.get(connection)?.session?;

@@ -55,7 +55,7 @@ impl RecordHandler<'_> {
         self.clients.store.push(put);
     }
 
-    /// Adds the position to the record of a subscription that has just been written without.
+    /// Rewrites a subscription's record to include its stream position, if it has one.
     pub(crate) fn rewrite_position(&mut self, key: SessionKey, id: SubscriptionId) {
         if let Some(position) = self.clients.streams.readers.position((key, id)) {
             self.write_position(key, id, position);

@@ -41,7 +41,7 @@ impl Engine {
         let limit = if clients.lacks_memory(MemoryPressure::High) {
             limit::MEMORY
         } else {
-            own.unwrap_or(limit::SUBSCRIPTIONS_TOGETHER)
+            own.unwrap_or(limit::SUBSCRIPTIONS_TOTAL)
         };
         clients.note_limit(session, limit, Some(text));
         let filter = clients.acl_topic(session, text).into();
@@ -185,11 +185,11 @@ impl Engine {
             self.backlog_handler().pull(group);
         }
         self.clients.counters.client_subscribe += 1;
-        self.count_restored(target);
+        self.count_in_gauges(target);
     }
 
     /// Updates the gauges for a new or restored subscription.
-    pub(crate) fn count_restored(&mut self, target: FilterTarget<'_>) {
+    pub(crate) fn count_in_gauges(&mut self, target: FilterTarget<'_>) {
         let is_shared = matches!(target, FilterTarget::Shared(..));
         let is_system = is_system(target.filter());
         self.router.count_subscribed(is_shared, is_system);
@@ -284,17 +284,17 @@ impl Engine {
     ///
     /// Messages retained earlier on other nodes have arrived by then too.
     fn await_nodes(&mut self, key: SubscribeKey, now: Instant, out: &mut Outputs) -> bool {
-        let is_node = self.cluster.is_joined();
+        let is_in_cluster = self.cluster.is_joined();
         let progress = self.subscribing.get_mut(key);
-        let Some(progress) = progress.filter(|one| is_node && one.packet_id.is_some()) else {
+        let Some(progress) = progress.filter(|one| is_in_cluster && one.packet_id.is_some()) else {
             return false;
         };
         let is_stored = core::mem::take(&mut progress.needs_stored_barrier);
         if !is_stored && core::mem::replace(&mut progress.skips_barrier, true) {
             return false;
         }
-        let entered = progress.items.iter().filter(|item| !item.code.is_error());
-        let filters: Vec<TopicFilter> = entered
+        let accepted = progress.items.iter().filter(|item| !item.code.is_error());
+        let filters: Vec<TopicFilter> = accepted
             .map(|item| target(&item.text).filter().to_owned())
             .collect();
         let owners = self.interest_handler().owners_of_all(&filters);

@@ -141,11 +141,11 @@ impl Engine {
         let target = self.router.index().target(id);
         let is_wildcard = super::counts_as_wildcard(target);
         let interested = Interested::new(target, mark, presence);
-        let gone = self.router.index_mut().unsubscribe(id, index)?;
+        let removed = self.router.index_mut().unsubscribe(id, index)?;
         if is_wildcard && let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.count_wildcard(-1);
         }
-        if gone.subscription.exclusive {
+        if removed.subscription.exclusive {
             self.interest_handler()
                 .release_exclusive(interested.filter.clone(), index, out);
         }
@@ -233,11 +233,11 @@ impl Engine {
                 continue;
             };
             let hash = self.router.group_hash(bits);
-            let gone = self
+            let removal = self
                 .clients
                 .begin_entry_move(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
-            self.redispatch(message, hash, gone);
+            self.redispatch(message, hash, removal);
         }
     }
 }

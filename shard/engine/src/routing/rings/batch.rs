@@ -1,4 +1,4 @@
-//! Collecting one client's consecutive simple publishes into one ring entry per shard.
+//! Collecting one client's consecutive undecoded (simple) publishes into one ring entry per shard.
 
 use wire_message::{Qos, ShardId, ShardSet};
 

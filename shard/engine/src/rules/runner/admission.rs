@@ -9,8 +9,8 @@ use crate::rules::effects::{Republication, RuleEffects};
 use crate::rules::lineage::Lineage;
 use crate::rules::set::{RuleAction, RuleMode, RuleSet};
 
-/// What stays the same along a chain of republished messages.
-struct Trial<'a> {
+/// The state of a dry run over a chain of republished messages.
+struct DryRun<'a> {
     /// The buffer that the event is read from, whose reader must not wait for itself.
     origin: &'a str,
     /// Whether republished messages can meet a full buffer at all.
@@ -29,15 +29,15 @@ impl RuleRunner {
         (event, lineage): (&Event<'_>, Lineage),
         origin: &str,
     ) -> Option<Arc<str>> {
-        let mut trial = Trial {
+        let mut dry_run = DryRun {
             origin,
             follows_chain: chained.has_refusing_buffer(),
             effects: RuleEffects::default(),
         };
-        let mut found = self.try_rules((set, rules), (event, lineage), &mut trial);
+        let mut found = self.try_rules((set, rules), (event, lineage), &mut dry_run);
         let (mut filters, mut rules) = (Vec::new(), Vec::new());
         while found.is_none() {
-            let Republication { message, origin } = trial.effects.republications.pop_front()?;
+            let Republication { message, origin } = dry_run.effects.republications.pop_front()?;
             let Some((rule, lineage)) = origin else {
                 continue;
             };
@@ -62,31 +62,31 @@ impl RuleRunner {
                     received_at_ms: self.state.now_ns / 1_000_000,
                 },
             };
-            found = self.try_rules((chained, &rules), (&event, lineage), &mut trial);
+            found = self.try_rules((chained, &rules), (&event, lineage), &mut dry_run);
         }
         found
     }
 
-    /// One step of the chain.
+    /// Dry-runs rules on one event, and returns the full buffer that one of them would write to.
     fn try_rules(
         &mut self,
         (set, rules): (&RuleSet, &[u32]),
         (event, lineage): (&Event<'_>, Lineage),
-        trial: &mut Trial<'_>,
+        dry_run: &mut DryRun<'_>,
     ) -> Option<Arc<str>> {
         let environment = self.state.environment(&set.options);
         let mut evaluation = self.scratch.begin(event, &environment);
-        let used_before = trial.effects.used;
+        let used_before = dry_run.effects.used;
         for entry in rules.iter().map(|number| &set.entries[*number as usize]) {
             let mut buffers = entry.buffers();
-            let full = buffers.find(|it| it.is_refusing() && *it.name != *trial.origin);
+            let full = buffers.find(|it| it.is_refusing() && *it.name != *dry_run.origin);
             let full = full.map(|buffer| Arc::clone(&buffer.name));
             let actions = match &entry.mode {
                 RuleMode::Deferred(_) if full.is_some() => return full,
                 RuleMode::Deferred(_) | RuleMode::Sampled => continue,
                 RuleMode::Inline(actions) => actions,
             };
-            if full.is_none() && !(trial.follows_chain && entry.is_chained()) {
+            if full.is_none() && !(dry_run.follows_chain && entry.is_chained()) {
                 continue;
             }
             let Ok(outputs) = evaluation.run(&entry.rule) else {
@@ -101,7 +101,7 @@ impl RuleRunner {
                 used_before,
                 order_by: "",
                 state: &mut self.state,
-                effects: &mut trial.effects,
+                effects: &mut dry_run.effects,
             };
             for output in outputs {
                 for action in &**actions {

@@ -41,9 +41,9 @@ struct Announced {
     /// One for each of its shards.
     announcers: Vec<Announcer>,
     /// Cursor of the initial scan that adds existing filters to the announcers. `None` when done.
-    uncounted: Option<ScanPosition>,
+    initial_scan: Option<ScanPosition>,
     /// Whether to send the digests once the initial scan is done.
-    is_owed_digests: bool,
+    are_digests_pending: bool,
 }
 
 /// A scan for the filters that a shard of another node lacks.
@@ -59,9 +59,9 @@ struct Scan {
 /// What is to be done next.
 enum Step {
     /// Continue the initial scan for a node.
-    Count(Peer),
+    InitialScan(Peer),
     /// Continue the repair scan for a shard.
-    Find(Requester),
+    RepairScan(Requester),
     /// Answer a request.
     Answer(Requester),
 }
@@ -71,8 +71,8 @@ impl InterestScans {
     pub(super) fn add_node(&mut self, peer: Peer, shards: usize) {
         let node = Announced {
             announcers: vec![Announcer::default(); shards],
-            uncounted: Some(ScanPosition::FIRST),
-            is_owed_digests: false,
+            initial_scan: Some(ScanPosition::FIRST),
+            are_digests_pending: false,
         };
         self.retire(peer);
         self.nodes.insert(peer, node);
@@ -95,7 +95,10 @@ impl InterestScans {
     ///
     /// `None` for an unregistered node, and during the initial scan.
     pub(crate) fn position(&self, peer: Peer, shard: ShardId) -> Option<u64> {
-        let node = self.nodes.get(&peer).filter(|it| it.uncounted.is_none())?;
+        let node = self
+            .nodes
+            .get(&peer)
+            .filter(|it| it.initial_scan.is_none())?;
         node.announcers.get(shard.index()).map(Announcer::version)
     }
 
@@ -129,11 +132,11 @@ impl InterestScans {
     ) {
         self.update_scans(changes);
         for (peer, node) in &mut self.nodes {
-            let uncounted = node.uncounted;
+            let initial_scan = node.initial_scan;
             // The initial scan will pick up changes ahead of its cursor.
-            let is_counted =
-                |change: &&InterestChange| uncounted.is_none_or(|next| change.place < next);
-            for change in changes.iter().filter(is_counted) {
+            let is_scanned =
+                |change: &&InterestChange| initial_scan.is_none_or(|next| change.place < next);
+            for change in changes.iter().filter(is_scanned) {
                 for receiver in receivers(change.key, node.announcers.len()) {
                     node.announcers[receiver]
                         .change(change.is_wanted, change.interest_entry.clone());
@@ -141,7 +144,7 @@ impl InterestScans {
             }
             for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&mut node.announcers) {
                 // No deltas during the initial scan: the node will request everything.
-                if let Some(delta) = announcer.flush().filter(|_| uncounted.is_none()) {
+                if let Some(delta) = announcer.flush().filter(|_| initial_scan.is_none()) {
                     outbox.send_interest(*peer, shard, Content::Delta(delta), out);
                 }
             }
@@ -188,12 +191,12 @@ impl InterestScans {
 
     fn next_step(&self) -> Option<(Step, Instant)> {
         let mut nodes = self.nodes.iter();
-        if let Some((peer, _)) = nodes.find(|(_, node)| node.uncounted.is_some()) {
-            return Some((Step::Count(*peer), Instant::ZERO));
+        if let Some((peer, _)) = nodes.find(|(_, node)| node.initial_scan.is_some()) {
+            return Some((Step::InitialScan(*peer), Instant::ZERO));
         }
         let mut scans = self.scans.iter();
         if let Some((requester, _)) = scans.find(|(_, scan)| scan.next.is_some()) {
-            return Some((Step::Find(*requester), Instant::ZERO));
+            return Some((Step::RepairScan(*requester), Instant::ZERO));
         }
         let (requester, due) = self.request_due()?;
         Some((Step::Answer(requester), due))
@@ -215,8 +218,8 @@ impl InterestScans {
             && let Some((step, _)) = self.next_step().filter(|(_, due)| *due <= now)
         {
             visited += match step {
-                Step::Count(peer) => self.count_filters(peer, interest, outbox, out),
-                Step::Find(requester) => self.find_filters(requester, interest, now),
+                Step::InitialScan(peer) => self.advance_initial_scan(peer, interest, outbox, out),
+                Step::RepairScan(requester) => self.advance_repair_scan(requester, interest, now),
                 Step::Answer(requester) => {
                     self.answer(requester, outbox, now, out);
                     1
@@ -226,7 +229,7 @@ impl InterestScans {
     }
 
     /// Advances the initial scan for a node. Returns the work done, in filters.
-    fn count_filters(
+    fn advance_initial_scan(
         &mut self,
         peer: Peer,
         interest: &Interest,
@@ -238,7 +241,7 @@ impl InterestScans {
             return count;
         };
         let announcers = &mut node.announcers;
-        node.uncounted = node.uncounted.and_then(|from| {
+        node.initial_scan = node.initial_scan.and_then(|from| {
             interest.walk(from, |key, interest_entry| {
                 count += 1;
                 for receiver in receivers(key, announcers.len()) {
@@ -246,13 +249,13 @@ impl InterestScans {
                 }
             })
         });
-        if node.uncounted.is_none() && interest.announces_marks() {
+        if node.initial_scan.is_none() && interest.announces_marks() {
             // The node may remember a previous stream, which must not cover any position of this one.
             for announcer in announcers {
                 announcer.skip_past(self.retired_version);
             }
         }
-        if node.uncounted.is_none() && node.is_owed_digests {
+        if node.initial_scan.is_none() && node.are_digests_pending {
             self.send_digests(peer, outbox, out);
         }
         count
@@ -263,8 +266,8 @@ impl InterestScans {
         let Some(node) = self.nodes.get_mut(&peer) else {
             return;
         };
-        node.is_owed_digests = node.uncounted.is_some();
-        if node.is_owed_digests {
+        node.are_digests_pending = node.initial_scan.is_some();
+        if node.are_digests_pending {
             return;
         }
         for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&node.announcers) {
@@ -273,7 +276,12 @@ impl InterestScans {
     }
 
     /// Advances the repair scan for a shard. Returns the work done, in filters.
-    fn find_filters(&mut self, requester: Requester, interest: &Interest, now: Instant) -> usize {
+    fn advance_repair_scan(
+        &mut self,
+        requester: Requester,
+        interest: &Interest,
+        now: Instant,
+    ) -> usize {
         let (peer, shard) = requester;
         let node = self.nodes.get(&peer);
         let shards = node.map_or(0, |node| node.announcers.len());

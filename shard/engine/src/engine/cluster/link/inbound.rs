@@ -1,4 +1,4 @@
-//! The receiving end of a node link: how it is opened, and which of its frames are settled.
+//! The receiving end of a node link: how it is opened, and which of its frames are settled, that is, routed and durable.
 
 mod ack;
 

@@ -228,6 +228,7 @@ impl Engine {
         }
     }
 
+    /// Routes a frame's publishes locally, advancing the offset `done`. Returns false if it is blocked or must yield.
     fn send_packets(
         &mut self,
         inbound: &mut InboundMessage<'_>,
@@ -263,6 +264,7 @@ impl Engine {
         }
     }
 
+    /// Routes one message to this node's sessions. Returns false if it must wait.
     fn send_local(
         &mut self,
         inbound: &mut InboundMessage<'_>,

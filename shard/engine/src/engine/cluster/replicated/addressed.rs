@@ -22,7 +22,7 @@ use crate::routing::Envelope;
 use crate::rules::partition_of_key;
 
 impl Cluster {
-    /// Whether an input may be accepted that sends to a partition. If not, it is resumed with those that wait for the store.
+    /// Whether a message for a partition can be accepted now. If not, its source is resumed with those that wait for the store.
     pub(crate) fn admits_addressed(&mut self) -> bool {
         let state = self.replication();
         state
@@ -226,7 +226,7 @@ impl Engine {
 
     /// Redispatches a pick that has found no member, and returns whether it is in an outbox.
     ///
-    /// If this shard leads nothing, the member was clean, or else the node's stamp has changed and the producer picks again.
+    /// If this shard leads nothing, the member had a clean session, or else the node's fencing token has changed and the producer picks again.
     pub(crate) fn redispatch_replicated(&mut self, message: Arc<Message>, group: u64) -> bool {
         let Some(partition) = self.cluster.replication().own_partition() else {
             self.redispatch(message, group, Vec::new());
@@ -238,7 +238,7 @@ impl Engine {
         true
     }
 
-    /// Sends entries to their partitions, and returns what stands for their commits.
+    /// Sends action buffer entries to their partitions, and returns the watermarks of their commits.
     #[inline(never)]
     pub(crate) fn send_entries(&mut self, appends: Vec<Append>, out: &mut Outputs) -> Watermarks {
         let (mut waits, now) = (Watermarks::NONE, self.clients.now);
@@ -295,7 +295,7 @@ impl Engine {
             return Err(DelayError::Full);
         }
         if session.is_some_and(|it| it.number.partition().is_some()) {
-            // In the entry of its packet ID. The connection ends if the entry is abandoned.
+            // Committed in the same log entry as its packet ID. The connection ends if the entry is abandoned.
             self.accept_delayed(partition, due, message, now, out);
             return Ok(self.clients.waits_written());
         }
@@ -312,6 +312,7 @@ impl Engine {
         Ok(self.send_to_partition(partition, Purpose::Delay(due.0), message, now, out))
     }
 
+    /// Stores a delayed message, and notifies the other shards if that reaches the limit.
     pub(super) fn accept_delayed(
         &mut self,
         partition: PartitionId,

@@ -34,7 +34,7 @@ impl ActionBuffers<'_> {
             && !self.cluster.admits_addressed()
     }
 
-    /// A buffer that a message of the API or a delayed one may write to, while too much awaits the leaders.
+    /// A buffer that an API or delayed message would write to, if the limit on unconfirmed messages is reached.
     pub(crate) fn backlogged_buffer(&mut self, message: &MessageRef<'_>) -> Option<Arc<str>> {
         let is_behind = self.cluster.is_replicated() && !self.cluster.has_room_for_addressed();
         let rules = &mut self.clients.rules;
@@ -68,7 +68,7 @@ impl ActionBuffers<'_> {
             .append(partition, append, journal);
     }
 
-    /// Removes finished entries, unless a later term may have counted them again.
+    /// Removes processed entries, unless their leadership term has ended: the next may have counted them again.
     pub(crate) fn release_entries(&mut self, releases: Vec<(Number, Release)>) {
         for (term, release) in releases {
             let state = self.cluster.replicated.as_ref();
@@ -80,6 +80,7 @@ impl ActionBuffers<'_> {
         }
     }
 
+    /// Reports newly committed entries to the control plane.
     pub(super) fn report_entries(&mut self, out: &mut Outputs) {
         let committed = self.clients.store.journal().durable_through();
         self.cluster
@@ -99,6 +100,7 @@ impl ActionBuffers<'_> {
             .set_cluster_state(partitions, is_behind);
     }
 
+    /// Exchanges the buffers' fill levels with the other nodes. Only shard 0 does this.
     pub(super) fn exchange_levels(&mut self) {
         let (state, rules) = (self.cluster.replication(), &self.clients.rules.state.set);
         if self.clients.here == ShardId(0)

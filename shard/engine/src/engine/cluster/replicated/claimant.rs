@@ -1,4 +1,4 @@
-//! The claims of a shard's clean connections, until their sessions exist.
+//! Pending claims to client IDs: a CONNECT for a clean session first reserves its ID at the partition's leader.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -57,6 +57,7 @@ impl Claimant {
         self.requests.values().cloned().collect()
     }
 
+    /// Delays a granted CONNECT, so that the will of the connection that it evicted is published first.
     pub(super) fn defer(&mut self, claim: Claim, now: Instant) {
         self.deferred.push_back((now + EVICTED_WILL_WAIT, claim));
     }

@@ -23,7 +23,9 @@ impl Replicated {
         let claimant = &mut self.claimant;
         let request = claimant.remove(clients.hash_of(client.as_str()));
         let request = request.expect("a clean CONNECT has claimed its ID");
-        clients.cluster.set_epoch(session, request.claim.number);
+        clients
+            .cluster
+            .set_claim_number(session, request.claim.number);
         if !request.is_granted {
             let next = claimant.unreported().get_or_insert(u32::MAX);
             *next = session.index().min(*next);
@@ -47,7 +49,7 @@ impl Replicated {
         if is_full {
             return ControlFlow::Break(());
         }
-        let number = clients.cluster.epoch(key);
+        let number = clients.cluster.claim_number(key);
         ControlFlow::Continue(leader.filter(|_| number != 0).map(|leader| {
             let client = clients.hash_of(session.client.as_str());
             let report = ClaimMessage::Report(session.client.clone());
@@ -69,7 +71,7 @@ impl Replicated {
         }
         let session = clients.find(client.as_str());
         let is_ending = is_request && clients.store.ending(client) > 0;
-        if is_ending || session.is_some_and(|key| clients.cluster.epoch(key) == 0) {
+        if is_ending || session.is_some_and(|key| clients.cluster.claim_number(key) == 0) {
             return [None, Some((from, (claim, ClaimMessage::Hosted)))];
         }
         let loser = if is_request {

@@ -1,4 +1,4 @@
-//! The receiving side of `producer.rs`.
+//! Confirming to other nodes that their messages are committed here: the receiving side of `producer.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -76,6 +76,7 @@ impl Cluster {
 }
 
 impl OutboxWriter<'_> {
+    /// Writes an outbox record for a shared subscription. Without a `member`, one is picked later.
     pub(super) fn write_for_group(
         &mut self,
         partition: u16,
@@ -121,7 +122,7 @@ impl OutboxWriter<'_> {
 }
 
 impl Clients {
-    /// Returns `None` for an unreplicated member.
+    /// Identifies a group member to other nodes. Returns `None` if its session is not replicated.
     pub(super) fn describe_member(&self, member: &Member) -> Option<PickedMember> {
         let (_, session) = self.sessions.at(member.session.0)?;
         Some(PickedMember {

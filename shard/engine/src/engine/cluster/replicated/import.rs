@@ -233,7 +233,7 @@ impl Engine {
         if let Some(index) =
             stream_name(imported.session.client.as_str()).and_then(|name| leaders.find(name))
         {
-            // A stream that has never had a message gives way, so that the positions of imported readers stay valid.
+            // A stream that has never had a message is replaced, so that the positions of imported readers stay valid.
             let id = imported.session.stream.as_ref()?.id;
             let session = leaders
                 .at(index)
@@ -270,7 +270,11 @@ impl Engine {
     ) {
         if other.number.partition().is_some()
             && let Some((key, number)) = self.clients.find_stored(&other.client)
-            && self.clients.sessions.get(key).is_some_and(|it| it.unread)
+            && self
+                .clients
+                .sessions
+                .get(key)
+                .is_some_and(|it| it.never_loaded)
         {
             self.merge_session(
                 key,
@@ -285,8 +289,8 @@ impl Engine {
         }
     }
 
-    /// The session whose client was connected last keeps its subscriptions. If the imported one was connected when its
-    /// node stopped, that is unknown, and both do.
+    /// Merges an imported session into an offline one. The subscriptions of the one that was connected last win.
+    /// If the imported one has no disconnect time, both sets are kept.
     fn merge_session(
         &mut self,
         key: SessionKey,

@@ -67,7 +67,7 @@ impl Cluster {
         }
     }
 
-    /// Stamps an interest update for another node. Returns whether the entry must be kept even if the link is full.
+    /// Adds this node's fencing token to an interest update. Returns whether the entry must be kept even if the link is full.
     pub(crate) fn stamp_entry(&mut self, entry: &mut RingMessage) -> bool {
         if let RingMessage::Rpc(rpc) = entry {
             return matches!(rpc.rpc, Rpc::Picked(_));
@@ -108,7 +108,7 @@ impl Cluster {
 }
 
 impl InterestSync<'_> {
-    /// Notes the stamp of a node whose filters are about to change. A forgotten node has the default.
+    /// Checks the fencing token of a node whose filters are about to change. A removed node has the default.
     pub(crate) fn check_stamp(&mut self, peer: Peer, shard: ShardId, stamp: Stamp) {
         let (node, from) = (
             self.cluster.members.node_shard(peer),

@@ -162,7 +162,7 @@ impl Engine {
     }
 
     pub(super) fn load_session(&mut self, stored: &StoredSession, now: Instant, out: &mut Outputs) {
-        // A clean connection that was admitted without its claim gives way.
+        // A clean connection that was admitted without its claim is disconnected.
         self.take_over(stored.client.as_str(), true, now, out);
         let updates = self.restore_session(stored, now);
         self.clients.counters.session_moved_in += 1;
@@ -178,7 +178,7 @@ impl Engine {
     /// The sessions that run here because this shard leads their partitions. All others have a claim.
     fn hosted_sessions(&self) -> Vec<SessionKey> {
         let keys = self.clients.sessions.iter().map(|(key, _)| key);
-        keys.filter(|key| self.clients.cluster.epoch(*key) == 0)
+        keys.filter(|key| self.clients.cluster.claim_number(*key) == 0)
             .collect()
     }
 
@@ -205,12 +205,13 @@ impl Engine {
 
     fn disconnect_hosted(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         if let Some(connection) = self.clients.connection_of(key) {
-            let terms = self
+            let evacuation = self
                 .clients
                 .cluster
                 .evacuation()
                 .filter(|_| !self.cluster.is_tunneled(connection));
-            let reason = terms.map_or(ReasonCode::UseAnotherServer, |terms| terms.reason);
+            let reason =
+                evacuation.map_or(ReasonCode::UseAnotherServer, |evacuation| evacuation.reason);
             self.disconnect(connection, reason, now, out);
         }
     }
@@ -276,6 +277,7 @@ impl Engine {
         self.complete_request(request, now, out);
     }
 
+    /// Advances the stages of `readiness.rs`, resumes routing after the last one, and completes barriers.
     pub(super) fn advance_readiness(&mut self, now: Instant, out: &mut Outputs) {
         let Some(view) = self.cluster.view_to_advance() else {
             return;

@@ -6,7 +6,7 @@ use wire_message::ShardId;
 use super::assignment::Assignment;
 use crate::interface::GroupPick;
 
-/// At most one pick per group.
+/// The shard or node picked for each group, at most one per group.
 #[derive(Debug, Default)]
 pub(super) struct Picks(Vec<Pick>);
 
@@ -36,7 +36,7 @@ impl Picks {
         self.0.iter().any(|it| it.group == group)
     }
 
-    /// Drops the unanswered picks at other destinations, so that they are made again.
+    /// Drops the unanswered picks whose destination has changed, so that they are made again.
     pub(super) fn retain(&mut self, is_unchanged: impl Fn(ShardId) -> bool) {
         self.0
             .retain(|it| it.answer.is_some() || is_unchanged(it.to));

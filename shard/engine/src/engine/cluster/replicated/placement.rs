@@ -94,6 +94,7 @@ impl Engine {
         Some(Step::Parked)
     }
 
+    /// Retries the CONNECT packets that wait for their partition's leader.
     pub(super) fn resume_unplaced(&mut self, out: &mut Outputs) {
         for key in core::mem::take(&mut self.cluster.replication().unplaced) {
             self.clients.resume(key, Wait::Claimed, out);
@@ -297,8 +298,8 @@ impl Engine {
             .filter(|it| it.claim == claim)
         else {
             let session = self.clients.find_hashed(claim.client);
-            let session =
-                session.filter(|key| self.clients.cluster.epoch(*key) == claim.number.max(1));
+            let session = session
+                .filter(|key| self.clients.cluster.claim_number(*key) == claim.number.max(1));
             if !is_granted
                 && let Some(session) = session.and_then(|key| self.clients.sessions.get(key))
             {

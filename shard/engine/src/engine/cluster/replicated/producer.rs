@@ -26,7 +26,7 @@ const OF_SHARD: u64 = 1 << 63;
 /// Marks the producer ID under which an outbox sends assignments to its own partition.
 const OF_ASSIGNMENTS: u64 = 1 << 62;
 
-/// The producer ID of an outbox. It changes with the partition's history, because lost entries can take the numbers back.
+/// The producer ID of an outbox. It changes with the partition's history, because sequence numbers can repeat after data loss.
 pub(super) fn outbox_id(partition: u16, history: Version) -> u64 {
     history.0 << 16 | u64::from(partition)
 }
@@ -66,10 +66,10 @@ pub(super) struct Producer {
 #[derive(Debug)]
 struct Unconfirmed {
     message: Arc<Message>,
-    /// Otherwise it is only for shared subscriptions.
+    /// Whether non-shared subscriptions get it too.
     is_plain: bool,
     scope: Scope,
-    /// The picks at destinations whose stamps have not changed since.
+    /// The picks at destinations whose fencing tokens (stamps) have not changed since.
     picks: Picks,
     /// Its first transmission.
     tag: DeliveryTag,
@@ -107,7 +107,7 @@ impl Producer {
                 continue;
             }
             for (id, mark) in waits.marks() {
-                let first = view.destination(id).and_then(|it| it.first_appointed);
+                let first = view.destination(id).and_then(|it| it.first_leader_epoch);
                 if view.stamp(id) == self.view.stamp(id) {
                     one.waits.add(id, mark);
                 } else if first.is_some_and(|it| it <= one.epoch) {
@@ -248,7 +248,7 @@ impl Producer {
         self.answers.push(answer);
     }
 
-    /// Is reached when all messages so far are confirmed.
+    /// The watermark that is reached when all messages so far are confirmed.
     pub(super) fn watermark(&self) -> Watermarks {
         Watermarks::on(CONFIRMED, self.confirmed + self.messages.len() as u64)
     }
@@ -262,7 +262,7 @@ impl Producer {
         Some((Arc::clone(&one.message), one.scope))
     }
 
-    /// Sets its route, or with `None` makes it wait for that.
+    /// Sets the route of the next retransmission. `None` pauses retransmission until the route is known.
     pub(super) fn set_route(&mut self, route: Option<PinnedRoute>) {
         self.is_resolving = route.is_none();
         self.route = route;
@@ -283,7 +283,7 @@ impl Producer {
             .view
             .destinations
             .iter()
-            .filter(|it| one.is_plain && it.appointed > one.epoch);
+            .filter(|it| one.is_plain && it.last_leader_epoch > one.epoch);
         (
             new.map(|it| it.id).collect(),
             self.tag(

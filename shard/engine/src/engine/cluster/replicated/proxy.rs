@@ -104,6 +104,7 @@ impl Cluster {
         self.notify_leader(key, &Request::Activity);
     }
 
+    /// Reports a client's new address to the leader. False if it is not proxied.
     pub(crate) fn forward_move(&mut self, key: ConnectionKey, peer: SocketAddr) -> bool {
         self.notify_leader(key, &Request::Moved(peer))
     }
@@ -112,6 +113,7 @@ impl Cluster {
         self.notify_leader(key, &Request::StreamReport(Box::new(report.clone())));
     }
 
+    /// Asks the leader to return a blocked delivery to the in-flight window. False if it is not proxied.
     pub(crate) fn forward_recall(&mut self, key: ConnectionKey, id: PacketId) -> bool {
         self.notify_leader(key, &Request::Recall(id))
     }

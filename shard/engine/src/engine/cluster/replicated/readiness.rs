@@ -1,7 +1,7 @@
 //! Establishes that routes include every stored subscription: after a change of leaders, and before a SUBACK.
 //!
 //! A filter goes from its session's shard to its owner, and from there to its owner on every other node. A shard's status takes the
-//! same ways behind it, so each [`Stage`] follows from the previous one of other shards.
+//! same FIFO paths after it, so each [`Stage`] follows from the previous one of other shards.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,7 +33,7 @@ pub(super) struct Readiness {
     stage: Stage,
     /// The last epoch in which this shard was complete. Its leaders' filters stay in force during a failover.
     complete: View,
-    /// Those leaders that may have withdrawn filters of sessions that live on, and so are routed everything.
+    /// Leaders that get all messages, because they may have withdrawn the filters of sessions that still exist.
     fallback: ShardSet,
     peers: BTreeMap<Address, Report>,
     /// The number of the last barrier that has begun.
@@ -85,14 +85,14 @@ impl Readiness {
         self.is_retry_due = true;
     }
 
-    /// Notes this node's stamp. If that has changed, it may also have missed other nodes' subscriptions.
+    /// Checks this node's fencing token. If that has changed, the node may have missed other nodes' subscriptions.
     pub(super) fn check_own_stamp(&mut self, own: ShardId, stamp: Stamp) {
         if self.complete.own_stamp() != Some(stamp) {
             self.fallback.insert(own);
         }
     }
 
-    /// Notes the stamp on an update from a shard of `node`, before the update is applied.
+    /// Checks the fencing token on an update from a shard of `node`, before the update is applied.
     pub(super) fn check_stamp(&mut self, from: Address, node: ShardId, stamp: Stamp) {
         if self
             .peers
@@ -102,7 +102,7 @@ impl Readiness {
             self.peers.remove(&from);
         }
         let expected = self.complete.destination(node);
-        if expected.is_some_and(|it| it.appointed > 0 && it.stamp != stamp) {
+        if expected.is_some_and(|it| it.last_leader_epoch > 0 && it.stamp != stamp) {
             self.fallback.insert(node);
         }
     }

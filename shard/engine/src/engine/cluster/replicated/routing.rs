@@ -189,6 +189,7 @@ impl Engine {
         }
     }
 
+    /// Ends the current message, and writes its producer's sequence number to the partitions that got it.
     fn write_sequences(&mut self) {
         if let Some(operation) = self.clients.cluster.filter_mut().end() {
             self.clients.store.push(operation);
@@ -201,6 +202,7 @@ impl Engine {
             .find(|to| *to != self.info.shard && !self.rings.has_room(*to))
     }
 
+    /// Sends a message to all targets, whose rings must have room. Returns the watermarks of those that must commit.
     fn transmit(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -284,7 +286,7 @@ impl Engine {
         }
     }
 
-    /// Returns the current route, or begins to query it. Every retransmission needs it, since a fallback hides groups.
+    /// Returns the current route, or begins to query it. Every retransmission needs it, since a fallback route, which sends everything to a leader, lists none of its groups.
     fn retransmission_route(&mut self, topic: TopicRef<'_>, out: &mut Outputs) -> Option<Route> {
         let pinned = self.cluster.replication().producer.take_route();
         if let Some(pinned) = pinned.filter(|it| it.barriers == self.cluster.barriers_passed()) {

@@ -21,11 +21,12 @@ pub(super) struct View {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Destination {
     pub(super) id: ShardId,
+    /// The fencing token of its node.
     pub(super) stamp: Stamp,
     /// The highest leader epoch of its node; zero if that leads nothing.
-    pub(super) appointed: u64,
+    pub(super) last_leader_epoch: u64,
     /// The lowest leader epoch of its node.
-    pub(super) first_appointed: Option<u64>,
+    pub(super) first_leader_epoch: Option<u64>,
 }
 
 impl View {
@@ -43,17 +44,17 @@ impl View {
         };
         for node in map.live_nodes().map(|it| it.member.node) {
             let stamp = Stamp::expected(map, node)?;
-            let appointed = map.last_appointment(node).unwrap_or_default().0;
+            let last_leader_epoch = map.last_appointment(node).unwrap_or_default().0;
             let leaders = map.partitions().filter_map(|(_, it)| it.leader);
-            let first_appointed = leaders
+            let first_leader_epoch = leaders
                 .filter(|it| it.member.node == node)
                 .map(|it| it.epoch.0)
                 .min();
             let destination = |id| Destination {
                 id,
                 stamp,
-                appointed,
-                first_appointed,
+                last_leader_epoch,
+                first_leader_epoch,
             };
             if node == own.node {
                 for shard in (0..=u8::MAX).map(ShardId).take(members.own_shards()) {

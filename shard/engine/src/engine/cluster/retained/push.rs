@@ -36,6 +36,7 @@ impl Page {
         replicas.map(|(_, replica)| replica).collect()
     }
 
+    /// The replicas in the slices that another shard owns.
     fn share(&self, share: Share) -> Vec<link::Replica> {
         let replicas = self.replicas.iter();
         let own = replicas.filter(|(position, _)| share.has(slice_of(*position)));

@@ -57,7 +57,7 @@ struct Lookup {
 
 impl Lookup {
     /// Advances to the next source. Stops after a node that gave a complete result.
-    fn pass(&mut self, is_complete: bool) {
+    fn next_source(&mut self, is_complete: bool) {
         let node = self.sources.pop().map(|source| source.node);
         self.from = Box::default();
         self.has_gap |= !is_complete;
@@ -176,10 +176,10 @@ impl Replicator<'_> {
                 requested => stuck.push((*key, requested.is_some() || !is_awaited)),
             }
         }
-        for (key, is_passed) in stuck {
+        for (key, skips_source) in stuck {
             let lookup = self.lookups().and_then(|all| all.open.get_mut(&key));
-            if let Some(lookup) = lookup.filter(|_| is_passed) {
-                lookup.pass(false);
+            if let Some(lookup) = lookup.filter(|_| skips_source) {
+                lookup.next_source(false);
             }
             self.look_up(key, out);
         }
@@ -241,7 +241,7 @@ impl Replicator<'_> {
         };
         match matches.next {
             Some(next) => lookup.from = next,
-            None => lookup.pass(matches.is_complete),
+            None => lookup.next_source(matches.is_complete),
         }
         self.look_up(key, out);
     }

@@ -21,7 +21,7 @@ pub(super) struct BacklogRead {
     query: BacklogQuery,
     session: SessionKey,
     /// The session's read generation, which changes if its client comes back.
-    turn: u16,
+    generation: u16,
     in_flight: BTreeSet<Number>,
 }
 
@@ -64,7 +64,7 @@ impl BacklogHandler<'_> {
             request,
             query,
             session: key,
-            turn: disk.generation,
+            generation: disk.generation,
             in_flight: BTreeSet::new(),
         };
         self.group_backlog.reads.insert(from, read);
@@ -78,7 +78,7 @@ impl BacklogHandler<'_> {
         let key = read.session;
         let disk = self.clients.disk_of(key);
         let is_current =
-            disk.is_some_and(|disk| disk.is_reading_page && disk.generation == read.turn);
+            disk.is_some_and(|disk| disk.is_reading_page && disk.generation == read.generation);
         let mut page = StoredPage {
             request: read.request,
             reply: BacklogPage {

@@ -84,8 +84,8 @@ impl RetainHandler<'_> {
             }
             Err(NotRetained::Superseded) => {
                 if let Some(item) = self.internal.finish(key) {
-                    let after = match item.once {
-                        Some(once) => once.with_dedup_cleanup(
+                    let after = match item.dedup {
+                        Some(dedup) => dedup.with_dedup_cleanup(
                             item.after,
                             &Watermarks::NONE,
                             &self.clients.store,

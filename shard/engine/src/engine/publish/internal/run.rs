@@ -25,10 +25,10 @@ impl Engine {
             return;
         }
         for _ in 0..PUMP_MESSAGES_MAX {
-            let Some(turn) = self.internal.ready.pop_front() else {
+            let Some(work) = self.internal.ready.pop_front() else {
                 return;
             };
-            match turn {
+            match work {
                 Ready::Connection(key) => self.will_handler().resume_behind_will(key, out),
                 Ready::InboundLink(key) => self.run_inbound_link(key, now, out),
                 Ready::Streams => self.run_streams(now, out),
@@ -88,18 +88,18 @@ impl Engine {
         }
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
-        let once = self.internal.once(key).cloned();
-        envelope.dedup = once
+        let dedup = self.internal.dedup(key).cloned();
+        envelope.dedup = dedup
             .as_ref()
-            .map(|once| Box::new(once.dedup(&self.clients.store, now)));
+            .map(|dedup| Box::new(dedup.tag(&self.clients.store, now)));
         // The removal of the old copy must be in the same batch as the new one.
         self.clients.store.journal_mut().begin();
         match self.route(&mut envelope, route.as_deref(), scope, now, out) {
             Routed::Sent(any, mut waits) => {
                 if let Some(item) = self.internal.finish(key) {
-                    let after = match once {
-                        Some(once) => {
-                            once.with_dedup_cleanup(item.after, &waits, &self.clients.store)
+                    let after = match dedup {
+                        Some(dedup) => {
+                            dedup.with_dedup_cleanup(item.after, &waits, &self.clients.store)
                         }
                         None => item.after,
                     };
@@ -111,9 +111,9 @@ impl Engine {
                     }
                     let is_tapped = scope == Scope::All && is_new && self.clients.rules.is_active();
                     if is_tapped || item.job.is_some() {
-                        let (message, sequel) =
+                        let (message, follow_up) =
                             ((envelope.message(), item.author), (item.job, after));
-                        self.tap_internal(message, (any, waits), sequel, now, out);
+                        self.tap_internal(message, (any, waits), follow_up, now, out);
                     } else {
                         self.clients.write_after(waits, after);
                     }

@@ -25,28 +25,28 @@ impl Engine {
         &mut self,
         envelope: &mut Envelope<'_>,
         pinned: Option<&Pending>,
-        near: &LocalScope<'_>,
+        scope: &LocalScope<'_>,
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
         let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
         let shards = self.info.shards;
-        let part = |route: &Route| near.part(route, shards);
+        let restrict = |route: &Route| scope.restrict(route, shards);
         let route = if let Some(pinned) = pinned {
             matches.extend_from_slice(self.router.local_matches(key));
-            Some(part(pinned.route()))
+            Some(restrict(pinned.route()))
         } else {
             match self.router.lookup(key, &self.info) {
                 Lookup::Ask(_) => None,
                 Lookup::Known { route, local } => {
                     matches.extend_from_slice(local);
-                    Some(part(route))
+                    Some(restrict(route))
                 }
             }
         };
         let routed = route.map_or(Routed::Unknown, |mut route| {
-            self.cluster.add_missing_groups(near.groups, &mut route);
+            self.cluster.add_missing_groups(scope.groups, &mut route);
             self.send_on_route(envelope, &route, &matches, Scope::All, now, out)
         });
         self.router.return_matches(matches);
@@ -56,8 +56,8 @@ impl Engine {
 
 impl LocalScope<'_> {
     /// Restricts a route to this scope and the local shards.
-    fn part(&self, route: &Route, shards: usize) -> Route {
-        let near = |set: &ShardSet| {
+    fn restrict(&self, route: &Route, shards: usize) -> Route {
+        let on_node = |set: &ShardSet| {
             let set = set.iter().filter(|shard| shard.index() < shards);
             set.collect::<ShardSet>()
         };
@@ -66,19 +66,19 @@ impl LocalScope<'_> {
         let groups = groups.filter_map(|group| {
             let members = group.shards.iter().copied();
             let members = members.filter(|members| members.shard.index() < shards);
-            let near = GroupRoute {
+            let local = GroupRoute {
                 shards: members.collect(),
                 ..group.clone()
             };
-            (!near.shards.is_empty()).then_some(near)
+            (!local.shards.is_empty()).then_some(local)
         });
         Route {
-            shards: near(if self.plain {
+            shards: on_node(if self.plain {
                 &route.shards
             } else {
                 &ShardSet::EMPTY
             }),
-            persistent: near(if self.plain {
+            persistent: on_node(if self.plain {
                 &route.persistent
             } else {
                 &ShardSet::EMPTY

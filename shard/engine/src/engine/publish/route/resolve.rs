@@ -37,7 +37,7 @@ impl Engine {
         topic: &TopicName,
         pending: Pending,
         first: Vec<RouteWaiter>,
-        listed: bool,
+        is_joinable: bool,
         out: &mut Outputs,
     ) {
         let owners = *pending.owners();
@@ -53,7 +53,7 @@ impl Engine {
             return;
         }
         let requests = self.rings.requests_mut();
-        let key = requests.insert_resolving(topic.as_str(), resolving, listed);
+        let key = requests.insert_resolving(topic.as_str(), resolving, is_joinable);
         for owner in owners.iter() {
             let id = self.rings.register(Request::Route(key));
             let mut query = Box::<RouteQuery>::default();

@@ -35,7 +35,7 @@ impl Terms {
         }
     }
 
-    /// Whether a term lasts. That of the entries outside any partition always does.
+    /// Whether a leadership term is still in progress. Always true for entries outside any partition.
     pub(super) fn is_current(&self, term: Number) -> bool {
         term.partition()
             .is_none_or(|id| self.current.get(&PartitionId(id)) == Some(&term))
