@@ -1,4 +1,5 @@
-//! A compact map from client IDs to the holders of their claims.
+//! A compact map from client IDs to their claims. A claim records which shard of the cluster (the holder) has a
+//! client ID in use.
 
 use std::collections::BTreeMap;
 

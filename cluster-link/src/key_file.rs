@@ -52,17 +52,17 @@ impl KeyFile {
             if line.is_empty() {
                 continue;
             }
-            let wrong = KeyFileError::Line(number);
-            let (name, value) = line.split_once('=').ok_or(wrong)?;
+            let invalid = KeyFileError::Line(number);
+            let (name, value) = line.split_once('=').ok_or(invalid)?;
             let value = value.trim();
             match name.trim() {
-                "accept" => accepted = Some(key(value).ok_or(wrong)?),
-                "key" => sending = Some(key(value).ok_or(wrong)?),
+                "accept" => accepted = Some(key(value).ok_or(invalid)?),
+                "key" => sending = Some(key(value).ok_or(invalid)?),
                 "seed" => {
-                    let bytes = hex::read(value).ok_or(wrong)?;
+                    let bytes = hex::read(value).ok_or(invalid)?;
                     seed = Some(Seed(u64::from_be_bytes(bytes)));
                 }
-                _ => return Err(wrong),
+                _ => return Err(invalid),
             }
         }
         Ok(Self {

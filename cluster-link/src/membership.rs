@@ -216,7 +216,7 @@ impl Membership {
     /// Leaves the cluster gracefully and stops gossiping. Other nodes mark this one as down immediately.
     pub fn leave(&mut self, now: Instant, out: &mut Outputs) {
         if !self.is_stopped {
-            self.restart_swim(self.own().clone(), true, now, out);
+            self.restart_swim(self.local_identity().clone(), true, now, out);
             let left = self.swim.leave_cluster(self.gossip_io.at(now, out));
             debug_assert!(left.is_ok(), "{left:?}");
             self.is_stopped = true;
@@ -235,7 +235,9 @@ impl Membership {
     ) -> Option<()> {
         let (kind, body) = content.split_first()?;
         let mut reader = Reader(body);
-        let sender = Identity::read_bare(&mut reader, |_| Some(Arc::clone(&self.own().profile)))?;
+        let sender = Identity::read_without_profile(&mut reader, |_| {
+            Some(Arc::clone(&self.local_identity().profile))
+        })?;
         if datagram_id.salt == self.gossip_io.sealer.salt() {
             // This node is among its own seeds.
             return Some(());
@@ -244,7 +246,7 @@ impl Membership {
             .incarnations
             .admit(sender.node, sender.run, datagram_id)
         {
-            Admission::Fresh if sender.node == self.own().node => {
+            Admission::Fresh if sender.node == self.local_identity().node => {
                 self.end(Event::Superseded { run: sender.run }, out);
                 return Some(());
             }
@@ -277,7 +279,9 @@ impl Membership {
         out: &mut Outputs,
     ) -> Option<()> {
         let mut reader = Reader(body);
-        let sender = Identity::read_bare(&mut reader, |_| Some(Arc::clone(&self.own().profile)))?;
+        let sender = Identity::read_without_profile(&mut reader, |_| {
+            Some(Arc::clone(&self.local_identity().profile))
+        })?;
         match kind {
             Kind::Swim => {
                 let was_up = self.gossip_io.up.contains(&sender.node);
@@ -290,7 +294,7 @@ impl Membership {
             Kind::Removed => {
                 while !reader.0.is_empty() {
                     let node = NodeId(reader.array()?);
-                    if node == self.own().node {
+                    if node == self.local_identity().node {
                         self.end(Event::Removed, out);
                         break;
                     }
@@ -300,7 +304,7 @@ impl Membership {
             }
             Kind::Superseded => {
                 let (old, run) = (reader.array()?, u64::from_be_bytes(reader.array()?));
-                if u64::from_be_bytes(old) == self.own().run {
+                if u64::from_be_bytes(old) == self.local_identity().run {
                     self.end(Event::Superseded { run }, out);
                 }
                 Some(())
@@ -343,10 +347,11 @@ impl Membership {
         }
     }
 
+    /// Tells the sender of incarnation `run` that incarnation `latest` has replaced it.
     fn send_superseded(&mut self, to: SocketAddr, run: u64, latest: u64, out: &mut Outputs) {
         let own = self.swim.identity();
         self.gossip_io.send(to, Kind::Superseded, out, |bytes| {
-            own.write_bare(bytes);
+            own.write_without_profile(bytes);
             bytes.extend(run.to_be_bytes());
             bytes.extend(latest.to_be_bytes());
         });
@@ -359,7 +364,7 @@ impl Membership {
         out.events.push(why);
     }
 
-    const fn own(&self) -> &Identity {
+    const fn local_identity(&self) -> &Identity {
         self.swim.identity()
     }
 }

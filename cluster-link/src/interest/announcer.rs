@@ -6,8 +6,8 @@ use super::message::{Delta, InterestEntry, Repair, RepairRequest, part};
 /// The sending end of a stream of interest: from the owner of a slice of this node's filters to the
 /// owner of the same keys on another node.
 ///
-/// It stores only checksums; the owner stores the filters. Notify it whenever a filter gains its first subscriber on
-/// this node or loses its last.
+/// Filters are hashed into [`PARTS`] parts. It stores only a checksum per part; the owner stores the filters.
+/// Notify it whenever a filter gains its first subscriber on this node or loses its last.
 #[derive(Clone, Debug)]
 pub struct Announcer {
     version: u64,
@@ -117,13 +117,13 @@ impl Announcer {
         Some(parts.fold(0, |parts, part| parts | due & 1 << part))
     }
 
-    /// Selects from `parts` up to a total of `room` filters, but always the first part.
+    /// Selects from `parts` up to a total of `filters_max` filters, but always the first part.
     #[must_use]
-    pub fn choose(&self, parts: u64, room: usize) -> u64 {
+    pub fn choose(&self, parts: u64, filters_max: usize) -> u64 {
         let (mut chosen, mut count) = (0, 0);
         for part in (0..PARTS).filter(|part| parts >> part & 1 == 1) {
             count += self.counts[part] as usize;
-            if chosen == 0 || count <= room {
+            if chosen == 0 || count <= filters_max {
                 chosen |= 1 << part;
             }
         }

@@ -52,9 +52,9 @@ impl ExactTable {
     pub(super) fn lookup(&self, fingerprint: Fingerprint, peers: &mut PeerSet) {
         let (page, depth) = self.locate(fingerprint);
         let page = &self.pages[page];
-        let rest = self.rest(fingerprint, depth, page.peer_bits.into());
+        let rest = self.remainder(fingerprint, depth, page.peer_bits.into());
         let (from, to) = (rest << page.peer_bits, (rest + 1) << page.peer_bits);
-        page.each(from, to, |number| peers.insert(peer_of(number - from)));
+        page.for_each_in_range(from, to, |number| peers.insert(peer_of(number - from)));
     }
 
     /// Removes one entry; false if it is absent.
@@ -62,7 +62,7 @@ impl ExactTable {
         let (page, depth) = self.locate(fingerprint);
         let mut found = false;
         let bits = self.pages[page].peer_bits.into();
-        let entry = entry(self.rest(fingerprint, depth, bits), peer);
+        let entry = entry(self.remainder(fingerprint, depth, bits), peer);
         self.write(page, bits, |entries| {
             if let Ok(at) = entries.binary_search(&entry) {
                 entries.remove(at);
@@ -112,14 +112,15 @@ impl ExactTable {
         self.balance();
     }
 
-    /// The pages that may have fingerprints of some parts: the lowest bits are the part's number.
+    /// The pages that may hold fingerprints of the parts in the bit mask `parts`. A fingerprint's lowest bits
+    /// are the number of its part.
     pub(super) fn pages_with(&self, parts: u64) -> Vec<usize> {
         let has = |page: &usize| {
             let mask = (1 << self.depth(*page).min(PARTS.ilog2())) - 1;
-            let mut named = (0..PARTS).filter(|part| parts >> part & 1 == 1);
+            let mut selected = (0..PARTS).filter(|part| parts >> part & 1 == 1);
             match mask + 1 {
                 PARTS => parts >> (page % PARTS) & 1 == 1,
-                _ => named.any(|part| (page ^ part) & mask == 0),
+                _ => selected.any(|part| (page ^ part) & mask == 0),
             }
         };
         (0..self.pages.len()).filter(has).collect()
@@ -166,7 +167,7 @@ impl ExactTable {
 
     /// The fingerprint bits stored in an entry.
     #[inline]
-    const fn rest(&self, fingerprint: Fingerprint, depth: u32, peer_bits: u32) -> u64 {
+    const fn remainder(&self, fingerprint: Fingerprint, depth: u32, peer_bits: u32) -> u64 {
         (fingerprint.0 >> depth) & mask(self.width(depth, peer_bits))
     }
 

@@ -1,4 +1,4 @@
-//! Incremental scan for the filters in selected parts of an interest stream.
+//! Incremental scan for the filters in selected parts (hash buckets) of an interest stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 

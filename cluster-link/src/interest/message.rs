@@ -63,7 +63,7 @@ pub struct Repair {
 }
 
 impl Pattern {
-    /// Appends both texts; neither can hold a zero byte.
+    /// Appends the filter and the share name, separated by a zero byte, which neither can contain.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend(self.filter.as_bytes());
         out.push(0);

@@ -31,10 +31,10 @@ impl Page {
         let bits = bits_of(*largest);
         // Numbers that differ only in the peer must share a group.
         let low_bits = bits.saturating_sub(PAGE_GROUP_BITS).max(peer_bits.into());
-        let head = (numbers.len() + PAGE_GROUPS).div_ceil(64);
+        let bitmap_words = (numbers.len() + PAGE_GROUPS).div_ceil(64);
         let packed = (numbers.len() * low_bits as usize).div_ceil(64);
-        let mut words = vec![0; head + packed].into_boxed_slice();
-        let (groups, low) = words.split_at_mut(head);
+        let mut words = vec![0; bitmap_words + packed].into_boxed_slice();
+        let (groups, low) = words.split_at_mut(bitmap_words);
         let (mask, mut at) = (mask(low_bits), 0);
         for (index, number) in numbers.iter().enumerate() {
             let position = index + index_of(number >> low_bits);
@@ -62,7 +62,7 @@ impl Page {
 
     /// Appends all numbers in order.
     pub(super) fn unpack(&self, out: &mut Vec<u64>) {
-        let (groups, low) = self.words.split_at(self.head());
+        let (groups, low) = self.words.split_at(self.bitmap_words());
         let (mut index, mut position) = (0, 0);
         while index < self.len() {
             // The next 1; every 0 on the way ends a group.
@@ -77,15 +77,15 @@ impl Page {
         }
     }
 
-    /// Calls `take` for each number from `from` to before `to`, which differ in the peer only.
+    /// Calls `take` for each number in `from..to`, a range whose numbers differ only in the peer bits.
     #[inline]
-    pub(super) fn each(&self, from: u64, to: u64, mut take: impl FnMut(u64)) {
+    pub(super) fn for_each_in_range(&self, from: u64, to: u64, mut take: impl FnMut(u64)) {
         let group = from >> self.low_bits;
         if self.count == 0 || group >= PAGE_GROUPS as u64 {
             return;
         }
         let group = index_of(group);
-        let (groups, low) = self.words.split_at(self.head());
+        let (groups, low) = self.words.split_at(self.bitmap_words());
         let mut position = if group == 0 {
             0
         } else {
@@ -108,13 +108,14 @@ impl Page {
         size_of_val(&*self.words)
     }
 
-    const fn head(&self) -> usize {
+    const fn bitmap_words(&self) -> usize {
         if self.count == 0 {
             return 0;
         }
         (self.len() + PAGE_GROUPS).div_ceil(64)
     }
 
+    /// The low bits of the number at `index`.
     #[inline]
     fn low(&self, low: &[u64], index: usize) -> u64 {
         if self.low_bits == 0 {
@@ -195,7 +196,7 @@ mod tests {
                 let size = 1 << peer_bits;
                 let from = number / size * size;
                 let mut found = Vec::new();
-                page.each(from, from + size, |number| found.push(number));
+                page.for_each_in_range(from, from + size, |number| found.push(number));
                 let expected = numbers.iter().filter(|number| (from..from + size).contains(number));
                 prop_assert!(found.iter().eq(expected), "{} of {} bits", from, bits);
             }

@@ -129,7 +129,7 @@ impl Patterns {
         pattern.write(&mut text);
         text.push(0);
         let same = self
-            .from(&text)
+            .entries_from(&text)
             .take_while(|entry| entry.starts_with(&text));
         same.for_each(|entry| peers.insert(split(entry).1.peer));
     }
@@ -137,7 +137,7 @@ impl Patterns {
     /// The announced member counts of a group. Peers with the default count are absent.
     pub(super) fn members(&self, filter: &str, group: &str) -> Vec<(Peer, Members)> {
         let prefix = Members::prefix(filter, group);
-        let announced = self.from(&prefix);
+        let announced = self.entries_from(&prefix);
         let announced = announced.map_while(|entry| entry.strip_prefix(&*prefix));
         let announced = announced.filter_map(|rest| {
             let (count, source) = split(rest);
@@ -158,7 +158,7 @@ impl Patterns {
     /// The first entry that starts with `prefix`. `known` is a lower bound, which often saves the search.
     fn first<'a>(&'a self, prefix: &[u8], known: &'a [u8]) -> Option<&'a [u8]> {
         let first = if known < prefix {
-            self.from(prefix).next()?
+            self.entries_from(prefix).next()?
         } else {
             known
         };
@@ -180,7 +180,7 @@ impl Patterns {
             prefix.truncate(length);
             return;
         }
-        for entry in self.from(prefix) {
+        for entry in self.entries_from(prefix) {
             let Some(rest) = entry.strip_prefix(&**prefix) else {
                 break;
             };
@@ -212,7 +212,7 @@ impl Patterns {
         prefix.truncate(length);
     }
 
-    fn from(&self, start: &[u8]) -> impl Iterator<Item = &[u8]> {
+    fn entries_from(&self, start: &[u8]) -> impl Iterator<Item = &[u8]> {
         let entries = self
             .entries
             .range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
@@ -227,7 +227,7 @@ fn entry(pattern: &Pattern, Source { peer, shard }: Source) -> Box<[u8]> {
     bytes.into()
 }
 
-/// Takes an entry, or its end, apart into text and source.
+/// Splits an entry, or a suffix of one, into its text and its source.
 fn split(entry: &[u8]) -> (&[u8], Source) {
     let Some((text, [0, peer, shard])) = entry.split_last_chunk() else {
         unreachable!("every entry ends with its source");

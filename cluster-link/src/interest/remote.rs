@@ -303,10 +303,10 @@ impl RemoteInterest {
             return self.streams.contains_key(&source) && self.update_sync_state(source);
         }
         let parts = repair.parts.iter();
-        let named = parts.fold(0, |named, (part, _)| {
-            named | 1_u64 << (usize::from(*part) % PARTS)
+        let repaired = parts.fold(0, |repaired, (part, _)| {
+            repaired | 1_u64 << (usize::from(*part) % PARTS)
         });
-        self.clear_parts(source, named);
+        self.clear_parts(source, repaired);
         let (mut exact, mut digests) = (Vec::new(), [0_u64; PARTS]);
         for interest_entry in repair
             .parts
@@ -315,7 +315,7 @@ impl RemoteInterest {
         {
             let digest = interest_entry.digest();
             let part = part(digest);
-            if named >> part & 1 == 0 {
+            if repaired >> part & 1 == 0 {
                 continue;
             }
             digests[part] = digests[part].wrapping_add(digest);
@@ -330,7 +330,7 @@ impl RemoteInterest {
         if let Some(stream) = self.streams.get_mut(&source) {
             (stream.version, stream.known) = (repair.version, 0);
             for (part, sum) in digests.into_iter().enumerate() {
-                if named >> part & 1 == 1 {
+                if repaired >> part & 1 == 1 {
                     stream.digests[part] = sum;
                 }
                 // The checksum decides, regardless of arrival order.
@@ -340,7 +340,7 @@ impl RemoteInterest {
         self.update_sync_state(source)
     }
 
-    /// Takes out all filters of some parts of a stream.
+    /// Removes a stream's filters in the parts of the bit mask `parts`.
     fn clear_parts(&mut self, source: Source, parts: u64) {
         let digests = self.streams[&source].digests.iter().enumerate();
         let filled = digests.fold(0, |filled, (part, sum)| {
@@ -357,7 +357,8 @@ impl RemoteInterest {
                 && scope.bucket(fingerprint) % senders == source.shard.index()
         };
         let pages = self.exact.pages_with(parts).into_iter();
-        self.exact.retain(pages, |print, peer| !is_old(print, peer));
+        self.exact
+            .retain(pages, |fingerprint, peer| !is_old(fingerprint, peer));
         let keep = |text: &[u8], other| other != source || parts >> part(digest(text)) & 1 == 0;
         self.patterns.sweep(None, usize::MAX, keep);
     }

@@ -31,8 +31,8 @@ impl Scope {
         self.lower_bits() + self.row_bits() + PEER_BITS
     }
 
-    /// Builds a fingerprint. From low to high: bits of the hash's upper half, which select page and part; the bucket's
-    /// index within this shard; and the bits that the table may truncate.
+    /// Builds a fingerprint. From low to high: bits of the hash's upper half, which select page and part; the
+    /// bucket's index within this shard (its row); and the bits that the table may truncate.
     pub(super) const fn fingerprint(self, hash: u64) -> Fingerprint {
         let (lower_bits, row_bits) = (self.lower_bits(), self.row_bits());
         let (row, upper) = (bucket(hash) / self.shards as u64, hash >> 32);

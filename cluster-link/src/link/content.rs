@@ -67,10 +67,10 @@ impl Content {
     pub fn read(content: &[u8]) -> Result<Option<Self>, LinkError> {
         let (kind, body) = content.split_first().ok_or(LinkError::Malformed)?;
         Ok(match *kind {
-            0 => Some(Self::Delta(owned(body)?)),
-            1 => Some(Self::RepairRequest(owned(body)?)),
-            2 => Some(Self::Repair(owned(body)?)),
-            3 => Some(Self::Status(owned(body)?)),
+            0 => Some(Self::Delta(deserialize(body)?)),
+            1 => Some(Self::RepairRequest(deserialize(body)?)),
+            2 => Some(Self::Repair(deserialize(body)?)),
+            3 => Some(Self::Status(deserialize(body)?)),
             4 => Some(Self::Confirm(DeliveryTag::read(body)?.0)),
             STAMPED => {
                 let (stamp, inner) = body.split_first_chunk().ok_or(LinkError::Malformed)?;
@@ -86,7 +86,7 @@ impl Content {
 }
 
 /// Deserializes the first archive of a body.
-pub(super) fn owned<T>(body: &[u8]) -> Result<T, LinkError>
+pub(super) fn deserialize<T>(body: &[u8]) -> Result<T, LinkError>
 where
     T: Archive,
     T::Archived:

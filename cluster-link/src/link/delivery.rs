@@ -14,9 +14,10 @@ pub struct DeliveryTag {
     pub last_epoch: u64,
     /// The sequence number that the publisher's shard assigned.
     pub sequence: u64,
-    /// The ID of the outbox or shard that has numbered a QoS 2 or addressed message.
+    /// The producer ID for deduplication: the outbox or shard that numbered a QoS 2 message, or one for a
+    /// [`Target::Partition`].
     pub producer: u64,
-    /// The message's number there, the same in all transmissions. Zero if duplicates are allowed.
+    /// The producer's sequence number, the same in all transmissions. Zero if duplicates are allowed.
     pub number: u64,
     /// Where the message goes on the receiving node.
     pub target: Target,
@@ -28,7 +29,8 @@ pub enum Target {
     /// The matching subscriptions.
     #[default]
     Subscribers,
-    /// The same, but each pick of a shared subscription is answered with [`Picked`](super::Picked).
+    /// The matching subscriptions. For each shared subscription, the receiver selects a member and reports it
+    /// with [`Picked`](super::Picked).
     Offer {
         /// The message's position in the sender's queue.
         position: u64,

@@ -4,8 +4,8 @@
 //! length of the rest 4 | kind 1 | body
 //! ```
 //!
-//! The body of a control frame is a sequence of length-prefixed archives. Later versions append archives; readers skip
-//! unknown archives and frame kinds.
+//! The body of a control frame is a sequence of length-prefixed `rkyv` archives. Later versions append
+//! archives; readers skip unknown archives and frame kinds.
 
 use rkyv::api::high::{HighSerializer, HighValidator};
 use rkyv::api::low::{LowSerializer, to_bytes_in_with_alloc};
@@ -39,6 +39,7 @@ pub(super) const PROGRESS: u8 = 1;
 #[derive(Archive, Serialize)]
 pub(super) struct HelloV1 {
     pub(super) node: [u8; 16],
+    /// The sender's incarnation.
     pub(super) run: u64,
     pub(super) first: u64,
     pub(super) version_min: u16,
@@ -99,10 +100,10 @@ pub(super) fn put<T: Archived>(value: &T, out: &mut Vec<u8>) {
     out.extend(archive);
 }
 
-/// Writes an archive into `room`, which has its size.
-pub(super) fn put_into<T: Fixed>(value: &T, room: &mut [u8]) {
-    let (writer, nothing) = (Buffer::from(room), SubAllocator::empty());
-    to_bytes_in_with_alloc::<_, _, Failure>(value, writer, nothing)
+/// Writes an archive into `buffer`, which has its size.
+pub(super) fn put_into<T: Fixed>(value: &T, buffer: &mut [u8]) {
+    let (writer, allocator) = (Buffer::from(buffer), SubAllocator::empty());
+    to_bytes_in_with_alloc::<_, _, Failure>(value, writer, allocator)
         .expect("there is room, and nothing to allocate");
 }
 

@@ -14,7 +14,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::LinkError;
-use super::content::owned;
+use super::content::deserialize;
 use super::frame;
 
 /// A message of the map replication protocol.
@@ -116,11 +116,11 @@ impl LwwMessage {
             return Ok(None);
         };
         let message = match kind {
-            0 => Some(Self::ChangeLogs(owned(body)?)),
-            1 => Some(Self::Positions(owned(body)?)),
-            2 => Some(Self::Changes(owned(body)?)),
-            3 => Some(Self::Removed(owned(body)?)),
-            4 => Some(Self::CacheInvalidation(owned(body)?)),
+            0 => Some(Self::ChangeLogs(deserialize(body)?)),
+            1 => Some(Self::Positions(deserialize(body)?)),
+            2 => Some(Self::Changes(deserialize(body)?)),
+            3 => Some(Self::Removed(deserialize(body)?)),
+            4 => Some(Self::CacheInvalidation(deserialize(body)?)),
             5 => Some(Self::CaughtUp),
             _ => None,
         };

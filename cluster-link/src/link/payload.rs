@@ -136,7 +136,8 @@ const INTEREST: u8 = 0;
 const MESSAGE: u8 = 1;
 const PACKETS: u8 = 2;
 const RPC: u8 = 3;
-/// Never sent. Spools of store formats 1 and 2 have it: a message behind a header that is ignored.
+/// A message after a header that is ignored. Never sent: it occurs only in frames that store formats 1 and 2
+/// queued on disk.
 const RELAYED_MESSAGE: u8 = 4;
 const RELAY_HEADER_BYTES: usize = 24;
 const TAGGED_MESSAGE: u8 = 5;
@@ -236,7 +237,7 @@ impl<'a> Payload<'a> {
                 Ok(Some(Self::Packets(PacketsPayload {
                     publisher: metadata.publisher.to_native(),
                     is_v5: metadata.is_v5,
-                    bytes: part(&mut rest, metadata.bytes.to_native())?,
+                    bytes: take_field(&mut rest, metadata.bytes.to_native())?,
                     received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
                     is_lazy_ack: rest.get(8..) == Some(&[LAZY_ACK]),
                 })))
@@ -251,9 +252,9 @@ fn read_message(body: &[u8]) -> Result<MessagePayload<'_>, LinkError> {
     let mut rest = after_archive(body)?;
     let expiry_s = metadata.expiry_s.to_native();
     Ok(MessagePayload {
-        topic: part(&mut rest, metadata.topic_bytes.to_native())?,
-        properties: part(&mut rest, metadata.properties_bytes.to_native())?,
-        payload: part(&mut rest, metadata.payload_bytes.to_native())?,
+        topic: take_field(&mut rest, metadata.topic_bytes.to_native())?,
+        properties: take_field(&mut rest, metadata.properties_bytes.to_native())?,
+        payload: take_field(&mut rest, metadata.payload_bytes.to_native())?,
         publisher: metadata.publisher.to_native(),
         expiry_s: Some(expiry_s).filter(|seconds| *seconds != NO_EXPIRY),
         qos: metadata.qos,
@@ -292,8 +293,8 @@ fn after_archive(body: &[u8]) -> Result<&[u8], LinkError> {
     tail.ok_or(LinkError::Malformed)
 }
 
-/// Takes a part from the front of `rest`.
-fn part<'a>(rest: &mut &'a [u8], length: u32) -> Result<&'a [u8], LinkError> {
+/// Takes `length` bytes from the front of `rest`.
+fn take_field<'a>(rest: &mut &'a [u8], length: u32) -> Result<&'a [u8], LinkError> {
     let length = usize::try_from(length).map_err(|_| LinkError::Malformed)?;
     let (part, tail) = rest.split_at_checked(length).ok_or(LinkError::Malformed)?;
     *rest = tail;

@@ -8,7 +8,7 @@ mod replicas;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::content::owned;
+use super::content::deserialize;
 use super::frame;
 use super::{LinkError, Status};
 
@@ -43,7 +43,7 @@ macro_rules! rpcs {
             pub fn read(content: &[u8]) -> Result<Option<Self>, LinkError> {
                 let (kind, body) = content.split_first().ok_or(LinkError::Malformed)?;
                 Ok(match kind {
-                    $($kind => Some(Self::$name(owned(body)?)),)+
+                    $($kind => Some(Self::$name(deserialize(body)?)),)+
                     _ => None,
                 })
             }

@@ -83,10 +83,10 @@ impl SealedStream {
                 next: 0,
             }
         };
-        let (there, back) = (direction(b"there"), direction(b"back"));
+        let (from_initiator, to_initiator) = (direction(b"there"), direction(b"back"));
         let (sealing, opening) = match end {
-            End::Accepted => (back, there),
-            End::Connected => (there, back),
+            End::Accepted => (to_initiator, from_initiator),
+            End::Connected => (from_initiator, to_initiator),
         };
         Self {
             sealing,

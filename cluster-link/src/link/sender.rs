@@ -178,7 +178,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Appends frames that are due: `limit` bytes at most, or one frame that has more.
+    /// Appends the unsent frames that the window allows: at most `limit` bytes, or one larger frame.
     pub fn write(&mut self, limit: usize, out: &mut Vec<u8>) {
         let begin = out.len();
         while let Some(frame) = self.next_due() {

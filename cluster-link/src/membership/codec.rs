@@ -80,7 +80,7 @@ impl foca::Codec<Identity> for Codec {
             // First, because every datagram begins with its sender.
             header.src.write(out);
             out.extend(header.src_incarnation.to_be_bytes());
-            header.dst.write_bare(out);
+            header.dst.write_without_profile(out);
             write_message(&header.message, out);
         })
     }
@@ -91,14 +91,18 @@ impl foca::Codec<Identity> for Codec {
             Some(Header {
                 src: Identity::read(reader)?,
                 src_incarnation: u16::from_be_bytes(reader.array()?),
-                dst: Identity::read_bare(reader, |_| Some(Arc::clone(fallback_profile)))?,
+                dst: Identity::read_without_profile(reader, |_| {
+                    Some(Arc::clone(fallback_profile))
+                })?,
                 message: read_message(reader)?,
             })
         })?;
         let dst = &header.dst;
-        let is_former = dst.node == self.own.node && dst.run == self.own.run;
+        let is_this_incarnation = dst.node == self.own.node && dst.run == self.own.run;
         // The sender knows only an address, or an identity from before a renewal. The reply updates it.
-        if dst.node == NodeId::UNKNOWN || is_former && header.message != Message::TurnUndead {
+        if dst.node == NodeId::UNKNOWN
+            || is_this_incarnation && header.message != Message::TurnUndead
+        {
             header.dst = self.own.clone();
         }
         Ok(header)
@@ -141,7 +145,7 @@ impl foca::Codec<Identity> for Codec {
 }
 
 fn write_message(message: &Message<Identity>, out: &mut Vec<u8>) {
-    let (tag, number, third) = match message {
+    let (tag, number, other_node) = match message {
         Message::Ping(number) => (0, Some(*number), None),
         Message::Ack(number) => (1, Some(*number), None),
         Message::PingReq {
@@ -168,7 +172,7 @@ fn write_message(message: &Message<Identity>, out: &mut Vec<u8>) {
     };
     out.push(tag);
     out.extend(number);
-    if let Some(identity) = third {
+    if let Some(identity) = other_node {
         // Include the address, which the recipient may not know.
         identity.write(out);
     }
@@ -219,24 +223,24 @@ mod tests {
             renewal: 2,
             profile: Arc::clone(&profile),
         };
-        let (third, number) = (identity(3), 77);
+        let (other_node, number) = (identity(3), 77);
         let messages = [
             Message::Ping(number),
             Message::Ack(number),
             Message::PingReq {
-                target: third.clone(),
+                target: other_node.clone(),
                 probe_number: number,
             },
             Message::IndirectPing {
-                origin: third.clone(),
+                origin: other_node.clone(),
                 probe_number: number,
             },
             Message::IndirectAck {
-                target: third.clone(),
+                target: other_node.clone(),
                 probe_number: number,
             },
             Message::ForwardedAck {
-                origin: third,
+                origin: other_node,
                 probe_number: number,
             },
             Message::Announce,

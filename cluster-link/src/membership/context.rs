@@ -71,6 +71,7 @@ impl GossipContext {
         out.finish(to, start);
     }
 
+    /// The foca runtime for an input at `now`.
     pub(crate) const fn at<'a>(
         &'a mut self,
         now: Instant,

@@ -28,23 +28,23 @@ impl Identity {
 
     /// Appends the identity with the profile.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
-        self.write_bare(out);
+        self.write_without_profile(out);
         self.profile.write(out);
     }
 
     /// Appends as much as is needed to compare identities.
-    pub(crate) fn write_bare(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write_without_profile(&self, out: &mut Vec<u8>) {
         out.extend(self.node.0);
         out.extend(self.run.to_be_bytes());
         out.extend(self.renewal.to_be_bytes());
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
-        Self::read_bare(reader, |reader| Profile::read(reader).map(Arc::new))
+        Self::read_without_profile(reader, |reader| Profile::read(reader).map(Arc::new))
     }
 
-    /// Reads an identity whose profile comes from elsewhere.
-    pub(crate) fn read_bare(
+    /// Reads the fields of [`Self::write_without_profile`], and gets the profile from `profile`.
+    pub(crate) fn read_without_profile(
         reader: &mut Reader<'_>,
         profile: impl FnOnce(&mut Reader<'_>) -> Option<Arc<Profile>>,
     ) -> Option<Self> {

@@ -37,7 +37,7 @@ impl Membership {
 
     /// Records and gossips a node's removal; false if it is already removed or is the local node.
     pub(super) fn mark_removed(&mut self, node: NodeId, now: Instant, out: &mut Outputs) -> bool {
-        if node == self.own().node || self.removed().any(|other| other == node) {
+        if node == self.local_identity().node || self.removed().any(|other| other == node) {
             return false;
         }
         let tombstone = placeholder(node, REMOVED, SocketAddr::from(([0; 4], 0)));
@@ -53,7 +53,7 @@ impl Membership {
         let own = self.swim.identity();
         for nodes in nodes.chunks(REMOVED_PER_DATAGRAM_MAX) {
             self.gossip_io.send(to, Kind::Removed, out, |bytes| {
-                own.write_bare(bytes);
+                own.write_without_profile(bytes);
                 bytes.extend(nodes.iter().flat_map(|node| node.0));
             });
         }
@@ -78,7 +78,9 @@ impl Membership {
             .add(Timer::RejoinRound, REJOIN_INTERVAL, now);
         let known = || self.swim.iter_membership_state();
         let nodes = known().map(|known| known.id().node);
-        let nodes = nodes.chain([self.own().node]).collect::<BTreeSet<_>>();
+        let nodes = nodes
+            .chain([self.local_identity().node])
+            .collect::<BTreeSet<_>>();
         let address = |known: &foca::Member<Identity>| known.id().profile.address;
         let up = self.swim.iter_members().map(address);
         let mut up = up.collect::<Vec<_>>();
@@ -86,8 +88,9 @@ impl Membership {
             .filter(|known| known.state() == State::Down && known.id().run != REMOVED)
             .map(address);
         let candidates = lost.chain(self.seeds.iter().copied());
-        let is_reachable =
-            |address: &SocketAddr| up.contains(address) || *address == self.own().profile.address;
+        let is_reachable = |address: &SocketAddr| {
+            up.contains(address) || *address == self.local_identity().profile.address
+        };
         let candidates = candidates.filter(|address| !is_reachable(address));
         let mut candidates = candidates.collect::<Vec<_>>();
         self.incarnations.retain(|node| nodes.contains(&node));

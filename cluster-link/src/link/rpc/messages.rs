@@ -2,7 +2,8 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// The answer to one pick of an offered QoS 2 message.
+/// The member that a node selected in one shared subscription, for a QoS 2 message sent as
+/// [`Target::Offer`](crate::link::Target::Offer).
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Picked {
     /// Copied from the offer.
@@ -13,7 +14,7 @@ pub struct Picked {
     pub group: u64,
     /// Whether nothing is left to do: an unreplicated member has the message, or it has expired.
     pub is_done: bool,
-    /// The replicated member that is to get it, if there is one.
+    /// The selected member with a replicated session, if there is one.
     pub member: Option<PickedMember>,
 }
 

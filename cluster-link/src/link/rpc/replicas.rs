@@ -24,7 +24,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 pub struct Digests {
     /// Request ID, echoed in the reply.
     pub number: u64,
-    /// By slice of this group; `None`: by group.
+    /// The group whose slices the digests cover; `None` for one digest per group.
     pub group: Option<u8>,
     /// The digest of each slice or group that is not empty.
     pub digests: Vec<(u8, u64)>,
