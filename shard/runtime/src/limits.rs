@@ -40,11 +40,11 @@ pub(crate) const CONTROL_BYTES_MAX: u32 = 64 * 1024;
 
 /// TLS handshakes that the shard itself runs per turn, and the same number per QUIC listener. Each takes up to a
 /// millisecond. Full: the rest stay queued.
-pub(crate) const HELLOS_PER_TURN_MAX: usize = 1;
+pub(crate) const HANDSHAKES_PER_TURN_MAX: usize = 1;
 
 /// Queued TLS handshakes: about as many as a shard completes within the CONNECT timeout. Full: the new connection is
 /// closed and counted as refused.
-pub(crate) const HELLOS_WAITING_MAX: usize = 16 * 1024;
+pub(crate) const QUEUED_HANDSHAKES_MAX: usize = 16 * 1024;
 
 /// Pooled buffers for output that is encrypted or framed at the end of a turn. Full: further buffers are freed.
 pub(crate) const SPARE_BUFFERS: usize = 64;

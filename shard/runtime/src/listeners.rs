@@ -170,7 +170,7 @@ impl Listeners {
         let planned = self.assign_ids(plans);
         let opened = planned.and_then(|planned| Ok((self.open(&planned)?, planned)));
         let (mut opened, planned) = opened.inspect_err(|_| self.slots.truncate(count))?;
-        self.announce(&planned, &mut opened)?;
+        self.broadcast_settings(&planned, &mut opened)?;
         let mut commands: Vec<_> = self
             .shards
             .iter()
@@ -227,13 +227,13 @@ impl Listeners {
         &mut self,
         planned: &[(ListenerId, ListenerPlan)],
     ) -> Result<Vec<(ListenerId, Opened)>, ChangeError> {
-        let stays = |number: usize| {
+        let keeps_address = |number: usize| {
             let plan = planned.iter().find(|(id, _)| usize::from(id.0) == number);
             let socket = plan.and_then(|(_, plan)| plan.socket.as_ref());
             socket.is_some_and(|socket| self.slots[number].is_bound_to(socket))
         };
         let slots = self.slots.iter().enumerate();
-        let released = slots.filter(|(number, _)| !stays(*number));
+        let released = slots.filter(|(number, _)| !keeps_address(*number));
         let released = released.filter_map(|(_, slot)| slot.open.as_ref());
         let released: Vec<_> = released
             .filter(|open| open.group.is_none())
@@ -246,7 +246,7 @@ impl Listeners {
                 reason,
             };
             let Some(socket) = &plan.socket else { continue };
-            if stays(usize::from(id.0)) {
+            if keeps_address(usize::from(id.0)) {
                 socket.reconfigure(&plan.transport).map_err(refused)?;
             } else if let Some(draining) = self.reuse_draining(*id, socket) {
                 socket.reconfigure(&plan.transport).map_err(refused)?;
@@ -270,7 +270,7 @@ impl Listeners {
 
     /// Sends the settings to all shards. This must precede accepting, because a new connection may be handed over to
     /// any shard immediately.
-    fn announce(
+    fn broadcast_settings(
         &mut self,
         planned: &[(ListenerId, ListenerPlan)],
         opened: &mut [(ListenerId, Opened)],
@@ -285,20 +285,20 @@ impl Listeners {
             })
             .collect();
         updates.sort_by_key(|update| update.id);
-        let mut parts: Vec<_> = opened
+        let mut per_shard: Vec<_> = opened
             .iter_mut()
-            .map(|(_, opened)| opened.parts.drain(..))
+            .map(|(_, opened)| opened.per_shard.drain(..))
             .collect();
         let command = |_: &CommandSender| ListenerCommand {
             updates: updates.clone(),
-            quic: parts
+            quic: per_shard
                 .iter_mut()
-                .filter_map(|parts| Some(QuicCommand::Add(Box::new(parts.next()?))))
+                .filter_map(|per_shard| Some(QuicCommand::Add(Box::new(per_shard.next()?))))
                 .collect(),
             ..ListenerCommand::default()
         };
         let commands = self.shards.iter().map(command).collect();
-        drop(parts);
+        drop(per_shard);
         self.execute(commands)
     }
 

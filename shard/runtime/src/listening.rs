@@ -66,7 +66,7 @@ pub(crate) struct Opened {
     /// For QUIC, the socket group.
     pub(crate) group: Option<QuicGroup>,
     /// For QUIC, each shard's endpoint and socket, in shard order.
-    pub(crate) parts: Vec<QuicListener>,
+    pub(crate) per_shard: Vec<QuicListener>,
 }
 
 impl From<ListenerSettings> for SocketSettings {
@@ -148,10 +148,10 @@ impl SocketSettings {
             }
             Self::Internet(settings) => open_all(settings, context.shards, released),
             Self::Quic(settings) => {
-                let (group, address, parts) = QuicGroup::open(settings, context)?;
+                let (group, address, per_shard) = QuicGroup::open(settings, context)?;
                 return Ok(Opened {
                     group: Some(group),
-                    parts,
+                    per_shard,
                     ..Opened::new(ListenAddress::Internet(address))
                 });
             }
@@ -204,16 +204,16 @@ pub(crate) fn open_listeners(
 
 /// Moves the sockets out of `opened` and groups them by shard.
 pub(crate) fn distribute(opened: &mut [Opened], shards: usize) -> Vec<ShardSockets> {
-    let mut parts: Vec<_> = (0..shards).map(|_| ShardSockets::default()).collect();
+    let mut per_shard: Vec<_> = (0..shards).map(|_| ShardSockets::default()).collect();
     for (id, opened) in (0..=u16::MAX).map(ListenerId).zip(opened) {
         for (shard, socket) in opened.sockets.drain(..) {
-            parts[shard].sockets.push((id, socket));
+            per_shard[shard].sockets.push((id, socket));
         }
-        for (target, part) in parts.iter_mut().zip(opened.parts.drain(..)) {
+        for (target, part) in per_shard.iter_mut().zip(opened.per_shard.drain(..)) {
             target.quic.push((opened.address.clone(), part));
         }
     }
-    parts
+    per_shard
 }
 
 impl Opened {
@@ -224,7 +224,7 @@ impl Opened {
             sockets: Vec::new(),
             file: None,
             group: None,
-            parts: Vec::new(),
+            per_shard: Vec::new(),
         }
     }
 }

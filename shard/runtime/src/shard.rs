@@ -219,12 +219,12 @@ impl Shard {
         let has_woken = self.wake_peers();
         self.driver.flush();
         self.poll_sends();
-        if (self.wake_peers() || has_woken) && self.has_hellos() {
+        if (self.wake_peers() || has_woken) && self.has_queued_handshakes() {
             self.driver.submit_wakes();
         }
         // Handshakes come last, so that they do not delay the output for connected clients.
-        self.answer_hellos();
-        self.answer_quic_hellos();
+        self.advance_handshakes();
+        self.start_quic_handshakes();
         self.mailbox.flush();
     }
 
@@ -273,7 +273,7 @@ impl Shard {
             self.state.lingering_clients.next_deadline(),
             self.state.stalled.front().map(|(due, _)| *due),
             self.shutdown_deadline(),
-            self.hellos_due(),
+            self.handshake_fallback_deadline(),
             self.state.gateways.next_timeout(),
         ];
         let quic = self.quic.iter();
@@ -289,11 +289,11 @@ impl Shard {
             };
             let is_query = matches!(*input, ControlInput::Query { .. });
             if let ControlInput::Query {
-                id: question,
+                id: request_id,
                 query: AdminQuery::Gateway { clients, command },
             } = &*input
             {
-                return self.query_translators(*question, clients, command.as_ref());
+                return self.query_translators(*request_id, clients, command.as_ref());
             }
             self.handle_input(Input::Control(input));
             // One admin query per turn, so that clients are served between pages.
@@ -322,6 +322,7 @@ impl Shard {
         }
     }
 
+    /// Tells the engine how many slots have become free in the rings to other shards.
     fn report_room(&mut self) {
         for index in 0..self.rings.len() {
             let rings = &mut self.rings[index];
@@ -345,7 +346,7 @@ impl Shard {
     }
 
     /// Whether TLS or QUIC handshakes wait to be answered.
-    fn has_hellos(&self) -> bool {
+    fn has_queued_handshakes(&self) -> bool {
         !self.state.hellos.is_empty() || self.quic.iter().any(|it| it.endpoint.has_incoming())
     }
 

@@ -84,7 +84,8 @@ fn run(mut init: ShardInit, ready: &mpsc::Sender<Ready>, context: &mpsc::Receive
             return;
         }
     };
-    // On failure the shard still works, with higher latency under CPU contention.
+    // Requests a short scheduler time slice. On failure the shard still works, with higher latency under CPU
+    // contention.
     _ = take_short_slices();
     _ = ready.send((id, Ok(driver.waker())));
     let Ok(context) = context.recv() else {

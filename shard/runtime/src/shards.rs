@@ -273,7 +273,7 @@ fn engines(
         return Err(StartError::Store(FOREIGN_STORE.to_owned()));
     }
     if let Some((store, settings)) = store.as_mut().zip(settings.store.as_ref()) {
-        store::convert(
+        store::convert_for_mode(
             store,
             settings,
             shared.is_some(),

@@ -36,10 +36,12 @@ impl Shutdown {
         }
     }
 
+    /// Counts a shard that has no more messages for other shards.
     pub(crate) fn finish(&self) {
         self.finished.fetch_add(1, Ordering::AcqRel);
     }
 
+    /// Counts a finished shard whose connections are all closed.
     pub(crate) fn clients_gone(&self) {
         self.without_clients.fetch_add(1, Ordering::AcqRel);
     }

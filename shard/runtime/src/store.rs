@@ -14,7 +14,7 @@ pub(crate) use handle::SharedStore;
 pub use handle::{StoreCopyError, StoreHandle};
 pub use metrics::{GroupLatency, StoreMetrics, StoreSpace};
 pub use opening::error_chain;
-pub(crate) use opening::{OpenStore, convert, open};
+pub(crate) use opening::{OpenStore, convert_for_mode, open};
 pub(crate) use port::StorePort;
 pub(crate) use restore::{Source, restore};
 pub use settings::StoreSettings;

@@ -29,7 +29,7 @@ pub struct UnixSocketSettings {
 #[derive(Debug)]
 pub(crate) struct SocketFile {
     path: PathBuf,
-    identity: (u64, u64),
+    file_id: (u64, u64),
 }
 
 impl UnixSocketSettings {
@@ -88,21 +88,22 @@ impl SocketFile {
     fn new(path: &Path) -> io::Result<Self> {
         Ok(Self {
             path: path.to_owned(),
-            identity: identity(path)?,
+            file_id: file_id(path)?,
         })
     }
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if identity(&self.path).is_ok_and(|identity| identity == self.identity) {
+        if file_id(&self.path).is_ok_and(|file_id| file_id == self.file_id) {
             // The next start reports a file that cannot be removed.
             _ = fs::remove_file(&self.path);
         }
     }
 }
 
-fn identity(path: &Path) -> io::Result<(u64, u64)> {
+/// The device and inode numbers of the file at `path`.
+fn file_id(path: &Path) -> io::Result<(u64, u64)> {
     let file = fs::symlink_metadata(path)?;
     Ok((file.dev(), file.ino()))
 }

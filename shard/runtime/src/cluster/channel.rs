@@ -28,6 +28,7 @@ impl SecureChannel {
         }
     }
 
+    /// Records a readiness event. `ended` means that the peer has closed the stream, or it has failed.
     pub(crate) fn readable(&mut self, ended: bool) {
         self.is_readable = true;
         self.has_ended |= ended;

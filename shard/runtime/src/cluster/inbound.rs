@@ -12,6 +12,7 @@ use crate::limits::NODE_WINDOW;
 #[derive(Debug)]
 pub(crate) struct InboundLink {
     pub(crate) key: InboundLinkKey,
+    /// The sending node and its incarnation.
     pub(crate) partner: PeerIncarnation,
     /// `None` while disconnected, and while the shard is reading from it.
     pub(crate) channel: Option<Box<SecureChannel>>,
@@ -112,7 +113,7 @@ impl InboundLink {
         outcome
     }
 
-    /// Acknowledges the frames that the engine has settled.
+    /// Acknowledges the frames that the engine has fully processed (settled).
     pub(crate) fn send_acks(&mut self, engine: &Engine, driver: &mut Driver) {
         let (Some(receiver), Some(channel), true) =
             (&mut self.receiver, &mut self.channel, self.is_open)

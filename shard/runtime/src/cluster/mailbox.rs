@@ -81,7 +81,7 @@ pub struct ClusterPorts {
     pub ports: Vec<ClusterPort>,
     /// Signalled when a shard loses a connection.
     pub notifier: Notifier,
-    /// The changes of the partition map that shards propose, until their consumer takes them.
+    /// The changes of the partition map that shards propose, or `None` once the receiver has been taken.
     pub proposals: Option<Receiver<Command>>,
 }
 

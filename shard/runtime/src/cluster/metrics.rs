@@ -65,6 +65,7 @@ impl ClusterMetrics {
         self.departing.load(Ordering::Relaxed).checked_sub(1)
     }
 
+    /// Counts a frame for another node as sent or dropped.
     pub(crate) fn count(&self, placed: Placed) {
         match placed {
             Placed::Dropped => add_one(&self.dropped),
@@ -84,7 +85,7 @@ impl ClusterMetrics {
         self.kept_bytes.store(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_departing(&self, departing: Option<u64>) {
+    pub(crate) fn set_evacuation_remaining(&self, departing: Option<u64>) {
         let departing = departing.map_or(0, |departing| departing + 1);
         self.departing.store(departing, Ordering::Relaxed);
     }

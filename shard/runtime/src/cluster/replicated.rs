@@ -97,9 +97,9 @@ pub(crate) fn enable_replication(
     let Some((cluster, mode)) = cluster.map(|it| (it, it.replication)) else {
         return Ok(false);
     };
-    let most = REPLICATED_SHARDS_MAX.min(mode.partitions.into());
-    if engines.len() > most {
-        return Err(StartError::ReplicatedShardCount(most));
+    let shards_max = REPLICATED_SHARDS_MAX.min(mode.partitions.into());
+    if engines.len() > shards_max {
+        return Err(StartError::ReplicatedShardCount(shards_max));
     }
     let settings = ReplicationSettings {
         member: Member {

@@ -7,7 +7,7 @@ use super::packets;
 
 /// The result of [`shard_gateway::Context::authenticate`], until a CONNECT uses it.
 pub(crate) struct Candidate {
-    /// The engine's held connection; `None` once it is closed.
+    /// The engine connection, whose CONNECT is held after authentication; `None` once it is closed.
     pub(crate) connection: Option<ConnectionKey>,
     /// Bytes that the engine has sent on that connection.
     pub(crate) staged: Vec<u8>,

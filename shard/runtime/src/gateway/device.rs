@@ -83,6 +83,7 @@ pub(crate) struct Stream {
     pub(crate) peer: SocketAddr,
     /// [`GatewayTransport::number`].
     pub(crate) number: usize,
+    /// The deadline of its timer, if one is set.
     pub(crate) armed: Option<Instant>,
     /// MQTT bytes that are translated and not yet reported to the engine as sent.
     pub(crate) unreported: u32,

@@ -50,6 +50,7 @@ pub(crate) struct Peer {
     pub(crate) remote: Remote,
     pub(crate) device: Option<Device>,
     pub(crate) connection: Option<ConnectionKey>,
+    /// A CONNECT that is being authenticated while `connection` stays in use.
     pub(crate) candidate: Option<Box<Candidate>>,
     pub(crate) handshake: Option<Box<Handshake>>,
     /// The engine has accepted the latest CONNECT.
@@ -58,6 +59,7 @@ pub(crate) struct Peer {
     pub(crate) is_closed: bool,
     /// Start of the idle timeout, which applies only while the peer is not connected.
     pub(crate) idle_since: Instant,
+    /// The deadline of its timer, if one is set.
     pub(crate) armed: Option<Instant>,
 }
 
@@ -74,7 +76,7 @@ pub(crate) enum PeerMessage {
     Handover(Handover, Option<Box<Peer>>, Vec<u8>),
     /// A datagram from the origin.
     Datagram(Sender, Vec<u8>),
-    /// To the origin: the peer has left the sending shard.
+    /// To the origin: stop forwarding, because the peer has left the sending shard.
     Forget(Sender),
     /// To the origin: the peer is on the sending shard.
     Route(Sender),

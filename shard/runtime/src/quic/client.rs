@@ -87,8 +87,8 @@ impl QuicClient {
             .filter(|multi_stream| multi_stream.is_active())
     }
 
-    /// Writes as much as flow control allows, and returns the byte count to report to the engine as sent. For `recall`,
-    /// see [`shard_streams::Streams::release`].
+    /// Writes as much as flow control allows, and returns the byte count to report to the engine as sent.
+    /// `recall` asks the engine to resend a blocked delivery; see [`shard_streams::Streams::release`].
     ///
     /// # Errors
     ///

@@ -47,8 +47,8 @@ impl QuicGroup {
             number: context.group,
             group_ref: GroupRef::default(),
         };
-        let parts = (0..=u8::MAX).map(ShardId).zip(sockets);
-        let parts = parts.map(|(shard, socket)| {
+        let listeners = (0..=u8::MAX).map(ShardId).zip(sockets);
+        let listeners = listeners.map(|(shard, socket)| {
             let identity = EndpointIdentity {
                 shard,
                 clock_start: context.clock.zero(),
@@ -69,8 +69,8 @@ impl QuicGroup {
                 group_ref,
             ))
         });
-        let parts = parts.collect::<Result<_, StartError>>()?;
-        Ok((group, address, parts))
+        let listeners = listeners.collect::<Result<_, StartError>>()?;
+        Ok((group, address, listeners))
     }
 
     /// Whether the group has no clients on any shard. Once it has stopped accepting, an empty group stays empty.

@@ -221,8 +221,9 @@ impl MultiStream {
         outgoing.clear(spare);
     }
 
-    /// Writes as much as flow control allows, and returns the byte count to report to the engine as sent. A stopped
-    /// data stream is reported by the next read. For `recall`, see [`Streams::release`].
+    /// Writes as much as flow control allows, and returns the byte count to report to the engine as sent. A
+    /// stopped data stream is reported by the next read. `recall` asks the engine to resend a blocked delivery;
+    /// see [`Streams::release`].
     pub(super) fn write(
         &mut self,
         (endpoint, quic): (&mut Endpoint, QuicKey),
@@ -263,7 +264,7 @@ impl MultiStream {
     /// Finishes and removes data streams that are out of use and have no pending output.
     fn finish_idle_streams(&mut self, endpoint: &mut Endpoint, quic: QuicKey) {
         let streams = &self.streams;
-        let owes = |stream| {
+        let has_pending_responses = |stream| {
             streams
                 .as_ref()
                 .is_some_and(|streams| streams.has_pending_responses(stream))
@@ -271,7 +272,7 @@ impl MultiStream {
         self.all.retain(|state| {
             let stream = Stream(state.id.number());
             let is_over = stream != Stream::CONTROL && state.phase != Phase::Open;
-            if !is_over || !state.outgoing.is_empty() || owes(stream) {
+            if !is_over || !state.outgoing.is_empty() || has_pending_responses(stream) {
                 return true;
             }
             endpoint.finish(quic, state.id);

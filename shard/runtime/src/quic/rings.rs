@@ -27,7 +27,7 @@ pub(crate) struct QuicTransfer {
     pub(crate) handover: Handover,
     pub(crate) client: QuicClient,
     /// Its connection, unless that has ended.
-    pub(crate) departed: Option<DetachedConnection>,
+    pub(crate) detached: Option<DetachedConnection>,
     pub(crate) unread: Vec<u8>,
 }
 

@@ -38,7 +38,7 @@ impl Shard {
         metrics.set_unacknowledged(unacknowledged);
         metrics.set_on_disk(self.engine.log_bytes());
         metrics.set_hosted_sessions(self.engine.hosted_session_count());
-        metrics.set_departing(self.engine.evacuation_remaining());
+        metrics.set_evacuation_remaining(self.engine.evacuation_remaining());
         for inbound in &mut cluster.inbound_links {
             inbound.send_acks(&self.engine, &mut self.driver);
         }
@@ -84,13 +84,13 @@ impl Shard {
                     self.perform();
                 }
                 ClusterCommand::Connected(connection) => self.open_outbound(*connection),
-                ClusterCommand::Down(peer) => self.give_up_node(peer),
+                ClusterCommand::Down(peer) => self.mark_node_down(peer),
                 ClusterCommand::Evacuate(evacuation) => {
                     self.engine.evacuate(evacuation, self.state.now);
                 }
                 ClusterCommand::Expect(peer) => self.expect_node(peer),
                 ClusterCommand::Forget(peer) => {
-                    self.give_up_node(peer);
+                    self.mark_node_down(peer);
                     self.engine.forget(peer);
                     let now = self.state.now;
                     if let Some(cluster) = &mut self.cluster {
@@ -122,6 +122,7 @@ impl Shard {
         }
     }
 
+    /// Creates the outbound link to `peer` and registers the node with the engine, unless the link exists.
     fn expect_node(&mut self, peer: Peer) {
         let now = self.state.now;
         let cluster = self.cluster.as_mut();
@@ -216,7 +217,7 @@ impl Shard {
     }
 
     /// Stops waiting for a node, and closes its connections because they may hang.
-    fn give_up_node(&mut self, peer: Peer) {
+    fn mark_node_down(&mut self, peer: Peer) {
         self.expect_node(peer);
         let was_open = self.close_outbound(peer);
         let now = self.state.now;

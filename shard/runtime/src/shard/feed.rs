@@ -84,7 +84,8 @@ impl Shard {
         if io.socket == SocketKey::VOID {
             return self.serve_stream(connection);
         }
-        // A connection that had to wait is likely to wait again, with all that was read.
+        // If the engine deferred this connection's input, it probably will again. Read less, so that less must
+        // be buffered.
         let limit = if was_deferred {
             READ_BYTES
         } else {

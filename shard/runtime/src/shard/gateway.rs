@@ -1,4 +1,4 @@
-//! Gateways in the turn: timers and admin queries here, streams and datagrams below.
+//! Gateways in the turn: timers and admin queries here, streams and datagrams in the submodules.
 //!
 //! A translator's MQTT joins the connection's unconsumed bytes and reaches the engine when the
 //! connection is served. The engine's packets are staged and translated at the end of the turn.
@@ -35,11 +35,11 @@ impl Shard {
     #[inline(never)]
     pub(super) fn query_translators(
         &mut self,
-        question: ControlRequestId,
+        request_id: ControlRequestId,
         clients: &[Box<str>],
         command: Option<&(Box<str>, Box<str>)>,
     ) {
-        let ask = |translator: &mut dyn Translator, context: &mut Context<'_>| {
+        let query = |translator: &mut dyn Translator, context: &mut Context<'_>| {
             let Some((name, arguments)) = command else {
                 let mut fields = Map::new();
                 translator.describe(&mut fields);
@@ -56,18 +56,18 @@ impl Shard {
             };
             let peer = self.state.gateways.by_connection.get_mut(connection);
             let answer = match peer.copied() {
-                Some(peer) => self.call_peer(peer, ask),
-                None => self.call_stream(connection, ask),
+                Some(peer) => self.call_peer(peer, query),
+                None => self.call_stream(connection, query),
             };
             self.seal(connection);
             answers.extend(answer.map(|answer| (client.clone(), answer)));
         }
-        let finding = AdminReply::Gateway(answers);
-        let found = ControlOutput::Reply {
-            id: question,
-            reply: finding,
+        let reply = AdminReply::Gateway(answers);
+        let output = ControlOutput::Reply {
+            id: request_id,
+            reply,
         };
-        self.mailbox.send(Box::new(found));
+        self.mailbox.send(Box::new(output));
     }
 
     /// Appends a translator's packets to the connection's unconsumed input, and queues the connection.

@@ -9,7 +9,7 @@ use wire_message::Instant;
 use super::feed::Source;
 use super::{Shard, State};
 use crate::connections::Io;
-use crate::limits::{HELLOS_PER_TURN_MAX, HELLOS_WAITING_MAX};
+use crate::limits::{HANDSHAKES_PER_TURN_MAX, QUEUED_HANDSHAKES_MAX};
 use crate::quic::recycle_buffer;
 use crate::transport::{LayerOutcome, Transport};
 
@@ -30,7 +30,7 @@ impl Shard {
     ///
     /// Signing takes up to a millisecond, so it runs on the worker thread. While the worker is starved, the shard runs
     /// a limited number per turn itself. An overloaded shard starts none, and they wait up to their CONNECT timeout.
-    pub(super) fn answer_hellos(&mut self) {
+    pub(super) fn advance_handshakes(&mut self) {
         while let Some(result) = self.handshakes.poll(self.state.now) {
             let (state, connection) = (&mut self.state, result.connection);
             if let Some(io) = state.connections.get_mut(connection)
@@ -53,18 +53,21 @@ impl Shard {
             return;
         }
         while self.handshakes.has_room()
-            && let Some(connection) = self.next_hello()
+            && let Some(connection) = self.next_handshake()
         {
             let transport = self.state.transports.get_mut(connection);
             if let Some(tls) = transport.and_then(Transport::take_tls) {
                 self.handshakes.submit(connection, tls, self.state.now);
             }
         }
-        if self.hellos_due().is_none_or(|due| self.state.now < due) {
+        if self
+            .handshake_fallback_deadline()
+            .is_none_or(|due| self.state.now < due)
+        {
             return;
         }
-        for _ in 0..HELLOS_PER_TURN_MAX {
-            let Some(connection) = self.next_hello() else {
+        for _ in 0..HANDSHAKES_PER_TURN_MAX {
+            let Some(connection) = self.next_handshake() else {
                 return;
             };
             let state = &mut self.state;
@@ -80,13 +83,13 @@ impl Shard {
     }
 
     /// When the shard must take over from a starved worker. `None` if no handshake is queued.
-    pub(super) fn hellos_due(&self) -> Option<Instant> {
+    pub(super) fn handshake_fallback_deadline(&self) -> Option<Instant> {
         let waits = !self.state.hellos.is_empty();
         self.handshakes.fallback_deadline().filter(|_| waits)
     }
 
     /// Dequeues the oldest handshake, skipping closed connections.
-    fn next_hello(&mut self) -> Option<ConnectionKey> {
+    fn next_handshake(&mut self) -> Option<ConnectionKey> {
         loop {
             let connection = self.state.hellos.pop_front()?;
             if let Some(transport) = self.state.transports.get_mut(connection) {
@@ -122,7 +125,7 @@ impl Shard {
         }
         state.scratch.wire.clear();
         if outcome == LayerOutcome::HelloWaiting {
-            return self.queue_hello(connection);
+            return self.queue_handshake(connection);
         }
         if transport.gateway.is_some() {
             return self.translate_received(connection, source);
@@ -184,8 +187,8 @@ impl Shard {
     }
 
     /// Queues the connection's handshake step and pauses reading.
-    fn queue_hello(&mut self, connection: ConnectionKey) {
-        if self.state.hellos.len() >= HELLOS_WAITING_MAX {
+    fn queue_handshake(&mut self, connection: ConnectionKey) {
+        if self.state.hellos.len() >= QUEUED_HANDSHAKES_MAX {
             debug!(
                 code = "handshake_refused",
                 shard = self.id.0,

@@ -32,7 +32,7 @@ impl Shard {
         }
     }
 
-    /// Sends large payloads while they are in the CPU's cache. The next ones then reuse their memory.
+    /// Sends large payloads while they are in the CPU's cache. Later payloads then reuse their memory.
     #[cold]
     fn flush_large_sends(&mut self) {
         for socket in self.state.large_sends.drain(..) {

@@ -10,7 +10,7 @@ use tracing::debug;
 use super::Shard;
 use super::receive::Owner;
 use crate::limits::{
-    DATAGRAM_BATCHES_PER_TURN_MAX, HELLOS_PER_TURN_MAX, QUIC_MESSAGES_PER_TURN_MAX,
+    DATAGRAM_BATCHES_PER_TURN_MAX, HANDSHAKES_PER_TURN_MAX, QUIC_MESSAGES_PER_TURN_MAX,
 };
 use crate::quic::{EndReason, QuicClient, QuicRingMessage, code};
 use crate::turns::QuicMetrics;
@@ -53,7 +53,7 @@ impl Shard {
 
     /// Starts a limited number of handshakes, because each costs a signature. The next turn follows without a sleep and
     /// sends the responses. An overloaded shard starts none and refuses further clients.
-    pub(super) fn answer_quic_hellos(&mut self) {
+    pub(super) fn start_quic_handshakes(&mut self) {
         if self.engine.is_overloaded() {
             return;
         }
@@ -64,7 +64,7 @@ impl Shard {
             if !listener.endpoint.has_incoming() {
                 continue;
             }
-            for _ in 0..HELLOS_PER_TURN_MAX {
+            for _ in 0..HANDSHAKES_PER_TURN_MAX {
                 let outputs = &mut self.state.quic_outputs;
                 listener.endpoint.accept_next(self.state.now, outputs);
             }

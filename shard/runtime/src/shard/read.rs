@@ -1,4 +1,5 @@
-//! Chooses read sizes by the size of a connection's packets, so that a burst takes one read and is used where it lands.
+//! Chooses read sizes by the size of a connection's packets, so that a burst takes one read and is processed in
+//! the read buffer, without a copy.
 
 use wire_mqtt::{Frame, frame};
 

@@ -122,6 +122,7 @@ impl Shard {
         }
     }
 
+    /// Reports a completed send to the engine. `left` bytes are still queued on the socket.
     fn sent(&mut self, connection: ConnectionKey, bytes: usize, left: usize) {
         let io = self.state.connections.get_mut(connection);
         let bytes = if io.is_some_and(|io| io.layered) {
@@ -134,6 +135,7 @@ impl Shard {
         }
     }
 
+    /// Marks a connection as readable and queues it. `ended` means that no input follows what is pending.
     pub(super) fn readable(&mut self, connection: ConnectionKey, ended: bool) {
         if let Some(io) = self.state.connections.get_mut(connection) {
             io.readable = true;

@@ -15,7 +15,7 @@ pub(super) struct Stopping {
     /// The engine has disconnected all clients, and its outputs have been performed.
     engine_stopped: bool,
     /// The shard has reported that it has no more messages for other shards.
-    counted: bool,
+    reported_finished: bool,
     /// The shard has reported that all its connections are closed.
     clients_gone: bool,
 }
@@ -28,7 +28,7 @@ impl Shard {
             self.state.stopping = Some(Stopping {
                 deadline,
                 engine_stopped: false,
-                counted: false,
+                reported_finished: false,
                 clients_gone: false,
             });
             self.driver.close_listeners();
@@ -44,8 +44,11 @@ impl Shard {
         let Some(stopping) = &mut self.state.stopping else {
             return;
         };
-        if stopping.engine_stopped && !stopping.counted && self.state.connections.len() == 0 {
-            stopping.counted = true;
+        if stopping.engine_stopped
+            && !stopping.reported_finished
+            && self.state.connections.len() == 0
+        {
+            stopping.reported_finished = true;
             self.shutdown.finish();
             self.wake_all();
         }

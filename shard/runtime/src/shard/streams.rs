@@ -205,14 +205,14 @@ impl Shard {
             return self.hand_over_peer(connection, io, to, handover);
         };
         let endpoint = &mut self.quic[client.listener].endpoint;
-        let departed = client.quic.take().and_then(|quic| {
+        let detached = client.quic.take().and_then(|quic| {
             endpoint.retag(quic, 0);
             endpoint.detach(quic, to)
         });
         let transfer = Box::new(QuicTransfer {
             handover,
             client: *client,
-            departed,
+            detached,
             unread: io.unread.map_or_else(Vec::new, |unread| unread.into_vec()),
         });
         let rings = self.rings_to(to);
@@ -226,14 +226,14 @@ impl Shard {
         let QuicTransfer {
             handover,
             mut client,
-            departed,
+            detached,
             unread,
         } = transfer;
         let connection = self.engine.accept_handover(&handover, self.state.now);
         let (listener, mut moved) = (client.listener, None);
         let endpoint = &mut self.quic[listener].endpoint;
-        if let Some(departed) = departed {
-            let quic = endpoint.attach(departed, self.state.now, &mut self.state.quic_outputs);
+        if let Some(detached) = detached {
+            let quic = endpoint.attach(detached, self.state.now, &mut self.state.quic_outputs);
             endpoint.retag(quic, client_tag(connection));
             client.quic = Some(quic);
             let address = endpoint.peer_address(quic);

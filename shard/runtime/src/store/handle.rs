@@ -73,7 +73,7 @@ impl StoreHandle {
             .map_err(|error| error.to_string())
     }
 
-    /// Sets the listener for new buffer entries, and returns the first position of this run.
+    /// Sets the listener for new buffer entries, and returns the first position that this process will write.
     #[must_use]
     pub fn on_append(&self, listener: AppendListener) -> Number {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);

@@ -26,7 +26,7 @@ impl OpenStore {
         self.opened.seed
     }
 
-    /// The first record number that this run may allocate.
+    /// The first record number that this process may allocate.
     pub(crate) const fn first(&self) -> Number {
         self.opened.first
     }
@@ -72,8 +72,9 @@ pub(crate) fn open(
     })
 }
 
-/// Sets aside what a cluster node must import, or gives a standalone broker what was set aside.
-pub(crate) fn convert(
+/// Converts the store between standalone and cluster use. A cluster node moves unpartitioned data into import
+/// sources; a standalone broker merges the import sources into its store.
+pub(crate) fn convert_for_mode(
     store: &mut OpenStore,
     settings: &StoreSettings,
     is_replicated: bool,

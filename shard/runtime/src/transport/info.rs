@@ -103,7 +103,7 @@ impl TransportSettings {
             certificate: Some(Arc::new(Certificate {
                 common_name: field(CertificateName::CommonName),
                 subject: field(CertificateName::Subject),
-                alternative_names: usable(alternative_names),
+                alternative_names: usable_names(alternative_names),
                 fingerprint: field(CertificateName::Fingerprint),
             })),
             ..TransportInfo::default()
@@ -122,7 +122,7 @@ fn read(certificate: &ClientCertificate, wanted: CertificateName) -> Option<Stri
 
 /// Selects the alternative names that expressions can use. They see a comma-separated list, so names with commas are
 /// dropped.
-fn usable(names: Vec<String>) -> Box<[Box<str>]> {
+fn usable_names(names: Vec<String>) -> Box<[Box<str>]> {
     let is_usable = |name: &String| {
         is_valid(name) && name.len() <= ALTERNATIVE_NAME_BYTES_MAX && !name.contains(',')
     };
@@ -145,7 +145,7 @@ mod tests {
         let long = "x".repeat(ALTERNATIVE_NAME_BYTES_MAX + 1);
         let mut names = vec![long, "http://a/,b".to_owned(), String::new()];
         names.extend((0..100).map(|number| format!("{number}.example")));
-        let kept = usable(names);
+        let kept = usable_names(names);
         assert_eq!(kept.len(), ALTERNATIVE_NAMES_MAX);
         assert_eq!(&*kept[0], "0.example");
     }

@@ -1,4 +1,5 @@
-//! The held connection on which a peer's next CONNECT is authenticated before it has any effect.
+//! A peer's candidate: a second engine connection that authenticates its next CONNECT. The engine holds that
+//! CONNECT, without touching any session, until the candidate is promoted.
 
 use shard_engine::{ConnectionKey, Input};
 
@@ -21,7 +22,7 @@ impl Shard {
     }
 
     /// Passes a new authentication result, if there is one, to the translator.
-    pub(super) fn settle_candidate(&mut self, key: PeerKey) {
+    pub(super) fn report_candidate_result(&mut self, key: PeerKey) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
         };
@@ -57,7 +58,7 @@ impl Shard {
         let candidate = peer.and_then(|peer| peer.candidate.as_mut());
         if let Some(connection) = candidate.and_then(|it| it.connection.take()) {
             self.drop_held_connect(connection);
-            self.abandon(connection);
+            self.close_after_input(connection);
         }
     }
 

@@ -98,7 +98,7 @@ impl Shard {
 
     /// Passes a known peer's plaintext datagram to its translator.
     pub(super) fn receive_plain(&mut self, key: PeerKey, datagram: &[u8]) {
-        self.catch_up(key);
+        self.deliver_pending(key);
         let state = &mut self.state;
         let Some(peer) = state.gateways.peers.get_mut(key) else {
             return;
@@ -149,7 +149,7 @@ impl Shard {
         // The handler below adds the credit again.
         remote.credit = credit;
         match route {
-            Route::Done => self.keep_session(remote),
+            Route::Done => self.keep_dtls_session(remote),
             Route::New => self.begin_peer(remote, datagram),
             Route::Client(client) => self.try_rebind(remote, client, datagram),
         }
@@ -164,7 +164,7 @@ impl Shard {
     }
 
     /// Keeps the DTLS session of an address without a translator, if it has one.
-    pub(super) fn keep_session(&mut self, remote: Remote) {
+    pub(super) fn keep_dtls_session(&mut self, remote: Remote) {
         if remote.dtls.is_some() {
             self.add_peer(Peer::new(remote, self.state.now));
         }

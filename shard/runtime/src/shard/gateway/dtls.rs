@@ -48,8 +48,8 @@ impl Shard {
                     self.add_peer(Peer::new(remote, self.state.now))
                 });
                 if let Some(peer) = self.state.gateways.peers.get_mut(key) {
-                    // RFC 6347 section 4.2.8 allows both. A connected client keeps its session until the new handshake
-                    // completes.
+                    // RFC 6347 section 4.2.8 allows dropping the old session now or after the handshake. A
+                    // connected client keeps its session until the new handshake completes.
                     if peer.is_connected {
                         let ends_at = self.state.now + peer.remote.gateway().idle_timeout;
                         peer.handshake = Some(Box::new(Handshake { session, ends_at }));
@@ -154,7 +154,7 @@ impl Shard {
         } else {
             self.end_peer(key);
         }
-        self.keep_session(replacement);
+        self.keep_dtls_session(replacement);
     }
 
     fn record_dtls_failure(&mut self, sender: Sender, error: &TlsError, is_handshake: bool) {

@@ -1,4 +1,5 @@
-//! Peers between shards and addresses: handover to the home shard, forwarding, and rebinding.
+//! Peers between shards and addresses: handover to the home shard, forwarding, and rebinding. The origin of an
+//! address is the shard on whose socket its datagrams arrive.
 
 use core::mem;
 
@@ -49,7 +50,7 @@ impl Shard {
             PeerMessage::Rebind(remote, client, datagram) => {
                 let sender = remote.sender;
                 self.try_rebind(remote, client, &datagram);
-                // The origin forwards the address already, which only a peer may keep up.
+                // The origin already forwards this address here. Cancel that if no peer was created for it.
                 if sender.origin == from
                     && !self.state.gateways.addresses.contains_key(&sender.key())
                 {
@@ -85,7 +86,7 @@ impl Shard {
         let connection = self.find_target(&incoming, &client, datagram);
         let key = connection.and_then(|it| self.state.gateways.by_connection.get_mut(it).copied());
         if let Some(key) = key {
-            self.catch_up(key);
+            self.deliver_pending(key);
         }
         let peer = key.and_then(|key| self.state.gateways.peers.get_mut(key));
         let peer = peer.filter(|peer| {
@@ -117,7 +118,7 @@ impl Shard {
             (Some(incoming), _) if is_declined => {
                 return self.begin_peer(Remote { credit, ..incoming }, datagram);
             }
-            (Some(incoming), _) => self.keep_session(incoming),
+            (Some(incoming), _) => self.keep_dtls_session(incoming),
             (None, Some(connection)) => {
                 let peer = sender.address;
                 self.handle_input(Input::Moved { connection, peer });

@@ -24,7 +24,7 @@ impl Shard {
             .get_mut(connection)
             .copied()
         {
-            self.catch_up(key);
+            self.deliver_pending(key);
         }
     }
 
@@ -54,7 +54,7 @@ impl Shard {
             return;
         };
         if let Some(connection) = peer.connection {
-            self.abandon(connection);
+            self.close_after_input(connection);
         }
         let remote = &mut peer.remote;
         if remote.is_handshaking() {
@@ -78,7 +78,7 @@ impl Shard {
             peer.idle_since = self.state.now;
         }
         if let Some(connection) = peer.connection.take() {
-            self.abandon(connection);
+            self.close_after_input(connection);
         }
         if was_connected {
             self.track_pending(key);
@@ -86,7 +86,7 @@ impl Shard {
     }
 
     /// Marks a connection to be closed once the engine has consumed its input.
-    pub(super) fn abandon(&mut self, connection: ConnectionKey) {
+    pub(super) fn close_after_input(&mut self, connection: ConnectionKey) {
         self.state.gateways.by_connection.remove(connection);
         self.readable(connection, true);
     }
@@ -95,7 +95,7 @@ impl Shard {
         if let Some(peer) = self.state.gateways.peers.get_mut(key) {
             peer.armed = None;
         }
-        self.catch_up(key);
+        self.deliver_pending(key);
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
         };
@@ -123,7 +123,7 @@ impl Shard {
     }
 
     /// Delivers staged packets, a pending disconnect and any authentication result to the translator.
-    pub(super) fn catch_up(&mut self, key: PeerKey) {
+    pub(super) fn deliver_pending(&mut self, key: PeerKey) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
         };
@@ -151,7 +151,7 @@ impl Shard {
             self.detach_peer(key);
             self.call_peer(key, |translator, context| translator.disconnected(context));
         }
-        self.settle_candidate(key);
+        self.report_candidate_result(key);
     }
 
     /// Calls the peer's translator and applies its effects.
@@ -187,6 +187,7 @@ impl Shard {
         };
         let result = call(translator, &mut context);
         if effects.prove {
+            // The translator has validated the address, which lifts the amplification limit.
             remote.credit = usize::MAX;
         }
         let mut sink = Sink {
@@ -244,7 +245,7 @@ impl Shard {
             }
             gateways.by_connection.insert(connection, Box::new(key));
         } else {
-            self.abandon(connection);
+            self.close_after_input(connection);
         }
     }
 
