@@ -61,7 +61,7 @@ pub struct Driver {
     listeners: Vec<Option<Listener>>,
     /// Whether descriptors are close to the reserved range, so that listeners accept only a few
     /// connections per turn.
-    accepts_singly: bool,
+    uses_single_shot: bool,
     datagrams: DatagramSockets,
     pool: Pool,
     /// Indices of sockets that need a flush, without duplicates.
@@ -94,7 +94,7 @@ impl Driver {
             backend,
             slots: Slots::new(),
             listeners: Vec::new(),
-            accepts_singly: settings.first_reserved_descriptor <= crate::limits::ACCEPT_HEADROOM,
+            uses_single_shot: settings.first_reserved_descriptor <= crate::limits::ACCEPT_HEADROOM,
             datagrams: DatagramSockets::default(),
             pool: Pool::new(settings.pooled_bytes_max),
             dirty: Vec::new(),
@@ -224,14 +224,14 @@ impl Driver {
         };
         let events = (libc::POLLIN | libc::POLLRDHUP).cast_unsigned();
         let entry = opcode::PollAdd::new(Fd(descriptor.as_raw_fd()), u32::from(events)).multi(true);
-        self.push_plain(
+        self.push_without_buffer(
             entry.build(),
             Token::new(Operation::Poll, key.index, key.generation),
         );
     }
 
     /// Queues an entry that references no memory.
-    fn push_plain(&mut self, entry: squeue::Entry, token: Token) {
+    fn push_without_buffer(&mut self, entry: squeue::Entry, token: Token) {
         // SAFETY: the entry holds no pointers. Its descriptor is closed only by a later entry or,
         // when the driver is dropped, after all entries have been submitted.
         unsafe { self.backend.push(&entry.user_data(token.encode())) };

@@ -17,7 +17,7 @@ pub(crate) const OUTBOX_HUGE_BYTES: usize = 64 * 1024;
 /// Largest send buffer that the pool keeps. Full: a larger one is freed once it is sent.
 pub(crate) const OUTBOX_KEPT_BYTES: usize = 1024 * 1024;
 
-/// Splice capacity that a pooled outbox retains. Full: the excess is freed.
+/// Capacity for shared slices that a pooled outbox retains. Full: the excess is freed.
 pub(crate) const SPLICES_KEPT: usize = 16;
 
 /// Number of iovecs in one send. Full: the rest follows in the next send.
@@ -78,11 +78,11 @@ const _: () = assert!(IOVECS_PER_SEND_MAX <= 1024, "IOV_MAX of Linux");
 /// which takes milliseconds.
 pub(crate) const PREALLOCATED_DESCRIPTORS: u64 = 256 * 1024;
 
-/// Free descriptors below the reserved ones that multishot accepts need: the kernel accepts a whole backlog before the
-/// driver sees any of it. Full: the driver switches to single accepts for good.
+/// Free descriptors below the reserved ones that multishot accepts need: the kernel accepts a whole backlog
+/// before the driver sees any of it. Full: the driver permanently switches to single-shot accepts.
 pub(crate) const ACCEPT_HEADROOM: u32 = 8192;
 
-/// Single accepts in flight for each listener. Full: connections wait in the backlog for the next turn.
+/// Single-shot accepts in flight for each listener. Full: connections wait in the backlog for the next turn.
 pub(crate) const SINGLE_ACCEPTS: u32 = 8;
 
 /// Descriptors that a server reserves for its store, backends and API. Full: the rest are for connections.

@@ -13,7 +13,7 @@ pub struct Outbox {
     gather: Option<Box<Gather>>,
 }
 
-/// A shared slice inserted at offset `at` of the copied bytes.
+/// A shared slice inserted at offset `at` of the copied bytes. Unrelated to `splice(2)`.
 struct Splice {
     at: usize,
     bytes: SharedBytes,

@@ -43,13 +43,13 @@ impl Pool {
         let Some(outbox) = pooled else {
             return Box::new(Outbox::new());
         };
-        self.bytes -= cost(&outbox);
+        self.bytes -= memory_bytes(&outbox);
         outbox
     }
 
     /// Returns an outbox to the pool, or frees it if it is oversized or the pool is full.
     pub(crate) fn recycle(&mut self, mut outbox: Box<Outbox>) {
-        let cost = cost(&outbox);
+        let cost = memory_bytes(&outbox);
         if outbox.capacity() > OUTBOX_KEPT_BYTES || !self.make_room(cost) {
             return;
         }
@@ -70,15 +70,15 @@ impl Pool {
     /// permanently.
     fn make_room(&mut self, bytes: usize) -> bool {
         if self.bytes + bytes > self.bytes_max
-            && let Some(freed) = self.huge.pop_if(|huge| cost(huge) > bytes)
+            && let Some(freed) = self.huge.pop_if(|huge| memory_bytes(huge) > bytes)
         {
-            self.bytes -= cost(&freed);
+            self.bytes -= memory_bytes(&freed);
         }
         self.bytes + bytes <= self.bytes_max
     }
 }
 
-fn cost(outbox: &Outbox) -> usize {
+fn memory_bytes(outbox: &Outbox) -> usize {
     size_of::<Outbox>() + outbox.capacity()
 }
 
@@ -134,11 +134,11 @@ mod tests {
     fn huge_buffers_do_not_keep_ordinary_ones_out() {
         let mut huge = Box::new(Outbox::new());
         huge.push(&vec![0; 100_000]);
-        let mut pool = Pool::new(cost(&huge));
+        let mut pool = Pool::new(memory_bytes(&huge));
         pool.recycle(huge);
         let mut small = pool.take(10);
         small.push(&[0; 10]);
-        let bytes = cost(&small);
+        let bytes = memory_bytes(&small);
         pool.recycle(small);
         assert_eq!((pool.small.len(), pool.huge.len()), (1, 0));
         assert_eq!(pool.bytes, bytes);

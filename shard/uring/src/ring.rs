@@ -99,7 +99,7 @@ impl Ring {
                 (1, Some(SubmitArgs::new().timespec(&timeout)))
             }
         };
-        match self.call(queued, min_complete, args.as_ref()) {
+        match self.enter_syscall(queued, min_complete, args.as_ref()) {
             Ok(()) => Ok(()),
             Err(error) => match error.raw_os_error() {
                 // A timeout, a signal or a completion backlog: in each case the caller should reap.
@@ -109,7 +109,7 @@ impl Ring {
         }
     }
 
-    fn call(
+    fn enter_syscall(
         &self,
         queued: u32,
         min_complete: u32,
@@ -255,7 +255,7 @@ impl Drop for Ring {
             reserved: 0,
             data: 0,
         };
-        // SAFETY: as in `register`. A failure leaves the thread's table with a dead entry, no more.
+        // SAFETY: as in `register`. A failure only leaves a stale entry in the thread's table.
         unsafe {
             libc::syscall(
                 libc::SYS_io_uring_register,

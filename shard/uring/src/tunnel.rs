@@ -17,8 +17,8 @@ pub fn open_tunnel(name: &str) -> io::Result<File> {
     if name.is_empty() || name.len() >= request.ifr_name.len() {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    for (place, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
-        *place = byte.cast_signed();
+    for (slot, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
+        *slot = byte.cast_signed();
     }
     #[allow(clippy::cast_possible_truncation, reason = "the flags have 13 bits")]
     let flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;

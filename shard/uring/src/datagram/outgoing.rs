@@ -36,9 +36,9 @@ impl Outgoing {
     /// Fills in the `msghdr` for `header` and returns it, for a SENDMSG entry.
     pub(crate) fn prepare(&mut self, header: &DatagramHeader) -> *const libc::msghdr {
         // A single datagram needs no GSO, which some devices reject.
-        let whole = |segment: &u16| self.bytes.len() <= usize::from(*segment);
+        let is_single = |segment: &u16| self.bytes.len() <= usize::from(*segment);
         let header = DatagramHeader {
-            segment_bytes: header.segment_bytes.filter(|segment| !whole(segment)),
+            segment_bytes: header.segment_bytes.filter(|segment| !is_single(segment)),
             ..*header
         };
         self.segmented = header.segment_bytes.is_some();

@@ -61,7 +61,7 @@ impl Driver {
         let Some(Some(listener)) = self.listeners.get_mut(index as usize) else {
             return;
         };
-        let wanted = if self.accepts_singly {
+        let wanted = if self.uses_single_shot {
             SINGLE_ACCEPTS
         } else {
             1
@@ -69,7 +69,7 @@ impl Driver {
         let armed = core::mem::replace(&mut listener.armed, wanted);
         let descriptor = Fd(listener.descriptor.as_raw_fd());
         for _ in armed..wanted {
-            let entry = if self.accepts_singly {
+            let entry = if self.uses_single_shot {
                 let accept = opcode::Accept::new(descriptor, null_mut(), null_mut());
                 accept.flags(libc::SOCK_CLOEXEC).build()
             } else {
@@ -77,7 +77,7 @@ impl Driver {
                     .flags(libc::SOCK_CLOEXEC)
                     .build()
             };
-            self.push_plain(entry, Token::new(Operation::Accept, index, 0));
+            self.push_without_buffer(entry, Token::new(Operation::Accept, index, 0));
         }
     }
 
@@ -90,8 +90,8 @@ impl Driver {
     }
 
     /// Replaces multishot accepts, which could use up the reserve in one burst.
-    fn accept_singly(&mut self) {
-        self.accepts_singly = true;
+    fn switch_to_single_shot(&mut self) {
+        self.uses_single_shot = true;
         for index in (0..).take(self.listeners.len()) {
             self.cancel_accepts(index);
         }
@@ -100,7 +100,7 @@ impl Driver {
     fn cancel_accepts(&mut self, index: u32) {
         let token = Token::new(Operation::Accept, index, 0);
         let cancel = opcode::AsyncCancel2::new(CancelBuilder::user_data(token.encode()).all());
-        self.push_plain(cancel.build(), Token::new(Operation::Cancel, index, 0));
+        self.push_without_buffer(cancel.build(), Token::new(Operation::Cancel, index, 0));
     }
 
     /// Updates the options of a listener and its future connections; see
@@ -149,12 +149,12 @@ impl Driver {
             // SAFETY: a successful ACCEPT returns a new descriptor that has no other owner.
             unsafe { OwnedFd::from_raw_fd(completion.result) }
         });
-        let reach = completion.result.unsigned_abs() + ACCEPT_HEADROOM;
+        let with_headroom = completion.result.unsigned_abs() + ACCEPT_HEADROOM;
         if accepted.is_some()
-            && !self.accepts_singly
-            && reach >= self.settings.first_reserved_descriptor
+            && !self.uses_single_shot
+            && with_headroom >= self.settings.first_reserved_descriptor
         {
-            self.accept_singly();
+            self.switch_to_single_shot();
         }
         let Some(Some(listener)) = self.listeners.get_mut(index as usize) else {
             return;

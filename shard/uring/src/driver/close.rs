@@ -63,10 +63,10 @@ impl Driver {
         for operation in operations.into_iter().flatten() {
             let token = Token::new(operation, index, generation).encode();
             let cancel = opcode::AsyncCancel::new(token).build();
-            self.push_plain(cancel, Token::new(Operation::Cancel, index, generation));
+            self.push_without_buffer(cancel, Token::new(Operation::Cancel, index, generation));
         }
         let close = opcode::Close::new(descriptor).build();
-        self.push_plain(close, Token::new(Operation::Close, index, generation));
+        self.push_without_buffer(close, Token::new(Operation::Close, index, generation));
     }
 
     /// Like [`Self::close`], but sends a TCP reset and discards the kernel's send buffer. Costs one
@@ -131,7 +131,7 @@ impl Driver {
         if watch != PollState::No {
             let poll = Token::new(Operation::Poll, index, generation);
             let remove = opcode::PollRemove::new(poll.encode()).build();
-            self.push_plain(remove, Token::new(Operation::Cancel, index, generation));
+            self.push_without_buffer(remove, Token::new(Operation::Cancel, index, generation));
         }
         self.slots.remove(index);
         if watch == PollState::Queued {
@@ -179,7 +179,7 @@ impl Driver {
             slot.close_pending = true;
         }
         let cancel = opcode::AsyncCancel2::new(CancelBuilder::any()).build();
-        self.push_plain(cancel, Token::new(Operation::Cancel, 0, 0));
+        self.push_without_buffer(cancel, Token::new(Operation::Cancel, 0, 0));
         let mut events = Vec::new();
         for round in 0..CLOSE_ROUNDS_MAX {
             // The first round submits all entries while the descriptors they name are still open.

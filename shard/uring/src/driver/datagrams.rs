@@ -222,7 +222,7 @@ impl Driver {
         if closed.armed {
             let receive = Token::new(Operation::ReceiveDatagrams, socket.0, 0).encode();
             let cancel = opcode::AsyncCancel::new(receive).build();
-            self.push_plain(cancel, Token::new(Operation::Cancel, socket.0, 0));
+            self.push_without_buffer(cancel, Token::new(Operation::Cancel, socket.0, 0));
         }
         // Entries that name the descriptor must reach the kernel while it is open.
         _ = self.submit();

@@ -200,9 +200,10 @@ impl Driver {
         for attempt in 1..=EPOLL_ACCEPTS_MAX {
             match accept(&open.descriptor) {
                 Ok(socket) => {
-                    let reach = socket.as_raw_fd().unsigned_abs() + ACCEPT_HEADROOM;
+                    let with_headroom = socket.as_raw_fd().unsigned_abs() + ACCEPT_HEADROOM;
                     self.events.push(Event::Accepted { listener, socket });
-                    if attempt >= SINGLE_ACCEPTS && reach >= self.settings.first_reserved_descriptor
+                    if attempt >= SINGLE_ACCEPTS
+                        && with_headroom >= self.settings.first_reserved_descriptor
                     {
                         return;
                     }

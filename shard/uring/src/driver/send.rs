@@ -42,13 +42,13 @@ impl Driver {
     /// by the first flush after that send completes.
     pub fn flush(&mut self) {
         let mut dirty = core::mem::take(&mut self.dirty);
-        let by_call = match self.settings.send_path {
+        let by_syscall = match self.settings.send_path {
             SendPath::Call => true,
             SendPath::Either => dirty.len() <= CALLS_PER_FLUSH_MAX,
             SendPath::Entry => false,
         };
         for index in dirty.drain(..) {
-            self.flush_one(index, by_call);
+            self.flush_one(index, by_syscall);
         }
         self.dirty = dirty;
     }
@@ -57,8 +57,8 @@ impl Driver {
     /// that the kernel does not accept immediately follows as with [`Self::flush`].
     pub fn flush_socket(&mut self, socket: SocketKey) {
         if self.slots.open(socket).is_some() {
-            let by_call = self.settings.send_path != SendPath::Entry;
-            self.flush_one(socket.index, by_call);
+            let by_syscall = self.settings.send_path != SendPath::Entry;
+            self.flush_one(socket.index, by_syscall);
         }
     }
 
@@ -84,7 +84,7 @@ impl Driver {
         0
     }
 
-    fn flush_one(&mut self, index: u32, by_call: bool) {
+    fn flush_one(&mut self, index: u32, by_syscall: bool) {
         let Some(slot) = self.slots.at(index) else {
             return;
         };
@@ -102,7 +102,7 @@ impl Driver {
         };
         let key = slot.key(index);
         let mut outbox = outbox;
-        if by_call {
+        if by_syscall {
             match send_nonblocking(descriptor.as_fd(), &mut outbox) {
                 Ok(0) | Err(libc::EAGAIN | libc::EINTR | libc::ENOBUFS) => {}
                 Ok(bytes) => {

@@ -72,7 +72,7 @@ impl Driver {
                 let entry = opcode::MsgRingData::new(Fd(ring.as_raw_fd()), 0, woken, None);
                 // A completion would wake this driver, which may be about to sleep.
                 let entry = entry.build().flags(Flags::SKIP_SUCCESS);
-                self.push_plain(entry, Token::new(Operation::WakePeer, peer.0, 0));
+                self.push_without_buffer(entry, Token::new(Operation::WakePeer, peer.0, 0));
             }
             (WakePath::EventDescriptor | WakePath::RingMessage, _) => waker.wake(),
         }
@@ -91,7 +91,7 @@ impl Driver {
         let descriptor = Fd(self.waker.descriptor.as_fd().as_raw_fd());
         let events = u32::from(libc::POLLIN.cast_unsigned());
         let entry = opcode::PollAdd::new(descriptor, events).multi(true).build();
-        self.push_plain(entry, Token::new(Operation::WokenByDescriptor, 0, 0));
+        self.push_without_buffer(entry, Token::new(Operation::WokenByDescriptor, 0, 0));
     }
 
     pub(super) fn woken(&mut self) {

@@ -1,5 +1,5 @@
-//! Datagrams with the epoll backend: they wait in the socket until they are taken, and leave at the
-//! next submission.
+//! Datagrams with the epoll backend: received ones stay in the socket buffer until the caller takes them, and
+//! queued ones are sent at the next submission.
 
 use std::os::fd::{AsFd, AsRawFd};
 
