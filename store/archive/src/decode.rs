@@ -147,16 +147,16 @@ impl Decoder {
         self.frame += 1;
         self.prefix = prefix;
         let length = u32::from_be_bytes(prefix);
-        let wrong = ArchiveError::Length {
+        let invalid = ArchiveError::Length {
             frame: self.frame,
             length,
         };
         // A frame holds at least a tag and a checksum.
-        let bytes = usize::try_from(length).map_err(|_| wrong)?;
+        let bytes = usize::try_from(length).map_err(|_| invalid)?;
         if (5..=FRAME_BYTES_MAX).contains(&bytes) {
             Ok(bytes)
         } else {
-            Err(wrong)
+            Err(invalid)
         }
     }
 

@@ -83,8 +83,8 @@ pub fn export_with<S: Source, W>(
     records(source, encoder, buffer, exported, write)
 }
 
-/// The lowest version from `least` on that can hold the records of `source`.
-fn version<S: Source, W>(source: &S, least: u32) -> Result<u32, ExportError<S::Error, W>> {
+/// The lowest version from `min_version` on that can hold the records of `source`.
+fn version<S: Source, W>(source: &S, min_version: u32) -> Result<u32, ExportError<S::Error, W>> {
     let logged = source.last_key(Family::Log, &[]);
     if logged.map_err(ExportError::Read)?.is_some() {
         return Err(ExportError::Partitions);
@@ -99,7 +99,7 @@ fn version<S: Source, W>(source: &S, least: u32) -> Result<u32, ExportError<S::E
     let buffered = source.last_key(Family::Buffers, &[]);
     Ok(buffered
         .map_err(ExportError::Read)?
-        .map_or(least, |_| WITH_BUFFERS))
+        .map_or(min_version, |_| WITH_BUFFERS))
 }
 
 /// Writes the records and the end of an archive that has been begun.

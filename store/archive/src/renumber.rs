@@ -38,43 +38,43 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
             part(*session, SessionPart::Subscription(filter), key)?;
             subscription.write(key, value);
         }
-        Stored::Entry(place, entry) => {
-            let place = EntryKey {
-                session: add(place.session)?,
-                number: add(place.number)?,
-                ..*place
+        Stored::Entry(old, entry) => {
+            let new_key = EntryKey {
+                session: add(old.session)?,
+                number: add(old.number)?,
+                ..*old
             };
-            place.write_to(key);
+            new_key.write_to(key);
             entry.write(key, value);
         }
         Stored::Body(number, body) => {
             BodyKey(add(*number)?).write_to(key);
             body.write(key, value);
         }
-        Stored::Flight(place, flight) => {
-            let session = add(place.session)?;
-            FlightKey { session, ..*place }.write_to(key);
-            in_flight(*flight, add)?.write(key, value);
+        Stored::Flight(old, flight) => {
+            let session = add(old.session)?;
+            FlightKey { session, ..*old }.write_to(key);
+            renumber_flight(*flight, add)?.write(key, value);
         }
-        Stored::Receipt(place, receipt) => {
-            let origin = add(place.origin)?;
-            ReceiptKey { origin, ..*place }.write_to(key);
+        Stored::Receipt(old, receipt) => {
+            let origin = add(old.origin)?;
+            ReceiptKey { origin, ..*old }.write_to(key);
             receipt.write(key, value);
         }
         Stored::Replica(body, stamp) => body.write_stamped(*stamp, key, value),
         Stored::Retained(body) => body.write(key, value),
         Stored::Stream(stream, item) => item.write(add(*stream)?, key, value),
-        Stored::Delayed(place, body) => {
-            let place = DelayedKey {
-                number: add(place.number)?,
-                ..*place
+        Stored::Delayed(old, body) => {
+            let new_key = DelayedKey {
+                number: add(old.number)?,
+                ..*old
             };
-            place.write_to(key);
+            new_key.write_to(key);
             body.write(key, value);
         }
-        Stored::Buffered(place, entry) => {
-            let position = add(place.position)?;
-            BufferKey { position, ..*place }.write_to(key);
+        Stored::Buffered(old, entry) => {
+            let position = add(old.position)?;
+            BufferKey { position, ..*old }.write_to(key);
             entry.write(key, value);
         }
         Stored::Dropped(_)
@@ -91,7 +91,7 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
     Some(())
 }
 
-fn in_flight(flight: Flight, add: impl Fn(Number) -> Option<Number>) -> Option<Flight> {
+fn renumber_flight(flight: Flight, add: impl Fn(Number) -> Option<Number>) -> Option<Flight> {
     let stage = match flight.stage {
         FlightStage::Released => FlightStage::Released,
         FlightStage::Sent { priority, number } => FlightStage::Sent {

@@ -5,7 +5,7 @@ use crate::limits::LOG_BYTES_MAX;
 use crate::log::{Group, recover};
 use crate::rng::Rng;
 
-/// A base image and a write-ahead log of later groups.
+/// A base image and a write-ahead log of later group commits.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     base: Image,
@@ -55,10 +55,10 @@ impl Disk {
     }
 
     /// Simulates a power loss: keeps a random prefix of the unsynced bytes, and optionally corrupts it.
-    pub(crate) fn lose_unsynced(&mut self, garbles: bool, rng: &mut Rng) {
+    pub(crate) fn lose_unsynced(&mut self, corrupts: bool, rng: &mut Rng) {
         let unsynced = self.log.len() - self.synced;
         self.log.truncate(self.synced + rng.up_to(unsynced));
-        if garbles && self.log.len() > self.synced {
+        if corrupts && self.log.len() > self.synced {
             for _ in 0..=rng.up_to(3) {
                 let at = self.synced + rng.up_to(self.log.len() - self.synced - 1);
                 self.log[at] ^= 1 << rng.up_to(7);

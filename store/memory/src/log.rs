@@ -68,30 +68,30 @@ impl Sink for Group {
 /// Recovery stops at the first torn or corrupt group.
 pub(crate) fn recover(log: &[u8], sink: &mut impl Sink) -> (usize, usize) {
     let (mut rest, mut groups) = (log, 0);
-    while let Some((group, behind)) = next_group(rest) {
+    while let Some((group, tail)) = next_group(rest) {
         if replay(group, sink).is_none() {
             break;
         }
-        (rest, groups) = (behind, groups + 1);
+        (rest, groups) = (tail, groups + 1);
     }
     (log.len() - rest.len(), groups)
 }
 
 fn next_group(log: &[u8]) -> Option<(&[u8], &[u8])> {
     let (header, rest) = log.split_at_checked(HEADER)?;
-    let (length, sum) = header.split_at(4);
+    let (length, checksum) = header.split_at(4);
     let length = u32::from_le_bytes(length.try_into().ok()?) as usize;
     let (group, rest) = rest.split_at_checked(length)?;
-    let is_intact = crc32c::crc32c(group).to_le_bytes() == sum && !group.is_empty();
+    let is_intact = crc32c::crc32c(group).to_le_bytes() == checksum && !group.is_empty();
     is_intact.then_some((group, rest))
 }
 
 fn replay(group: &[u8], sink: &mut impl Sink) -> Option<()> {
     let mut rest = group;
-    while let Some(([kind, family], behind)) = rest.split_first_chunk::<2>() {
+    while let Some(([kind, family], tail)) = rest.split_first_chunk::<2>() {
         let family = Family::from_tag(*family)?;
-        let (key, behind) = take(behind)?;
-        let (value, behind) = take(behind)?;
+        let (key, tail) = take(tail)?;
+        let (value, tail) = take(tail)?;
         match *kind {
             ADD => sink.add(family, key, Refcount::decode(value).ok()?),
             DELETE => sink.delete(family, key),
@@ -99,7 +99,7 @@ fn replay(group: &[u8], sink: &mut impl Sink) -> Option<()> {
             PUT => sink.put(family, key, value),
             _ => return None,
         }
-        rest = behind;
+        rest = tail;
     }
     rest.is_empty().then_some(())
 }

@@ -15,11 +15,11 @@ pub struct FaultPlan {
     pub delay_steps_max: usize,
     /// Maximum steps before an unsynced write is due for a sync. An urgent group is synced before any further write.
     pub sync_steps_max: usize,
-    /// Disk-full faults per thousand groups.
+    /// Disk-full faults per thousand group commits.
     pub full: u32,
     /// Maximum duration of a disk-full fault, in steps.
     pub full_steps_max: usize,
-    /// Permanent write failures per thousand groups.
+    /// Permanent write failures per thousand group commits.
     pub write_fails: u32,
     /// Permanent sync failures per thousand syncs.
     pub sync_fails: u32,

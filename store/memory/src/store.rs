@@ -19,7 +19,7 @@ use crate::{Disk, FaultPlan, Image};
 /// Store statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Groups written.
+    /// Group commits written.
     pub groups: u64,
     /// Garbage collection steps.
     pub upkeep: u64,
@@ -117,9 +117,9 @@ impl MemoryStore {
     /// If the batch is out of sequence or larger than
     /// [`BATCH_OPERATIONS_MAX`](store_model::limits::BATCH_OPERATIONS_MAX).
     pub fn submit(&mut self, shard: ShardId, batch: Batch) -> Result<(), Batch> {
-        let most = self.plan.batches_max;
+        let batches_max = self.plan.batches_max;
         let shard_state = &mut self.shards[shard.index()];
-        if shard_state.batches.len() >= most {
+        if shard_state.batches.len() >= batches_max {
             return Err(batch);
         }
         let expected = Sequence(shard_state.submitted.0 + 1);
@@ -161,8 +161,8 @@ impl MemoryStore {
             let due = !self.urgent && self.gc.is_due(&self.writer, !waits);
             choices[2] = due.then_some(Self::collect_garbage as fn(&mut Self));
         }
-        let asked = self.shards.iter().any(ShardState::has_ready_read);
-        choices[3] = asked.then_some(Self::answer as fn(&mut Self));
+        let has_ready_read = self.shards.iter().any(ShardState::has_ready_read);
+        choices[3] = has_ready_read.then_some(Self::serve_read as fn(&mut Self));
         let possible: Vec<_> = choices.into_iter().flatten().collect();
         if let Some(last) = possible.len().checked_sub(1) {
             possible[self.rng.up_to(last)](self);
@@ -238,7 +238,7 @@ impl MemoryStore {
             self.enter(StoreState::Failed);
             return;
         }
-        if self.is_full() {
+        if self.inject_disk_full() {
             return;
         }
         let picks = self.pick();
@@ -246,7 +246,7 @@ impl MemoryStore {
     }
 
     /// Randomly injects a disk-full fault and returns whether it did.
-    fn is_full(&mut self) -> bool {
+    fn inject_disk_full(&mut self) -> bool {
         if !self.rng.chance(self.plan.full) {
             return false;
         }
@@ -333,7 +333,7 @@ impl MemoryStore {
     }
 
     fn collect_garbage(&mut self) {
-        if self.is_full() {
+        if self.inject_disk_full() {
             return;
         }
         self.stats.upkeep += 1;
@@ -344,7 +344,7 @@ impl MemoryStore {
         self.write(group);
     }
 
-    fn answer(&mut self) {
+    fn serve_read(&mut self) {
         let first = self.rng.up_to(self.shards.len() - 1);
         for offset in 0..self.shards.len() {
             let index = (first + offset) % self.shards.len();

@@ -176,8 +176,8 @@ pub fn walk_buffer<S: Source>(
     let (prefix, _) = first.split_at(first.len() - size_of::<Number>());
     let from = Bound::Included(first.as_slice());
     source.walk(start.family(), prefix, from, &mut |key, value| {
-        BufferKey::decode(key).map_or(ControlFlow::Continue(()), |place| {
-            visit(place.position, BufferEntry::read(key, value))
+        BufferKey::decode(key).map_or(ControlFlow::Continue(()), |buffer_key| {
+            visit(buffer_key.position, BufferEntry::read(key, value))
         })
     })
 }
@@ -198,9 +198,9 @@ pub fn measure_buffers<S: Source>(
         &prefix,
         Bound::Unbounded,
         &mut |key, value| {
-            if let Ok(place) = BufferKey::decode(key) {
+            if let Ok(buffer_key) = BufferKey::decode(key) {
                 visit(
-                    place,
+                    buffer_key,
                     BufferEntry::read(key, value).map_or(0, |it| it.output.len()),
                 );
             }

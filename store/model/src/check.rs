@@ -89,7 +89,7 @@ impl Check {
         records.copied().unwrap_or(0)
     }
 
-    fn find(&mut self, family: Family, key: &[u8], wrong: Wrong) {
+    fn report(&mut self, family: Family, key: &[u8], wrong: Wrong) {
         self.wrong += 1;
         if self.findings.len() < FINDINGS_MAX {
             let key = key.to_vec();

@@ -99,7 +99,7 @@ pub struct StoredSession {
     pub zone: Box<str>,
     /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The residency history in a cluster of version 0.1 or 0.2. Unused.
+    /// The nodes that hosted the session in a cluster of version 0.1 or 0.2. Unused.
     pub stays: Option<Stays>,
     /// Its will, unless that was published or withdrawn.
     pub will: Option<StoredWill>,

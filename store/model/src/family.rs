@@ -14,7 +14,7 @@ pub enum Family {
     Bodies = 3,
     /// The reference count of each shared body.
     Holders = 4,
-    /// Packet ids of deliveries that were not sent when they were stored, or were released.
+    /// In-flight state of deliveries that were sent after they were stored, or that await PUBCOMP.
     Flight = 5,
     /// QoS 2 messages from clients between PUBLISH and PUBREL.
     Receipts = 6,

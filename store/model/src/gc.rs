@@ -84,7 +84,7 @@ impl Gc {
             operation,
             Operation::BeginSnapshot { .. } | Operation::ClearPartition { .. }
         ) {
-            // Records behind the cursors may come back.
+            // A snapshot may restore records that the purge cursors have already passed.
             self.purge.session = None;
         }
     }
@@ -104,7 +104,7 @@ impl Gc {
         &self.damaged
     }
 
-    /// Whether a step is due. An idle store sweeps even after few releases.
+    /// Whether a step is due. An idle store sweeps even after few reference count decrements.
     #[must_use]
     pub const fn is_due(&self, writer: &Writer, is_idle: bool) -> bool {
         !self.damaged.is_empty()
@@ -195,7 +195,7 @@ impl Gc {
             Some(_) | None => Default::default(),
         };
         let prefix = session.0.to_be_bytes();
-        let (mut places, mut damaged, mut others) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut keys, mut damaged, mut others) = (Vec::new(), Vec::new(), Vec::new());
         for (family, last) in SESSION_FAMILIES.into_iter().zip(&mut last) {
             let (known, mut count) = (last.clone(), 0);
             let from = match &*known {
@@ -204,7 +204,7 @@ impl Gc {
             };
             source.walk(family, &prefix, from, &mut |key, value| {
                 match Stored::decode(family, key, value) {
-                    Ok(Stored::Entry(key, entry)) => places.push(EntryPlace {
+                    Ok(Stored::Entry(key, entry)) => keys.push(EntryPlace {
                         session,
                         priority: key.priority,
                         number: key.number,
@@ -220,19 +220,20 @@ impl Gc {
             })?;
         }
         let found = still_damaged(&damaged, source)?;
-        let purged = if others.len() + places.len() + damaged.len() < SWEEP_CHUNK {
+        let purged = if others.len() + keys.len() + damaged.len() < SWEEP_CHUNK {
             Purged::All
         } else {
             Purged::Some
         };
         quarantine(found, writer, sink);
         let others = others.iter().map(|(family, key)| (*family, key.as_slice()));
-        writer.purge(session, places, others, purged, sink);
+        writer.purge(session, keys, others, purged, sink);
         let session = Some(session);
         self.purge = Purge { session, last };
         Ok(())
     }
 
+    /// Scans the next chunk of reference counts ([`Family::Holders`]) and deletes unreferenced bodies.
     fn sweep<S: Source>(
         &mut self,
         source: &S,
@@ -279,20 +280,20 @@ fn first<S: Source>(
 }
 
 /// A damaged record's key and raw value, and its location if it is a queue entry.
-type Found<'a> = (&'a RecordKey, Vec<u8>, Option<EntryPlace>);
+type DamagedRecord<'a> = (&'a RecordKey, Vec<u8>, Option<EntryPlace>);
 
 /// The records that still exist and are still damaged; some may have been overwritten since they were reported.
 fn still_damaged<'a, S: Source>(
-    places: &'a [RecordKey],
+    keys: &'a [RecordKey],
     source: &S,
-) -> Result<Vec<Found<'a>>, S::Error> {
+) -> Result<Vec<DamagedRecord<'a>>, S::Error> {
     let mut found = Vec::new();
-    for place in places {
-        let (family, key) = place;
+    for record_key in keys {
+        let (family, key) = record_key;
         if let Some(value) = source.value(*family, key)?
             && !is_intact(*family, key, &value, source)?
         {
-            found.push((place, value, entry_place(*family, key, source)?));
+            found.push((record_key, value, entry_place(*family, key, source)?));
         }
     }
     Ok(found)
@@ -306,33 +307,33 @@ fn is_intact<S: Source>(
     source: &S,
 ) -> Result<bool, S::Error> {
     match Stored::decode(family, key, value) {
-        Ok(Stored::Entry(place, entry)) if entry.body.is_none() => {
-            let key = place.number.body_for(place.session).0.to_be_bytes();
+        Ok(Stored::Entry(entry_key, entry)) if entry.body.is_none() => {
+            let key = entry_key.number.body_for(entry_key.session).0.to_be_bytes();
             let body = source.value(Family::Bodies, &key)?;
             Ok(body.is_some_and(|body| Stored::decode(Family::Bodies, &key, &body).is_ok()))
         }
         Ok(Stored::Subscription(session, ..) | Stored::Will(session, _)) => {
-            has_head(session, source)
+            has_session_record(session, source)
         }
         decoded => Ok(decoded.is_ok()),
     }
 }
 
 /// Whether the session record exists and is intact.
-fn has_head<S: Source>(session: Number, source: &S) -> Result<bool, S::Error> {
+fn has_session_record<S: Source>(session: Number, source: &S) -> Result<bool, S::Error> {
     let (part, mut key) = (SessionPart::Head, Vec::new());
     SessionKey { session, part }.write_to(&mut key);
     let head = source.value(Family::Sessions, &key)?;
     Ok(head.is_some_and(|head| Stored::decode(Family::Sessions, &key, &head).is_ok()))
 }
 
-/// The sessions among `places` without an intact session record.
-fn orphaned<S: Source>(places: &[RecordKey], source: &S) -> Result<BTreeSet<Number>, S::Error> {
+/// The sessions among `keys` without an intact session record.
+fn orphaned<S: Source>(keys: &[RecordKey], source: &S) -> Result<BTreeSet<Number>, S::Error> {
     let mut orphaned = BTreeSet::new();
-    for (family, key) in places {
+    for (family, key) in keys {
         let session = key.first_chunk().filter(|_| *family == Family::Sessions);
         if let Some(session) = session.map(|session| Number(u64::from_be_bytes(*session)))
-            && !has_head(session, source)?
+            && !has_session_record(session, source)?
         {
             orphaned.insert(session);
         }
@@ -349,21 +350,21 @@ fn entry_place<S: Source>(
     if family != Family::Queue {
         return Ok(None);
     }
-    let Ok(place) = EntryKey::decode(key) else {
+    let Ok(entry_key) = EntryKey::decode(key) else {
         return Ok(None);
     };
     // Numbers are unique, so an inline body never has a reference count.
-    let body = place.number.body_for(place.session).0.to_be_bytes();
+    let body = entry_key.number.body_for(entry_key.session).0.to_be_bytes();
     Ok(Some(EntryPlace {
-        session: place.session,
-        priority: place.priority,
-        number: place.number,
+        session: entry_key.session,
+        priority: entry_key.priority,
+        number: entry_key.number,
         is_shared: source.value(Family::Holders, &body)?.is_some(),
     }))
 }
 
 /// Quarantines damaged records and releases their references to shared bodies.
-fn quarantine(found: Vec<Found<'_>>, writer: &mut Writer, sink: &mut impl Sink) {
+fn quarantine(found: Vec<DamagedRecord<'_>>, writer: &mut Writer, sink: &mut impl Sink) {
     for ((family, key), value, entry) in found {
         writer.quarantine(*family, key, &value, sink);
         if let Some(place) = entry {

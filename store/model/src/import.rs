@@ -30,7 +30,7 @@ pub struct ImportItem {
 pub enum ImportRecord {
     /// An entry of an action buffer.
     Buffered(Box<Append>),
-    /// A queue entry of a session that came earlier. It has a packet ID if it is in flight.
+    /// A queue entry of a session from an earlier item. It has a packet ID if it is in flight.
     Entry(ClientId, StoredEntry),
     /// A message for one member of the shared subscription with this hash.
     Group(u64, Arc<Message>),
@@ -38,9 +38,9 @@ pub enum ImportRecord {
     Outbox(UnixMillis, Arc<Message>),
     /// A session or a stream, without its messages.
     Session(Box<ImportedSession>),
-    /// A message whose payload is a link frame that version 0.1 or 0.2 has spooled.
+    /// A message whose payload is a link frame that version 0.1 or 0.2 queued on disk for another node.
     Spooled(Arc<Message>),
-    /// A message of a stream that came earlier, with that stream's [ID](StreamHead::id).
+    /// A message of a stream from an earlier item, with that stream's [ID](StreamHead::id).
     Stream(ClientId, u64, StreamRecord),
 }
 

@@ -38,7 +38,7 @@ fn number(bytes: [u8; 8]) -> Number {
     Number(u64::from_be_bytes(bytes))
 }
 
-fn all<const N: usize>(bytes: &[u8]) -> Result<[u8; N], KeyError> {
+fn exactly<const N: usize>(bytes: &[u8]) -> Result<[u8; N], KeyError> {
     bytes.try_into().map_err(|_| KeyError::Length {
         length: bytes.len(),
     })
@@ -64,7 +64,7 @@ impl BodyKey {
     ///
     /// [`KeyError::Length`].
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
-        all(bytes).map(number).map(Self)
+        exactly(bytes).map(number).map(Self)
     }
 }
 
@@ -97,7 +97,7 @@ impl EntryKey {
     ///
     /// [`KeyError::Length`].
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
-        let whole: [u8; 17] = all(bytes)?;
+        let whole: [u8; 17] = exactly(bytes)?;
         let length = KeyError::Length {
             length: bytes.len(),
         };
@@ -106,7 +106,7 @@ impl EntryKey {
         Ok(Self {
             session: number(session),
             priority: u8::MAX - inverted,
-            number: number(all(rest)?),
+            number: number(exactly(rest)?),
         })
     }
 }
@@ -151,9 +151,9 @@ impl FlightKey {
     ///
     /// [`KeyError::Length`]; [`KeyError::Unknown`] for packet id zero.
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
-        let whole: [u8; 10] = all(bytes)?;
+        let whole: [u8; 10] = exactly(bytes)?;
         let (session, rest) = take(&whole).ok_or(KeyError::Length { length: 10 })?;
-        let packet_id = PacketId::new(u16::from_be_bytes(all(rest)?));
+        let packet_id = PacketId::new(u16::from_be_bytes(exactly(rest)?));
         Ok(Self {
             session: number(session),
             packet_id: packet_id.ok_or(KeyError::Unknown { what: "packet id" })?,
@@ -191,11 +191,11 @@ impl ReceiptKey {
     ///
     /// [`KeyError::Length`]; [`KeyError::Unknown`] if the shard is out of range.
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
-        let whole: [u8; 12] = all(bytes)?;
+        let whole: [u8; 12] = exactly(bytes)?;
         let length = KeyError::Length { length: 12 };
         let (origin, rest) = take(&whole).ok_or(length)?;
         let (packet_id, rest) = take(rest).ok_or(length)?;
-        let part = Home::from_bytes(all(rest)?);
+        let part = Home::from_bytes(exactly(rest)?);
         Ok(Self {
             origin: number(origin),
             packet_id: PacketId::new(u16::from_be_bytes(packet_id)),
@@ -226,7 +226,7 @@ impl DelayedKey {
     }
 
     pub(crate) fn decode_outbox(bytes: &[u8]) -> Result<Self, KeyError> {
-        let mut whole: [u8; 16] = all(bytes)?;
+        let mut whole: [u8; 16] = exactly(bytes)?;
         whole.rotate_left(8);
         Self::decode(&whole)
     }
@@ -243,11 +243,11 @@ impl DelayedKey {
     ///
     /// [`KeyError::Length`].
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
-        let whole: [u8; 16] = all(bytes)?;
+        let whole: [u8; 16] = exactly(bytes)?;
         let (due, rest) = take(&whole).ok_or(KeyError::Length { length: 16 })?;
         Ok(Self {
             due: UnixMillis(u64::from_be_bytes(due)),
-            number: number(all(rest)?),
+            number: number(exactly(rest)?),
         })
     }
 }
@@ -272,7 +272,7 @@ impl ProducerKey {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, KeyError> {
-        let [_, _, _, _, _, _, _, _, producer @ ..] = all::<16>(bytes)?;
+        let [_, _, _, _, _, _, _, _, producer @ ..] = exactly::<16>(bytes)?;
         Ok(Self {
             partition: partition_of(bytes).ok_or(KeyError::Unknown { what: "partition" })?,
             producer: u64::from_be_bytes(producer),

@@ -280,7 +280,7 @@ pub struct PutSession {
     pub zone: Box<str>,
     /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The residency history in a cluster of version 0.1 or 0.2. Unused.
+    /// The nodes that hosted the session in a cluster of version 0.1 or 0.2. Unused.
     pub stays: Option<Stays>,
 }
 

@@ -122,13 +122,13 @@ impl<'a, S: Source> Reader<'a, S> {
     fn entries(&mut self, places: &[EntryKey]) -> Result<QueueChunk, S::Error> {
         let mut chunk = QueueChunk::default();
         let (mut bytes, mut last) = (0, None);
-        for place in places {
+        for entry_key in places {
             if chunk.entries.len() == CHUNK_ENTRIES_MAX || bytes >= CHUNK_BYTES_MAX {
                 chunk.after = last;
                 break;
             }
-            last = Some(*place);
-            let key = key_bytes(|out| place.write_to(out));
+            last = Some(*entry_key);
+            let key = key_bytes(|out| entry_key.write_to(out));
             let Some(value) = self.source.value(Family::Queue, &key)? else {
                 continue;
             };
@@ -147,7 +147,7 @@ impl<'a, S: Source> Reader<'a, S> {
     fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<Option<StoredEntry>, S::Error> {
         let decoded = Stored::decode(Family::Queue, key, value);
         let entry = match &decoded {
-            Ok(Stored::Entry(place, entry)) => self.with_message(*place, entry)?,
+            Ok(Stored::Entry(entry_key, entry)) => self.with_message(*entry_key, entry)?,
             _ => None,
         };
         if entry.is_none() {
@@ -163,7 +163,7 @@ impl<'a, S: Source> Reader<'a, S> {
     ) -> Result<Option<StoredEntry>, S::Error> {
         let message = match &entry.body {
             Some(body) => Some(self.message(body)),
-            None => self.shared(key.number.body_for(key.session))?,
+            None => self.shared_body(key.number.body_for(key.session))?,
         };
         let queued = Queued {
             session: key.session,
@@ -182,7 +182,7 @@ impl<'a, S: Source> Reader<'a, S> {
         }))
     }
 
-    fn shared(&mut self, number: Number) -> Result<Option<Arc<Message>>, S::Error> {
+    fn shared_body(&mut self, number: Number) -> Result<Option<Arc<Message>>, S::Error> {
         let key = key_bytes(|out| BodyKey(number).write_to(out));
         let Some(value) = self.source.value(Family::Bodies, &key)? else {
             return Ok(None);
@@ -194,6 +194,7 @@ impl<'a, S: Source> Reader<'a, S> {
         Ok(None)
     }
 
+    /// A session's in-flight deliveries, in retransmission order (by `rank`).
     fn flights(&mut self, session: Number) -> Result<Vec<StoredFlight>, S::Error> {
         let source = self.source;
         let mut flights = Vec::new();
@@ -235,11 +236,12 @@ impl<'a, S: Source> Reader<'a, S> {
         Ok(receipts)
     }
 
+    /// Counts the entries and bytes in a session's queue, with those in flight counted separately.
     fn measure(&mut self, session: Number) -> Result<Answer, S::Error> {
         let numbers = self.inflight(session)?;
         let is_in_flight = |key: &[u8]| {
-            let place = EntryKey::decode(key);
-            place.is_ok_and(|place| numbers.contains(&place.number))
+            let entry_key = EntryKey::decode(key);
+            entry_key.is_ok_and(|entry_key| numbers.contains(&entry_key.number))
         };
         let (mut entries, mut bytes) = (0, 0);
         let (mut inflight, mut inflight_bytes) = (0, 0);

@@ -57,7 +57,7 @@ pub(crate) fn begin(version: u8, out: &mut Vec<u8>) {
 /// Fills in the checksum.
 pub(crate) fn finish(key: &[u8], record: &mut [u8]) {
     if let Some(([version, checksum @ ..], archive)) = record.split_first_chunk_mut::<HEADER>() {
-        *checksum = sum(key, *version, archive).to_le_bytes();
+        *checksum = checksum_of(key, *version, archive).to_le_bytes();
     }
 }
 
@@ -67,13 +67,13 @@ pub(crate) fn open<'a>(key: &[u8], value: &'a [u8]) -> Result<(u8, &'a [u8]), Re
         length: value.len(),
     };
     let ([version, checksum @ ..], archive) = value.split_first_chunk::<HEADER>().ok_or(length)?;
-    if u32::from_le_bytes(*checksum) != sum(key, *version, archive) {
+    if u32::from_le_bytes(*checksum) != checksum_of(key, *version, archive) {
         return Err(RecordError::Checksum);
     }
     Ok((*version, archive))
 }
 
-fn sum(key: &[u8], version: u8, archive: &[u8]) -> u32 {
+fn checksum_of(key: &[u8], version: u8, archive: &[u8]) -> u32 {
     let sum = crc32c::crc32c(key);
     let sum = crc32c::crc32c_append(sum, &[version]);
     crc32c::crc32c_append(sum, archive)

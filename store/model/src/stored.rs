@@ -148,15 +148,15 @@ fn log<'a>(key: &[u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
         let index = Trimmed::read(key, value)?.index;
         return Ok(Stored::LogTrimmed(u16::from_be_bytes(partition), index));
     }
-    let place = LogKey::decode(key)?;
-    if place == LogKey::applied(place.partition) {
+    let log_key = LogKey::decode(key)?;
+    if log_key == LogKey::applied(log_key.partition) {
         return Ok(Stored::LogApplied(
-            place.partition,
+            log_key.partition,
             read_number(key, value)?,
         ));
     }
     let (epoch, data) = LogEntry::read(key, value)?;
-    Ok(Stored::LogEntry(place, epoch, data))
+    Ok(Stored::LogEntry(log_key, epoch, data))
 }
 
 fn meta<'a>(key: &[u8], value: &[u8]) -> Result<Stored<'a>, DamageError> {

@@ -129,7 +129,7 @@ pub struct StreamRecord {
 }
 
 impl StreamRecord {
-    /// What it counts towards the stream's size.
+    /// The size of its topic, properties and payload, which counts towards the stream's size.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         (self.message.cost_bytes() - size_of::<Message>()) as u64
@@ -148,7 +148,7 @@ impl StreamRecord {
         }
     }
 
-    /// What deleting it takes.
+    /// Its offset, key hash and size, which suffice to delete it.
     #[must_use]
     pub fn summary(&self) -> StreamSummary {
         StreamSummary {

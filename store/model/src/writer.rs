@@ -97,7 +97,7 @@ impl Writer {
                 number,
                 due,
                 message,
-            } => self.delay(*due, *number, message, sink),
+            } => self.put_delayed(*due, *number, message, sink),
             Operation::DropDelayed { due, number } => self.drop_delayed(*due, *number, sink),
             Operation::DropFlight { session, packet_id } => {
                 self.set_flight_key(*session, *packet_id);
@@ -140,7 +140,7 @@ impl Writer {
             Operation::PutSession(session) => self.put_session(session, sink),
             Operation::PutSubscription(put) => self.put_subscription(put, sink),
             Operation::PutWill(will) => self.put_will(will, sink),
-            Operation::Release(release) => self.release_entries(release, sink),
+            Operation::Release(release) => self.delete_buffer_entries(release, sink),
             Operation::Remove(place) => self.remove(*place, sink),
             Operation::Stream(stream, write) => self.write_stream(*stream, write, sink),
             Operation::TrimLog {
@@ -176,23 +176,23 @@ impl Writer {
 
     fn append(&mut self, position: Number, append: &Append, sink: &mut impl Sink) {
         let action = &*append.action;
-        let place = BufferKey { action, position };
+        let buffer_key = BufferKey { action, position };
         self.mark_used(position);
-        self.set_key(|key| place.write_to(key));
+        self.set_key(|key| buffer_key.write_to(key));
         append.entry().write(&self.key, &mut self.value);
-        sink.put(place.family(), &self.key, &self.value);
+        sink.put(buffer_key.family(), &self.key, &self.value);
     }
 
-    fn release_entries(&mut self, release: &Release, sink: &mut impl Sink) {
+    fn delete_buffer_entries(&mut self, release: &Release, sink: &mut impl Sink) {
         let action = &*release.action;
         for &position in &release.positions {
-            let place = BufferKey { action, position };
-            self.set_key(|key| place.write_to(key));
-            sink.delete(place.family(), &self.key);
+            let buffer_key = BufferKey { action, position };
+            self.set_key(|key| buffer_key.write_to(key));
+            sink.delete(buffer_key.family(), &self.key);
         }
     }
 
-    fn delay(
+    fn put_delayed(
         &mut self,
         due: UnixMillis,
         number: Number,
@@ -343,6 +343,7 @@ impl Writer {
         write_key(&mut self.key);
     }
 
+    /// Raises the next free number above `number`, unless that belongs to a partition.
     fn mark_used(&mut self, number: Number) {
         if number >= self.next && number.partition().is_none() {
             self.next = Number(number.0.saturating_add(1));

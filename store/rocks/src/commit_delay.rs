@@ -41,7 +41,7 @@ impl CommitDelay {
 
     /// Records that a sync of duration `sync` made `operations` durable at `now`, with `waiting` more queued. Call
     /// it before notifying shards.
-    pub(crate) fn release(
+    pub(crate) fn record_sync(
         &mut self,
         operations: usize,
         waiting: usize,
@@ -87,11 +87,11 @@ mod tests {
     fn alternating_clients_join_one_group() {
         let (mut commit_delay, start) = (CommitDelay::new(), Instant::now());
         assert_eq!(commit_delay.wait(8, start), None, "no sync yet");
-        commit_delay.release(8, 8, start, SYNC);
+        commit_delay.record_sync(8, 8, start, SYNC);
         assert_eq!(commit_delay.wait(8, start), Some(SYNC / 2));
         assert_eq!(commit_delay.wait(11, start + micros(50)), Some(micros(50)));
         assert_eq!(commit_delay.wait(16, start + micros(90)), None);
-        commit_delay.release(16, 0, start + micros(300), SYNC);
+        commit_delay.record_sync(16, 0, start + micros(300), SYNC);
         assert_eq!(commit_delay.wait(3, start + micros(350)), Some(micros(50)));
         assert_eq!(commit_delay.wait(16, start + micros(400)), None);
     }
@@ -100,7 +100,7 @@ mod tests {
     fn a_single_client_never_waits() {
         let (mut commit_delay, start) = (CommitDelay::new(), Instant::now());
         for _ in 0..100 {
-            commit_delay.release(1, 0, start, SYNC);
+            commit_delay.record_sync(1, 0, start, SYNC);
             assert_eq!(commit_delay.wait(1, start + micros(10)), None);
         }
     }
@@ -110,7 +110,7 @@ mod tests {
         let (mut commit_delay, start) = (CommitDelay::new(), Instant::now());
         let mut waits = 0;
         for _ in 0..10_000 {
-            commit_delay.release(4, 4, start, SYNC);
+            commit_delay.record_sync(4, 4, start, SYNC);
             if commit_delay.wait(4, start).is_some() {
                 waits += 1;
                 assert_eq!(commit_delay.wait(5, start + SYNC), None, "time is up");
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn a_slow_disk_is_not_made_much_slower() {
         let (mut commit_delay, start) = (CommitDelay::new(), Instant::now());
-        commit_delay.release(4, 4, start, Duration::from_secs(1));
+        commit_delay.record_sync(4, 4, start, Duration::from_secs(1));
         assert_eq!(commit_delay.wait(4, start), Some(WAIT_MAX));
     }
 }

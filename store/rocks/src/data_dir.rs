@@ -17,7 +17,7 @@ use crate::{KvTable, wal};
 /// The store's folder in a data directory.
 pub(crate) const STORE: &str = "store";
 
-/// Names that say which node of a cluster this is. No second node may have the same.
+/// The files and folders that hold a node's identity. They must not be copied to another node.
 pub(crate) const IDENTITY: [&str; 4] = ["consensus", "node", "nodes", "quic.reset"];
 
 /// The name under which a backup holds a copy of `consensus/state.json`: the cluster's configuration with its
@@ -27,7 +27,7 @@ pub const CLUSTER_STATE: &str = "cluster-state.json";
 /// The store, which is backed up by its records, and other backups.
 const STORES: [&str; 3] = [STORE, "archives", "checkpoints"];
 
-/// Diagnostics, caches, what every start rewrites, and what belongs to the file system.
+/// Diagnostics, caches, files that are rewritten at startup, and `lost+found`.
 const LOCAL: [&str; 9] = [
     "alarms.json",
     "api.address",
@@ -73,12 +73,12 @@ pub(crate) fn items(data_dir: &Path) -> io::Result<Vec<Item>> {
         let folder = data_dir.join(&prefix);
         if prefix.matches('/').count() > STATE_DEPTH_MAX {
             let why = format!("is nested deeper than {STATE_DEPTH_MAX} folders");
-            return Err(at(&folder, &io::Error::other(why)));
+            return Err(with_path(&folder, &io::Error::other(why)));
         }
-        for entry in fs::read_dir(&folder).map_err(|error| at(&folder, &error))? {
+        for entry in fs::read_dir(&folder).map_err(|error| with_path(&folder, &error))? {
             let entry = entry?;
             let name = entry.file_name().into_string();
-            let not_text = |_| at(&entry.path(), &io::Error::other("the name is not UTF-8"));
+            let not_text = |_| with_path(&entry.path(), &io::Error::other("the name is not UTF-8"));
             let path = format!("{prefix}{}", name.map_err(not_text)?);
             if !is_included(&path) {
                 continue;
@@ -96,7 +96,7 @@ pub(crate) fn items(data_dir: &Path) -> io::Result<Vec<Item>> {
     Ok(items)
 }
 
-/// The same with [`CLUSTER_STATE`], each with the path that it is read from.
+/// The result of [`items`] plus [`CLUSTER_STATE`], each with the path that it is read from.
 fn backup_items(data_dir: &Path) -> io::Result<Vec<(Item, PathBuf)>> {
     let with_source = |item: Item| {
         let source = data_dir.join(&item.path);
@@ -131,7 +131,7 @@ pub fn copy_state(data_dir: &Path, to: &Path) -> io::Result<()> {
         match copied {
             // The broker has deleted it meanwhile.
             Err(_) if !source.exists() => {}
-            copied => copied.map_err(|error| at(&source, &error))?,
+            copied => copied.map_err(|error| with_path(&source, &error))?,
         }
     }
     Ok(())
@@ -148,7 +148,8 @@ pub fn check_state(data_dir: &Path) -> io::Result<Vec<String>> {
     Ok(damage.map(|error| error.to_string()).collect())
 }
 
-/// The folders in which starts have kept damaged write-ahead logs, each with the report of what was lost.
+/// The folders in which damaged write-ahead logs were preserved at startup, each with the report of what was
+/// lost.
 #[must_use]
 pub fn damage_reports(data_dir: &Path) -> Vec<(PathBuf, String)> {
     let list = |folder: &Path, extension: &str| {
@@ -162,8 +163,8 @@ pub fn damage_reports(data_dir: &Path) -> Vec<(PathBuf, String)> {
     let mut reports = Vec::new();
     for folder in folders.iter().flat_map(|folder| list(folder, wal::DAMAGED)) {
         for file in list(&folder, wal::REPORT) {
-            let text =
-                fs::read_to_string(&file).unwrap_or_else(|error| at(&file, &error).to_string());
+            let text = fs::read_to_string(&file)
+                .unwrap_or_else(|error| with_path(&file, &error).to_string());
             reports.push((folder.clone(), text.trim_end().to_owned()));
         }
     }
@@ -195,7 +196,7 @@ pub(crate) fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Adds the path to an error.
-pub(crate) fn at(path: &Path, error: &io::Error) -> io::Error {
+pub(crate) fn with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 

@@ -131,7 +131,7 @@ impl Database {
     }
 
     /// Time since it was opened.
-    pub(crate) fn running(&self) -> Duration {
+    pub(crate) fn uptime(&self) -> Duration {
         self.opened_at.elapsed()
     }
 

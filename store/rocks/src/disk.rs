@@ -70,12 +70,12 @@ impl Disk for Arc<Database> {
 
 impl Database {
     /// Writes a group and syncs the WAL, ignoring the space reserve.
-    pub(crate) fn write_now(&self, group: &Group<'_>) -> Result<(), DiskError> {
+    pub(crate) fn write_synced(&self, group: &Group<'_>) -> Result<(), DiskError> {
         self.write_group(group, WriteSync::Now)
     }
 
     /// Writes a group without syncing, ignoring the space reserve.
-    pub(crate) fn write_later(&self, group: &Group<'_>) -> Result<(), DiskError> {
+    pub(crate) fn write_unsynced(&self, group: &Group<'_>) -> Result<(), DiskError> {
         self.write_group(group, WriteSync::Later)
     }
 
@@ -110,7 +110,7 @@ impl Database {
     ///
     /// Success is cached for [`SPACE_CHECK_INTERVAL`], because groups are much more frequent.
     pub(crate) fn check_space(&self) -> Result<(), DiskError> {
-        let now = self.running();
+        let now = self.uptime();
         let seen = Duration::from_millis(self.space_checked_ms.load(Ordering::Relaxed));
         if !seen.is_zero() && now < seen + SPACE_CHECK_INTERVAL {
             return Ok(());

@@ -7,14 +7,14 @@ use rocksdb::{
 use store_model::{Family, Refcount};
 
 use crate::limits::{
-    LOG_BYTES_MAX, LOGS_KEPT, MEMORY_TABLES_MAX, TABLE_BYTES_UNSYNCED, UNMERGED_TABLES_MAX,
+    LEVEL0_FILES_MAX, LOG_BYTES_MAX, LOGS_KEPT, MEMTABLES_MAX, TABLE_BYTES_UNSYNCED,
 };
 use crate::{Options, open_files};
 
 /// The name of the merge operator, which the database stores: it is part of the format.
 const REFCOUNT_OPERATOR: &str = "skein.add-holders";
 
-/// The start of all options that tables are written with.
+/// The base options of every database that writes SST files.
 ///
 /// Tables are never compressed: the default depends on how `RocksDB` was built, and the build in the packages has no
 /// codec.
@@ -84,13 +84,13 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
     }
     let mut options = base_options();
     options.set_block_based_table_factory(&tables);
-    options.set_write_buffer_size(table_bytes(family));
+    options.set_write_buffer_size(memtable_bytes(family));
     // All families switch memtables together, even while earlier ones are still being flushed.
-    options.set_max_write_buffer_number(MEMORY_TABLES_MAX);
+    options.set_max_write_buffer_number(MEMTABLES_MAX);
     options.set_level_compaction_dynamic_level_bytes(true);
     if is_short_lived(family) {
         // Compact late, when most records have been deleted.
-        options.set_level_zero_file_num_compaction_trigger(UNMERGED_TABLES_MAX);
+        options.set_level_zero_file_num_compaction_trigger(LEVEL0_FILES_MAX);
         // Compact files with ranges that are half tombstones, which slow down scans.
         options.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
     }
@@ -127,7 +127,7 @@ const fn is_short_lived(family: Family) -> bool {
 }
 
 /// Size of one memtable.
-const fn table_bytes(family: Family) -> usize {
+const fn memtable_bytes(family: Family) -> usize {
     match family {
         Family::Bodies
         | Family::Buffers

@@ -30,7 +30,7 @@ fn run_steps(
         step(database, &mut group)?;
         let (key, next) = (MetaKey::Format.as_bytes(), format + 1);
         group.put(Family::Meta, key, &next.to_be_bytes());
-        database.write_now(&group)?;
+        database.write_synced(&group)?;
     }
     Ok(())
 }
@@ -123,7 +123,7 @@ mod tests {
         let mut group = database.group();
         let key = MetaKey::Format.as_bytes();
         group.put(Family::Meta, key, &FORMAT.to_be_bytes());
-        database.write_now(&group).expect("the disk is writable");
+        database.write_synced(&group).expect("the disk is writable");
         drop(database);
         let found = check(folder.path(), OPTIONS).expect("it can be opened");
         assert!(found.is_sound(), "{found:?}");

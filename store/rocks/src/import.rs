@@ -179,10 +179,10 @@ fn import_all(
         } else {
             Ok(())
         };
-        let taken = marked.and_then(|()| swap::swap_in(&work, &records, is_new));
-        let taken = taken.and_then(|()| sync_folder(folder));
+        let swapped = marked.and_then(|()| swap::swap_in(&work, &records, is_new));
+        let swapped = swapped.and_then(|()| sync_folder(folder));
         let verb = "put the new records in place";
-        taken.map_err(|error| ImportError::File { verb, error })?;
+        swapped.map_err(|error| ImportError::File { verb, error })?;
         let state =
             data_dir.map(|(data_dir, withheld)| staging.apply(data_dir, existing, withheld));
         let state = state.transpose().map_err(ImportError::State)?;
@@ -239,14 +239,14 @@ fn fill(
             } => merge.record((family, key, value), &stored, &mut group)?,
         }
         if group.size_bytes() >= IMPORT_GROUP_BYTES {
-            database.write_later(&group)?;
+            database.write_unsynced(&group)?;
             group = database.group();
         }
     }
     archive.finish()?;
     staging.finish().map_err(unpacking)?;
     let imported = merge.finish(&mut group);
-    database.write_now(&group)?;
+    database.write_synced(&group)?;
     let check = database.check().check;
     if let Some(first) = check.findings.first() {
         let (count, first) = (check.wrong, Box::new(first.clone()));

@@ -1,4 +1,5 @@
-//! Data that is set aside until it is imported into the current partition map.
+//! Import sources: data that is moved out of the store ("set aside") until it is imported into the current
+//! partition map.
 //!
 //! Each source is a [`KvTable`] in the data directory, so backups and repairs carry it like any other.
 //!

@@ -22,7 +22,7 @@ pub(crate) use self::backup::Loader;
 use crate::{families, open_files, wal};
 
 /// Size of one memtable. Full: it is flushed while the next one fills.
-const TABLE_BYTES: usize = 4 << 20;
+const MEMTABLE_BYTES: usize = 4 << 20;
 
 /// The error text for a directory that another process has locked.
 const IN_USE: &str = "it is in use by another process";
@@ -66,8 +66,9 @@ impl KvTable {
             reason,
         };
         let made = fs::create_dir_all(folder);
-        let closed = made.and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)));
-        closed.map_err(|error| failed(error.to_string()))?;
+        let restricted =
+            made.and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)));
+        restricted.map_err(|error| failed(error.to_string()))?;
         let lock = lock(folder).map_err(|error| failed(error.to_string()))?;
         wal::salvage(folder).map_err(|error| failed(error.to_string()))?;
         let rocks = DB::open(&options(cache_bytes), folder).map_err(|error| {
@@ -168,7 +169,7 @@ fn options(cache_bytes: usize) -> Options {
     let mut options = families::base_options();
     options.create_if_missing(true);
     options.set_block_based_table_factory(&tables);
-    options.set_write_buffer_size(TABLE_BYTES);
+    options.set_write_buffer_size(MEMTABLE_BYTES);
     options.set_level_compaction_dynamic_level_bytes(true);
     // Recovery stops at the first torn write, as left by a power loss.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);

@@ -45,13 +45,13 @@ pub const WAL_PREALLOCATED_BYTES: usize = 24 << 20;
 pub const LOG_CHUNK_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// Memtables per family that await flushing. Full: writes stall; they are throttled from one below the limit.
-pub const MEMORY_TABLES_MAX: i32 = 8;
+pub const MEMTABLES_MAX: i32 = 8;
 
 /// Bytes written to an SST file before writeback starts. Full: they are sent to the disk.
 pub const TABLE_BYTES_UNSYNCED: u64 = 1 << 20;
 
 /// Level 0 files of a family with short-lived records. Full: they are compacted.
-pub const UNMERGED_TABLES_MAX: i32 = 10;
+pub const LEVEL0_FILES_MAX: i32 = 10;
 
 /// Upper bound of the group latency histogram, in microseconds. Full: longer latencies are clamped.
 pub const LATENCY_US_MAX: u64 = 600_000_000;

@@ -359,7 +359,7 @@ pub(crate) fn create(database: &Database, folder: &Path, seed: Seed) -> Result<(
     for (key, number) in [(MetaKey::Next, 1), (MetaKey::Seed, seed.0)] {
         group.put(meta, key.as_bytes(), &key.value(number));
     }
-    let written = database.write_now(&group);
+    let written = database.write_synced(&group);
     written.map_err(|error| failed(folder, error))
 }
 

@@ -18,7 +18,7 @@ impl Database {
         let last = last.and_then(|key| key.first_chunk().copied());
         let last = last.map_or(0, u64::from_be_bytes);
         let whole = self.session_bytes(last);
-        let mut cuts = Vec::new();
+        let mut split_points = Vec::new();
         let (mut wanted, mut before) = (bytes.max(1), 0);
         while wanted < whole {
             // Binary search for the first number with `wanted` bytes before it.
@@ -34,7 +34,7 @@ impl Database {
             if low >= last {
                 break;
             }
-            cuts.push(Number(low));
+            split_points.push(Number(low));
             before = low;
             // A large session may exceed the size of several ranges.
             wanted = self
@@ -42,7 +42,7 @@ impl Database {
                 .max(wanted)
                 .saturating_add(bytes.max(1));
         }
-        Ok(cuts)
+        Ok(split_points)
     }
 
     /// Bytes of the sessions whose numbers are below `number`, estimated.

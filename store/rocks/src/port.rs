@@ -34,7 +34,7 @@ pub struct Port {
     clock: Arc<SharedClock>,
     submitted: Sequence,
     /// Number of outstanding reads.
-    open: usize,
+    pending_reads: usize,
 }
 
 /// The writer's ends of a port's rings, and the shard's waker.
@@ -59,7 +59,7 @@ impl Port {
             writer,
             clock,
             submitted: Sequence(0),
-            open: 0,
+            pending_reads: 0,
         }
     }
 
@@ -101,12 +101,12 @@ impl Port {
     /// Returns the read if [`PENDING_READS_MAX`] are outstanding or [`REQUESTS_MAX`](store_model::limits::REQUESTS_MAX)
     /// requests are queued.
     pub fn ask(&mut self, request: RequestId, read: Read) -> Result<(), Read> {
-        if self.open == PENDING_READS_MAX {
+        if self.pending_reads == PENDING_READS_MAX {
             return Err(read);
         }
         match self.requests.push(Request::Read(request, read)) {
             Ok(()) => {
-                self.open += 1;
+                self.pending_reads += 1;
                 self.writer.unpark();
                 Ok(())
             }
@@ -121,7 +121,7 @@ impl Port {
             return Some(event);
         }
         let (request, answer) = self.answers.pop().ok()?;
-        self.open -= 1;
+        self.pending_reads -= 1;
         Some(Event::Answer(request, answer))
     }
 }

@@ -8,7 +8,7 @@ use std::thread::Thread;
 use rtrb::{Consumer, Producer, RingBuffer};
 use store_model::limits::{DAMAGED_MAX, PENDING_READS_MAX};
 use store_model::{
-    Answer, Family, OpenSnapshots, Read, Reader as Answers, RequestId, Source, WallClock,
+    Answer, Family, OpenSnapshots, Read, Reader as RecordReader, RequestId, Source, WallClock,
 };
 use tracing::error;
 
@@ -50,7 +50,7 @@ pub(crate) struct ReaderHandle {
 
 impl ReaderHandle {
     /// Dispatches a read, or fails the request if `read` is `None`. `shard` is an index within this reader.
-    pub(crate) fn ask(&self, shard: usize, request: RequestId, read: Option<Read>) {
+    pub(crate) fn submit(&self, shard: usize, request: RequestId, read: Option<Read>) {
         let job = ReadJob {
             shard,
             request,
@@ -88,7 +88,7 @@ impl Reader {
         stats: Arc<Mutex<Stats>>,
         senders: Vec<ReplySender>,
     ) -> (Self, ReaderHandle) {
-        let (ask, jobs) = sync_channel(senders.len() * PENDING_READS_MAX);
+        let (job_sender, jobs) = sync_channel(senders.len() * PENDING_READS_MAX);
         let (damaged, found) = RingBuffer::new(DAMAGED_MAX);
         let reader = Self {
             database,
@@ -100,7 +100,7 @@ impl Reader {
             senders,
         };
         let end = ReaderHandle {
-            jobs: ask,
+            jobs: job_sender,
             damaged: found,
         };
         (reader, end)
@@ -204,7 +204,7 @@ fn read<S: Source<Error = ReadError>>(source: &S, job: &ReadJob, clock: WallCloc
     let Some(read) = &job.read else {
         return (Ok(Answer::Unreadable), Vec::new());
     };
-    let mut answers = Answers::new(source, clock);
+    let mut answers = RecordReader::new(source, clock);
     let answer = answers.answer(read);
     (answer, answers.take_damaged())
 }

@@ -56,21 +56,21 @@ pub(crate) fn rebuild(folder: &Path, options: Options) -> Result<(), OpenError> 
         code = "store_mending",
         "A table of the store is damaged; rewriting all tables"
     );
-    let in_folder = |error: io::Error| OpenError::Folder {
+    let folder_error = |error: io::Error| OpenError::Folder {
         folder: folder.into(),
         error,
     };
-    mark_salvaged(folder).map_err(in_folder)?;
-    clear(&work).map_err(in_folder)?;
+    mark_salvaged(folder).map_err(folder_error)?;
+    clear(&work).map_err(folder_error)?;
     let copied = copy(folder, &records, &work, options);
-    let taken = copied.and_then(|()| {
-        swap_in(&work, &records, false).map_err(in_folder)?;
-        sync_folder(folder).map_err(in_folder)
+    let swapped = copied.and_then(|()| {
+        swap_in(&work, &records, false).map_err(folder_error)?;
+        sync_folder(folder).map_err(folder_error)
     });
     // Removes either the old records or a partial copy.
-    let cleared = clear(&work).map_err(in_folder);
-    taken?;
-    fs::remove_file(&mark).map_err(in_folder)?;
+    let cleared = clear(&work).map_err(folder_error);
+    swapped?;
+    fs::remove_file(&mark).map_err(folder_error)?;
     cleared
 }
 
@@ -85,23 +85,23 @@ pub(crate) fn copy(
     let new = Database::open_tables(folder, to.into(), options, None)?;
     let mut group = new.group();
     for family in Family::ALL {
-        let mut unwritten = None;
+        let mut write_error = None;
         let walked = old.walk(family, &mut |key, value| {
             group.put(family, key, value);
             if group.size_bytes() < IMPORT_GROUP_BYTES {
                 return ControlFlow::Continue(());
             }
-            unwritten = new.write_later(&group).err();
+            write_error = new.write_unsynced(&group).err();
             group = new.group();
-            match unwritten {
+            match write_error {
                 None => ControlFlow::Continue(()),
                 Some(_) => ControlFlow::Break(()),
             }
         });
-        let unread = walked.map_err(|error| DiskError::Failed(error.to_string()));
-        unread.map_err(|error| failed(folder, error))?;
-        unwritten.map_or(Ok(()), |error| Err(failed(folder, error)))?;
+        let read_result = walked.map_err(|error| DiskError::Failed(error.to_string()));
+        read_result.map_err(|error| failed(folder, error))?;
+        write_error.map_or(Ok(()), |error| Err(failed(folder, error)))?;
     }
-    let written = new.write_now(&group);
+    let written = new.write_synced(&group);
     written.map_err(|error| failed(folder, error))
 }

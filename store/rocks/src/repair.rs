@@ -16,7 +16,9 @@ use store_model::{Family, FormatError, MetaKey, Number, Sink, Source, Stored, ch
 use thiserror::Error;
 
 use crate::checkpoint::sync_folder;
-use crate::data_dir::{IDENTITY, Item, STORE, at, copy_file, create_private, items, with_parent};
+use crate::data_dir::{
+    IDENTITY, Item, STORE, copy_file, create_private, items, with_parent, with_path,
+};
 use crate::families::base_options;
 use crate::import_source::copy::read_map_id;
 use crate::open::{RECORDS, lock_to_read};
@@ -86,7 +88,7 @@ pub fn repair(
     // Listed first, because the target may be inside.
     let state = data_dir.map(|folder| items(folder).map(|items| (folder, items)));
     let state = state.transpose()?;
-    create_private(to).map_err(|error| at(to, &error))?;
+    create_private(to).map_err(|error| with_path(to, &error))?;
     let map = store.parent().and_then(read_map_id);
     let repaired = repair_store(&records, map.as_deref(), to, options).and_then(|mut repaired| {
         if let Some((data_dir, items)) = state {
@@ -123,7 +125,7 @@ fn repair_state(
                 copy_file(&source, &target)
             }
         });
-        copied.map_err(|error| at(&source, &error))?;
+        copied.map_err(|error| with_path(&source, &error))?;
     }
     Ok(())
 }
@@ -166,7 +168,8 @@ fn repair_store(
     Ok(Repaired { saved, damage })
 }
 
-/// A new database in `work` with the content of all readable tables, which are only seen through symbolic links.
+/// A new database in `work` with the content of all readable tables, which are opened through symbolic links so
+/// that the originals stay unchanged.
 fn copy_tables(
     records: &Path,
     work: &Path,
@@ -263,5 +266,5 @@ fn restore_meta(database: &Database) -> Result<(), RepairError> {
     for (key, number) in [(MetaKey::Next, highest + 1), (MetaKey::Seed, seed)] {
         group.put(Family::Meta, key.as_bytes(), &key.value(number));
     }
-    Ok(database.write_now(&group)?)
+    Ok(database.write_synced(&group)?)
 }

@@ -25,8 +25,9 @@ pub(crate) fn is_imported(records: &Path) -> bool {
     records.join(MARK).exists()
 }
 
-/// Lets the store in `data_dir` take the seed of a cluster when it is next opened, unless its broker has met other
-/// nodes before. A node that is started with the key of another cluster must not lose its place in the first.
+/// Lets the store in `data_dir` take the seed of a cluster when it is next opened, unless the node already
+/// knows other nodes. A member that is started with another cluster's key must keep the seed of its own
+/// cluster.
 ///
 /// # Errors
 ///
@@ -67,7 +68,8 @@ impl Database {
         Ok((database, opened))
     }
 
-    /// Stores the new seed and deletes incomplete sets of dedup records, whose homes depend on the old one.
+    /// Stores the new seed and deletes incomplete sets of dedup records, whose home shards depend on the old
+    /// one.
     fn reseed(&self, folder: &Path, seed: Seed) -> Result<(), OpenError> {
         let (mut group, mut receipts) = (self.group(), Vec::<StoredReceipt>::new());
         let walked = self.walk(Family::Receipts, &mut |key, value| {
@@ -85,12 +87,12 @@ impl Database {
         drop_if_partial(&mut receipts, &mut group);
         let key = MetaKey::Seed;
         group.put(Family::Meta, key.as_bytes(), &key.value(seed.0));
-        self.write_now(&group)
+        self.write_synced(&group)
             .map_err(|error| failed(folder, error))
     }
 }
 
-/// Empties `receipts`, which are those of one message.
+/// Deletes the dedup records of one message unless they are complete, and empties `receipts`.
 fn drop_if_partial(receipts: &mut Vec<StoredReceipt>, group: &mut Group<'_>) {
     if !is_fully_stored(receipts) {
         for receipt in &*receipts {

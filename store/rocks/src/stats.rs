@@ -12,13 +12,13 @@ use crate::limits::LATENCY_US_MAX;
 pub struct Stats {
     /// The store's health.
     pub state: StoreState,
-    /// Groups of shards' batches that were written.
+    /// Group commits of the shards' batches.
     pub groups: u64,
     /// Batches in them.
     pub batches: u64,
     /// Bytes that they added to the log.
     pub group_bytes: u64,
-    /// Groups written by garbage collection.
+    /// Group commits written by garbage collection.
     pub upkeep: u64,
     /// Syncs, those that came with a group included.
     pub syncs: u64,

@@ -120,11 +120,11 @@ impl Store {
             Reader::new(database, Arc::clone(&shared_clock), stats, senders)
         };
         let (readers, ends): (Vec<_>, _) = senders.into_iter().map(reader).unzip();
-        let records = records(clock, opened.first, settings);
+        let encoder = encoder(clock, opened.first, settings);
         let writer = Writer::new(
             Arc::clone(&database),
             disk(Arc::clone(&database)),
-            (records, Arc::clone(&shared_clock)),
+            (encoder, Arc::clone(&shared_clock)),
             settings,
             (shard_states, ends),
             (Arc::clone(&stop), Arc::clone(&stats)),
@@ -216,6 +216,6 @@ impl Drop for Store {
     }
 }
 
-fn records(clock: WallClock, first: Number, settings: Settings) -> store_model::Writer {
+fn encoder(clock: WallClock, first: Number, settings: Settings) -> store_model::Writer {
     store_model::Writer::new(clock, first, settings.recent_bodies_max)
 }

@@ -41,7 +41,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether the error is corruption, so that an unverified retry may help. If so, counts and logs it.
-    fn is_damage(&self, error: &Failed, family: Family) -> bool {
+    fn is_damage(&self, error: &RocksError, family: Family) -> bool {
         let is_damage = error.kind() == ErrorKind::Corruption;
         if is_damage {
             self.database.damaged_blocks.fetch_add(1, Ordering::Relaxed);
@@ -51,7 +51,12 @@ impl<'a> View<'a> {
         is_damage
     }
 
-    fn get(&self, family: Family, key: &[u8], blocks: Blocks) -> Result<Option<Vec<u8>>, Failed> {
+    fn get(
+        &self,
+        family: Family,
+        key: &[u8],
+        blocks: Blocks,
+    ) -> Result<Option<Vec<u8>>, RocksError> {
         let handle = self.database.family(family);
         self.snapshot.get_cf_opt(handle, key, read_options(blocks))
     }
@@ -61,7 +66,7 @@ impl<'a> View<'a> {
         family: Family,
         prefix: &[u8],
         blocks: Blocks,
-    ) -> Result<Option<Vec<u8>>, Failed> {
+    ) -> Result<Option<Vec<u8>>, RocksError> {
         let mut options = read_options(blocks);
         options.set_iterate_lower_bound(prefix);
         if let Some(end) = prefix_end(prefix) {
@@ -75,14 +80,14 @@ impl<'a> View<'a> {
     }
 
     /// Scans until `visit` breaks, and leaves the last visited key in `last`.
-    fn pass(
+    fn scan(
         &self,
         (family, prefix): (Family, &[u8]),
         from: Bound<&[u8]>,
         blocks: Blocks,
         last: &mut Option<Vec<u8>>,
         visit: &mut Visit<'_>,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), RocksError> {
         let mut options = read_options(blocks);
         if let Some(end) = prefix_end(prefix) {
             options.set_iterate_upper_bound(end);
@@ -114,7 +119,7 @@ impl<'a> View<'a> {
     }
 }
 
-type Failed = rocksdb::Error;
+type RocksError = rocksdb::Error;
 
 fn read_options(blocks: Blocks) -> ReadOptions {
     let mut options = ReadOptions::default();
@@ -157,13 +162,13 @@ impl Source for View<'_> {
         visit: &mut Visit<'_>,
     ) -> Result<(), ReadError> {
         let (range, mut last) = ((family, prefix), None);
-        let mut walked = self.pass(range, from, Blocks::Checked, &mut last, visit);
+        let mut walked = self.scan(range, from, Blocks::Checked, &mut last, visit);
         if let Err(error) = &walked
             && self.is_damage(error, family)
         {
             let visited = last.clone();
             let from = visited.as_deref().map_or(from, Bound::Excluded);
-            walked = self.pass(range, from, Blocks::Unchecked, &mut last, visit);
+            walked = self.scan(range, from, Blocks::Unchecked, &mut last, visit);
         }
         walked.map_err(|error| ReadError(error.into_string()))
     }

@@ -37,7 +37,7 @@ pub struct LogDamage {
     pub offset: u64,
     /// Writes that are lost; a lower bound if the gap is at the start of the oldest log.
     pub lost_writes: u64,
-    /// Intact writes behind the first gap, which salvage recovers.
+    /// Intact writes after the first gap, which salvage recovers.
     pub later_writes: u64,
 }
 
@@ -106,11 +106,12 @@ struct Scan {
     /// The log of the previous batch, and where that ends.
     previous: (PathBuf, u64),
     gap: Option<LogDamage>,
-    /// Whether a batch behind the gap proves that the missing writes were synced.
+    /// Whether a batch after the gap proves that the missing writes were synced.
     was_synced: bool,
 }
 
 impl Scan {
+    /// Checks the next batch for a gap in the sequence numbers, and counts lost and salvageable writes.
     fn note(&mut self, log: &Path, record: &Record<'_>) {
         let Some((sequence, writes)) = batch_header(record.bytes) else {
             return;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use store_model::{Gc, Operation, Read, RequestId, StoreState, Writer as Records};
+use store_model::{Gc, Operation, Read, RequestId, StoreState, Writer as Encoder};
 use tracing::{error, info, warn};
 
 use crate::clock::SharedClock;
@@ -25,10 +25,10 @@ const IDLE: Duration = Duration::from_secs(10);
 pub(crate) struct Writer<D> {
     database: Arc<Database>,
     committer: Committer<D>,
-    records: Records,
+    encoder: Encoder,
     clock: Arc<SharedClock>,
     commit_delay: CommitDelay,
-    logs: WalPreallocator,
+    wal_preallocator: WalPreallocator,
     gc: Gc,
     sweeps: SweepThrottle,
     /// When garbage collection may resume after a read error.
@@ -65,14 +65,14 @@ impl<D: Disk> Writer<D> {
     pub(crate) fn new(
         database: Arc<Database>,
         disk: D,
-        (records, clock): (Records, Arc<SharedClock>),
+        (encoder, clock): (Encoder, Arc<SharedClock>),
         settings: Settings,
         (shards, readers): (Vec<ShardState>, Vec<ReaderHandle>),
         (stop, stats): (Arc<AtomicBool>, Arc<Mutex<Stats>>),
     ) -> Self {
         let mut gc = Gc::new();
         gc.found_damaged(database.take_damaged());
-        let logs = WalPreallocator::new(&database, settings.preallocates_wal);
+        let wal_preallocator = WalPreallocator::new(&database, settings.preallocates_wal);
         Self {
             database,
             committer: Committer {
@@ -86,10 +86,10 @@ impl<D: Disk> Writer<D> {
                 stop,
                 stats,
             },
-            records,
+            encoder,
             clock,
             commit_delay: CommitDelay::new(),
-            logs,
+            wal_preallocator,
             gc,
             sweeps: SweepThrottle::new(),
             gc_resume_at: None,
@@ -102,14 +102,14 @@ impl<D: Disk> Writer<D> {
         let mut group = database.group();
         loop {
             // Read the flag first, so that batches submitted before the stop are seen below.
-            let stops = self.committer.is_stopping();
+            let is_stopping = self.committer.is_stopping();
             let wrote = self.write_group(&mut group);
             // Notify shards before the background work.
             self.committer.notify();
-            let ran_gc = !stops && self.collect_garbage(!wrote);
+            let ran_gc = !is_stopping && self.collect_garbage(!wrote);
             self.committer.sync_if_due();
             let notified = self.committer.notify();
-            if self.committer.gave_up || stops && !wrote {
+            if self.committer.gave_up || is_stopping && !wrote {
                 break;
             }
             if !wrote && !ran_gc && !self.preallocate_wal() {
@@ -124,7 +124,7 @@ impl<D: Disk> Writer<D> {
 
     /// Preallocates one WAL chunk; false if there is nothing to do.
     fn preallocate_wal(&mut self) -> bool {
-        self.committer.state == StoreState::Healthy && self.logs.step(&self.database)
+        self.committer.state == StoreState::Healthy && self.wal_preallocator.step(&self.database)
     }
 
     /// Commits the pending batches as one group; false if there were none.
@@ -146,7 +146,7 @@ impl<D: Disk> Writer<D> {
         if batches == 0 {
             return false;
         }
-        self.records.finish_group(group);
+        self.encoder.finish_group(group);
         if self.committer.commit(group, sync) {
             if let Some(listener) = self.database.on_append.get().filter(|_| gathered.appends) {
                 listener();
@@ -159,7 +159,7 @@ impl<D: Disk> Writer<D> {
                     .map(ShardState::waiting_operations);
                 let (waiting, took) = (waiting.sum(), begun.elapsed());
                 self.commit_delay
-                    .release(operations, waiting, begun + took, took);
+                    .record_sync(operations, waiting, begun + took, took);
             }
             let mut stats = self.committer.stats();
             stats.groups += 1;
@@ -198,12 +198,12 @@ impl<D: Disk> Writer<D> {
                         collected.batches += 1;
                         collected.operations += batch.operations.len();
                         collected.is_urgent |= batch.urgent;
-                        self.records.set_clock(self.clock.now());
+                        self.encoder.set_clock(self.clock.now());
                         if self.committer.state != StoreState::Failed {
                             for operation in &batch.operations {
                                 collected.appends |= matches!(operation, Operation::Append(_));
                                 self.gc.note(operation);
-                                self.records.apply(operation, group);
+                                self.encoder.apply(operation, group);
                             }
                         }
                     }
@@ -322,7 +322,7 @@ impl<D: Disk> Committer<D> {
 
     fn dispatch_read(&self, shard: usize, request: RequestId, read: Option<Read>) {
         let readers = self.readers.len();
-        self.readers[shard % readers].ask(shard / readers, request, read);
+        self.readers[shard % readers].submit(shard / readers, request, read);
     }
 
     /// The deadline of the periodic sync, if there are unsynced writes.

@@ -39,10 +39,10 @@ impl<S: Source, F: FnMut()> Source for YieldingRead<S, F> {
         from: Bound<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), S::Error> {
-        let mut shown = 0_usize;
+        let mut visited = 0_usize;
         self.source.walk(family, prefix, from, &mut |key, value| {
-            shown += 1;
-            if shown.is_multiple_of(CHUNK) {
+            visited += 1;
+            if visited.is_multiple_of(CHUNK) {
                 (self.others.borrow_mut())();
             }
             visit(key, value)
@@ -65,14 +65,14 @@ mod tests {
         for number in 0..2_500_u32 {
             image.put(Family::Queue, &number.to_be_bytes(), &[]);
         }
-        let (mut served, mut shown) = (0, 0);
+        let (mut served, mut visited) = (0, 0);
         let source = YieldingRead::new(image, || served += 1);
         let walked = source.walk(Family::Queue, &[], Bound::Unbounded, &mut |_, _| {
-            shown += 1;
+            visited += 1;
             ControlFlow::Continue(())
         });
         assert!(walked.is_ok());
         drop(source);
-        assert_eq!((served, shown), (2, 2_500));
+        assert_eq!((served, visited), (2, 2_500));
     }
 }

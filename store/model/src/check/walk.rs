@@ -59,7 +59,7 @@ where
     /// Checks the metadata records.
     pub(super) fn meta(&mut self) {
         let mut missing = vec![MetaKey::Format, MetaKey::Next, MetaKey::Seed];
-        self.each(Family::Meta, |walk, key, stored| {
+        self.for_each_record(Family::Meta, |walk, key, stored| {
             if let Stored::Next(next) = stored {
                 walk.next = Some(next);
             }
@@ -68,17 +68,17 @@ where
         });
         for key in missing {
             let wrong = Wrong::MetaMissing(key);
-            self.check.find(Family::Meta, key.as_bytes(), wrong);
+            self.check.report(Family::Meta, key.as_bytes(), wrong);
         }
     }
 
     /// Checks session records, wills and subscriptions.
     pub(super) fn sessions(&mut self) {
         let family = Family::Sessions;
-        self.each(family, |walk, key, stored| {
+        self.for_each_record(family, |walk, key, stored| {
             if let Stored::Session(number, _) = stored {
                 walk.check.sessions += 1;
-                walk.number(family, key, number);
+                walk.check_number(family, key, number);
             }
             if let Stored::Subscription(session, ..) | Stored::Will(session, _) = stored {
                 walk.check_owner(family, key, session)?;
@@ -90,15 +90,15 @@ where
     /// Checks that each queue entry has a session and a body.
     pub(super) fn queue(&mut self) {
         let family = Family::Queue;
-        self.each(family, |walk, key, stored| {
-            let Stored::Entry(place, entry) = stored else {
+        self.for_each_record(family, |walk, key, stored| {
+            let Stored::Entry(decoded, entry) = stored else {
                 return Ok(());
             };
-            walk.number(family, key, place.number);
-            walk.check_owner(family, key, place.session)?;
-            let body = place.number.body_for(place.session).0.to_be_bytes();
+            walk.check_number(family, key, decoded.number);
+            walk.check_owner(family, key, decoded.session)?;
+            let body = decoded.number.body_for(decoded.session).0.to_be_bytes();
             if entry.body.is_none() && walk.source.value(Family::Bodies, &body)?.is_none() {
-                walk.check.find(family, key, Wrong::BodyMissing);
+                walk.check.report(family, key, Wrong::BodyMissing);
             }
             Ok(())
         });
@@ -107,11 +107,11 @@ where
     /// Checks that each shared body has a reference count.
     pub(super) fn bodies(&mut self) {
         let family = Family::Bodies;
-        self.each(family, |walk, key, stored| {
+        self.for_each_record(family, |walk, key, stored| {
             if let Stored::Body(number, _) = stored {
-                walk.number(family, key, number);
+                walk.check_number(family, key, number);
                 if walk.source.value(Family::Holders, key)?.is_none() {
-                    walk.check.find(family, key, Wrong::RefcountMissing);
+                    walk.check.report(family, key, Wrong::RefcountMissing);
                 }
             }
             Ok(())
@@ -121,7 +121,7 @@ where
     /// Verifies reference counts, for a bounded number of bodies at a time.
     pub(super) fn refcounts(&mut self) {
         let mut chunk = BTreeMap::new();
-        self.each(Family::Holders, |walk, _, stored| {
+        self.for_each_record(Family::Holders, |walk, _, stored| {
             if let Stored::Refcount(number, refcount) = stored {
                 let stored = refcount.0.max(0);
                 let references = References {
@@ -132,27 +132,27 @@ where
                 chunk.insert(number, references);
             }
             if chunk.len() == CHECK_BODIES_MAX {
-                walk.count(core::mem::take(&mut chunk));
+                walk.verify_refcounts(core::mem::take(&mut chunk));
             }
             Ok(())
         });
-        self.count(chunk);
+        self.verify_refcounts(chunk);
     }
 
     /// Checks that in-flight records refer to existing entries.
     pub(super) fn flights(&mut self) {
         let family = Family::Flight;
-        self.each(family, |walk, key, stored| {
-            let Stored::Flight(place, flight) = stored else {
+        self.for_each_record(family, |walk, key, stored| {
+            let Stored::Flight(decoded, flight) = stored else {
                 return Ok(());
             };
-            walk.number(family, key, flight.rank);
-            let owner = walk.check_owner(family, key, place.session)?;
+            walk.check_number(family, key, flight.rank);
+            let owner = walk.check_owner(family, key, decoded.session)?;
             if let FlightStage::Sent { priority, number } = flight.stage
                 && owner == Owner::Live
             {
                 let mut entry = Vec::new();
-                let session = place.session;
+                let session = decoded.session;
                 let sent = EntryKey {
                     session,
                     priority,
@@ -160,7 +160,7 @@ where
                 };
                 sent.write_to(&mut entry);
                 if walk.source.value(Family::Queue, &entry)?.is_none() {
-                    walk.check.find(family, key, Wrong::EntryMissing);
+                    walk.check.report(family, key, Wrong::EntryMissing);
                 }
             }
             Ok(())
@@ -170,7 +170,7 @@ where
     /// Checks that each log has no gap and reaches its applied index.
     pub(super) fn logs(&mut self) {
         let (family, mut start) = (Family::Log, None::<(u16, u64)>);
-        self.each(family, |walk, _, stored| {
+        self.for_each_record(family, |walk, _, stored| {
             let (partition, index) = if let Stored::LogTrimmed(partition, index @ 1..) = stored {
                 start = Some((partition, index));
                 // A trimmed log must have the record of its applied index.
@@ -185,7 +185,7 @@ where
             let required = LogKey { partition, index }.to_bytes();
             let trimmed = start.filter(|it| it.0 == partition).map_or(0, |it| it.1);
             if index != trimmed && walk.source.value(family, &required)?.is_none() {
-                walk.check.find(family, &required, Wrong::LogEntryMissing);
+                walk.check.report(family, &required, Wrong::LogEntryMissing);
             }
             Ok(())
         });
@@ -205,11 +205,11 @@ where
             Family::PartitionBuffers,
             Family::Streams,
         ] {
-            self.each(family, |walk, key, stored| {
+            self.for_each_record(family, |walk, key, stored| {
                 if let Stored::Delayed(DelayedKey { number, .. }, _) | Stored::Dropped(number) =
                     stored
                 {
-                    walk.number(family, key, number);
+                    walk.check_number(family, key, number);
                 }
                 Ok(())
             });
@@ -217,7 +217,7 @@ where
     }
 
     /// Passes each intact record of a family to the callback and reports the damaged ones.
-    fn each(
+    fn for_each_record(
         &mut self,
         family: Family,
         mut visit: impl FnMut(&mut Self, &[u8], Stored<'_>) -> Result<(), S::Error>,
@@ -232,7 +232,7 @@ where
                     skipped => failed = skipped.err(),
                 },
                 Err(damage) => {
-                    self.check.find(family, key, Wrong::Damaged(damage.error));
+                    self.check.report(family, key, Wrong::Damaged(damage.error));
                 }
             }
             match failed {
@@ -240,19 +240,20 @@ where
                 Some(_) => ControlFlow::Break(()),
             }
         });
-        self.unreadable(family, walked.err().or(failed));
+        self.report_unreadable(family, walked.err().or(failed));
     }
 
-    fn unreadable(&mut self, family: Family, error: Option<S::Error>) {
+    fn report_unreadable(&mut self, family: Family, error: Option<S::Error>) {
         if let Some(error) = error {
             let wrong = Wrong::Unreadable(error.to_string());
-            self.check.find(family, &[], wrong);
+            self.check.report(family, &[], wrong);
         }
     }
 
-    fn number(&mut self, family: Family, key: &[u8], number: Number) {
+    /// Reports a number that is not below the next free one, because it would be allocated again.
+    fn check_number(&mut self, family: Family, key: &[u8], number: Number) {
         if self.next.is_some_and(|next| number.plain() >= next) {
-            self.check.find(family, key, Wrong::NumberTooHigh);
+            self.check.report(family, key, Wrong::NumberTooHigh);
         }
     }
 
@@ -270,7 +271,7 @@ where
         self.last = Some((session, owner));
         if owner == Owner::Missing && self.missing != Some((family, session)) {
             self.missing = Some((family, session));
-            self.check.find(family, key, Wrong::HeadMissing);
+            self.check.report(family, key, Wrong::HeadMissing);
         }
         Ok(owner)
     }
@@ -289,14 +290,15 @@ where
     }
 
     /// Counts the references to these bodies and reports mismatches.
-    fn count(&mut self, mut references: BTreeMap<Number, References>) {
+    fn verify_refcounts(&mut self, mut references: BTreeMap<Number, References>) {
         if references.is_empty() {
             return;
         }
         let (family, from) = (Family::Queue, Bound::Unbounded);
         let walked = self.source.walk(family, &[], from, &mut |key, value| {
-            if let Ok(place) = EntryKey::decode(key)
-                && let Some(references) = references.get_mut(&place.number.body_for(place.session))
+            if let Ok(decoded) = EntryKey::decode(key)
+                && let Some(references) =
+                    references.get_mut(&decoded.number.body_for(decoded.session))
             {
                 match Entry::is_shared(key, value) {
                     Ok(true) => references.found += 1,
@@ -306,7 +308,7 @@ where
             }
             ControlFlow::Continue(())
         });
-        self.unreadable(family, walked.err());
+        self.report_unreadable(family, walked.err());
         for (number, references) in references {
             let References {
                 stored,
@@ -317,7 +319,7 @@ where
             if !range.contains(&stored.unsigned_abs()) {
                 let key = number.0.to_be_bytes();
                 let wrong = Wrong::RefcountMismatch { stored, found };
-                self.check.find(Family::Holders, &key, wrong);
+                self.check.report(Family::Holders, &key, wrong);
             }
         }
     }

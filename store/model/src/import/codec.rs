@@ -138,14 +138,14 @@ impl ImportRecord {
 }
 
 fn entry(key: &[u8], value: &[u8], clock: WallClock) -> Option<StoredEntry> {
-    let (place, entry) = (EntryKey::decode(key).ok()?, Entry::read(key, value).ok()?);
+    let (entry_key, entry) = (EntryKey::decode(key).ok()?, Entry::read(key, value).ok()?);
     Some(StoredEntry {
-        number: place.number,
+        number: entry_key.number,
         is_shared: false,
         message: Arc::new(entry.body?.message(clock).to_message()),
         queued: Queued {
-            session: place.session,
-            priority: place.priority,
+            session: entry_key.session,
+            priority: entry_key.priority,
             qos: entry.qos,
             retain: entry.retain,
             packet_id: entry.packet_id,

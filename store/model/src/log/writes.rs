@@ -89,7 +89,7 @@ impl<'a> Writes<'a> {
         Self::parse(data).map_or(Self(&[]), |(_, writes)| writes)
     }
 
-    /// Whether all writes are well-formed and leave local records alone.
+    /// Whether all writes are well-formed and touch only replicated keys.
     pub(super) fn are_valid(mut self) -> bool {
         let are_replicated = self.all(|(family, mut key, _)| {
             let number = key.try_get_u64().ok().map(Number);

@@ -1,6 +1,6 @@
 //! Reads of replication logs.
 //!
-//! A damaged log record is never quarantined: without it, the log could pass for an intact, shorter one.
+//! A damaged log record is never quarantined: without it, the log could be mistaken for an intact, shorter one.
 
 use core::ops::{Bound, ControlFlow};
 

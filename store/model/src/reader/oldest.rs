@@ -48,17 +48,17 @@ impl<S: Source> Reader<'_, S> {
             if after.number != number && after.priority == priority {
                 let mut key = Vec::new();
                 after.write_to(&mut key);
-                let places = self.oldest_from(prefix, Bound::Excluded(&key), is_wanted)?;
-                if !places.is_empty() {
-                    return Ok(places);
+                let candidates = self.oldest_from(prefix, Bound::Excluded(&key), is_wanted)?;
+                if !candidates.is_empty() {
+                    return Ok(candidates);
                 }
                 if only_qos0 {
                     continue;
                 }
             }
-            let places = self.oldest_from(prefix, Bound::Unbounded, is_wanted)?;
-            if !places.is_empty() {
-                return Ok(places);
+            let candidates = self.oldest_from(prefix, Bound::Unbounded, is_wanted)?;
+            if !candidates.is_empty() {
+                return Ok(candidates);
             }
         }
         Ok(Vec::new())
@@ -71,29 +71,30 @@ impl<S: Source> Reader<'_, S> {
         from: Bound<&[u8]>,
         is_wanted: impl Fn(Number, &Entry<'_>) -> bool,
     ) -> Result<Vec<(EntryPlace, u64)>, S::Error> {
-        let (source, mut places) = (self.source, Vec::new());
+        let (source, mut candidates) = (self.source, Vec::new());
         let (mut bytes, mut failed) = (0, None);
         source.walk(Family::Queue, prefix, from, &mut |key, value| {
-            let Ok(Stored::Entry(place, entry)) = Stored::decode(Family::Queue, key, value) else {
+            let Ok(Stored::Entry(entry_key, entry)) = Stored::decode(Family::Queue, key, value)
+            else {
                 self.quarantine(Family::Queue, key);
                 return continue_if(true);
             };
-            if is_wanted(place.number, &entry) {
-                match self.with_message(place, &entry) {
+            if is_wanted(entry_key.number, &entry) {
+                match self.with_message(entry_key, &entry) {
                     Ok(Some(stored)) => {
                         let cost = stored.message.cost_bytes();
                         bytes += cost;
-                        places.push((stored.place(), cost as u64));
+                        candidates.push((stored.place(), cost as u64));
                     }
                     Ok(None) => self.quarantine(Family::Queue, key),
                     Err(error) => failed = Some(error),
                 }
             }
             continue_if(
-                places.len() < CHUNK_ENTRIES_MAX && bytes < CHUNK_BYTES_MAX && failed.is_none(),
+                candidates.len() < CHUNK_ENTRIES_MAX && bytes < CHUNK_BYTES_MAX && failed.is_none(),
             )
         })?;
-        failed.map_or(Ok(places), Err)
+        failed.map_or(Ok(candidates), Err)
     }
 
     /// The numbers of entries that were sent after they were stored, and are not acknowledged.

@@ -61,6 +61,7 @@ impl<S: Source> Reader<'_, S> {
         self.messages(Family::Outbox, from, Some(&end))
     }
 
+    /// A page of a partition's producer IDs, each with its highest sequence number.
     pub(super) fn sequences(
         &mut self,
         partition: u16,
@@ -143,7 +144,11 @@ impl<S: Source> Reader<'_, S> {
                     chunk.after = parts.last_key_value().map(|(number, _)| *number);
                     return ControlFlow::Break(());
                 }
-                if !parts.entry(number).or_default().take(key, value, clock) {
+                if !parts
+                    .entry(number)
+                    .or_default()
+                    .add_record(key, value, clock)
+                {
                     chunk.damaged += 1;
                     self.quarantine(Family::Sessions, key);
                 }
@@ -207,7 +212,7 @@ impl StoredSession {
     ) -> Option<Self> {
         let mut parts = Parts::default();
         for (key, value) in records {
-            parts.take(key, value, clock);
+            parts.add_record(key, value, clock);
         }
         parts.into_session()
     }
@@ -222,8 +227,8 @@ impl Parts {
         })
     }
 
-    /// Reads a part; false if it is damaged.
-    fn take(&mut self, key: &[u8], value: &[u8], clock: WallClock) -> bool {
+    /// Decodes and adds one record; false if it is damaged.
+    fn add_record(&mut self, key: &[u8], value: &[u8], clock: WallClock) -> bool {
         match Stored::decode(Family::Sessions, key, value) {
             Ok(Stored::Session(number, session)) => {
                 self.head = Some(StoredSession {

@@ -12,7 +12,8 @@ use crate::{
 };
 
 impl<S: Source> Reader<'_, S> {
-    /// A stream's head, including the messages appended since it was written. A damaged head is rebuilt from all.
+    /// A stream's head (its state record), updated for the messages appended since it was written. A damaged
+    /// head is rebuilt by scanning all messages.
     pub(super) fn stream_head(&mut self, stream: Number) -> Result<StreamHead, S::Error> {
         let key = key_of(stream, HEAD, 0);
         let value = self
@@ -59,9 +60,9 @@ impl<S: Source> Reader<'_, S> {
                 }
                 StreamScan::Superseded => true,
             };
-            let is_spent =
+            let is_at_limit =
                 scanned >= STREAM_SCAN_RECORDS_MAX || scanned_bytes >= STREAM_SCAN_BYTES_MAX;
-            if !is_wanted || is_spent || entry.offset >= read.end {
+            if !is_wanted || is_at_limit || entry.offset >= read.end {
                 (chunk.next, chunk.next_time) = (chunk.next.min(entry.offset), Some(entry.time));
                 return false;
             }

@@ -35,7 +35,7 @@ pub struct Entry<'a> {
     pub body: Option<Body<'a>>,
 }
 
-/// Versions of the three forms.
+/// Record versions: with a shared body, with an inline body, and with a shared body and `share_bytes`.
 const SHARED: u8 = 1;
 const WITH_BODY: u8 = 2;
 const WITH_SHARE: u8 = 3;

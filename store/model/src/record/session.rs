@@ -32,7 +32,8 @@ pub struct Session<'a> {
     pub zone: &'a str,
     /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The residency history, for [`super::Stays::from_bytes`]; empty if none.
+    /// The nodes that hosted the session in a cluster of version 0.1 or 0.2, encoded for
+    /// [`super::Stays::from_bytes`]; empty if none.
     pub stays: &'a [u8],
 }
 
@@ -135,13 +136,13 @@ impl<'a> Session<'a> {
     pub fn read(key: &[u8], value: &'a [u8]) -> Result<Self, RecordError> {
         match open(key, value)? {
             (1, bytes) => Ok(Self::from_archive(archive::access(bytes)?)),
-            (2, bytes) => Ok(Self::from_cluster(archive::access(bytes)?)),
-            (3, bytes) => Ok(Self::from_zoned(archive::access(bytes)?)),
+            (2, bytes) => Ok(Self::from_v2(archive::access(bytes)?)),
+            (3, bytes) => Ok(Self::from_v3(archive::access(bytes)?)),
             (4, bytes) => {
                 let whole: &'a ArchivedSessionV4<'a> = archive::access(bytes)?;
                 Ok(Self {
                     lane: Some(whole.lane),
-                    ..Self::from_zoned(&whole.session)
+                    ..Self::from_v3(&whole.session)
                 })
             }
             (5, bytes) => {
@@ -149,21 +150,21 @@ impl<'a> Session<'a> {
                 Ok(Self {
                     lane: whole.lane.as_ref().copied(),
                     stays: whole.stays.as_ref(),
-                    ..Self::from_zoned(&whole.session)
+                    ..Self::from_v3(&whole.session)
                 })
             }
             (version, _) => Err(RecordError::Version { version }),
         }
     }
 
-    fn from_zoned(archive: &'a ArchivedSessionV3<'a>) -> Self {
+    fn from_v3(archive: &'a ArchivedSessionV3<'a>) -> Self {
         Self {
             zone: archive.zone.as_ref(),
-            ..Self::from_cluster(&archive.session)
+            ..Self::from_v2(&archive.session)
         }
     }
 
-    fn from_cluster(archive: &'a ArchivedSessionV2<'a>) -> Self {
+    fn from_v2(archive: &'a ArchivedSessionV2<'a>) -> Self {
         Self {
             epoch: archive.epoch.to_native(),
             is_arriving: archive.is_arriving,

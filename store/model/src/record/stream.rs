@@ -90,6 +90,7 @@ impl StreamHead {
         self.bytes += message.bytes;
     }
 
+    /// The fields in their stored order.
     const fn words(&mut self) -> [&mut u64; 12] {
         [
             &mut self.id,

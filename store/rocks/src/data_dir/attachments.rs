@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use store_archive::Attachment;
 
-use super::{at, backup_items, copy_file, create_private, is_included, items, with_parent};
+use super::{backup_items, copy_file, create_private, is_included, items, with_parent, with_path};
 use crate::import_source::MAP_ID;
 use crate::kv_table::Loader;
 use crate::limits::IMPORT_GROUP_BYTES;
@@ -30,14 +30,14 @@ pub(crate) fn export(
             table.entries(&mut |key, value| attach(Attachment::Entry { path, key, value }))?;
             continue;
         }
-        let file = File::open(&source).map_err(|error| at(&source, &error))?;
+        let file = File::open(&source).map_err(|error| with_path(&source, &error))?;
         let mut chunk = Vec::new();
         loop {
             chunk.clear();
             let read = (&file)
                 .take(IMPORT_GROUP_BYTES as u64)
                 .read_to_end(&mut chunk);
-            read.map_err(|error| at(&source, &error))?;
+            read.map_err(|error| with_path(&source, &error))?;
             attach(Attachment::File {
                 path,
                 chunk: &chunk,
@@ -143,7 +143,7 @@ impl Staging {
                 copy_file(&source, &new)?;
                 fs::rename(new, &target)
             });
-            applied.map_err(|error| at(&target, &error))?;
+            applied.map_err(|error| with_path(&target, &error))?;
             state.restored.push(item.path);
         }
         Ok(state)

@@ -24,7 +24,7 @@ pub(super) struct Merge<'a> {
     clients: BTreeMap<Box<str>, Number>,
     /// The current due time, and a count of each existing delayed message due then.
     delayed: (Option<UnixMillis>, BTreeMap<Vec<u8>, usize>),
-    /// Whether the archive has another seed, so that the homes in its dedup records do not apply.
+    /// Whether the archive has another seed, so that the home shards in its dedup records do not apply.
     has_other_seed: bool,
     /// Dedup records of the current message, until it is known whether they are complete.
     receipts: Vec<StoredReceipt>,
@@ -87,7 +87,7 @@ impl<'a> Merge<'a> {
 
     /// Ends the import.
     pub(super) fn finish(mut self, group: &mut Group<'_>) -> Imported {
-        self.end_message(group);
+        self.flush_receipts(group);
         self.imported
     }
 
@@ -111,10 +111,10 @@ impl<'a> Merge<'a> {
         if let Stored::Entry(record_key, entry) = stored
             && entry.body.is_none()
         {
-            share(Number(record_key.number.0 + added), Refcount(1), group);
+            add_refcount(Number(record_key.number.0 + added), Refcount(1), group);
         }
         if let Stored::Body(number, _) = stored {
-            share(Number(number.0 + added), Refcount(0), group);
+            add_refcount(Number(number.0 + added), Refcount(0), group);
         }
         self.imported.records[usize::from(family.tag())] += 1;
         Ok(())
@@ -185,20 +185,20 @@ impl<'a> Merge<'a> {
         receipt: Receipt,
         group: &mut Group<'_>,
     ) -> Result<(), ImportError> {
-        let raised = key.origin.0.checked_add(self.imported.added);
-        let origin = raised.map(Number).ok_or(ImportError::Numbers)?;
+        let shifted = key.origin.0.checked_add(self.imported.added);
+        let origin = shifted.map(Number).ok_or(ImportError::Numbers)?;
         let key = ReceiptKey { origin, ..key };
         let message = |key: &ReceiptKey| (key.origin, key.packet_id);
         let first = self.receipts.first().map(|one| message(&one.key));
         if first.is_some_and(|first| first != message(&key)) {
-            self.end_message(group);
+            self.flush_receipts(group);
         }
         self.receipts.push(StoredReceipt { key, receipt });
         Ok(())
     }
 
     /// Writes the collected dedup records if they are complete, so that a retransmission is recognized.
-    fn end_message(&mut self, group: &mut Group<'_>) {
+    fn flush_receipts(&mut self, group: &mut Group<'_>) {
         let receipts = std::mem::take(&mut self.receipts);
         if !is_fully_stored(&receipts) {
             self.imported.receipts_left_out += receipts.len() as u64;
@@ -222,7 +222,7 @@ fn bytes_of(body: &Body<'_>) -> Vec<u8> {
 }
 
 /// Adds to a body's reference count.
-fn share(number: Number, refcount: Refcount, group: &mut Group<'_>) {
+fn add_refcount(number: Number, refcount: Refcount, group: &mut Group<'_>) {
     let mut key = Vec::new();
     BodyKey(number).write_to(&mut key);
     group.add(Family::Holders, &key, refcount);

@@ -13,7 +13,7 @@ use super::{ImportPhase, ImportSource};
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Database, Opened};
 
-/// The due time of an outbox record that only a cluster can route.
+/// The due time that marks an outbox record for one shared subscription, which only a cluster can route.
 const FOR_GROUP: UnixMillis = UnixMillis(2);
 
 impl Database {
@@ -52,14 +52,14 @@ impl Database {
                     }
                     if group.size_bytes() >= IMPORT_GROUP_BYTES {
                         writer.finish_group(&mut group);
-                        self.write_later(&group).map_err(io::Error::other)?;
+                        self.write_unsynced(&group).map_err(io::Error::other)?;
                         group.clear();
                     }
                     Ok(())
                 })?;
             }
             writer.finish_group(&mut group);
-            self.write_now(&group).map_err(io::Error::other)?;
+            self.write_synced(&group).map_err(io::Error::other)?;
             opened.first = numbers.peek();
             drop(source);
             ImportSource::delete(&folder)?;

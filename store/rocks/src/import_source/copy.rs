@@ -54,7 +54,7 @@ impl Database {
             for (family, (start, end)) in local {
                 group.delete_range(family, &start.to_be_bytes(), &end.to_be_bytes());
             }
-            self.write_now(&group).map_err(io::Error::other)?;
+            self.write_synced(&group).map_err(io::Error::other)?;
         }
         if self.has_lost_data() {
             self.move_partitions(read_map_id(data_dir).as_deref(), data_dir)?;
@@ -79,7 +79,7 @@ impl Database {
             );
         }
         group.delete_range(Family::Log, &[], &[u8::MAX; 16]);
-        self.write_now(&group).map_err(io::Error::other)?;
+        self.write_synced(&group).map_err(io::Error::other)?;
         Ok(counts)
     }
 }

@@ -14,7 +14,8 @@ use wire_message::Seed;
 
 use super::{ImportSource, scan};
 
-/// The start of the client ID of a spool queue, in stores of versions 0.1 and 0.2.
+/// The start of the client ID of a spool (frames queued on disk for another node), in stores of versions 0.1
+/// and 0.2.
 const SPOOL: &str = "\0node/";
 
 /// A part of a source.
@@ -92,7 +93,8 @@ impl Walk<'_, '_> {
         Reader::new(self.source, WallClock::default()).answer(read)
     }
 
-    /// Emits a record, which has `sequence` among those with the same `owner` and `name`.
+    /// Emits a record with its deduplication key. In a partition, `owner` and `name` determine the producer ID,
+    /// and `sequence` orders that producer's records.
     fn emit(
         &mut self,
         (owner, name): (Number, &[u8]),
@@ -160,7 +162,8 @@ impl Walk<'_, '_> {
         })
     }
 
-    /// A spool queue, or one of which only the messages for shared subscriptions are nowhere else.
+    /// Emits the queue of an internal or partly written session: all messages of a spool, and otherwise only
+    /// those for shared subscriptions, because the rest have a copy elsewhere.
     fn internal_queue(&mut self, stored: &StoredSession) -> io::Result<()> {
         self.queue(stored.number, |entry| {
             if stored.client.as_str().starts_with(SPOOL) {

@@ -72,6 +72,7 @@ impl<'a> Fragment<'a> {
     }
 }
 
+/// The masked form in which `RocksDB` stores a CRC.
 const fn mask(checksum: u32) -> u32 {
     checksum.rotate_right(15).wrapping_add(0xa282_ead8)
 }
@@ -149,6 +150,7 @@ impl Reader {
         }
     }
 
+    /// The intact fragment at `at`, unless it is left over from before the file was recycled.
     fn own_fragment<'a>(&self, block: &'a [u8], at: usize) -> Option<Fragment<'a>> {
         let fragment = Fragment::parse(block.get(at..)?)?;
         let is_own = match fragment.log {

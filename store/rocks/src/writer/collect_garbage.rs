@@ -21,7 +21,7 @@ impl<D: Disk> Writer<D> {
         let begun = Instant::now();
         let is_paused = self.gc_resume_at.is_some_and(|from| begun < from);
         let is_idle = is_idle && self.sweeps.may_begin(begun);
-        let is_due = self.gc.is_due(&self.records, is_idle);
+        let is_due = self.gc.is_due(&self.encoder, is_idle);
         if is_paused || !is_due || self.committer.state != StoreState::Healthy {
             return false;
         }
@@ -33,17 +33,17 @@ impl<D: Disk> Writer<D> {
             );
         }
         let damaged = self.gc.damaged().len() as u64;
-        let (was_sweeping, unswept) = (self.gc.is_sweeping(), self.records.unswept());
+        let (was_sweeping, unswept) = (self.gc.is_sweeping(), self.encoder.unswept());
         let database = Arc::clone(&self.database);
         let mut group = database.group();
         let view = View::of(&database);
-        if let Err(error) = self.gc.write(&view, &mut self.records, &mut group) {
+        if let Err(error) = self.gc.write(&view, &mut self.encoder, &mut group) {
             error!(code = "store_work_rests", %error, "Background storage maintenance is paused");
             self.gc_resume_at = Some(Instant::now() + GC_RETRY);
             return false;
         }
         let is_sweeping = self.gc.is_sweeping();
-        if was_sweeping || is_sweeping || self.records.unswept() < unswept {
+        if was_sweeping || is_sweeping || self.encoder.unswept() < unswept {
             self.sweeps.record_step(begun, Instant::now(), is_sweeping);
         }
         if !group.is_empty() && self.committer.write(&group, WriteSync::Later) {
