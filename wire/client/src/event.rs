@@ -26,7 +26,7 @@ pub enum Event<'a> {
     Received(PacketId, ReasonCode),
     /// The broker refused the connection.
     Refused(Connack<'a>),
-    /// The broker released a message of QoS 2 that it had delivered.
+    /// PUBREL for a QoS 2 message that the broker delivered.
     Released(PacketId),
     /// An acknowledgement with an unknown packet id, perhaps for a packet that the caller injected.
     Stray(PacketType, PacketId, ReasonCode),

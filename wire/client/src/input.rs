@@ -73,7 +73,7 @@ impl Client {
             let packet = match Packet::decode(packet, self.version, Side::Client) {
                 Ok(packet) => packet,
                 Err(error @ DecodeError::ReasonCode { .. }) if self.tolerates_size_refusals => {
-                    size_refusal(packet).ok_or(error)?
+                    decode_too_large_ack(packet).ok_or(error)?
                 }
                 Err(error) => return Err(error.into()),
             };
@@ -89,8 +89,8 @@ impl Client {
         events: &mut impl FnMut(Event<'_>),
     ) -> Result<(), ClientError> {
         // [v5 3.2.0-1] [v5 3.14.0-1]: CONNACK comes before all but AUTH.
-        let early = matches!(packet, Packet::Connack(_) | Packet::Auth(_));
-        if self.state == State::Connecting && !early {
+        let is_allowed_before_connack = matches!(packet, Packet::Connack(_) | Packet::Auth(_));
+        if self.state == State::Connecting && !is_allowed_before_connack {
             return Err(ClientError::OutOfTurn(packet.packet_type()));
         }
         match *packet {
@@ -137,7 +137,7 @@ impl Client {
 
 /// `packet`, if it is a PUBACK or a PUBREC with the reason code "packet too large".
 #[cold]
-fn size_refusal(packet: &[u8]) -> Option<Packet<'static>> {
+fn decode_too_large_ack(packet: &[u8]) -> Option<Packet<'static>> {
     let (&first_byte, rest) = packet.split_first()?;
     let length_bytes = rest.iter().position(|&byte| byte < 0x80)? + 1;
     let &[high, low, code] = rest.get(length_bytes..)?.first_chunk::<3>()?;

@@ -55,7 +55,7 @@ impl Block {
         self.number as usize * self.size()
     }
 
-    /// This block of `body`, with [`Self::more`] set to fit; `None` if it lies past the end.
+    /// This block of `body`, with [`Self::more`] set if further blocks follow; `None` if it lies past the end.
     #[must_use]
     pub fn cut(self, body: &[u8]) -> Option<(Self, &[u8])> {
         let rest = body

@@ -31,7 +31,7 @@ impl<'a> Link<'a> {
     pub fn attribute(&self, name: &str) -> Option<&'a str> {
         let mut rest = self.attributes;
         while let Some(next) = rest.strip_prefix(';') {
-            let (attribute, after) = until(next, ';')?;
+            let (attribute, after) = split_unquoted(next, ';')?;
             let (key, value) = attribute.split_once('=').unwrap_or((attribute, ""));
             if key.trim() == name {
                 return Some(value.trim().trim_matches('"'));
@@ -63,7 +63,7 @@ pub fn parse(document: &[u8]) -> Result<Vec<Link<'_>>, LinkError> {
         }
         let inside = rest.strip_prefix('<').and_then(|rest| rest.split_once('>'));
         let (target, after) = inside.ok_or(LinkError::Syntax)?;
-        let (attributes, after) = until(after, ',').ok_or(LinkError::Syntax)?;
+        let (attributes, after) = split_unquoted(after, ',').ok_or(LinkError::Syntax)?;
         let attributes = attributes.trim();
         if !attributes.is_empty() && !attributes.starts_with(';') {
             return Err(LinkError::Syntax);
@@ -75,7 +75,7 @@ pub fn parse(document: &[u8]) -> Result<Vec<Link<'_>>, LinkError> {
 }
 
 /// Splits before the first `separator` outside quotes; `None` if a quote is not closed.
-fn until(text: &str, separator: char) -> Option<(&str, &str)> {
+fn split_unquoted(text: &str, separator: char) -> Option<(&str, &str)> {
     let mut is_quoted = false;
     let mut characters = text.char_indices();
     while let Some((at, character)) = characters.next() {

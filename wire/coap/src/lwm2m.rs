@@ -60,7 +60,7 @@ pub enum PayloadError {
     /// The structure is invalid.
     #[error("malformed payload: {0}")]
     Malformed(&'static str),
-    /// A path is malformed, or does not fit its place.
+    /// A path is malformed, or is not a resource below the path of the request.
     #[error("invalid path {0:?}")]
     Path(String),
     /// A value does not fit the type of its resource.

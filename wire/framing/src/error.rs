@@ -139,7 +139,7 @@ pub enum FrameError {
     /// A message cannot be decompressed.
     #[error("compressed message is malformed")]
     Compression,
-    /// A close frame with half a code, or with one that may not be sent.
+    /// A close frame with a one-byte payload, or with a code that may not be sent.
     #[error("close code is malformed")]
     CloseCode,
     /// The reason in a close frame is not UTF-8.

@@ -117,7 +117,8 @@ impl Head {
     }
 }
 
-/// The length, and what follows it; nothing if it is padded or has its highest bit set.
+/// The payload length and the remaining bytes; `None` if the length is not minimally encoded or has its highest
+/// bit set.
 #[inline]
 fn length(short: u8, rest: &[u8]) -> Option<(u64, &[u8])> {
     match short {
@@ -136,9 +137,9 @@ fn length(short: u8, rest: &[u8]) -> Option<(u64, &[u8])> {
     }
 }
 
-/// The head of a binary message from the server: the bytes to send before its payload.
+/// The frame header of a binary message from the server.
 ///
-/// Dereferences to them, 2 to 10.
+/// Dereferences to its 2 to 10 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageHead {
     bytes: [u8; Self::BYTES_MAX],
@@ -146,10 +147,10 @@ pub struct MessageHead {
 }
 
 impl MessageHead {
-    /// The most bytes that a head has.
+    /// The maximum header size.
     pub const BYTES_MAX: usize = 10;
 
-    /// The head of a message with `payload` bytes, which must follow as they are.
+    /// The header of a message with `payload` bytes, which must follow unmasked.
     #[inline]
     #[must_use]
     pub fn new(payload: usize) -> Self {

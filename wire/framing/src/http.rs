@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha1::{Digest, Sha1};
 
-/// The end of a head.
+/// The end of a head, which is the request or status line and the headers.
 const END: [u8; 4] = *b"\r\n\r\n";
 
 /// A partially received request or response head.
@@ -77,9 +77,9 @@ fn end_of_head(bytes: &[u8]) -> Option<usize> {
 ///
 /// RFC 6455 section 4.2.2, item 5.4.
 pub(crate) fn accept_key(key: &[u8]) -> String {
-    let sum = Sha1::new()
+    let digest = Sha1::new()
         .chain_update(key)
         .chain_update(b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11")
         .finalize();
-    STANDARD.encode(sum)
+    STANDARD.encode(digest)
 }

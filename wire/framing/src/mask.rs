@@ -7,7 +7,7 @@ const COPIED_AT_ONCE: usize = 2048;
 
 /// Masks `bytes`, or unmasks them, which is the same.
 ///
-/// Returns the mask for what follows, as the last four-byte group may be cut.
+/// Returns the mask rotated for the next byte, because the length may not be a multiple of four.
 ///
 /// # Specification
 ///

@@ -32,7 +32,7 @@ pub struct WebSocketSettings {
     pub compression: bool,
     /// Maximum decompressed message size; larger ones close with 1009. Default: 16 MiB.
     ///
-    /// Whatever it is, [`WebSocket::receive`](crate::WebSocket::receive) passes on about 256 KiB at a
+    /// Regardless of this limit, [`WebSocket::receive`](crate::WebSocket::receive) passes on about 256 KiB at a
     /// time.
     pub unpacked_bytes_max: u64,
     /// Treat text messages, which MQTT forbids, as binary, without UTF-8 validation. Default:

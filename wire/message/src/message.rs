@@ -5,12 +5,13 @@ use crate::{Expiry, Instant, Qos, TopicRef, append};
 
 /// Identifies a message's publisher, for No Local and for ordering.
 ///
-/// A session's number, never reused while the process runs. [`PublisherId::BROKER`] is no client.
+/// A session's number, never reused while the process runs. [`PublisherId::BROKER`] stands for the broker
+/// itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PublisherId(pub u64);
 
 impl PublisherId {
-    /// The broker itself: `$SYS` topics and publishes from the control side.
+    /// The broker itself: `$SYS` topics and publishes from the control plane.
     pub const BROKER: Self = Self(0);
 }
 

@@ -31,7 +31,7 @@ pub enum TextError {
 #[inline]
 pub fn check_text(bytes: &[u8]) -> Result<&str, TextError> {
     let text = core::str::from_utf8(bytes).map_err(|_| TextError::NotUtf8)?;
-    if is_plain(bytes) {
+    if is_printable_ascii(bytes) {
         return Ok(text);
     }
     check_characters(text)
@@ -50,19 +50,19 @@ const CHUNK: usize = 16;
 
 /// Whether there is nothing but printable ASCII, as in nearly all strings.
 #[inline]
-fn is_plain(bytes: &[u8]) -> bool {
-    none(bytes, is_not_printable_ascii)
+fn is_printable_ascii(bytes: &[u8]) -> bool {
+    contains_none(bytes, is_not_printable_ascii)
 }
 
 /// Whether `bytes` hold neither `+` nor `#`.
 #[inline]
 pub(crate) fn is_without_wildcards(bytes: &[u8]) -> bool {
-    none(bytes, is_wildcard)
+    contains_none(bytes, is_wildcard)
 }
 
 /// Whether there is nothing but printable ASCII without `+` and `#`, as in nearly all topics.
 pub(crate) fn is_plain_topic(bytes: &[u8]) -> bool {
-    none(bytes, |byte| {
+    contains_none(bytes, |byte| {
         is_not_printable_ascii(byte) | is_wildcard(byte)
     })
 }
@@ -78,9 +78,9 @@ const fn is_wildcard(byte: u8) -> bool {
     byte | 0x08 == b'+'
 }
 
-/// Whether no byte is `bad`; a space must not be.
+/// Whether no byte is `bad`; a space must not be `bad`, because short input is padded with spaces.
 #[inline]
-fn none(bytes: &[u8], bad: impl Fn(u8) -> bool) -> bool {
+fn contains_none(bytes: &[u8], bad: impl Fn(u8) -> bool) -> bool {
     let any = |chunk: &[u8; CHUNK]| chunk.iter().fold(false, |any, &byte| any | bad(byte));
     let (chunks, _) = bytes.as_chunks();
     if chunks.iter().any(any) {

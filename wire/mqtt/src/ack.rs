@@ -67,7 +67,8 @@ impl<'a> Ack<'a> {
     ) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
         let mut ack = Self::new(reader.packet_id()?, ReasonCode::Success);
-        // The short forms of 5.0: no reason code means success, no length no properties.
+        // The short forms of 5.0: a missing reason code means success, and a missing property length means no
+        // properties.
         if version == Version::V5 && !reader.is_empty() {
             ack.reason = reason(reader.u8()?, kind, side)?;
             if !reader.is_empty() {
@@ -82,10 +83,10 @@ impl<'a> Ack<'a> {
 impl Body for Ack<'_> {
     fn write<S: Sink>(&self, version: Version, out: &mut S) {
         out.u16(self.packet_id.value());
-        let bare = self.properties.is_empty();
-        if version == Version::V5 && !(bare && self.reason == ReasonCode::Success) {
+        let has_no_properties = self.properties.is_empty();
+        if version == Version::V5 && !(has_no_properties && self.reason == ReasonCode::Success) {
             out.u8(self.reason.byte());
-            if !bare {
+            if !has_no_properties {
                 out.section(&self.properties);
             }
         }

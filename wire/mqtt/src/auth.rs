@@ -40,7 +40,7 @@ pub struct AuthProperties<'a> {
 impl<'a> Auth<'a> {
     pub(crate) fn decode(body: &'a [u8], side: Side) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
-        // Nothing at all stands for success without properties.
+        // An empty body means success without properties.
         if reader.is_empty() {
             let reason = reason(0, PacketType::Auth, side)?;
             return Ok(Self {

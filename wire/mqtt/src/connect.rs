@@ -118,8 +118,8 @@ impl<'a> Connect<'a> {
     }
 
     pub(crate) fn check(&self) -> Result<(), EncodeError> {
-        let alone = self.password.is_some() && self.username.is_none();
-        if alone && self.version != Version::V5 {
+        let is_password_only = self.password.is_some() && self.username.is_none();
+        if is_password_only && self.version != Version::V5 {
             return Err(EncodeError::PasswordWithoutUsername);
         }
         Ok(())
@@ -148,8 +148,8 @@ impl<'a> Connect<'a> {
 
 /// The version that a CONNECT, whole with its fixed header, asks for.
 ///
-/// Tells in which version to answer a CONNECT that does not decode. Levels above 5 count as 5.0,
-/// other unknown ones as 3.1.1; `None` if the packet has no protocol name of ours.
+/// Tells in which version to answer a CONNECT that does not decode. Levels above 5 count as 5.0, other unknown
+/// ones as 3.1.1; `None` if the packet has neither the protocol name `MQTT` nor `MQIsdp`.
 ///
 /// # Specification
 ///

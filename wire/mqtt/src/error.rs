@@ -49,7 +49,7 @@ pub enum DecodeError {
     /// A packet identifier is zero.
     #[error("packet identifier is zero")]
     PacketIdZero,
-    /// The protocol name is not one of ours.
+    /// The protocol name is neither `MQTT` nor `MQIsdp`.
     #[error("protocol name is unknown")]
     ProtocolName,
     /// The protocol level is unknown, or does not belong to the protocol name.
@@ -133,7 +133,7 @@ pub enum DecodeError {
         /// Its identifier.
         property: u8,
     },
-    /// CONNECT has authentication data, or AUTH anything, without an authentication method.
+    /// A CONNECT with authentication data, or an AUTH with a body, has no authentication method.
     #[error("authentication method is missing")]
     AuthenticationMethodMissing,
     /// The reason code does not exist, or does not belong in this packet.
@@ -214,7 +214,7 @@ impl DecodeError {
 
     /// The statement that the packet violates, or the closest section where none is numbered.
     ///
-    /// Of 3.1.1 for the older versions, as 3.1 numbers nothing.
+    /// For 3.1, which has no numbered statements, it is the statement of 3.1.1.
     #[must_use]
     pub const fn statement(self, version: Version) -> &'static str {
         let (v5, v311) = self.statements();
@@ -253,21 +253,21 @@ impl DecodeError {
             Self::SubscribeQos => ("v5 3.8.3.1", "v311 3.8.3-4"),
             Self::ReasonCode { .. } => ("v5 2.4", "v311 3.9.3-2"),
             Self::SessionPresent => ("v5 3.2.2-6", "v311 3.2.2-4"),
-            Self::ResponseTopic => twice("v5 3.3.2-14"),
-            Self::SubscriptionIdFromClient => twice("v5 3.3.4-6"),
-            Self::TopicAliasZero => twice("v5 3.3.2-8"),
-            Self::SubscribeRetainHandling => twice("v5 3.8.3.1"),
-            Self::SessionExpiryFromServer => twice("v5 3.14.2-2"),
+            Self::ResponseTopic => v5_only("v5 3.3.2-14"),
+            Self::SubscriptionIdFromClient => v5_only("v5 3.3.4-6"),
+            Self::TopicAliasZero => v5_only("v5 3.3.2-8"),
+            Self::SubscribeRetainHandling => v5_only("v5 3.8.3.1"),
+            Self::SessionExpiryFromServer => v5_only("v5 3.14.2-2"),
             Self::PropertyUnknown { .. }
             | Self::PropertyMisplaced { .. }
             | Self::PropertyTwice { .. }
-            | Self::PropertyValue { .. } => twice("v5 2.2.2.2"),
-            Self::AuthenticationMethodMissing => twice("v5 3.1.2.11.10"),
+            | Self::PropertyValue { .. } => v5_only("v5 2.2.2.2"),
+            Self::AuthenticationMethodMissing => v5_only("v5 3.1.2.11.10"),
         }
     }
 }
 
-const fn twice(statement: &'static str) -> (&'static str, &'static str) {
+const fn v5_only(statement: &'static str) -> (&'static str, &'static str) {
     (statement, statement)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{DecodeError, PacketType, varint};
 
-/// The flags of PUBLISH that hold its QoS; as 0b0010, those that some other types must have.
+/// The QoS bits of PUBLISH. In PUBREL, SUBSCRIBE and UNSUBSCRIBE they must be 0b0010.
 const QOS: u8 = 0b0110;
 
 /// Whether the input starts with a complete packet.

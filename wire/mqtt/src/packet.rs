@@ -36,8 +36,8 @@ pub enum Packet<'a> {
 impl<'a> Packet<'a> {
     /// Decodes `packet`, one whole packet as [`frame`](crate::frame) found it.
     ///
-    /// `side` is the reader. A CONNECT is decoded by the version it names; for it `version` does
-    /// not matter, as nothing was agreed on before.
+    /// `side` is the receiver. A CONNECT is decoded by the version it names; for it `version` does not matter,
+    /// as nothing was agreed on before.
     ///
     /// # Errors
     ///

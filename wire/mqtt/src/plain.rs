@@ -13,11 +13,11 @@ const QOS: u8 = 0x06;
 /// The bit of the RETAIN flag.
 const RETAIN: u8 = 0x01;
 
-/// A PUBLISH without DUP, RETAIN, properties and padding.
+/// A PUBLISH without DUP, RETAIN, properties or a non-minimal length encoding.
 ///
-/// Its bytes are what [`crate::forward`] would write for a receiver of the same version (3.1 and
-/// 3.1.1 count as one) and quality of service, but for the packet id, so they may be passed on as
-/// they are. Its topic is *not checked*: compare it with one that is.
+/// Its bytes are what [`crate::forward`] would write for a receiver of the same version (3.1 and 3.1.1 count as
+/// one) and quality of service, but for the packet id, so they may be passed on as they are. Its topic is *not
+/// checked*: compare it with a validated topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlainPublish<'a> {
     /// The bytes of the topic.
@@ -52,7 +52,7 @@ impl<'a> PlainPublish<'a> {
     }
 }
 
-/// A PUBLISH without DUP and padding, whose topic and properties are *not checked*.
+/// A PUBLISH without DUP or a non-minimal length encoding, whose topic and properties are *not checked*.
 ///
 /// If its topic is valid and it [is forwardable](Self::is_forwardable), its bytes may be passed on as those of a [`PlainPublish`],
 /// with or [without](Self::clear_retain) its RETAIN flag.
@@ -82,7 +82,7 @@ impl<'a> RawPublish<'a> {
         if first & !(QOS | RETAIN) != PLAIN {
             return None;
         }
-        let (body, size, _) = split_counted(rest)?;
+        let (body, size, _) = split_length_prefixed(rest)?;
         let (length, rest) = body.split_first_chunk()?;
         let length = u16::from_be_bytes(*length);
         let (topic, mut rest) = rest.split_at_checked(length.into())?;
@@ -104,7 +104,7 @@ impl<'a> RawPublish<'a> {
             (Version::V31 | Version::V311, _) => (&[][..], rest),
             (Version::V5, [0, payload @ ..]) => (&[][..], payload),
             (Version::V5, _) => {
-                let (properties, _, payload) = split_counted(rest)?;
+                let (properties, _, payload) = split_length_prefixed(rest)?;
                 (properties, payload)
             }
         };
@@ -153,7 +153,7 @@ fn are_forwardable(section: &[u8]) -> bool {
 /// Splits off a field with a minimal varint length prefix: the field, the prefix size, the rest.
 #[expect(clippy::inline_always, reason = "as above")]
 #[inline(always)]
-fn split_counted(input: &[u8]) -> Option<(&[u8], u32, &[u8])> {
+fn split_length_prefixed(input: &[u8]) -> Option<(&[u8], u32, &[u8])> {
     let (count, size) = match *input {
         [low @ ..0x80, ..] => (u32::from(low), 1),
         [low, high @ 1..0x80, ..] => (u32::from(low & 0x7f) | u32::from(high) << 7, 2),
@@ -170,8 +170,8 @@ fn split_counted(input: &[u8]) -> Option<(&[u8], u32, &[u8])> {
 /// Bytes of an acknowledgement as [`plain_ack`] takes it.
 pub const PLAIN_ACK_BYTES: u32 = 4;
 
-/// The acknowledgement at the start of `input` if it means success and says no more, in four bytes;
-/// `None` if it is another packet, not whole, or malformed.
+/// The acknowledgement at the start of `input` if it has the four-byte form, which means success; `None` if it
+/// is another packet, not whole, or malformed.
 #[must_use]
 #[inline]
 pub fn plain_ack(input: &[u8]) -> Option<(AckKind, PacketId)> {

@@ -144,12 +144,15 @@ impl<'a> ReasonCodes<'a> {
         Self(Source::Values(codes))
     }
 
-    fn decode(bytes: &'a [u8], fits: impl Fn(ReasonCode) -> bool) -> Result<Self, DecodeError> {
+    fn decode(
+        bytes: &'a [u8],
+        is_allowed: impl Fn(ReasonCode) -> bool,
+    ) -> Result<Self, DecodeError> {
         if bytes.is_empty() {
             return Err(DecodeError::ListEmpty);
         }
         for &code in bytes {
-            if !ReasonCode::from_byte(code).is_some_and(&fits) {
+            if !ReasonCode::from_byte(code).is_some_and(&is_allowed) {
                 return Err(DecodeError::ReasonCode { code });
             }
         }

@@ -1,6 +1,6 @@
 //! The bodies of the fuzz targets, which `tests/corpus.rs` runs over the committed corpora, too.
 //!
-//! Each panics if a law of the codec does not hold.
+//! Each panics if an invariant of the codec is violated.
 
 mod message;
 mod payload;

@@ -7,7 +7,8 @@ use thiserror::Error;
 
 use super::{Path, Type};
 
-/// The resources of the core objects 0 to 7, one letter for each id. `-` has no value.
+/// The resources of the core objects 0 to 7, with one type letter per resource ID. `-` marks a resource without
+/// a value.
 const CORE: [&str; 8] = [
     "SBIOOOIOOSIIIUSUUL",
     "IIII-IBS--LUTUUBBUUUUBSB",

@@ -27,7 +27,7 @@ const LABELS: [(i64, &str); 9] = [
     (8, "vd"),
 ];
 
-/// Resolves base fields, which hold from their record on.
+/// Decodes a `SenML` pack (a list of records). A base field applies to its record and all later ones.
 #[derive(Default)]
 struct Pack {
     base_name: String,

@@ -7,12 +7,12 @@ const WINDOW_BITS: std::ops::RangeInclusive<u8> = 8..=15;
 
 /// Negotiated compression parameters. Context takeover is always disabled on both sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Agreement {
+pub(crate) struct DeflateParameters {
     /// The `server_max_window_bits` that the client requested.
     window_bits: Option<u8>,
 }
 
-impl Agreement {
+impl DeflateParameters {
     /// The first of the client's offers that can be accepted.
     ///
     /// # Specification
@@ -38,7 +38,7 @@ impl Agreement {
 
 /// Accepts an offer, unless it is of another extension or has a parameter that is unknown, wrong or
 /// given twice.
-fn accept(offer: &str) -> Option<Agreement> {
+fn accept(offer: &str) -> Option<DeflateParameters> {
     let mut parts = offer.split(';').map(str::trim);
     parts.next().filter(|name| *name == "permessage-deflate")?;
     let (mut seen, mut window_bits) = (Vec::new(), None);
@@ -64,5 +64,5 @@ fn accept(offer: &str) -> Option<Agreement> {
             window_bits = bits;
         }
     }
-    Some(Agreement { window_bits })
+    Some(DeflateParameters { window_bits })
 }

@@ -21,7 +21,7 @@ impl<'h> Headers<'h> {
         values.next().filter(|_| values.next().is_none())
     }
 
-    /// The items of the lists that all lines with this name make up.
+    /// The comma-separated items of all headers with this name.
     pub(crate) fn list(self, name: &str) -> impl DoubleEndedIterator<Item = &'h str> {
         self.all(name)
             .flat_map(|value| value.split(','))
@@ -29,7 +29,7 @@ impl<'h> Headers<'h> {
             .filter(|item| !item.is_empty())
     }
 
-    /// Whether a list has `item`, in any case.
+    /// Whether those items include `item`, ignoring case.
     pub(crate) fn lists(self, name: &str, item: &str) -> bool {
         self.list(name)
             .any(|other| other.eq_ignore_ascii_case(item))

@@ -7,7 +7,7 @@ use base64::alphabet::STANDARD as ALPHABET;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 
 use super::answer;
-use super::extension::Agreement;
+use super::extension::DeflateParameters;
 use super::headers::Headers;
 use crate::limits::HTTP_HEADERS_MAX;
 use crate::{Origins, Upgrade, UpgradeError, WebSocketSettings};
@@ -68,16 +68,18 @@ pub(crate) fn answer(
     }
     let is_foreign = check_origin(headers, &settings.origins)?;
     let subprotocol = subprotocol(headers, settings)?;
-    let offered = settings.compression.then(|| Agreement::find(headers));
+    let offered = settings
+        .compression
+        .then(|| DeflateParameters::find(headers));
     let agreed = offered.flatten();
-    let extension = agreed.map(Agreement::answer);
+    let extension = agreed.map(DeflateParameters::answer);
     answer::accept(key, subprotocol, extension.as_deref(), reply);
     Ok(Accepted {
         upgrade: Upgrade {
             is_foreign,
             ..forwarded(headers, settings)
         },
-        window_bits: agreed.map(Agreement::window_bits),
+        window_bits: agreed.map(DeflateParameters::window_bits),
     })
 }
 

@@ -143,12 +143,12 @@ fn text(value: &[u8]) -> Result<&str, ProxyError> {
 }
 
 /// Verifies the CRC32C of `block`, with its checksum field, which precedes `after`, zeroed.
-fn verify_checksum(block: &[u8], sum: &[u8], after: &[u8]) -> Result<(), ProxyError> {
-    let sum = sum.try_into().map_err(|_| ProxyError::Field)?;
+fn verify_checksum(block: &[u8], checksum: &[u8], after: &[u8]) -> Result<(), ProxyError> {
+    let checksum = checksum.try_into().map_err(|_| ProxyError::Field)?;
     let before = block.len() - after.len() - size_of::<u32>();
     let found = crc32c::crc32c(block.get(..before).unwrap_or_default());
     let found = crc32c::crc32c_append(found, &[0; size_of::<u32>()]);
-    if crc32c::crc32c_append(found, after) != u32::from_be_bytes(sum) {
+    if crc32c::crc32c_append(found, after) != u32::from_be_bytes(checksum) {
         return Err(ProxyError::Checksum);
     }
     Ok(())

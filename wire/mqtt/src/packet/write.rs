@@ -106,36 +106,37 @@ impl<'a> Packet<'a> {
 
     /// Removes diagnostic user properties and, optionally, the reason string.
     fn without_diagnostics(mut self, reason_string: bool) -> Self {
-        let (users, reason): (&mut UserProperties<'a>, &mut Option<&'a str>) = match &mut self {
-            Self::Connack(Connack { properties, .. }) => (
-                &mut properties.user_properties,
-                &mut properties.reason_string,
-            ),
-            Self::Disconnect(Disconnect { properties, .. }) => (
-                &mut properties.user_properties,
-                &mut properties.reason_string,
-            ),
-            Self::Auth(Auth { properties, .. }) => (
-                &mut properties.user_properties,
-                &mut properties.reason_string,
-            ),
-            Self::Puback(Ack { properties, .. })
-            | Self::Pubrec(Ack { properties, .. })
-            | Self::Pubrel(Ack { properties, .. })
-            | Self::Pubcomp(Ack { properties, .. })
-            | Self::Suback(Suback { properties, .. })
-            | Self::Unsuback(Unsuback { properties, .. }) => (
-                &mut properties.user_properties,
-                &mut properties.reason_string,
-            ),
-            Self::Connect(_)
-            | Self::Publish(_)
-            | Self::Subscribe(_)
-            | Self::Unsubscribe(_)
-            | Self::Pingreq
-            | Self::Pingresp => return self,
-        };
-        *users = UserProperties::NONE;
+        let (user_properties, reason): (&mut UserProperties<'a>, &mut Option<&'a str>) =
+            match &mut self {
+                Self::Connack(Connack { properties, .. }) => (
+                    &mut properties.user_properties,
+                    &mut properties.reason_string,
+                ),
+                Self::Disconnect(Disconnect { properties, .. }) => (
+                    &mut properties.user_properties,
+                    &mut properties.reason_string,
+                ),
+                Self::Auth(Auth { properties, .. }) => (
+                    &mut properties.user_properties,
+                    &mut properties.reason_string,
+                ),
+                Self::Puback(Ack { properties, .. })
+                | Self::Pubrec(Ack { properties, .. })
+                | Self::Pubrel(Ack { properties, .. })
+                | Self::Pubcomp(Ack { properties, .. })
+                | Self::Suback(Suback { properties, .. })
+                | Self::Unsuback(Unsuback { properties, .. }) => (
+                    &mut properties.user_properties,
+                    &mut properties.reason_string,
+                ),
+                Self::Connect(_)
+                | Self::Publish(_)
+                | Self::Subscribe(_)
+                | Self::Unsubscribe(_)
+                | Self::Pingreq
+                | Self::Pingresp => return self,
+            };
+        *user_properties = UserProperties::NONE;
         if reason_string {
             *reason = None;
         }

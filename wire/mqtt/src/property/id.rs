@@ -33,14 +33,14 @@ impl Scope {
     pub(crate) const UNSUBSCRIBE: Self = Self::packet(PacketType::Unsubscribe);
     pub(crate) const DISCONNECT: Self = Self::packet(PacketType::Disconnect);
     pub(crate) const AUTH: Self = Self::packet(PacketType::Auth);
-    /// The packets that carry a reason and nothing special: PUBACK, PUBREC, PUBREL, PUBCOMP,
-    /// SUBACK and UNSUBACK. Their rules are the same.
+    /// The packets that carry only a reason string and user properties: PUBACK, PUBREC, PUBREL, PUBCOMP, SUBACK
+    /// and UNSUBACK. Their rules are the same.
     pub(crate) const ACK: Self = Self::packet(PacketType::Puback);
 
     const MESSAGE: Self = Self::PUBLISH.or(Self::WILL);
-    const AUTHENTICATES: Self = Self::CONNECT.or(Self::CONNACK).or(Self::AUTH);
-    const CONNECTS: Self = Self::CONNECT.or(Self::CONNACK);
-    const EXPLAINS: Self = Self::CONNACK
+    const WITH_AUTHENTICATION: Self = Self::CONNECT.or(Self::CONNACK).or(Self::AUTH);
+    const CONNECT_OR_CONNACK: Self = Self::CONNECT.or(Self::CONNACK);
+    const WITH_REASON_STRING: Self = Self::CONNACK
         .or(Self::ACK)
         .or(Self::DISCONNECT)
         .or(Self::AUTH);
@@ -102,24 +102,24 @@ properties! {
     ResponseTopic = 0x08, Text, MESSAGE;
     CorrelationData = 0x09, Binary, MESSAGE;
     SubscriptionId = 0x0b, VarIntNonZero, PUBLISH or SUBSCRIBE;
-    SessionExpiryInterval = 0x11, FourBytes, CONNECTS or DISCONNECT;
+    SessionExpiryInterval = 0x11, FourBytes, CONNECT_OR_CONNACK or DISCONNECT;
     AssignedClientId = 0x12, Text, CONNACK;
     ServerKeepAlive = 0x13, TwoBytes, CONNACK;
-    AuthenticationMethod = 0x15, Text, AUTHENTICATES;
-    AuthenticationData = 0x16, Binary, AUTHENTICATES;
+    AuthenticationMethod = 0x15, Text, WITH_AUTHENTICATION;
+    AuthenticationData = 0x16, Binary, WITH_AUTHENTICATION;
     RequestProblemInformation = 0x17, Bool, CONNECT;
     WillDelayInterval = 0x18, FourBytes, WILL;
     RequestResponseInformation = 0x19, Bool, CONNECT;
     ResponseInformation = 0x1a, Text, CONNACK;
     ServerReference = 0x1c, Text, CONNACK or DISCONNECT;
-    ReasonString = 0x1f, Text, EXPLAINS;
-    ReceiveMaximum = 0x21, TwoBytesNonZero, CONNECTS;
-    TopicAliasMaximum = 0x22, TwoBytes, CONNECTS;
+    ReasonString = 0x1f, Text, WITH_REASON_STRING;
+    ReceiveMaximum = 0x21, TwoBytesNonZero, CONNECT_OR_CONNACK;
+    TopicAliasMaximum = 0x22, TwoBytes, CONNECT_OR_CONNACK;
     TopicAlias = 0x23, TwoBytesNonZero, PUBLISH;
     MaximumQos = 0x24, Bool, CONNACK;
     RetainAvailable = 0x25, Bool, CONNACK;
     UserProperty = 0x26, Pair, ANY;
-    MaximumPacketSize = 0x27, FourBytesNonZero, CONNECTS;
+    MaximumPacketSize = 0x27, FourBytesNonZero, CONNECT_OR_CONNACK;
     WildcardSubscriptionAvailable = 0x28, Bool, CONNACK;
     SubscriptionIdsAvailable = 0x29, Bool, CONNACK;
     SharedSubscriptionAvailable = 0x2a, Bool, CONNACK;
@@ -132,12 +132,12 @@ impl PropertyId {
     }
 
     /// Whether this property may appear in `scope` at all.
-    pub(crate) const fn fits(self, scope: Scope) -> bool {
+    pub(crate) const fn is_allowed_in(self, scope: Scope) -> bool {
         self.scopes().contains(scope)
     }
 
     /// Whether this property may appear in `scope` more than once.
-    pub(crate) const fn repeats(self, scope: Scope) -> bool {
+    pub(crate) const fn may_repeat_in(self, scope: Scope) -> bool {
         // [v5 3.3.4-3]: a delivery names each subscription that it matched.
         matches!(self, Self::UserProperty)
             || matches!(self, Self::SubscriptionId) && scope.contains(Scope::PUBLISH)

@@ -15,7 +15,7 @@ pub struct SubscriptionIds<'a>(Source<'a>);
 
 #[derive(Clone, Copy)]
 enum Source<'a> {
-    /// A section that was checked, with other properties between.
+    /// A validated property section, which may hold other properties too.
     Section(&'a [u8]),
     Values(&'a [u32]),
 }

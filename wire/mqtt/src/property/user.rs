@@ -17,7 +17,7 @@ pub struct UserProperties<'a>(Source<'a>);
 
 #[derive(Clone, Copy)]
 enum Source<'a> {
-    /// A section that was checked, with other properties between.
+    /// A validated property section, which may hold other properties too.
     Section(&'a [u8]),
     Pairs(&'a [(&'a str, &'a str)]),
 }

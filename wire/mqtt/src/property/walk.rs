@@ -53,7 +53,8 @@ impl<'a> Value<'a> {
     }
 }
 
-/// The properties of a section, one by one; checks types and values, not who carries them.
+/// The properties of a section, one by one; checks types and values, but not whether the packet type allows
+/// them.
 #[derive(Clone, Debug)]
 pub(crate) struct Walk<'a> {
     reader: Reader<'a>,
@@ -159,13 +160,13 @@ pub(crate) fn decode<'a>(
     let mut seen = 0_u64;
     for item in Walk::new(section) {
         let (property, value) = item?;
-        if !property.fits(scope) {
+        if !property.is_allowed_in(scope) {
             return Err(DecodeError::PropertyMisplaced {
                 property: property.byte(),
             });
         }
         let bit = 1 << property.byte();
-        if seen & bit != 0 && !property.repeats(scope) {
+        if seen & bit != 0 && !property.may_repeat_in(scope) {
             return Err(DecodeError::PropertyTwice {
                 property: property.byte(),
             });
