@@ -240,3 +240,12 @@ def test_a_disk_without_room(start):
     # What was asked for and never acknowledged is not stored, and the exit code says so.
     assert broker.process.wait(20) == 1, broker.log()
     broker.process.returncode = 0
+
+
+@pytest.mark.config({"mqtt.exclusive_subscription": True})
+def test_an_unsubscribe_is_stored_with_or_without_the_exclusive_prefix(broker):
+    client = broker.client("s", **kept(wire.V5))
+    assert client.subscribe(("$exclusive/a", 1), ("b", 1), ("c", 1)).codes == [1, 1, 1]
+    assert client.unsubscribe("a", "$exclusive/b").codes == [0, 0]
+    client = again(broker, False).client("s", **kept(wire.V5))
+    assert client.unsubscribe("a", "b", "c").codes == [0x11, 0x11, 0]

@@ -12,7 +12,7 @@ use wire_mqtt::{
 };
 
 use crate::engine::Engine;
-use crate::engine::events::{is_system, text_of};
+use crate::engine::events::{is_system, text_as_indexed};
 use crate::engine::receive::Step;
 use crate::interface::{Interested, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
@@ -87,8 +87,11 @@ impl Engine {
         let mark = session.mark;
         self.event_handler()
             .notify_unsubscribed(key, id, (target, properties));
-        self.clients
-            .write_unsubscription(key, text_of(target).into());
+        // With or without `$exclusive/`, a filter names the same subscription. Its record has the spelling of the SUBSCRIBE.
+        if let Some(subscription) = self.router.subscription(id, key) {
+            let text = text_as_indexed(self.router.index().target(id), &subscription);
+            self.clients.write_unsubscription(key, text.into());
+        }
         self.end_subscription(key, id, mark, out);
         self.forget_subscription(key, id);
         ReasonCode::Success
