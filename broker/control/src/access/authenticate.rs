@@ -46,6 +46,14 @@ use queues::Queues;
 /// Maximum length of a password, user name or authentication data; large enough for a token. Longer ones are refused.
 pub(super) const SECRET_BYTES_MAX: usize = 16 << 10;
 
+/// Whether a field exceeds [`SECRET_BYTES_MAX`].
+pub(super) fn is_too_long(credentials: &Credentials) -> bool {
+    let username = credentials.username.as_deref().unwrap_or("");
+    let password = credentials.password.as_deref().unwrap_or(&[]);
+    let data_bytes = credentials.step.as_ref().map_or(0, |step| step.data.len());
+    username.len().max(password.len()).max(data_bytes) > SECRET_BYTES_MAX
+}
+
 /// Settings of the authentication workers.
 #[derive(Clone, Debug)]
 pub struct AuthSettings {
@@ -175,10 +183,7 @@ impl AuthWorkers {
         connection: ConnectionKey,
         credentials: Credentials,
     ) -> Option<ControlInput> {
-        let username = credentials.username.as_deref().unwrap_or("");
-        let password = credentials.password.as_deref().unwrap_or(&[]);
-        let data_bytes = credentials.step.as_ref().map_or(0, |step| step.data.len());
-        if username.len().max(password.len()).max(data_bytes) > SECRET_BYTES_MAX {
+        if is_too_long(&credentials) {
             let verdict = self.counters.count(Err(ReasonCode::BadUserNameOrPassword));
             return Some(self.reply(connection, &credentials, verdict));
         }

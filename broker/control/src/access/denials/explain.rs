@@ -7,6 +7,7 @@ use shard_engine::{
 use wire_mqtt::ReasonCode;
 
 use super::DenialEvent;
+use crate::access::authenticate::is_too_long;
 use crate::access::chain::AccessChain;
 use crate::clock::wall_time;
 
@@ -219,8 +220,10 @@ pub(crate) fn authentication_event(
             .to_owned()
     } else if let Some(step) = &credentials.step {
         format!("authentication with {} failed", step.method)
-    } else if progress.is_none() {
+    } else if is_too_long(credentials) {
         "its user name or password is too long".to_owned()
+    } else if progress.is_none() {
+        "`cinfo` refuses it".to_owned()
     } else if let Some(name) = progress.and_then(|it| access.chain.name_at(it)) {
         match progress.and_then(Progress::cause) {
             Some(cause) => format!("`{name}` refuses it: {cause}"),
