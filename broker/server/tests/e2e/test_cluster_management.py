@@ -100,8 +100,6 @@ def test_a_client_is_found_traced_and_kicked_from_any_node(nodes):
     assert ok(nodes[0], "GET", "/clients/c2/why")["node"] == "n2"
     assert call(nodes[0], "GET", "/clients/nobody")[1]["code"] == "CLIENTID_NOT_FOUND"
     with stream(nodes[0], "/watch?clientid=c2") as watched:
-        # A barrier: shards report their metrics after they have installed the watch.
-        nodes[2].metrics()
         second.publish("seen/there", "x", 1)
         assert b"seen/there" in watched.readline()
     until(lambda: "seen/there" in nodes[1].get("/api/v5/trace/t/download"), "the trace has the packet")
