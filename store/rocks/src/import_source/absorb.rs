@@ -7,6 +7,7 @@ use std::path::Path;
 use store_model::{
     ImportRecord, Number, Numbers, Operation, StreamWrite, UnixMillis, WallClock, Writer,
 };
+use tracing::warn;
 use wire_message::ShardId;
 
 use super::{ImportPhase, ImportSource};
@@ -39,7 +40,7 @@ impl Database {
                 self.group(),
             );
             for phase in [ImportPhase::Sessions, ImportPhase::Messages] {
-                source.items(phase, &mut |_, item| {
+                let damaged = source.items(phase, &mut |_, item| {
                     if phase == ImportPhase::Messages {
                         let last = sequences.entry(item.producer).or_insert(0);
                         if item.sequence <= *last {
@@ -57,6 +58,12 @@ impl Database {
                     }
                     Ok(())
                 })?;
+                if damaged > 0 {
+                    warn!(
+                        code = "import_damaged",
+                        damaged, "An import has skipped damaged records"
+                    );
+                }
             }
             writer.finish_group(&mut group);
             self.write_synced(&group).map_err(io::Error::other)?;
