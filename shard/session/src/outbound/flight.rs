@@ -275,7 +275,7 @@ impl Flight {
 
     pub(super) fn peek_resend(&self, window: usize) -> Option<&Delivery> {
         let mut waiting = self.resends.iter().filter_map(|id| self.entry(*id));
-        let next = waiting.find(|entry| !entry.open)?;
+        let next = waiting.find(|entry| !entry.open && !entry.blocked)?;
         next.stage.delivery().filter(|_| self.open < window)
     }
 
