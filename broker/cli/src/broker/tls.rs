@@ -43,7 +43,7 @@ pub(super) struct BrokerTls {
 impl BrokerTls {
     #[expect(
         deprecated,
-        reason = "ring lacks key exchange against quantum computers, which decision 17 weighs"
+        reason = "ring has no post-quantum key exchange; see ADR 17"
     )]
     pub(super) fn new(address: IpAddr, pin: CertificatePin) -> Self {
         let provider = Arc::new(rustls::crypto::ring::default_provider());

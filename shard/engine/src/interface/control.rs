@@ -310,7 +310,7 @@ impl Eq for AuthState {}
 /// Omits the contents.
 impl fmt::Debug for AuthState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Memory")
+        f.write_str("AuthState")
     }
 }
 
