@@ -326,7 +326,7 @@ def test_checks_refuse_clients_that_need_not_prove_anything(start):
     broker = start({"authentication": [{"mechanism": "cinfo", "checks": checks}], "authentication_settings.allow_anonymous": True})
     broker.client("c").quiet()
     broker.dial().connect("test-1", code=BAD_USER_NAME_OR_PASSWORD)
-    until(lambda: "`cinfo` refuses it" in broker.get("/api/v5/audit?kind=refusal"), "the denial names the check")
+    until(lambda: "`cinfo` refuses it" in broker.get("/api/v5/audit?kind=denial"), "the denial names the check")
 
 
 @pytest.mark.serial
