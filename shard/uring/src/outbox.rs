@@ -117,6 +117,11 @@ impl Outbox {
         self.copied.capacity()
     }
 
+    /// Bytes in the buffer, which excludes shared payloads.
+    pub(crate) fn copied_bytes(&self) -> usize {
+        self.copied.len()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.copied.clear();
         self.splices.clear();

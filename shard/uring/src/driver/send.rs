@@ -22,7 +22,12 @@ impl Driver {
             slot.dirty = true;
             self.dirty.push(socket.index);
         }
-        Some(slot.queued.get_or_insert_with(|| self.pool.take(bytes)))
+        // A burst of small writes would otherwise grow a small buffer into cold memory each time.
+        let take = || {
+            self.pool
+                .take(bytes.max(usize::from(slot.last_send_kib) << 10))
+        };
+        Some(slot.queued.get_or_insert_with(take))
     }
 
     /// Number of bytes that are queued or in flight.
@@ -96,6 +101,7 @@ impl Driver {
         let Some(outbox) = slot.queued.take() else {
             return;
         };
+        slot.last_send_kib = u8::try_from(outbox.copied_bytes().div_ceil(1024)).unwrap_or(u8::MAX);
         let Some(descriptor) = slot.descriptor.as_ref().filter(|_| !outbox.is_empty()) else {
             self.pool.recycle(outbox);
             return;
@@ -257,4 +263,24 @@ pub(super) fn send_nonblocking(
             .raw_os_error()
             .unwrap_or(libc::EIO)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixStream;
+
+    use crate::{Driver, DriverSettings};
+
+    #[test]
+    fn a_burst_of_small_writes_reuses_the_buffer_of_the_last_burst() {
+        let mut driver = Driver::new(DriverSettings::default()).unwrap();
+        let (near, _far) = UnixStream::pair().unwrap();
+        let socket = driver.attach_unwatched(near.into(), 0).unwrap();
+        for _ in 0..20 {
+            driver.outbox(socket, 4000).unwrap().push(&[0; 4000]);
+        }
+        driver.flush_socket(socket);
+        assert_eq!(driver.queued_bytes(socket), 0);
+        assert!(driver.outbox(socket, 4000).unwrap().capacity() >= 80_000);
+    }
 }
