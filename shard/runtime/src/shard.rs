@@ -295,6 +295,10 @@ impl Shard {
             {
                 return self.query_translators(*request_id, clients, command.as_ref());
             }
+            if let ControlInput::Authenticated { connection, .. } = *input {
+                // Its CONNECT resumes within the time budget for new connections.
+                self.queue_pending(connection, false);
+            }
             self.handle_input(Input::Control(input));
             // One admin query per turn, so that clients are served between pages.
             if is_query {

@@ -8,7 +8,7 @@ use shard_engine::ConnectionKey;
 use super::Shard;
 use crate::limits::{NEW_CONNECTIONS_DIVISOR, NEW_CONNECTIONS_TIME_MAX, NEW_CONNECTIONS_TIME_MIN};
 
-/// New connections that have not been served yet, oldest first.
+/// Connections that are new or have just been authenticated, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct PendingConnections(VecDeque<ConnectionKey>);
 
