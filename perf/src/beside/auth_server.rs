@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use shard_uring::run_when_idle;
+
 /// The response that allows a client.
 const ALLOW: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
 
@@ -22,6 +24,8 @@ impl AuthServer {
         let (address, is_stopped) = (listener.local_addr()?, Arc::<AtomicBool>::default());
         let stop = Arc::clone(&is_stopped);
         thread::spawn(move || {
+            // A real backend runs on another machine, and cannot preempt the broker or the generator.
+            _ = run_when_idle();
             for stream in listener.incoming() {
                 if stop.load(Ordering::Relaxed) {
                     return;
