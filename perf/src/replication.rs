@@ -138,6 +138,7 @@ fn compare_sessions(bench: &Bench, options: &ReplicationOptions, table: &mut Tab
     Ok(())
 }
 
+/// The table cells of one figure: Skein's value, `RabbitMQ`'s value and their ratio.
 fn cells(unit: Unit, own: f64, theirs: Option<f64>) -> [String; 3] {
     let ratio = Unit::Ratio.format_option(theirs.map(|it| own / it));
     [unit.format(own), unit.format_option(theirs), ratio]

@@ -171,6 +171,7 @@ fn inflight_limit(value: &Value) -> Value {
     }
 }
 
+/// Translates `allow_duplicate_messages` to `mqtt.overlapping_subscriptions`.
 fn overlapping(value: &Value) -> Value {
     if flag(value) == Some(true) {
         "each"

@@ -86,6 +86,8 @@ fn replication(config: &Config) -> ReplicatedMode {
     }
 }
 
+/// How long a minority of the core nodes waits before it runs `skein cluster recover` by itself;
+/// `None` for `auto`.
 const fn recover_after(config: &Config) -> Option<Duration> {
     match config.cluster.recover_after {
         Auto::Auto => None,

@@ -238,6 +238,7 @@ impl<'a> Machine<'a> {
             .map_or(Ok(found), |range| slice(found, range))
     }
 
+    /// The value at which a path starts: a computed field, the `FOREACH` item or an input column.
     #[inline(always)]
     fn root(&self, root: Root) -> Result<Value<'a>> {
         match root {

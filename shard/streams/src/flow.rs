@@ -67,7 +67,7 @@ impl Flow {
         self.remove(0)
     }
 
-    /// Removes the oldest parked message.
+    /// Removes the oldest entry whose message is held by the engine instead of this queue.
     pub(crate) fn drop_oldest(&mut self) -> Option<QueuedMessage> {
         let oldest = self.queue.iter().position(|it| it.packet.is_none())?;
         self.remove(oldest)

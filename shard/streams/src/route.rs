@@ -82,6 +82,8 @@ impl Streams {
         )
     }
 
+    /// Restores the client's packet ID in a response, and returns the stream to send it on. `last`
+    /// means that the response ends the exchange, which frees the ID.
     fn route_response(&mut self, packet: &mut [u8], last: bool) -> Stream {
         let Some((at, engine_id)) = packet_id(packet) else {
             return Stream::CONTROL;

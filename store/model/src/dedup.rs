@@ -1,4 +1,6 @@
 //! Deduplication of QoS 2 messages that are retransmitted after a restart.
+//!
+//! An *origin* identifies a message, usually by its publisher's session and its packet ID.
 
 use wire_message::Seed;
 

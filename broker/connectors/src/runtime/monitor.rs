@@ -1,4 +1,4 @@
-//! Once a second: rates, alarms and log events of all units.
+//! Once a second: rates, alarms and log events of each unit (a connector, action or source).
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex};

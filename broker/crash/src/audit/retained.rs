@@ -1,4 +1,6 @@
 //! Checks that a retained message is the last acknowledged one or newer.
+//!
+//! A *probe* is a client that subscribes in order to read back the retained messages.
 
 use std::collections::BTreeMap;
 

@@ -228,6 +228,7 @@ impl Tap {
 }
 
 impl TapState {
+    /// Gives the rule runner the current time and whether the store is lagging, before rules run.
     fn prepare(&mut self, journal: &Journal, now: Instant) {
         let nanos = journal.clock().at(now).0 * 1_000_000 + now.as_nanos() % 1_000_000;
         self.runner.set_time(nanos.cast_signed());

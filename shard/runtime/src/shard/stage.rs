@@ -1,4 +1,6 @@
 //! Buffers the MQTT output of layered connections until the end of the turn.
+//!
+//! A *layered* connection carries more than plain MQTT: TLS, WebSocket, QUIC or a gateway protocol.
 
 use core::ops::Range;
 

@@ -158,7 +158,8 @@ impl Flight {
         self.entry_mut(id).filter(|entry| !entry.open)
     }
 
-    /// Marks an unsent delivery as blocked; false if the window has no such kept delivery.
+    /// Takes an unsent delivery out of the in-flight window because its QUIC stream is blocked.
+    /// False if it is not in the window, or its message is not stored for retransmission.
     pub(super) fn mark_blocked(&mut self, id: PacketId) -> bool {
         let entry = self.entry_mut(id);
         let Some(entry) = entry.filter(|entry| entry.open && entry.stage.delivery().is_some())

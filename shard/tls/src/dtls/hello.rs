@@ -41,7 +41,8 @@ impl<'a> ClientHello<'a> {
         first_message(HELLO_VERIFY_REQUEST, self.record_sequence, &body)
     }
 
-    /// A stand-in for the hello without a cookie that the client sent first.
+    /// A synthetic first `ClientHello`, without a cookie. It is fed to OpenSSL so that its sequence
+    /// numbers include the cookie exchange, which it did not see.
     pub(super) fn predecessor(&self) -> Vec<u8> {
         // No session ID, no cookie, one suite, no compression.
         let rest = [0, 0, 0, 2, 0xC0, 0xA8, 1, 0];

@@ -48,7 +48,8 @@ impl Audited for Chain {
     fn audit(&self, _: &mut AuditNames) {}
 }
 
-/// The chain in a gateway's `settings` with flat keys: an object if it has one entry, otherwise an array.
+/// The chain in a gateway's `settings` with EMQX's flat keys, such as `url` for `http.url`: an
+/// object for one entry, an array for several, and `None` if it is empty.
 pub(super) fn shown(settings: &Value) -> Option<Value> {
     let flat = |entry| {
         let mut flat = shape::flat(List::Authenticators, entry);

@@ -7,7 +7,9 @@ use crate::contract::Failure;
 /// Messages, and for a failure its answer and whether that is a rejection.
 pub(super) type Run = (Range<usize>, Result<(), (String, bool)>);
 
-/// Splits the `result` for the messages `range`. Of a result per message, each rejection is a run.
+/// Splits a batch's `result` into ranges of adjacent messages that all succeeded or all need a
+/// retry. Each individually rejected message gets its own range. A result for the whole batch gives
+/// one range.
 pub(super) fn runs(range: Range<usize>, result: Result<(), Failure>) -> Vec<Run> {
     let simple = |result: Result<(), Failure>| {
         result.map_err(|failure| match failure {

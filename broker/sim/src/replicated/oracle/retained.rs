@@ -48,6 +48,8 @@ impl Retained {
         })
     }
 
+    /// Checks that a node's store has every acknowledged retained message, or a later one of its
+    /// topic.
     pub(in crate::replicated) fn check(&self, node: NodeId, image: &Image) -> Checked {
         let held = stored(image);
         self.acknowledged.iter().try_for_each(|message| {

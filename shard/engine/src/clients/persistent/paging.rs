@@ -140,7 +140,8 @@ impl Clients {
     /// Adds a page to the in-memory queue, plus the entries in its range that were written after the read was issued.
     /// `after` is the cursor for the next page, and `seen` holds the numbers of the entries already read.
     ///
-    /// Returns whether the queue must be purged of revoked messages.
+    /// Returns whether the queue must be checked for messages that the client's ACL or mount point
+    /// does not allow.
     pub(crate) fn merge_page(
         &mut self,
         key: SessionKey,

@@ -117,7 +117,8 @@ impl Engine {
         Ok(packets.len())
     }
 
-    /// Reports sent bytes beyond those that this shard has produced. False if it is not proxied.
+    /// Tells the session's leader how many of its bytes were sent to the client: `bytes` minus
+    /// those that this shard queued itself. False if the connection is not proxied.
     #[cold]
     pub(crate) fn forward_sent(&mut self, key: ConnectionKey, bytes: u32) -> bool {
         let connection = self.clients.connections.get_mut(key);
@@ -201,7 +202,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Has the parked CONNECT placed again, in the partition of its authenticated client ID.
+    /// Retries the parked CONNECT in `partition`, which owns its authenticated client ID. A second
+    /// redirect refuses the connection.
     fn follow_redirect(
         &mut self,
         key: ConnectionKey,
