@@ -133,7 +133,7 @@ impl Shared {
         (0..=u8::MAX).take(self.shards).map(ShardId)
     }
 
-    /// Whether every shard answers within a second. Concurrent callers share one request.
+    /// Whether every shard answers within a second. Concurrent callers share the next request.
     pub(crate) async fn are_shards_responsive(&self) -> bool {
         let reports = self.dispatcher.reports().await;
         reports.shards.len() == self.shards && reports.shards.iter().all(Option::is_some)

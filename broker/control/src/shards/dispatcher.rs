@@ -109,10 +109,10 @@ impl DispatcherHandle {
 
     /// Traces the packets of `target` until the receiver is dropped; `None` if the limit on traces is reached.
     pub(crate) async fn trace(&self, target: TraceTarget) -> Option<TraceEvents> {
-        let events = self.call(|reply| Request::Trace(target, reply)).await?;
+        let events = self.call(|reply| Request::Trace(target, reply)).await??;
         // A barrier, so that no packet is missed after this returns.
         self.reports().await;
-        events
+        Some(events)
     }
 
     /// Replaces the set of topics whose messages are counted.
