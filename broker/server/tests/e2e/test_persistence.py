@@ -243,9 +243,9 @@ def test_a_disk_without_room(start):
 
 
 @pytest.mark.config({"mqtt.exclusive_subscription": True})
-def test_an_unsubscribe_is_stored_with_or_without_the_exclusive_prefix(broker):
+def test_an_unsubscribe_is_stored_in_any_spelling_of_the_filter(broker):
     client = broker.client("s", **kept(wire.V5))
-    assert client.subscribe(("$exclusive/a", 1), ("b", 1), ("c", 1)).codes == [1, 1, 1]
-    assert client.unsubscribe("a", "$exclusive/b").codes == [0, 0]
+    assert client.subscribe(("$exclusive/a", 1), ("b", 1), ("c", 1), ("$share/$queue/d", 1)).codes == [1] * 4
+    assert client.unsubscribe("a", "$exclusive/b", "$share/$queue/d").codes == [0] * 3
     client = again(broker, False).client("s", **kept(wire.V5))
-    assert client.unsubscribe("a", "b", "c").codes == [0x11, 0x11, 0]
+    assert client.unsubscribe("a", "b", "c", "$queue/d").codes == [0x11, 0x11, 0, 0x11]
