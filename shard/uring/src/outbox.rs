@@ -117,9 +117,9 @@ impl Outbox {
         self.copied.capacity()
     }
 
-    /// Bytes in the buffer, which excludes shared payloads.
-    pub(crate) fn copied_bytes(&self) -> usize {
-        self.copied.len()
+    /// The capacity, up to what growth by doubling could have reached for the current contents.
+    pub(crate) fn needed_capacity(&self) -> usize {
+        self.copied.capacity().min(2 * self.copied.len())
     }
 
     pub(crate) fn clear(&mut self) {

@@ -62,7 +62,7 @@ pub(crate) struct Slot {
     pub(crate) in_flight: InFlight,
     pub(crate) descriptor: Option<OwnedFd>,
     pub(crate) generation: u32,
-    /// KiB copied for the last send, which predicts the size of the next.
+    /// KiB of buffer that the last send needed, which predicts the next.
     pub(crate) last_send_kib: u8,
     pub(crate) phase: Phase,
     /// Whether the socket is in the flush list.

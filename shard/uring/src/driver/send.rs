@@ -101,7 +101,8 @@ impl Driver {
         let Some(outbox) = slot.queued.take() else {
             return;
         };
-        slot.last_send_kib = u8::try_from(outbox.copied_bytes().div_ceil(1024)).unwrap_or(u8::MAX);
+        slot.last_send_kib =
+            u8::try_from(outbox.needed_capacity().div_ceil(1024)).unwrap_or(u8::MAX);
         let Some(descriptor) = slot.descriptor.as_ref().filter(|_| !outbox.is_empty()) else {
             self.pool.recycle(outbox);
             return;
