@@ -30,7 +30,7 @@ impl Levels {
     }
 
     /// Builds the `tracing` filter. Dependencies are limited to warnings, and rustls, which warns
-    /// about every non-TLS client, to errors. The LDAP and Raft crates are silenced, because their
+    /// about every non-TLS client, to errors. The LDAP, Raft and Redis crates are silenced, because their
     /// callers log their errors.
     pub(super) fn targets(&self) -> Targets {
         let level = level_filter(self.all);
@@ -40,6 +40,7 @@ impl Levels {
             .with_target("rustls", level.min(LevelFilter::ERROR))
             .with_target("ldap3_proto", LevelFilter::OFF)
             .with_target("openraft", LevelFilter::OFF)
+            .with_target("redis", LevelFilter::OFF)
             .with_targets(CRATE_PREFIXES.map(|name| (name, level)))
             .with_targets(modules.map(|(path, level)| (path, level_filter(level))))
     }
