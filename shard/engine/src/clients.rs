@@ -346,7 +346,12 @@ impl Clients {
     /// Flushes the buffered fast-path acknowledgements.
     pub(crate) fn flush_acks(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let (start, count) = (out.bytes.len(), index(self.answers.len()) / PLAIN_ACK_BYTES);
-        out.bytes.extend_from_slice(&self.answers);
+        // A single acknowledgement is cheaper to copy without a call.
+        if let Ok(single) = <[u8; PLAIN_ACK_BYTES as usize]>::try_from(self.answers.as_slice()) {
+            out.bytes.extend(single);
+        } else {
+            out.bytes.extend_from_slice(&self.answers);
+        }
         self.answers.clear();
         self.sent_now(key, Traffic::of_others(count), start, out);
     }
