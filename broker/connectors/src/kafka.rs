@@ -207,3 +207,15 @@ fn check_topic(name: &str) -> Result<(), &'static str> {
     }
     Ok(())
 }
+
+/// A mock cluster of one broker, with the topic `t`.
+#[cfg(test)]
+fn mock_cluster(
+    partitions: i32,
+) -> rdkafka::mocking::MockCluster<'static, rdkafka::producer::DefaultProducerContext> {
+    // The mock uses OpenSSL before `Kafka::new` does, and only the first use can disable the exit handler.
+    openssl::init();
+    let cluster = rdkafka::mocking::MockCluster::new(1).unwrap();
+    cluster.create_topic("t", partitions, 1).unwrap();
+    cluster
+}

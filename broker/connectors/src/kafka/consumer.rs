@@ -296,12 +296,11 @@ fn commit_start(
 #[cfg(test)]
 mod tests {
     use rdkafka::consumer::BaseConsumer;
-    use rdkafka::mocking::MockCluster;
     use rdkafka::producer::{FutureProducer, FutureRecord};
     use serde_json::json;
     use tokio::sync::{Mutex, Notify};
 
-    use super::super::KafkaAction;
+    use super::super::{KafkaAction, mock_cluster};
     use super::*;
     use crate::contract::{Action as _, Connector as _, Identity};
     use crate::harness::{action, connector, render};
@@ -328,8 +327,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_record_that_is_not_durable_is_read_again() {
-        let cluster = MockCluster::new(1).unwrap();
-        cluster.create_topic("t", 1, 1).unwrap();
+        let cluster = mock_cluster(1);
         let settings = json!({"bootstrap_hosts": cluster.bootstrap_servers()});
         let kafka: Kafka = connector(&settings).unwrap();
         let session = kafka.connect(&Identity::default()).await.unwrap();
@@ -358,8 +356,7 @@ mod tests {
 
     /// The first record that a group with `offset` in partition 0 reads, if only `filled` has one.
     async fn first_record(offset: i64, filled: i32) -> SourceMessage {
-        let cluster = MockCluster::new(1).unwrap();
-        cluster.create_topic("t", 2, 1).unwrap();
+        let cluster = mock_cluster(2);
         let settings = json!({"bootstrap_hosts": cluster.bootstrap_servers()});
         let kafka: Kafka = connector(&settings).unwrap();
         let source: KafkaSource = serde_json::from_value(json!({"topic": "t"})).unwrap();

@@ -212,10 +212,10 @@ fn is_about_record(code: Code, is_topic_templated: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use rdkafka::mocking::MockCluster;
     use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
     use serde_json::json;
 
+    use super::super::mock_cluster;
     use super::*;
     use crate::contract::{Connector as _, Identity};
     use crate::harness::{action, connector, render};
@@ -237,8 +237,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_that_the_broker_refuses_is_sent_record_by_record() {
-        let cluster = MockCluster::new(1).unwrap();
-        cluster.create_topic("t", 1, 1).unwrap();
+        let cluster = mock_cluster(1);
         let settings = json!({"bootstrap_hosts": cluster.bootstrap_servers()});
         let mut action: KafkaAction = action(&settings, &json!({"topic": "t"})).unwrap();
         // A request holds up to three records, and waits for them.
