@@ -35,14 +35,13 @@ mod telemetry;
 mod transports;
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::process::ExitCode;
 
 use anyhow::Context as _;
 use broker_cli::{Cli, Command, Escaped, Outcome};
 use broker_control::random_bytes;
 use clap::Parser as _;
 
-fn main() -> ExitCode {
+fn main() {
     allocator::use_small_pages();
     abort_on_panic();
     // The broker starts these commands itself, so help and completions do not list them.
@@ -55,15 +54,18 @@ fn main() -> ExitCode {
     } else {
         command(Cli::parse().into_command())
     };
-    match result {
-        Ok(outcome) => outcome.into(),
+    let code = match result {
+        Ok(outcome) => outcome.exit_code(),
         Err(error) => {
             let error = broker_config::scrubbed(&format!("{error:#}"));
             // There is nowhere to report a failure of stderr.
             let _ = writeln!(Escaped::new(io::stderr()), "skein: {error}");
-            ExitCode::FAILURE
+            1
         }
-    }
+    };
+    _ = io::stdout().flush();
+    // Skip exit handlers: they free global state of RocksDB and OpenSSL, which other threads may still use.
+    signal_hook::low_level::exit(code);
 }
 
 /// Makes a panic on any thread end the process in the test build too, as `panic = "abort"` does in the others.

@@ -43,6 +43,15 @@ def test_stop_with_nobody_connected(broker):
     assert time.monotonic() - begin < 3
 
 
+def test_exit_runs_no_destructors_of_native_libraries(start, tmp_path):
+    """Background threads may still be inside RocksDB or OpenSSL."""
+    broker = start(environment={"LD_DEBUG": "libs", "LD_DEBUG_OUTPUT": str(tmp_path / "loader")})
+    assert broker.terminate() == 0
+    calls = (tmp_path / f"loader.{broker.process.pid}").read_text()
+    assert "calling init" in calls
+    assert "calling fini" not in calls
+
+
 def test_stop_does_not_wait_for_a_stuck_client(start):
     broker = start({"shutdown.grace_period": "2s"})
     stuck = broker.dial(receive_buffer=4096)
