@@ -46,7 +46,7 @@ pub(crate) struct CompareOptions {
     /// Names of brokers, see `perf brokers`
     #[arg(long, value_delimiter = ',', required = true)]
     brokers: Vec<String>,
-    /// A suite (smoke, standard, shards, sweep, fixed, full), or comma-separated scenario names
+    /// Comma-separated suites (smoke, standard, shards, sweep, fixed, full) and scenario names
     #[arg(long, default_value = "standard")]
     scenarios: String,
     /// Number of rounds [default: 1 for smoke, 5 for full, otherwise 3]

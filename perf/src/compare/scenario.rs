@@ -96,23 +96,23 @@ impl Suite {
     }
 }
 
-/// The scenarios of a suite, or those named, and the suite that sets how long they take.
+/// The scenarios in a list of suites and scenario names, and the suite that sets how long they take.
 pub(crate) fn choose(wanted: &str) -> Result<(Vec<Scenario>, Suite)> {
     let mut all = load(&folder())?;
-    if let Ok(suite) = Suite::from_str(wanted, false) {
-        all.retain(|scenario| scenario.suites.contains(&suite));
-        return Ok((all, suite));
-    }
-    let names = wanted.split(',').collect::<Vec<_>>();
-    for name in &names {
-        if !all.iter().any(|scenario| scenario.name == *name) {
+    let selects = |name: &str, scenario: &Scenario| {
+        scenario.name == name
+            || Suite::from_str(name, false).is_ok_and(|suite| scenario.suites.contains(&suite))
+    };
+    for name in wanted.split(',') {
+        if !all.iter().any(|scenario| selects(name, scenario)) {
             let known = all.iter().map(|scenario| scenario.name.as_str());
             let known = known.collect::<Vec<_>>().join(", ");
             bail!("unknown scenario {name}; choose a suite, or from {known}");
         }
     }
-    all.retain(|scenario| names.contains(&scenario.name.as_str()));
-    Ok((all, Suite::Standard))
+    all.retain(|scenario| wanted.split(',').any(|name| selects(name, scenario)));
+    let suite = Suite::from_str(wanted, false).unwrap_or(Suite::Standard);
+    Ok((all, suite))
 }
 
 fn folder() -> PathBuf {
@@ -284,6 +284,14 @@ mod tests {
             .expect_err("it is none")
             .to_string();
         assert!(error.starts_with("unknown scenario nonsense"), "{error}");
+    }
+
+    #[test]
+    fn a_list_may_mix_suites_and_scenarios() {
+        let (scenarios, _) = choose("fixed,p2p-qos0,fixed-qos1").unwrap();
+        let names: Vec<_> = scenarios.iter().map(|it| it.name.as_str()).collect();
+        let expected = ["p2p-qos0", "fixed-qos0", "fixed-qos1", "fixed-4k-qos1"];
+        assert_eq!(names, expected);
     }
 
     #[test]
