@@ -129,6 +129,16 @@ impl Call {
             .map(PathBuf::from)
     }
 
+    /// The number of bytes that a `write` or `pwrite64` was asked to write.
+    pub(crate) fn write_length(&self) -> Option<u64> {
+        let from_end = match self.name.as_str() {
+            "write" => 0,
+            "pwrite64" => 1,
+            _ => return None,
+        };
+        self.arguments.rsplit(", ").nth(from_end)?.parse().ok()
+    }
+
     /// The last argument, a number.
     pub(crate) fn last_number(&self) -> Option<u64> {
         self.arguments.rsplit(", ").next()?.parse().ok()

@@ -126,6 +126,8 @@ impl DiskState {
     }
 
     fn begin(&mut self, call: &Call) {
+        // The thread is alive, so a sync of it without a result failed and was not interrupted.
+        self.syncs.remove(&call.thread);
         match call.name.as_str() {
             "fsync" | "fdatasync" => {
                 let Some(path) = call.file() else { return };
@@ -171,11 +173,10 @@ impl DiskState {
     }
 
     fn end(&mut self, call: &Call, result: Option<u64>) -> Result<(), String> {
-        let sync = self.syncs.remove(&call.thread);
         let Some(result) = result else { return Ok(()) };
         match call.name.as_str() {
             "fsync" | "fdatasync" => {
-                if let Some(covered) = sync {
+                if let Some(covered) = self.syncs.remove(&call.thread) {
                     self.mark_durable(covered);
                 }
             }
@@ -244,7 +245,8 @@ impl DiskState {
             if let Some(next) = &mut item.overwrite_at {
                 *next = end;
             }
-            item.is_torn = false;
+            // If the kill arrives while strace reads a result, it prints that of another thread.
+            item.is_torn = call.write_length().is_some_and(|length| length != bytes);
         }
     }
 

@@ -172,3 +172,31 @@ fn a_file_may_be_longer_if_the_process_ended_while_it_set_the_length() {
     let file = item(&ended, "/d/a");
     assert_eq!((file.written, file.is_torn), (600, false));
 }
+
+#[test]
+fn a_write_is_torn_unless_its_result_is_the_requested_length() {
+    for (name, offset) in [("write", ""), ("pwrite64", ", 10")] {
+        for (result, is_torn) in [(0, true), (102, true), (2492, false), (4096, true)] {
+            let disk_state = after(&format!(
+                "{CREATE}1 {name}(3</d/a>, \"\"..., 2492{offset} <unfinished ...>\n\
+                 1 <... {name} resumed>) = {result}\n"
+            ));
+            let file = item(&disk_state, "/d/a");
+            assert_eq!(file.is_torn, is_torn, "{name} = {result}");
+            assert_eq!(file.synced, 0);
+        }
+    }
+}
+
+#[test]
+fn a_killed_sync_is_in_progress_and_a_failed_one_is_not() {
+    let log = CREATE.replace("/d/a", "/d/1.log");
+    let killed = after(&format!("{log}1 fdatasync(3</d/1.log>) = ?\n"));
+    assert!(killed.is_log_syncing());
+    assert_eq!(item(&killed, "/d/1.log").synced, 0);
+    let failed = after(&format!(
+        "{log}1 fdatasync(3</d/1.log>) = -1 EIO (x)\n1 fsync(4</other/file>) = 0\n"
+    ));
+    assert!(!failed.is_log_syncing());
+    assert_eq!(item(&failed, "/d/1.log").synced, 0);
+}
