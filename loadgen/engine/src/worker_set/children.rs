@@ -90,9 +90,11 @@ impl WorkerProcess {
         };
         let mut line = serde_json::to_vec(message).expect("messages always serialize");
         line.push(b'\n');
-        commands
-            .write_all(&line)
-            .map_err(|error| failed("send a command", &error))
+        match commands.write_all(&line) {
+            // `listen` reports which child has exited, and why.
+            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+            result => result.map_err(|error| failed("send a command", &error)),
+        }
     }
 }
 
@@ -132,4 +134,27 @@ fn listen(number: u16, first: u16, output: ChildStdout, notices: &Sender<(u16, N
 
 fn failed(verb: &str, error: &std::io::Error) -> RunError {
     RunError::Process(format!("{verb}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_child_is_reported_by_its_listener_and_not_as_a_broken_pipe() {
+        let mut command = process::Command::new("true");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().expect("it starts");
+        let (commands, output) = (child.stdin.take(), child.stdout.take());
+        child.wait().expect("it exits");
+        let mut worker = WorkerProcess { child, commands };
+        worker.write(&"command").expect("the write is ignored");
+
+        let (sender, notices) = std::sync::mpsc::channel();
+        listen(1, 0, output.expect("it was piped"), &sender);
+        assert!(matches!(
+            notices.try_recv(),
+            Ok((0, Notice::Failed(reason))) if reason == "process 1: exited unexpectedly"
+        ));
+    }
 }
