@@ -71,15 +71,14 @@ impl Launch {
     /// Starts the broker without waiting for it to listen.
     pub(crate) fn spawn(&self) -> Result<Broker, String> {
         let failed = |error: std::io::Error| format!("start the broker: {error}");
-        let port = free_port().map_err(failed)?;
+        let address = free_address().map_err(failed)?;
         let config = self.folder.join("skein.conf");
-        fs::write(&config, self.config(port)).map_err(failed)?;
+        fs::write(&config, self.config(address)).map_err(failed)?;
         let mut command = match &self.recording {
             Some(path) => recording::command(path, &self.binary),
             None => Command::new(&self.binary),
         };
         command.arg("run").arg("--config").arg(&config);
-        let address = (Ipv4Addr::LOCALHOST, port).into();
         let mut broker = Broker::run(command, &self.log(), address)?;
         if self.recording.is_some() {
             broker.pid = traced_pid(&mut broker.child, broker.pid, &self.binary)?;
@@ -87,7 +86,7 @@ impl Launch {
         Ok(broker)
     }
 
-    fn config(&self, port: u16) -> String {
+    fn config(&self, address: SocketAddr) -> String {
         let durability = match self.durability.sync_interval() {
             None => String::new(),
             Some(interval) => format!(
@@ -96,7 +95,7 @@ impl Launch {
             ),
         };
         format!(
-            "listeners.tcp.default.bind = \"127.0.0.1:{port}\"\napi.enable = false\n\
+            "listeners.tcp.default.bind = \"{address}\"\napi.enable = false\n\
              node.data_dir = \"{}\"\nnode.shards = {}\n\
              store.memory_bytes = 8MB\n{durability}{}",
             self.data().display(),
@@ -247,9 +246,11 @@ fn traced_pid(parent: &mut Child, pid: Pid, binary: &Path) -> Result<Pid, String
     Err("strace has not started the broker".to_owned())
 }
 
-fn free_port() -> std::io::Result<u16> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    Ok(listener.local_addr()?.port())
+/// Each test process has its own loopback address. Otherwise another test's broker could take the
+/// port while this one recovers, and get its clients.
+fn free_address() -> std::io::Result<SocketAddr> {
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    TcpListener::bind((Ipv4Addr::new(127, high, middle, low), 0))?.local_addr()
 }
 
 /// Whether a line of a broker's log reports an error or a panic.

@@ -69,7 +69,8 @@ fn read(line: &str, open: &mut BTreeMap<u32, (Duration, String)>) -> Option<Line
     let (thread, rest) = line.split_once(' ')?;
     let thread = thread.parse().ok()?;
     let (at, rest) = time(rest.trim_start());
-    if let Some(begin) = rest.strip_suffix("<unfinished ...>") {
+    let unfinished = rest.strip_suffix("<unfinished ...>");
+    if let Some(begin) = unfinished.or_else(|| rest.strip_suffix("<detached ...>")) {
         open.insert(thread, (at, begin.trim_end().to_owned()));
         return Some(Line::Begun(call(at, thread, begin)?));
     }

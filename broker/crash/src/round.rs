@@ -55,7 +55,7 @@ struct Round<'a> {
 /// If the round cannot be audited, for example because the broker does not start.
 pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
     let began = Instant::now();
-    let folder = tempfile::Builder::new().prefix("skein-crash-").tempdir();
+    let folder = settings.create_folder();
     let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
     let mut round = Round::new(settings, seed, folder.path().to_owned());
     if settings.has_bridge {

@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use nix::sys::statvfs::statvfs;
+use tempfile::TempDir;
+
 /// How each broker run except the last ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
@@ -53,6 +56,22 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Creates the directory of a round.
+    ///
+    /// Relaxed rounds bound the loss in time, which one slow sync exceeds, so they run in memory if
+    /// there is room. The recording decides what a power loss takes, whatever the file system.
+    pub(crate) fn create_folder(&self) -> std::io::Result<TempDir> {
+        const MEMORY: &str = "/dev/shm";
+        let has_room =
+            statvfs(MEMORY).is_ok_and(|it| it.blocks_available() * it.fragment_size() >= 1 << 30);
+        let parent = if self.durability == Durability::Relaxed && has_room {
+            MEMORY.into()
+        } else {
+            std::env::temp_dir()
+        };
+        TempDir::with_prefix_in("skein-crash-", parent)
+    }
+
     /// Whether this is a negative control, which must fail the audit.
     pub(crate) fn is_negative_control(&self) -> bool {
         let is_late = self.durability == Durability::Late;

@@ -125,10 +125,12 @@ fn an_interrupted_rename_is_resolved_from_the_directory() {
 
 #[test]
 fn an_interrupted_write_is_torn_and_an_unknown_call_is_an_error() {
-    let torn = after(&format!(
-        "{CREATE}1 write(3</d/a>, \"\"..., 5 <unfinished ...>\n"
-    ));
-    assert!(item(&torn, "/d/a").is_torn && item(&torn, "/d/a").written == 10);
+    for end in ["unfinished", "detached"] {
+        let torn = after(&format!(
+            "{CREATE}1 write(3</d/a>, \"\"..., 5 <{end} ...>\n"
+        ));
+        assert!(item(&torn, "/d/a").is_torn && item(&torn, "/d/a").written == 10);
+    }
     let mut disk_state = after(CREATE);
     let unknown = lines("1 sendfile(3</d/a>, 4</x>, NULL, 9) = 9\n");
     assert!(disk_state.replay(&unknown).is_err());
@@ -189,7 +191,7 @@ fn a_write_is_torn_unless_its_result_is_the_requested_length() {
 }
 
 #[test]
-fn a_killed_sync_is_in_progress_and_a_failed_one_is_not() {
+fn a_sync_without_a_result_is_in_progress_unless_its_thread_continues() {
     let log = CREATE.replace("/d/a", "/d/1.log");
     let killed = after(&format!("{log}1 fdatasync(3</d/1.log>) = ?\n"));
     assert!(killed.is_log_syncing());
