@@ -195,14 +195,15 @@ fn an_interruption_before_the_first_figure_leaves_older_reports_alone() {
 #[test]
 fn a_closed_stdout_leaves_no_broker_running() {
     let (_folder, stub, listener) = stage();
+    let (reader, writer) = std::io::pipe().expect("a pipe can be created");
+    drop(reader);
     let mut perf = Command::new(env!("CARGO_BIN_EXE_perf"))
         .args(["start", "mosquitto"])
         .env("SKEIN_PERF_MOSQUITTO", &stub)
-        .stdout(Stdio::piped())
+        .stdout(writer)
         .stderr(Stdio::null())
         .spawn()
         .expect("perf starts");
-    drop(perf.stdout.take());
     await_exit(await_stub(&listener, *b"broker  "));
     let status = perf.wait().expect("it ends");
     // Not by a signal: a program that aborts leaves its broker behind.

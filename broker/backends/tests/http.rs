@@ -476,7 +476,8 @@ fn all_connections_of_a_large_pool_are_used_concurrently() {
 /// Health checks detect both the outage and the recovery.
 #[test]
 fn an_idle_backend_runs_health_checks() {
-    let address = TcpListener::bind("127.0.0.1:0")
+    // No other test binds this address, so the port stays free during the outage.
+    let address = TcpListener::bind("127.0.0.77:0")
         .unwrap()
         .local_addr()
         .unwrap();

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from broker import HOST, free_port, until
-from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, try_connect, wait_until_replicated
+from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, try_connect, wait_until_settled
 
 pytestmark = pytest.mark.skein
 
@@ -42,7 +42,7 @@ def wait_for_recovery(node):
 
 
 def wait_for_imports(nodes):
-    wait_until_replicated(nodes)
+    wait_until_settled(nodes)
     until(lambda: not any(any(node.folder.glob("data/imports/*")) for node in nodes), "all is imported", 40, 0.1)
 
 

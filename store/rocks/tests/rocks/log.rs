@@ -32,13 +32,16 @@ pub(crate) fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The largest WAL file.
-pub(crate) fn log(folder: &Path) -> PathBuf {
+fn logs(folder: &Path) -> impl Iterator<Item = PathBuf> {
     let files = fs::read_dir(folder.join("records")).expect("it is a folder");
     let paths = files.map(|file| file.expect("it can be listed").path());
-    let logs = paths.filter(|path| path.extension().is_some_and(|end| end == "log"));
+    paths.filter(|path| path.extension().is_some_and(|end| end == "log"))
+}
+
+/// The largest WAL file.
+pub(crate) fn log(folder: &Path) -> PathBuf {
     let size = |path: &PathBuf| fs::metadata(path).expect("it exists").len();
-    logs.max_by_key(size).expect("there is a log")
+    logs(folder).max_by_key(size).expect("there is a log")
 }
 
 /// Counts the recovered groups. Asserts that they are a prefix, and that a later write survives.
@@ -246,12 +249,14 @@ fn stale_groups_in_a_recycled_wal_are_not_replayed() {
     }
     let said = fs::read_to_string(folder.path().join("records/LOG")).expect("it is text");
     assert!(said.contains("reusing log"), "no log was written again");
-    // Copying a running store simulates a kill.
-    let killed = tempfile::tempdir().expect("the disk is writable");
-    copy(folder.path(), killed.path());
+    // A copy of the running store would race with compactions. Closing waits for them but may
+    // truncate the current WAL, so that is restored as a kill would leave it.
+    let wal = logs(folder.path()).max().expect("there is a log");
+    let bytes = fs::read(&wal).expect("it can be read");
     drop((store, ports));
-    assert_eq!(damage(killed.path()), None);
-    let (database, _) = open(killed.path());
+    fs::write(wal, bytes).expect("the disk is writable");
+    assert_eq!(damage(folder.path()), None);
+    let (database, _) = open(folder.path());
     let image = image(&database);
     let found = image.prefixed(Family::Queue, &[]).map(|(key, _)| {
         let number = key.last_chunk().expect("a key ends with a number");
