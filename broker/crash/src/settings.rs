@@ -63,7 +63,7 @@ impl Settings {
     pub(crate) fn create_folder(&self) -> std::io::Result<TempDir> {
         const MEMORY: &str = "/dev/shm";
         let has_room =
-            statvfs(MEMORY).is_ok_and(|it| it.blocks_available() * it.fragment_size() >= 1 << 30);
+            statvfs(MEMORY).is_ok_and(|it| it.blocks_available() * it.fragment_size() >= 8 << 30);
         let parent = if self.durability == Durability::Relaxed && has_room {
             MEMORY.into()
         } else {
