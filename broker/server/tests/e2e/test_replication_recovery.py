@@ -42,7 +42,8 @@ def wait_for_recovery(node):
 
 
 def wait_for_imports(nodes):
-    wait_until_settled(nodes)
+    # A move disconnects clients, and at the default pace moving half of the partitions takes a minute.
+    wait_until_settled(nodes, 150)
     until(lambda: not any(any(node.folder.glob("data/imports/*")) for node in nodes), "all is imported", 40, 0.1)
 
 
