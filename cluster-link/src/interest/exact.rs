@@ -85,8 +85,7 @@ impl ExactTable {
             let width = self.width(depth, bits);
             self.write(page, bits, |entries| {
                 let new = here.iter().map(|here| (here.0 >> depth) & mask(width));
-                entries.extend(new.map(|rest| entry(rest, peer)));
-                entries.sort_unstable();
+                insert_sorted(entries, new.map(|rest| entry(rest, peer)));
             });
             left = rest;
         }
@@ -277,6 +276,20 @@ const PEER_MASK: u64 = (1 << PEER_BITS) - 1;
 
 const fn entry(rest: u64, peer: Peer) -> u64 {
     rest << PEER_BITS | peer.0 as u64
+}
+
+/// Adds `new` to the sorted `entries`. In a large table a batch has few entries per page, and inserting those is
+/// cheaper than sorting the page again.
+fn insert_sorted(entries: &mut Vec<u64>, new: impl ExactSizeIterator<Item = u64>) {
+    const FEW: usize = 16;
+    if new.len() > FEW {
+        entries.extend(new);
+        entries.sort_unstable();
+    } else {
+        for entry in new {
+            entries.insert(entries.partition_point(|other| *other < entry), entry);
+        }
+    }
 }
 
 fn peer_of(number: u64) -> Peer {
