@@ -304,6 +304,22 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn an_insertion_that_truncates_a_page_keeps_its_entries() {
+        let mut table = ExactTable::new(20);
+        // Dropping the high bits reverses the order of these.
+        let mut first = [1, 2, 3].map(|it| Fingerprint(it << 18 | (8 - 2 * it)));
+        table.extend(Peer(0), &mut first);
+        table.extend(Peer(64), &mut [Fingerprint(3)]);
+        let peers_of = |fingerprint| {
+            let mut peers = PeerSet::EMPTY;
+            table.lookup(fingerprint, &mut peers);
+            peers.iter().collect::<Vec<_>>()
+        };
+        assert_eq!(first.map(peers_of), [[Peer(0)]; 3]);
+        assert_eq!(peers_of(Fingerprint(3)), [Peer(64)]);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         /// The table is a map from fingerprint and peer to a count, whatever grows or shrinks it.
