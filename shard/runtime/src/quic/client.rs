@@ -88,7 +88,7 @@ impl QuicClient {
     }
 
     /// Writes as much as flow control allows, and returns the byte count to report to the engine as sent.
-    /// `recall` asks the engine to resend a blocked delivery; see [`shard_streams::Streams::release`].
+    /// `recall` asks the engine to resend a blocked delivery; see [`shard_quic_mux::Streams::release`].
     ///
     /// # Errors
     ///

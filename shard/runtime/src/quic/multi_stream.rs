@@ -2,7 +2,7 @@
 
 use shard_engine::StreamInfo;
 use shard_quic::{Endpoint, QuicKey, StreamId};
-use shard_streams::{Refused, Stream, StreamReport, StreamRequest, Streams};
+use shard_quic_mux::{Refused, Stream, StreamReport, StreamRequest, Streams};
 use wire_message::Instant;
 use wire_mqtt::{Frame, PacketId, frame};
 
@@ -293,7 +293,7 @@ impl MultiStream {
         self.streams.as_ref().is_some_and(Streams::has_queued)
     }
 
-    /// Returns whether to schedule another write after [`shard_streams::STALL_TIMEOUT`]. It returns `true` only once until
+    /// Returns whether to schedule another write after [`shard_quic_mux::STALL_TIMEOUT`]. It returns `true` only once until
     /// [`Self::clear_stall_timer`] is called.
     pub(crate) fn arm_stall_timer(&mut self) -> bool {
         let is_wanted = self.streams.as_ref().is_some_and(Streams::has_stalled);

@@ -2,7 +2,7 @@
 
 use shard_engine::{ConnectionKey, Handover, Input};
 use shard_quic::{ReadError, StreamId};
-use shard_streams::STALL_TIMEOUT;
+use shard_quic_mux::STALL_TIMEOUT;
 use shard_uring::SocketKey;
 use wire_message::ShardId;
 

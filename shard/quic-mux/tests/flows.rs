@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use shard_streams::{BlockedLimits, STALL_TIMEOUT, Stream, Streams};
+use shard_quic_mux::{BlockedLimits, STALL_TIMEOUT, Stream, Streams};
 use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{
     Ack, FilterRequest, FilterRequests, Packet, PacketId, Publish, ReasonCode, ReasonCodes,

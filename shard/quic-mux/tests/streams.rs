@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use shard_streams::{BlockedLimits, Refused, Stream, StreamRequest, Streams};
+use shard_quic_mux::{BlockedLimits, Refused, Stream, StreamRequest, Streams};
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
     Ack, FilterRequest, FilterRequests, Filters, Packet, PacketId, Publish, PublishProperties,
