@@ -1,6 +1,6 @@
 //! Repository lints that the compiler and clippy do not cover.
 //!
-//! `tidy` checks layers, names, sizes and wording; `spec` checks the conformance tables against
+//! `tidy` checks layers, names and wording; `spec` checks the conformance tables against
 //! code and tests; `events` checks log codes. All three also run as tests of this crate. The
 //! repository is read as text, so this crate does not depend on the broker.
 //!
@@ -36,7 +36,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Check layers, names, sizes, documents and words.
+    /// Check layers, names, documents and words.
     Tidy,
     /// Check the conformance tables against code and tests.
     Spec {

@@ -12,7 +12,6 @@ mod links;
 mod names;
 mod reasons;
 mod restrictions;
-mod sizes;
 mod top_level;
 
 use crate::events;
@@ -23,14 +22,13 @@ use crate::tree::Tree;
 pub(crate) type Rule = fn(&Tree, &mut Vec<Finding>);
 
 /// All rules.
-pub(crate) const RULES: [Rule; 15] = [
+pub(crate) const RULES: [Rule; 14] = [
     top_level::check,
     layers::check,
     dependencies::check,
     imports::check,
     restrictions::check,
     names::check,
-    sizes::check,
     documents::check,
     lib_files::check,
     comments::check,

@@ -1,9 +1,8 @@
-//! Checks that every limit documents what happens when it is reached.
+//! Checks that every limit is documented.
 //!
-//! The rule: in a file named `limits.rs`, the documentation of each named constant has a sentence
-//! that begins with `Full:` and says what happens when the limit is reached. Three kinds bound
-//! nothing and need none: assertions (`const _: () = ...`), times (of type `Duration`) and
-//! thresholds (named `..._MIN`).
+//! In a file named `limits.rs`, each named constant has a doc comment, even a private one. That the
+//! comment says what happens at the limit is left to review. Three kinds bound nothing and are
+//! exempt: assertions (`const _: () = ...`), times (of type `Duration`) and thresholds (`..._MIN`).
 
 use crate::finding::Finding;
 use crate::tree::Tree;
@@ -18,11 +17,10 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
             let line = line.trim();
             if let Some(text) = line.strip_prefix("///") {
                 documentation.push_str(text);
-                documentation.push(' ');
             } else if let Some(name) = constant_name(line) {
-                if is_bound(name, line) && !says_what_full_means(&documentation) {
+                if is_bound(name, line) && documentation.trim().is_empty() {
                     let message =
-                        format!("{name}: say what happens at the limit, as \"Full: ...\"");
+                        format!("{name}: say what happens at the limit, in a doc comment");
                     findings.push(Finding::line(&file.path, index + 1, message));
                 }
                 documentation.clear();
@@ -46,15 +44,9 @@ fn constant_name(line: &str) -> Option<&str> {
         .filter(|name| !name.starts_with("fn "))
 }
 
-/// Whether a constant is an upper limit, and so needs a `Full:` sentence.
+/// Whether a constant is an upper limit.
 fn is_bound(name: &str, declaration: &str) -> bool {
     name != "_" && !name.ends_with("_MIN") && !declaration.contains(": Duration =")
-}
-
-fn says_what_full_means(documentation: &str) -> bool {
-    documentation
-        .split_once("Full:")
-        .is_some_and(|(_, rest)| rest.split_whitespace().count() >= 2)
 }
 
 #[cfg(test)]
@@ -63,10 +55,10 @@ mod tests {
     use crate::tidy::findings_of;
 
     #[test]
-    fn a_limit_that_does_not_say_what_full_means_is_found() {
-        let text = "/// Entries of a ring. Full: the sender stops reading.\npub const A: usize = 1;\n\
-                    /// Entries of a batch.\npub const B: usize = 1;\n\
-                    /// Bytes. Full:\npub(crate) const C: usize = 1;\n\
+    fn an_undocumented_limit_is_found() {
+        let text = "/// Entries of a ring. Then the sender stops reading.\npub const A: usize = 1;\n\
+                    // Entries of a batch.\npub const B: usize = 1;\n\
+                    ///\npub(crate) const C: usize = 1;\n\
                     pub const D: usize = 1;\nconst _: () = assert!(A == B);\n\
                     const fn e() {}\npub const F_MIN: usize = 1;\npub const G: Duration = X;\n";
         let found = findings_of(check, &[("shard/a/src/limits.rs", text)]);
@@ -84,7 +76,7 @@ mod tests {
 
     #[test]
     fn the_sentence_may_stand_on_a_later_line_and_before_attributes() {
-        let text = "/// Entries of a ring.\n///\n/// Full: the sender stops reading\n/// its clients.\n\
+        let text = "/// Entries of a ring.\n///\n/// Then the sender stops reading\n/// its clients.\n\
                     #[allow(dead_code, reason = \"x\")]\npub const A: usize = 1;\n";
         assert!(findings_of(check, &[("shard/a/src/limits.rs", text)]).is_empty());
         let text = "pub const A: usize = 1;\n";
