@@ -5,6 +5,7 @@ mod api;
 mod authentication;
 mod authorization;
 mod auto_subscribe;
+mod backend_requests;
 mod broker;
 mod cluster;
 mod dashboard;
@@ -24,7 +25,6 @@ mod opentelemetry;
 mod overload;
 mod plugins;
 mod prometheus;
-mod questions;
 mod quic_options;
 mod retainer;
 mod rewrite;
@@ -50,6 +50,7 @@ pub use authorization::{
     AuthorizationCacheConfig, AuthorizationConfig, AuthorizationSourceConfig, BannedConfig,
 };
 pub use auto_subscribe::{AutoSubscribeConfig, AutoSubscribeTopic};
+pub use backend_requests::BackendRequestsConfig;
 pub use broker::{BrokerConfig, SharedGroupConfig};
 pub use cluster::{ClusterConfig, ClusterTlsConfig};
 pub use dashboard::DashboardConfig;
@@ -69,7 +70,6 @@ pub use opentelemetry::{OpentelemetryConfig, OpentelemetryLogsConfig, Openteleme
 pub use overload::OverloadProtectionConfig;
 pub use plugins::{ExhookConfig, PluginsConfig};
 pub use prometheus::PrometheusConfig;
-pub use questions::QuestionsConfig;
 pub use quic_options::QuicOptionsConfig;
 pub use retainer::RetainerConfig;
 pub use rewrite::RewriteConfig;

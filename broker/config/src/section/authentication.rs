@@ -1,6 +1,6 @@
 //! `authentication`: the authenticator chain.
 
-use super::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
+use super::{BackendRequestsConfig, DatabaseConfig, HashConfig, HttpConfig, LdapConfig};
 use crate::field::section;
 use crate::value::{
     AnonymousClients, Interval, List, Mechanism, Network, OnMissing, Pairs, PasswordBackend,
@@ -72,7 +72,7 @@ section! {
         /// The directory, for `backend = ldap`.
         ldap: LdapConfig,
         /// Timeout, connection pool and cache of the backend.
-        questions: QuestionsConfig,
+        questions: BackendRequestsConfig,
     }
 }
 

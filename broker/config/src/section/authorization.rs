@@ -1,6 +1,6 @@
 //! `authorization`: ACL sources and policy.
 
-use super::{DatabaseConfig, HttpConfig, LdapConfig, QuestionsConfig};
+use super::{BackendRequestsConfig, DatabaseConfig, HttpConfig, LdapConfig};
 use crate::field::section;
 use crate::value::{DenyAction, Interval, List, Permission, SourceType};
 
@@ -54,7 +54,7 @@ section! {
         /// The directory, for `type = ldap`.
         ldap: LdapConfig,
         /// Timeout, connection pool and cache of the backend.
-        questions: QuestionsConfig,
+        questions: BackendRequestsConfig,
     }
 }
 

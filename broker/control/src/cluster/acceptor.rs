@@ -63,7 +63,7 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
     if let Purpose::Channel(shard) = peer.purpose {
         return nodes.add_channel(shard, peer);
     }
-    if peer.purpose == Purpose::Replication {
+    if peer.purpose == Purpose::AccessRecords {
         nodes.replicate_with(ReplicationPeer::Reader(Box::new(peer)));
         return Ok(());
     }

@@ -42,7 +42,7 @@ pub(super) enum Purpose {
     /// Messages from a shard to a node.
     Link,
     /// Reading the other node's users, bans and rules.
-    Replication,
+    AccessRecords,
     /// HTTP requests to the other node.
     Requests,
 }
@@ -52,7 +52,7 @@ impl Purpose {
     const fn magic(self) -> [u8; 8] {
         match self {
             Self::Link => *b"skein \x00\x03",
-            Self::Replication => *b"skein \x01\x03",
+            Self::AccessRecords => *b"skein \x01\x03",
             Self::Introduction => *b"skein \x02\x01",
             Self::Requests => *b"skein \x03\x03",
             Self::Channel(_) => *b"skein \x04\x03",
@@ -63,7 +63,7 @@ impl Purpose {
     const fn cluster(self, own: &LocalNode) -> &str {
         match self {
             Self::Introduction => "",
-            Self::Channel(_) | Self::Link | Self::Replication | Self::Requests => &own.cluster,
+            Self::Channel(_) | Self::Link | Self::AccessRecords | Self::Requests => &own.cluster,
         }
     }
 }
@@ -325,7 +325,7 @@ async fn exchange_keys(
         Purpose::Channel(ShardId(0)),
         Purpose::Introduction,
         Purpose::Link,
-        Purpose::Replication,
+        Purpose::AccessRecords,
         Purpose::Requests,
     ];
     let mut announced = purposes.into_iter();

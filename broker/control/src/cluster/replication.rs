@@ -89,7 +89,7 @@ async fn connect(
     let socket = TcpStream::connect(address).await?;
     let identity = nodes.identity(ShardId(0));
     let peer =
-        handshake::initiate(socket, &nodes.own, node, identity, Purpose::Replication).await?;
+        handshake::initiate(socket, &nodes.own, node, identity, Purpose::AccessRecords).await?;
     Ok(ReplicationStream::new(peer))
 }
 

@@ -20,7 +20,7 @@ use broker_backends::{
 use broker_config::value::{
     self, HashFunction, HttpMethod, LdapMethod, MacFunction, Pairs, SaltPosition, Secret, is_pem,
 };
-use broker_config::{HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
+use broker_config::{BackendRequestsConfig, HashConfig, HttpConfig, LdapConfig};
 use broker_net::{Login, Trust};
 
 use super::addresses::{parse_ldap_url, root};
@@ -47,7 +47,7 @@ const fn default_fields(purpose: Purpose) -> &'static [&'static str] {
 /// Opens the backend of the authenticator or ACL source at `path`.
 pub(super) struct BackendBuilder<'a> {
     pub(super) path: &'a str,
-    pub(super) questions: &'a QuestionsConfig,
+    pub(super) questions: &'a BackendRequestsConfig,
     pub(super) purpose: Purpose,
     pub(super) backends: &'a mut Backends,
 }

@@ -5,7 +5,7 @@ use crate::value::{Interval, OnMissing};
 
 section! {
     /// Timeout, connection pool, failure policy and cache of a backend.
-    pub struct QuestionsConfig {
+    pub struct BackendRequestsConfig {
         /// Request timeout of the backend.
         timeout: Interval = "2s" => AtReload; in "10ms..1m",
         /// Connection pool size: the maximum number of concurrent requests to the backend. Further requests wait.
