@@ -9,7 +9,6 @@ mod backoff;
 mod counters;
 mod hasher;
 mod hooks;
-mod length;
 mod queues;
 
 use core::cell::Cell;
@@ -42,8 +41,18 @@ pub(crate) use counters::AuthCounters;
 pub use counters::AuthStats;
 use hasher::Hasher;
 use hooks::HookProgress;
-pub(super) use length::{SECRET_BYTES_MAX, is_too_long};
 use queues::Queues;
+
+/// Maximum length of a password, user name or authentication data; large enough for a token. Longer ones are refused.
+pub(super) const SECRET_BYTES_MAX: usize = 16 << 10;
+
+/// Whether a field exceeds [`SECRET_BYTES_MAX`].
+pub(super) fn is_too_long(credentials: &Credentials) -> bool {
+    let username = credentials.username.as_deref().unwrap_or("");
+    let password = credentials.password.as_deref().unwrap_or(&[]);
+    let data_bytes = credentials.step.as_ref().map_or(0, |step| step.data.len());
+    username.len().max(password.len()).max(data_bytes) > SECRET_BYTES_MAX
+}
 
 /// Settings of the authentication workers.
 #[derive(Clone, Debug)]
