@@ -195,7 +195,6 @@ fn session(index: u64, number: Number) -> [Operation; 2] {
         is_arriving: false,
         zone: Box::default(),
         lane: None,
-        stays: None,
     };
     let subscription = PutSubscription {
         session: number,

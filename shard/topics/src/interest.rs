@@ -127,12 +127,6 @@ impl Interest {
         )
     }
 
-    /// Changes the mark of one subscription. Returns true if a set changed.
-    pub fn remark(&mut self, filter: FilterRef<'_>, shard: ShardId, from: Mark, to: Mark) -> bool {
-        let added = self.add(filter, shard, to);
-        self.remove(filter, shard, from) || added
-    }
-
     /// A session of `shard` joins the shared subscription `group` on `filter`.
     pub fn join(
         &mut self,

@@ -121,7 +121,6 @@ fn sizes() {
         is_arriving: false,
         zone: Box::default(),
         lane: None,
-        stays: None,
     }));
     let subscribe = Operation::PutSubscription(Box::new(PutSubscription {
         session,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use wire_message::{ClientId, Message};
 
-use crate::record::{Flight, Receipt, Stays, Subscription};
+use crate::record::{Flight, Receipt, Subscription};
 use crate::{
     DelayedKey, EntryKey, EntryPlace, FlightKey, LwwTimestamp, Number, PutSession, Queued,
     ReceiptKey, StreamHead, UnixMillis,
@@ -99,8 +99,6 @@ pub struct StoredSession {
     pub zone: Box<str>,
     /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The nodes that hosted the session in a cluster of version 0.1 or 0.2. Unused.
-    pub stays: Option<Stays>,
     /// Its will, unless that was published or withdrawn.
     pub will: Option<StoredWill>,
     /// In the order of the filters' bytes.
@@ -124,7 +122,6 @@ impl StoredSession {
             is_arriving: self.is_arriving,
             zone: self.zone.clone(),
             lane: self.lane,
-            stays: self.stays.clone(),
         }
     }
 }

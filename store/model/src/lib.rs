@@ -69,8 +69,8 @@ pub use operation::{
 pub use reader::Reader;
 pub use record::stream::{StreamEntry, StreamHead, StreamItem};
 pub use record::{
-    Body, Entry, Flight, FlightStage, Receipt, RecordError, Refcount, Session, Stay, Stays,
-    Subscription, Ticket, Will,
+    Body, Entry, Flight, FlightStage, Receipt, RecordError, Refcount, Session, Subscription,
+    Ticket, Will,
 };
 pub use snapshot::{OpenSnapshots, SnapshotChunk};
 pub use source::{Source, Visit, prefix_end};

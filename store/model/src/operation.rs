@@ -7,7 +7,7 @@ use std::sync::Arc;
 use wire_message::{ClientId, Message, Qos, TopicName};
 use wire_mqtt::PacketId;
 
-use crate::record::{Flight, Receipt, Stays, Subscription};
+use crate::record::{Flight, Receipt, Subscription};
 use crate::{
     Append, EntryKey, Home, LwwTimestamp, Number, Release, StreamWrite, UnixMillis, WriteLog,
 };
@@ -280,8 +280,6 @@ pub struct PutSession {
     pub zone: Box<str>,
     /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The nodes that hosted the session in a cluster of version 0.1 or 0.2. Unused.
-    pub stays: Option<Stays>,
 }
 
 /// A subscription.

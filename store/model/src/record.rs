@@ -5,7 +5,6 @@ mod body;
 mod entry;
 mod exchange;
 mod session;
-mod stays;
 pub(crate) mod stream;
 
 use thiserror::Error;
@@ -14,7 +13,6 @@ pub use self::body::Body;
 pub use self::entry::Entry;
 pub use self::exchange::{Flight, FlightStage, Receipt, Ticket};
 pub use self::session::{Session, Subscription, Will};
-pub use self::stays::{Stay, Stays};
 
 /// Why a value cannot be decoded. The caller quarantines the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

@@ -18,7 +18,7 @@ use crate::key::{
 use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Operation, Origin, PutSequence, PutSession, PutSubscription, PutWill};
 use crate::recent_refcounts::RecentRefcounts;
-use crate::record::{Body, Flight, Receipt, Refcount, Session, Stays, Will, write_number};
+use crate::record::{Body, Flight, Receipt, Refcount, Session, Will, write_number};
 use crate::{
     Append, BufferKey, Family, Home, LwwTimestamp, Number, Release, UnixMillis, WallClock,
 };
@@ -256,7 +256,6 @@ impl Writer {
     fn put_session(&mut self, put: &PutSession, sink: &mut impl Sink) {
         self.mark_used(put.session);
         self.set_session_key(put.session, SessionPart::Head);
-        let stays = put.stays.as_ref().map(Stays::to_bytes);
         let session = Session {
             client: put.client.as_str(),
             username: put.username.as_deref(),
@@ -267,7 +266,7 @@ impl Writer {
             is_arriving: put.is_arriving,
             zone: &put.zone,
             lane: put.lane,
-            stays: stays.as_deref().unwrap_or_default(),
+            stays: &[],
         };
         session.write(&self.key, &mut self.value);
         sink.put(Family::Sessions, &self.key, &self.value);

@@ -4,6 +4,13 @@ use shard_session::DropReason;
 use wire_message::Qos;
 use wire_mqtt::AckKind;
 
+/// Released metrics that nothing counts. They are exported as zero, so that queries keep working.
+const RETIRED: [&str; 3] = [
+    "messages.nodes.passed_on",
+    "session.left_behind",
+    "session.merged",
+];
+
 macro_rules! counters {
     ($($(#[doc = $help:literal])+ $field:ident = $name:literal,)+) => {
         /// Counters of one shard since its start: plain integers, read by message.
@@ -15,7 +22,9 @@ macro_rules! counters {
         impl Counters {
             /// The dotted name, description and value of every counter.
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-                [$(($name, concat!($($help),+).trim_ascii_start(), self.$field),)+].into_iter()
+                let live = [$(($name, concat!($($help),+).trim_ascii_start(), self.$field),)+];
+                let retired = RETIRED.map(|name| (name, "Always zero; kept for compatibility.", 0));
+                live.into_iter().chain(retired)
             }
 
             /// Adds another shard's counters to these.
@@ -131,8 +140,6 @@ counters! {
     messages_nodes_received = "messages.nodes.received",
     /// Messages from other nodes that had no subscriber on this node.
     messages_nodes_unwanted = "messages.nodes.unwanted",
-    /// Always zero; kept for compatibility.
-    messages_nodes_passed_on = "messages.nodes.passed_on",
     /// QoS 0 messages for other nodes that were dropped because the node was too slow or unreachable.
     messages_nodes_dropped = "messages.nodes.dropped",
     /// Messages dropped without reaching any subscriber.
@@ -271,10 +278,6 @@ counters! {
     session_moved_in = "session.moved_in",
     /// Stored sessions unloaded because this node stopped leading their partition.
     session_moved_out = "session.moved_out",
-    /// Always zero; kept for compatibility.
-    session_left_behind = "session.left_behind",
-    /// Always zero; kept for compatibility.
-    session_merged = "session.merged",
     /// Publishes that were routed without waiting for another shard.
     route_hits = "route.cache_hit",
     /// Routes that were requested from other shards.

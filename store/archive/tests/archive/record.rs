@@ -73,7 +73,6 @@ fn session(session: u64) -> Operation {
         is_arriving: false,
         zone: "".into(),
         lane: None,
-        stays: None,
     }))
 }
 

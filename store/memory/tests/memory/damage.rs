@@ -24,7 +24,6 @@ fn disk() -> Disk {
             is_arriving: false,
             zone: "".into(),
             lane: None,
-            stays: None,
         }))
     };
     let operations = vec![

@@ -50,6 +50,5 @@ pub(crate) fn put_session(session: u64) -> Operation {
         is_arriving: false,
         zone: "".into(),
         lane: None,
-        stays: None,
     }))
 }

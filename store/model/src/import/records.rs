@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::record::{Body, Entry, Session, Stays, Will};
+use crate::record::{Body, Entry, Session, Will};
 use crate::{SessionKey, SessionPart, StoredEntry, StoredSession, WallClock};
 
 /// A key and its value, which [`crate::Stored::decode`] decodes given the family.
@@ -19,7 +19,6 @@ impl StoredSession {
             write(&key, &mut value);
             (key, value)
         };
-        let stays = self.stays.as_ref().map(Stays::to_bytes);
         let head = Session {
             client: self.client.as_str(),
             username: self.username.as_deref(),
@@ -30,7 +29,7 @@ impl StoredSession {
             is_arriving: self.is_arriving,
             zone: &self.zone,
             lane: self.lane,
-            stays: stays.as_deref().unwrap_or_default(),
+            stays: &[],
         };
         let head = record(SessionPart::Head, &|key, value| head.write(key, value));
         let will = self.will.as_ref().map(|will| {
@@ -115,20 +114,6 @@ mod tests {
             is_arriving: true,
             zone: "field".into(),
             lane: Some(3),
-            stays: Some(Stays {
-                since: UnixMillis(8),
-                former: vec![crate::Stay {
-                    node: 1,
-                    session: Number(2),
-                    since: UnixMillis(3),
-                    until: UnixMillis(4),
-                    epoch: 5,
-                    below: Number(6),
-                    is_whole: true,
-                    closed: Some(Number(7)),
-                    released: vec![wire_mqtt::PacketId::MIN],
-                }],
-            }),
             will: Some(StoredWill {
                 message: message(),
                 expiry_s: None,

@@ -9,7 +9,7 @@ use super::{Reader, continue_if, key_bytes};
 use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{
     DelayedChunk, DelayedKey, Family, LwwTimestamp, Number, ProducerKey, RetainedChunk,
-    SessionsChunk, Source, Stays, Stored, StoredDelayed, StoredRetained, StoredSession,
+    SessionsChunk, Source, Stored, StoredDelayed, StoredRetained, StoredSession,
     StoredSubscription, StoredWill, WallClock, stream_name,
 };
 
@@ -242,7 +242,6 @@ impl Parts {
                     is_arriving: session.is_arriving,
                     zone: session.zone.into(),
                     lane: session.lane,
-                    stays: Stays::from_bytes(session.stays).ok(),
                     will: None,
                     subscriptions: Vec::new(),
                     stream: None,

@@ -32,8 +32,8 @@ pub struct Session<'a> {
     pub zone: &'a str,
     /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
     pub lane: Option<u8>,
-    /// The nodes that hosted the session in a cluster of version 0.1 or 0.2, encoded for
-    /// [`super::Stays::from_bytes`]; empty if none.
+    /// The nodes that hosted the session in a cluster of version 0.1 or 0.2; otherwise empty. Nothing
+    /// interprets these bytes, and the next update of the session drops them.
     pub stays: &'a [u8],
 }
 

@@ -8,8 +8,8 @@ use std::num::{NonZeroU32, NonZeroU64};
 
 use store_model::{
     Body, DelayedKey, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home, LwwTimestamp,
-    Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stay, Stays, Stored,
-    Subscription, UnixMillis, Will,
+    Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stored, Subscription,
+    UnixMillis, Will,
 };
 use wire_message::{PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::PacketId;
@@ -174,28 +174,15 @@ fn all() -> Vec<Stored<'static>> {
     all.push(Stored::Session(Number(260), Session { lane, ..in_zone }));
     all.push(receipt_of_link(0));
     all.push(receipt_of_link(0x1122_3344_5566_7788));
-    let stays = Vec::leak(stays().to_bytes());
+    let stays = Vec::leak(unhex(STAYS));
     all.push(Stored::Session(Number(261), Session { stays, ..in_zone }));
     all
 }
 
-fn stays() -> Stays {
-    let stay = Stay {
-        node: 0x0102_0304_0506_0708,
-        session: Number(258),
-        since: UnixMillis(1_700_000_000_000),
-        until: UnixMillis(1_700_000_060_000),
-        epoch: 3,
-        below: Number(771),
-        is_whole: true,
-        closed: Some(Number(515)),
-        released: Vec::from_iter(PacketId::new(9)),
-    };
-    Stays {
-        since: UnixMillis(1_700_000_060_001),
-        former: vec![stay],
-    }
-}
+/// A residency history as version 0.2 encoded it.
+const STAYS: &str = "\
+    014eac8b1f0900080706050403020102010000000000000068e5cf8b0100006052e6cf8b010000030000000000\
+    0000030300000000000001010302000000000000c4ffffff010000006152e6cf8b010000b6ffffff01000000";
 
 fn receipt_of_link(groups: u64) -> Stored<'static> {
     let key = ReceiptKey {

@@ -171,7 +171,6 @@ fn an_ended_session_leaves_its_entries_to_be_purged_and_nothing_else() {
         is_arriving: false,
         zone: "".into(),
         lane: None,
-        stays: None,
     };
     writer.apply(&Operation::PutSession(Box::new(put)), &mut records);
     writer.apply(&enqueue(5, [1, 2]), &mut records);

@@ -122,7 +122,7 @@ impl Walk<'_, '_> {
     }
 
     fn session(&mut self, mut stored: StoredSession) -> io::Result<()> {
-        (stored.epoch, stored.lane, stored.stays) = (0, None, None);
+        (stored.epoch, stored.lane) = (0, None);
         let (session, client) = (stored.number, stored.client.clone());
         let (mut released, mut received, mut sent) = (Vec::new(), Vec::new(), BTreeMap::new());
         if let Answer::Flights(flights) = self.read(&Read::Flights { session })? {

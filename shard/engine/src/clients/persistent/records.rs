@@ -42,7 +42,6 @@ impl Clients {
             is_arriving,
             zone: self.listeners.stored_zone_name(session.zone).into(),
             lane: None,
-            stays: None,
         };
         self.store.push(Operation::PutSession(Box::new(head)));
     }

@@ -100,7 +100,6 @@ impl Engine {
             is_arriving: false,
             zone: Box::default(),
             lane: None,
-            stays: None,
         })));
         if let Some(filter) = &leader.filter {
             store.push(put_filter(session, filter));
