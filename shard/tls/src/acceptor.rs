@@ -16,10 +16,14 @@ pub(crate) use self::build::HandshakePolicy;
 use crate::certificates::{Certificate, Certificates};
 use crate::client_verifier::ClientVerifier;
 use crate::crl_source::MissingCrls;
+use crate::direction::HEADER_BYTES;
 use crate::hello::first_suite;
 use crate::hooks::HandshakeHooks;
+use crate::legacy::LegacyContext;
 use crate::ocsp::Stapled;
+use crate::offer::Offer;
 use crate::psk::PskContext;
+use crate::record_limit::RecordLimit;
 use crate::secret_log::{KeyLogTee, SecretLog};
 use crate::sm::SmListener;
 use crate::tickets::TicketSecrets;
@@ -45,13 +49,17 @@ pub(crate) struct RustlsContext {
     config: ServerConfig,
     /// For outgoing connections to other nodes; `None` on a client listener.
     client: Option<ClientConfig>,
-    certificates: Arc<Certificates>,
+    /// `None` unless the listener names suites with CBC or RSA key exchange.
+    pub(crate) legacy: Option<LegacyContext>,
+    /// Whether it names no others, so that `config` must not be used.
+    pub(crate) is_legacy_only: bool,
+    pub(crate) certificates: Arc<Certificates>,
     /// `None` if client certificates are not requested.
     pub(crate) verifier: Option<Arc<ClientVerifier>>,
     /// The earliest expiry of a current CRL.
     crls_expire_at: Option<SystemTime>,
     /// `None` unless key logging is enabled.
-    log: Option<Arc<SecretLog>>,
+    pub(crate) log: Option<Arc<SecretLog>>,
     /// Generated ticket secrets, carried over on reload.
     ticket_secrets: TicketSecrets,
 }
@@ -117,11 +125,11 @@ impl TlsAcceptor {
     }
 
     /// The rustls configuration, for callers that drive handshakes themselves, such as QUIC. `None` with pre-shared
-    /// keys or SM certificates.
+    /// keys, SM certificates or only legacy suites.
     #[must_use]
     pub fn config(&self) -> Option<&ServerConfig> {
         match &self.0 {
-            Kind::Certificates(shared) => Some(&shared.config),
+            Kind::Certificates(shared) => (!shared.is_legacy_only).then_some(&shared.config),
             Kind::Psk(_) | Kind::Sm(_) => None,
         }
     }
@@ -258,12 +266,22 @@ impl TlsAcceptor {
 
 impl RustlsContext {
     /// Creates the rustls connection and its hooks for a client that has sent `hello`.
-    pub(crate) fn begin(&self, hello: &[u8]) -> (UnbufferedServerConnection, Arc<HandshakeHooks>) {
+    pub(crate) fn begin(
+        &self,
+        hello: &[u8],
+    ) -> (UnbufferedServerConnection, Arc<HandshakeHooks>, RecordLimit) {
         let hooks = self.hooks();
         let mut config = self.config.clone();
         // A client without AES hardware lists another cipher first, and its order is honoured. For other clients the
         // server's order applies.
         config.ignore_client_order |= first_suite(hello).is_some_and(suites::is_aes);
+        let offer = Offer::new(hello);
+        let limit = offer.record_limit();
+        config.max_fragment_size = Some(HEADER_BYTES + usize::from(limit.bytes()));
+        // rustls gives a ticket a nonce of 32 bytes. Common builds of wolfSSL abort at more than 8.
+        if offer.is_from_wolfssl() {
+            config.send_tls13_tickets = 0;
+        }
         config.cert_resolver = hooks.clone();
         config.key_log = match &self.log {
             None => hooks.clone(),
@@ -273,8 +291,8 @@ impl RustlsContext {
             }),
         };
         let connection = UnbufferedServerConnection::new(Arc::new(config))
-            .expect("the default fragment size is valid");
-        (connection, hooks)
+            .expect("a record limit is a valid fragment size");
+        (connection, hooks, limit)
     }
 
     fn hooks(&self) -> Arc<HandshakeHooks> {

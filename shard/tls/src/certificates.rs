@@ -31,24 +31,27 @@ impl Certificates {
         server_name: Option<&str>,
         schemes: &[SignatureScheme],
     ) -> Option<Arc<CertifiedKey>> {
-        let rank = |certificate: &Certificate| match server_name {
+        let mut keys = self
+            .candidates(server_name)
+            .map(|index| &self.0[index].key)
+            .peekable();
+        let first = *keys.peek()?;
+        let usable = keys.find(|certified| certified.key.choose_scheme(schemes).is_some());
+        Some(Arc::clone(usable.unwrap_or(first)))
+    }
+
+    /// The indexes of the certificates that match `server_name` best.
+    pub(crate) fn candidates(&self, server_name: Option<&str>) -> impl Iterator<Item = usize> {
+        let rank = move |certificate: &Certificate| match server_name {
             Some(name) => certificate.match_name(name),
             None => NameMatch::None,
         };
-        let best = self.0.iter().map(rank).max()?;
-        let mut candidates = self
-            .0
-            .iter()
-            .filter(|certificate| rank(certificate) == best);
-        // If no name matches, consider only the default certificate and others with the same names.
-        let first = candidates.clone().next()?;
-        candidates
-            .find(|certificate| {
-                (best > NameMatch::None || certificate.names == first.names)
-                    && certificate.key.key.choose_scheme(schemes).is_some()
-            })
-            .or(Some(first))
-            .map(|certificate| Arc::clone(&certificate.key))
+        let best = self.0.iter().map(rank).max().unwrap_or(NameMatch::None);
+        (0..self.0.len()).filter(move |index| match best {
+            // If no name matches, consider only the default certificate and others with the same names.
+            NameMatch::None => self.0[*index].names == self.0[0].names,
+            NameMatch::Wildcard | NameMatch::Exact => rank(&self.0[*index]) == best,
+        })
     }
 }
 

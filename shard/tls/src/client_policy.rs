@@ -14,6 +14,7 @@ use crate::files::CERTIFICATE;
 use crate::provider::digest::{Context, SHA256};
 use crate::revocation::Revocation;
 use crate::version1::Version1Verifier;
+use crate::x509::Fields;
 use crate::{
     ClientAuthorities, ClientCertificates, TlsSettings, TlsSettingsError, crl_source, files,
 };
@@ -61,6 +62,9 @@ impl ClientPolicy {
             .iter()
             .map(|root| DistinguishedName::in_sequence(&root.subject));
         let version1 = (!is_for_peers).then(|| Version1Verifier::new(&certificates));
+        let self_signed = certificates.iter().filter(|certificate| {
+            !is_for_peers && Fields::of(certificate).is_ok_and(|it| it.subject == it.issuer)
+        });
         let verifier = ClientVerifier {
             listener: (!is_for_peers).then(|| settings.listener.clone()),
             required,
@@ -71,6 +75,7 @@ impl ClientPolicy {
             },
             subjects: subjects.collect(),
             roots,
+            self_signed: self_signed.map(|it| it.to_vec()).collect(),
             version1: version1
                 .transpose()
                 .map_err(|error| TlsSettingsError::Library(error.to_string()))?,

@@ -1,5 +1,6 @@
 //! Verification of client certificates.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
@@ -37,6 +38,8 @@ pub(crate) struct ClientVerifier {
     pub(crate) roots: Vec<TrustAnchor<'static>>,
     /// `None` between nodes: version 1 has no key usage that tells a node from a device.
     pub(crate) version1: Option<Version1Verifier>,
+    /// The self-signed certificates in the CA bundles, which devices may present. Empty between nodes.
+    pub(crate) self_signed: BTreeSet<Vec<u8>>,
     /// Names of the roots, from which a client with several certificates chooses.
     pub(crate) subjects: Vec<DistinguishedName>,
     pub(crate) revocation: Revocation,
@@ -127,6 +130,15 @@ impl ClientVerifier {
             }
             (Err(error), _) => Err(error),
         };
+        // `openssl req -x509` marks a self-signed certificate as a CA.
+        if matches!(verified, Err(webpki::Error::CaUsedAsEndEntity))
+            && self.self_signed.contains(certificate.as_ref())
+        {
+            // A store of its own, because many devices may have the same subject.
+            let own = Version1Verifier::new(std::slice::from_ref(certificate));
+            let own = own.map_err(|_| CertificateError::BadEncoding)?;
+            return check(&own.verify(certificate, &[])?).map_err(certificate_error);
+        }
         verified.map_err(certificate_error)
     }
 
@@ -202,7 +214,9 @@ fn certificate_error(error: webpki::Error) -> CertificateError {
         webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
         webpki::Error::UnknownRevocationStatus => CertificateError::UnknownRevocationStatus,
-        webpki::Error::CaUsedAsEndEntity => refused("it is a CA certificate"),
+        webpki::Error::CaUsedAsEndEntity => {
+            refused("it is a CA certificate, and not a listed self-signed one")
+        }
         webpki::Error::EndEntityUsedAsCa => refused("its issuer is not a CA"),
         webpki::Error::InvalidCrlSignatureForPublicKey => {
             refused("the signature of its CRL is invalid or uses an unsupported algorithm")
@@ -254,6 +268,7 @@ mod tests {
         let verifier = ClientVerifier {
             listener: None,
             version1: None,
+            self_signed: BTreeSet::new(),
             required: true,
             usage: KeyUsage::client_auth(),
             roots: vec![anchor_from_trusted_cert(root.der()).unwrap().to_owned()],

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::acceptor::RustlsContext;
 use crate::handshake::{Established, Handshake, Step};
+use crate::legacy::LegacyConnection;
 use crate::protection::Protection;
 use crate::psk::{PskContext, PskHandshake};
 use crate::sm::{SmDirection, SmHandshake, SmListener};
@@ -39,6 +40,7 @@ enum State {
     SmHandshake(Box<SmHandshake>),
     Traffic(Box<Traffic>),
     SmTraffic(Box<Traffic<SmDirection>>),
+    Legacy(Box<LegacyConnection>),
     Failed,
 }
 
@@ -92,6 +94,7 @@ impl TlsConnection {
                 .and_then(|()| self.advance(false, plain, wire)),
             State::Traffic(traffic) => traffic.receive(bytes, plain, wire),
             State::SmTraffic(traffic) => traffic.receive(bytes, plain, wire),
+            State::Legacy(legacy) => legacy.receive(bytes, plain, wire),
             State::Failed => Err(TlsError::NotOpen),
         };
         self.fail_on_error(result)
@@ -136,12 +139,13 @@ impl TlsConnection {
             }
             State::Traffic(traffic) => traffic.receive(&[], plain, wire),
             State::SmTraffic(traffic) => traffic.receive(&[], plain, wire),
+            State::Legacy(legacy) => legacy.answer(&mut self.peer, plain, wire),
             State::Failed => Err(TlsError::NotOpen),
         };
         self.fail_on_error(result)
     }
 
-    /// Encrypts `plain` and appends it to `wire`, in records of up to 16 KiB.
+    /// Encrypts `plain` and appends it to `wire`, in records of up to 16 KiB or the client's limit.
     ///
     /// # Errors
     ///
@@ -151,6 +155,7 @@ impl TlsConnection {
         match &mut self.state {
             State::Traffic(traffic) => traffic.send(plain, wire),
             State::SmTraffic(traffic) => traffic.send(plain, wire),
+            State::Legacy(legacy) => legacy.send(plain, wire),
             State::Handshake(_)
             | State::PskHandshake(_)
             | State::SmHandshake(_)
@@ -165,6 +170,8 @@ impl TlsConnection {
             traffic.stage(plain, 0, staged);
         } else if let State::SmTraffic(traffic) = &self.state {
             traffic.stage(plain, 0, staged);
+        } else if let State::Legacy(_) = &self.state {
+            staged.extend_from_slice(plain);
         }
     }
 
@@ -178,6 +185,7 @@ impl TlsConnection {
         let sealed = match &mut self.state {
             State::Traffic(traffic) => traffic.seal(staged, wire),
             State::SmTraffic(traffic) => traffic.seal(staged, wire),
+            State::Legacy(legacy) => legacy.seal(staged),
             State::Handshake(_)
             | State::PskHandshake(_)
             | State::SmHandshake(_)
@@ -195,6 +203,7 @@ impl TlsConnection {
         match &mut self.state {
             State::Traffic(traffic) => traffic.close(wire),
             State::SmTraffic(traffic) => traffic.close(wire),
+            State::Legacy(legacy) => legacy.close(wire),
             State::SmHandshake(handshake) => handshake.close(wire),
             State::Handshake(_) | State::PskHandshake(_) | State::Failed => {}
         }
@@ -205,6 +214,7 @@ impl TlsConnection {
     pub fn has_partial_record(&self) -> bool {
         matches!(&self.state, State::Traffic(traffic) if traffic.has_partial())
             || matches!(&self.state, State::SmTraffic(traffic) if traffic.has_partial())
+            || matches!(&self.state, State::Legacy(legacy) if legacy.has_partial())
     }
 
     /// Whether the handshake is in progress.
@@ -213,7 +223,7 @@ impl TlsConnection {
         matches!(
             self.state,
             State::Handshake(_) | State::PskHandshake(_) | State::SmHandshake(_)
-        )
+        ) || matches!(&self.state, State::Legacy(legacy) if legacy.is_handshaking())
     }
 
     /// Whether the first `ClientHello` has been answered.
@@ -223,7 +233,7 @@ impl TlsConnection {
             State::Handshake(handshake) => handshake.is_running(),
             State::PskHandshake(handshake) => handshake.is_running(),
             State::SmHandshake(handshake) => handshake.is_running(),
-            State::Traffic(_) | State::SmTraffic(_) | State::Failed => true,
+            State::Traffic(_) | State::SmTraffic(_) | State::Legacy(_) | State::Failed => true,
         }
     }
 
@@ -249,13 +259,18 @@ impl TlsConnection {
             State::Handshake(handshake) => handshake.advance(may_answer, wire)?,
             State::PskHandshake(handshake) => handshake.advance(may_answer, wire)?,
             State::SmHandshake(handshake) => handshake.advance(may_answer, wire)?,
-            State::Traffic(_) | State::SmTraffic(_) | State::Failed => {
+            State::Traffic(_) | State::SmTraffic(_) | State::Legacy(_) | State::Failed => {
                 return Err(TlsError::NotOpen);
             }
         };
         match step {
             Step::Waiting => Ok(Progress::Handshaking),
             Step::HelloWaiting => Ok(Progress::HelloWaiting),
+            Step::Legacy(mut legacy) => {
+                let progress = legacy.answer(&mut self.peer, plain, wire);
+                self.state = State::Legacy(legacy);
+                progress
+            }
             Step::Done(established) => self.establish(*established, State::Traffic, plain, wire),
             Step::SmDone(established) => {
                 self.establish(*established, State::SmTraffic, plain, wire)

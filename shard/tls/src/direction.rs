@@ -298,7 +298,7 @@ pub(crate) fn bad_record_mac() -> FatalError {
 }
 
 /// Encodes the header for a body of `size` bytes. The version field is 1.2 in TLS 1.3 too.
-fn header(content: u8, size: usize) -> [u8; HEADER_BYTES] {
+pub(crate) fn header(content: u8, size: usize) -> [u8; HEADER_BYTES] {
     let [high, low] = u16::try_from(size)
         .expect("a record has at most 2^14 bytes plus overhead")
         .to_be_bytes();

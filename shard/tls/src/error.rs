@@ -133,6 +133,32 @@ impl From<rustls::Error> for TlsError {
     }
 }
 
+impl From<openssl::ssl::Error> for TlsError {
+    fn from(error: openssl::ssl::Error) -> Self {
+        let first = error.ssl_error().and_then(|stack| stack.errors().first());
+        let reason = first.and_then(openssl::error::Error::reason);
+        let reason = reason.unwrap_or("the handshake failed");
+        match reason {
+            "no application protocol"
+            | "no shared cipher"
+            | "no shared signature algorithms"
+            | "no suitable key share"
+            | "no suitable signature algorithm"
+            | "unsupported protocol"
+            | "version too low" => Self::Incompatible(reason.to_owned()),
+            "peer did not return a certificate" => rustls::Error::NoCertificatesPresented.into(),
+            _ if reason.contains(" alert ") => Self::PeerAlert(reason.to_owned()),
+            _ => Self::Protocol(reason.to_owned()),
+        }
+    }
+}
+
+impl From<openssl::error::ErrorStack> for TlsError {
+    fn from(error: openssl::error::ErrorStack) -> Self {
+        Self::Protocol(format!("OpenSSL cannot begin: {error}"))
+    }
+}
+
 /// A reason to refuse a certificate for which rustls has no variant.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]

@@ -18,3 +18,8 @@ pub(crate) fn protocol_error(alert: AlertDescription, reason: &str) -> FatalErro
         error: TlsError::Protocol(reason.to_owned()),
     }
 }
+
+/// An unencrypted record with a fatal alert.
+pub(crate) fn plain_alert(alert: AlertDescription) -> [u8; 7] {
+    [21, 3, 3, 0, 2, 2, alert.into()]
+}

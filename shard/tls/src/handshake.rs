@@ -8,17 +8,18 @@ use rustls::{AlertDescription, HandshakeKind, ProtocolVersion};
 
 use crate::acceptor::RustlsContext;
 use crate::direction::{ContentType, Direction, HEADER_BYTES};
+use crate::fatal::plain_alert;
 use crate::hello::{Hello, find_hello};
 use crate::hooks::HandshakeHooks;
+use crate::legacy::{LegacyConnection, LegacySuite};
 use crate::limits::{HANDSHAKE_BYTES_MAX, RECORD_BODY_MAX, RECORD_PLAIN_MAX};
+use crate::offer::Offer;
 use crate::peer::{ClientCertificate, Peer};
 use crate::protection::Protection;
+use crate::record_limit::RecordLimit;
 use crate::sm::{RFC8998_SUITE, SmDirection};
 use crate::traffic::Traffic;
 use crate::{TlsError, TlsVersion};
-
-/// An unencrypted fatal `record_overflow` alert.
-const RECORD_OVERFLOW: [u8; 7] = [21, 3, 3, 0, 2, 2, 22];
 
 /// The result of advancing a handshake.
 pub(crate) enum Step {
@@ -29,6 +30,8 @@ pub(crate) enum Step {
     Done(Box<Established>),
     /// Done, with an SM cipher suite.
     SmDone(Box<Established<SmDirection>>),
+    /// The client needs a legacy suite. Its hello is still to be answered.
+    Legacy(Box<LegacyConnection>),
 }
 
 /// The result of a completed handshake.
@@ -54,6 +57,7 @@ pub(crate) struct Handshake {
 struct Running {
     connection: UnbufferedServerConnection,
     hooks: Arc<HandshakeHooks>,
+    limit: RecordLimit,
     /// Whether the second `ClientHello` has arrived after a `HelloRetryRequest`.
     has_second_hello: bool,
 }
@@ -108,10 +112,52 @@ impl Handshake {
                 return Ok(Step::HelloWaiting);
             }
             self.fed += next;
-            if self.process(wire)? {
+            if self.running.is_none() {
+                if let Some(legacy) = self.begin(wire)? {
+                    return Ok(Step::Legacy(legacy));
+                }
+            } else if self.process(wire)? {
                 return self.finish(wire);
             }
         }
+    }
+
+    /// Processes the client's first message. Returns a legacy connection if only that can serve it.
+    fn begin(&mut self, wire: &mut Vec<u8>) -> Result<Option<Box<LegacyConnection>>, TlsError> {
+        // rustls joins the records of a hello in place.
+        let original = self.shared.legacy.as_ref().map(|_| self.incoming.clone());
+        let is_hello = matches!(find_hello(&self.incoming), Hello::Complete(_));
+        let is_tls = matches!(self.incoming[..], [20..=23, ..]);
+        let start = wire.len();
+        let outcome = if self.shared.is_legacy_only {
+            wire.extend(plain_alert(AlertDescription::HandshakeFailure));
+            Err(TlsError::Incompatible("no shared cipher".to_owned()))
+        } else {
+            self.process(wire)
+        };
+        let mut reason = match outcome {
+            Ok(_) => return Ok(None),
+            Err(_) if !is_tls => return Err(TlsError::Protocol("this is not TLS".to_owned())),
+            Err(TlsError::Incompatible(reason)) if is_hello => reason,
+            Err(error) => return Err(error),
+        };
+        let incoming = original.unwrap_or_else(|| std::mem::take(&mut self.incoming));
+        let offer = Offer::new(&incoming);
+        if let Some(legacy) = self.shared.legacy.as_ref().filter(|it| it.serves(&offer)) {
+            wire.truncate(start);
+            return Ok(Some(Box::new(LegacyConnection::new(
+                legacy, incoming, wire,
+            )?)));
+        }
+        if !offer
+            .suites()
+            .any(|suite| crate::suites::is_aes(suite.into()))
+        {
+            for suite in LegacySuite::offered(&offer) {
+                reason.extend(["; it offers ", suite.name]);
+            }
+        }
+        Err(TlsError::Incompatible(reason))
     }
 
     /// Whether a `ClientHello` is expected: the first, or the second after a `HelloRetryRequest`.
@@ -140,7 +186,7 @@ impl Handshake {
         complete_record_bytes(ahead, body_bytes_max).inspect_err(|_| {
             // A later alert would have to be encrypted with keys that only rustls has.
             if is_first {
-                wire.extend_from_slice(&RECORD_OVERFLOW);
+                wire.extend(plain_alert(AlertDescription::RecordOverflow));
             }
         })
     }
@@ -158,13 +204,15 @@ impl Handshake {
     /// Runs rustls on the records passed to it. Returns whether the handshake is complete.
     fn process(&mut self, wire: &mut Vec<u8>) -> Result<bool, TlsError> {
         let running = self.running.get_or_insert_with(|| {
-            let (connection, hooks) = self.shared.begin(&self.incoming[..self.fed]);
+            let (connection, hooks, limit) = self.shared.begin(&self.incoming[..self.fed]);
             Box::new(Running {
                 connection,
                 hooks,
+                limit,
                 has_second_hello: false,
             })
         });
+        let start = wire.len();
         loop {
             let fed = &mut self.incoming[..self.fed];
             let UnbufferedStatus { discard, state } = running.connection.process_tls_records(fed);
@@ -197,6 +245,7 @@ impl Handshake {
             self.incoming.drain(..discard);
             self.fed -= discard;
             if let Some(is_complete) = is_complete {
+                running.limit.reframe(wire, start);
                 return Ok(is_complete);
             }
         }
@@ -209,7 +258,10 @@ impl Handshake {
             .take()
             .expect("a completed handshake has a rustls connection");
         let Running {
-            connection, hooks, ..
+            connection,
+            hooks,
+            limit,
+            ..
         } = *running;
         let unsupported =
             || TlsError::Protocol("rustls negotiated parameters that were not offered".to_owned());
@@ -249,13 +301,13 @@ impl Handshake {
             let receive = SmDirection::from_secret(&client, secrets.rx.0);
             let send = SmDirection::from_secret(&server, secrets.tx.0);
             return self
-                .establish((receive, send), peer, stale, wire)
+                .establish((receive, send), limit, peer, stale, wire)
                 .map(Step::SmDone);
         }
         let receive = Direction::from_rustls(version, secrets.rx, client);
         let send = Direction::from_rustls(version, secrets.tx, server);
         let directions = receive.zip(send).ok_or_else(unsupported)?;
-        self.establish(directions, peer, stale, wire)
+        self.establish(directions, limit, peer, stale, wire)
             .map(Step::Done)
     }
 
@@ -263,11 +315,13 @@ impl Handshake {
     fn establish<D: Protection>(
         &mut self,
         (receive, send): (D, D),
+        limit: RecordLimit,
         peer: Peer,
         stale: Option<rustls::Error>,
         wire: &mut Vec<u8>,
     ) -> Result<Box<Established<D>>, TlsError> {
         let mut traffic = Box::new(Traffic::new(receive, send));
+        traffic.limit_records(limit);
         if let Some(error) = stale {
             traffic.abort(AlertDescription::CertificateExpired, wire);
             return Err(error.into());

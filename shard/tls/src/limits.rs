@@ -12,6 +12,9 @@ pub(crate) const RECORD_PLAIN_MAX: usize = 16 * 1024;
 /// protocol error.
 pub(crate) const RECORD_BODY_MAX: usize = RECORD_PLAIN_MAX + 256;
 
+/// Size of a record body that is buffered for OpenSSL (RFC 5246 section 6.2.3). A longer record ends the connection.
+pub(crate) const CBC_RECORD_BODY_MAX: usize = RECORD_PLAIN_MAX + 2048;
+
 /// Consecutive records without application data: empty records, key updates and ignored alerts. They are expensive for
 /// their size. Full: the connection ends.
 pub(crate) const NON_DATA_RECORDS_MAX: u8 = 32;

@@ -127,7 +127,7 @@ fn context(
 }
 
 /// Selects the first `supported` ALPN protocol that is in `offered`, a list of length-prefixed names.
-fn choose_protocol<'offered>(
+pub(crate) fn choose_protocol<'offered>(
     supported: &[String],
     offered: &'offered [u8],
 ) -> Option<&'offered [u8]> {

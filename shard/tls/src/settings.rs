@@ -32,7 +32,8 @@ pub struct TlsSettings {
     pub psk_format: PskFormat,
     /// Enabled protocol versions, at least one.
     pub versions: Vec<TlsVersion>,
-    /// Cipher suites by IANA name, in order of preference. Empty enables all secure suites.
+    /// Cipher suites by IANA name, in order of preference. Empty enables all secure suites. Suites with CBC or RSA key
+    /// exchange must be named, and serve only clients that can use no other.
     pub suites: Vec<String>,
     /// ALPN protocols in order of preference: `mqtt`, or `http/1.1` for WebSocket. A client that offers only others is
     /// refused; one without ALPN is accepted.

@@ -3,6 +3,7 @@
 use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, SupportedCipherSuite};
 
+use crate::legacy::LegacySuite;
 use crate::sm::{RFC8998_SUITE, TLS_SM4_GCM_SM3};
 use crate::{TlsSettingsError, TlsVersion};
 
@@ -68,15 +69,18 @@ pub(crate) fn is_aes(suite: CipherSuite) -> bool {
     known.is_some_and(|(_, name, _)| name.contains("_AES_"))
 }
 
-/// Restricts `provider` to the suites in `names`, in that order. An empty list keeps all suites.
+/// Restricts `provider` to the suites in `names`, in that order. An empty list keeps all suites. Legacy suites
+/// are left to OpenSSL.
 pub(crate) fn restrict(
     provider: &mut CryptoProvider,
     names: &[String],
     versions: &[TlsVersion],
 ) -> Result<(), TlsSettingsError> {
+    let is_legacy = |name: &String| LegacySuite::named(name).is_some();
     if !names.is_empty() {
         provider.cipher_suites = names
             .iter()
+            .filter(|name| !is_legacy(name))
             .map(|wanted| {
                 find(&provider.cipher_suites, wanted)
                     .ok_or_else(|| TlsSettingsError::UnknownSuite(wanted.clone()))
@@ -84,14 +88,18 @@ pub(crate) fn restrict(
             .collect::<Result<_, _>>()?;
     }
     for version in versions {
-        let fits = |suite: &SupportedCipherSuite| {
-            suite.tls13().is_some() == (*version == TlsVersion::Tls13)
-        };
-        if !provider.cipher_suites.iter().any(fits) {
+        let has_legacy = *version == TlsVersion::Tls12 && names.iter().any(is_legacy);
+        if !has_legacy && !has_version(provider, *version) {
             return Err(TlsSettingsError::VersionWithoutSuite(*version));
         }
     }
     Ok(())
+}
+
+/// Whether `provider` has a suite for `version`.
+pub(crate) fn has_version(provider: &CryptoProvider, version: TlsVersion) -> bool {
+    let mut suites = provider.cipher_suites.iter();
+    suites.any(|suite| suite.tls13().is_some() == (version == TlsVersion::Tls13))
 }
 
 fn find(supported: &[SupportedCipherSuite], wanted: &str) -> Option<SupportedCipherSuite> {

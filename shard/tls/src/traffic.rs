@@ -7,9 +7,10 @@ use wire_message::append;
 
 use crate::direction::{ContentType, Direction};
 use crate::fatal::{FatalError, protocol_error};
-use crate::limits::{NON_DATA_RECORDS_MAX, RECORD_PLAIN_MAX};
+use crate::limits::NON_DATA_RECORDS_MAX;
 use crate::protection::Protection;
 use crate::record::{complete, complete_record_bytes};
+use crate::record_limit::RecordLimit;
 use crate::{Progress, TlsError};
 
 /// `KeyUpdate` (RFC 8446 section 4.6.3). The last byte is `request_update`.
@@ -27,6 +28,8 @@ pub(crate) struct Traffic<D = Direction> {
     receive: D,
     send: D,
     partial: Vec<u8>,
+    /// Plaintext bytes per sent record.
+    record_plain_max: u16,
     /// Consecutive records without application data.
     non_data_records: u8,
     key_updates: PendingKeyUpdates,
@@ -50,12 +53,18 @@ impl<D: Protection> Traffic<D> {
             receive,
             send,
             partial: Vec::new(),
+            record_plain_max: RecordLimit::NONE.bytes(),
             non_data_records: 0,
             key_updates: PendingKeyUpdates::default(),
             refused_renegotiation: false,
             peer_closed: false,
             closed: false,
         }
+    }
+
+    /// Applies the client's limit, before anything is staged.
+    pub(crate) const fn limit_records(&mut self, limit: RecordLimit) {
+        self.record_plain_max = limit.bytes();
     }
 
     /// Decrypts the records in `bytes` and appends the plaintext to `plain`. Buffers an incomplete last record.
@@ -217,7 +226,7 @@ impl<D: Protection> Traffic<D> {
         let start = base + self.send.head_bytes();
         wire.resize(start, 0);
         write(wire);
-        if (1..=RECORD_PLAIN_MAX).contains(&(wire.len() - start)) {
+        if (1..=usize::from(self.record_plain_max)).contains(&(wire.len() - start)) {
             self.seal_from(base, wire);
             return Ok(());
         }
@@ -226,13 +235,13 @@ impl<D: Protection> Traffic<D> {
         self.send(&plain, wire)
     }
 
-    /// Appends `text` to the unencrypted records in `staged[base..]`, leaving space for headers and tags every 16 KiB.
+    /// Appends `text` to the unencrypted records in `staged[base..]`, leaving space for their headers and tags.
     pub(crate) fn stage(&self, mut text: &[u8], base: usize, staged: &mut Vec<u8>) {
         let (head, tail) = (
             self.send.head_bytes(),
-            self.send.tail_bytes(RECORD_PLAIN_MAX),
+            self.send.tail_bytes(usize::from(self.record_plain_max)),
         );
-        let full = head + RECORD_PLAIN_MAX;
+        let full = head + usize::from(self.record_plain_max);
         while !text.is_empty() {
             let mut taken = (staged.len() - base) % (full + tail);
             if taken == full {
@@ -264,7 +273,9 @@ impl<D: Protection> Traffic<D> {
         let head = self.send.head_bytes();
         let (mut begin, mut text, mut key) = (base, 0, None);
         while begin < staged.len() {
-            let end = staged.len().min(begin + head + RECORD_PLAIN_MAX);
+            let end = staged
+                .len()
+                .min(begin + head + usize::from(self.record_plain_max));
             let size = end - begin - head;
             let tail = self.send.tail_bytes(size);
             staged.resize(staged.len().max(end + tail), 0);

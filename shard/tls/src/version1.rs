@@ -1,4 +1,5 @@
 //! Builds and verifies the chain of an X.509 version 1 client certificate, which webpki cannot read.
+//! Also verifies a listed self-signed device certificate that is marked as a CA, which webpki refuses.
 
 use std::fmt;
 

@@ -45,7 +45,8 @@ section! {
         sslkeylogfile: String = "",
         /// Enabled TLS versions.
         versions: List<TlsVersion> = "tlsv1.3, tlsv1.2",
-        /// Cipher suites by IANA name, in order of preference. Empty: all secure suites.
+        /// Cipher suites by IANA name, in order of preference. Empty: all secure suites. Suites with CBC or RSA key exchange, for old
+        /// modems, are enabled only by naming them.
         ciphers: List<String> = "",
         /// TLS session resumption with tickets: `disabled`, with keys private to this process (`own_keys`), or with the keys in
         /// `ticket_keyfile` (`key_file`).

@@ -12,6 +12,7 @@ use super::RustlsContext;
 use crate::certificates::{Certificate, Certificates};
 use crate::client_policy::ClientPolicy;
 use crate::hooks::HandshakeHooks;
+use crate::legacy::LegacyContext;
 use crate::private_key::Passwords;
 use crate::provider::provider;
 use crate::secret_log::SecretLog;
@@ -50,7 +51,18 @@ impl RustlsContext {
         if certificates.is_empty() {
             return Err(TlsSettingsError::NoCertificate);
         }
-        Self::new(settings, (provider, false), certificates, policy)
+        let has_suites = settings
+            .versions
+            .iter()
+            .any(|it| suites::has_version(&provider, *it));
+        if !has_suites {
+            // rustls cannot be configured without suites. It is given no hello.
+            provider = self::provider();
+        }
+        let mut context = Self::new(settings, (provider, false), certificates, policy)?;
+        context.legacy = LegacyContext::new(settings, &passwords, &context)?;
+        context.is_legacy_only = !has_suites;
+        Ok(context)
     }
 
     /// RFC 8998 with an SM2 certificate.
@@ -107,6 +119,8 @@ impl RustlsContext {
         Ok(Self {
             config,
             client,
+            legacy: None,
+            is_legacy_only: false,
             certificates,
             verifier: clients.verifier,
             crls_expire_at: clients.valid_until,

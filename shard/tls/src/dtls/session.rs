@@ -131,7 +131,7 @@ impl DtlsSession {
                 Err(error) if error.code() == ErrorCode::WANT_READ => {
                     return Ok(DtlsState::Handshaking);
                 }
-                Err(error) => return Err(TlsError::Protocol(error.to_string())),
+                Err(error) => return Err(error.into()),
             }
         }
         let mut buffer = [0; RECORD_BYTES_MAX];
@@ -145,7 +145,7 @@ impl DtlsSession {
                     _ = self.stream.shutdown();
                     return Ok(DtlsState::Closed);
                 }
-                Err(error) => return Err(TlsError::Protocol(error.to_string())),
+                Err(error) => return Err(error.into()),
             }
         }
     }

@@ -1,6 +1,5 @@
 //! Drives an OpenSSL PSK handshake through memory buffers.
 
-use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
 
 use openssl::ssl::{ErrorCode, NameType, SslRef, SslStream, SslVersion};
@@ -9,10 +8,13 @@ use zeroize::Zeroizing;
 use super::key_block::{KeyBlock, MASTER_BYTES, RANDOM_BYTES};
 use super::{PskContext, state_index, suites};
 use crate::direction::{Cipher, ContentType, Direction, EXPLICIT_NONCE_BYTES, HEADER_BYTES};
-use crate::handshake::{Established, Step, complete_record_bytes};
+use crate::handshake::{Established, Step};
 use crate::hello::{Hello, find_hello};
-use crate::limits::{HANDSHAKE_BYTES_MAX, RECORD_BODY_MAX};
+use crate::limits::HANDSHAKE_BYTES_MAX;
+use crate::offer::Offer;
+use crate::pipe::Pipe;
 use crate::provider::aead::NONCE_LEN;
+use crate::record_limit::RecordLimit;
 use crate::traffic::Traffic;
 use crate::{Peer, TlsError, TlsVersion};
 
@@ -23,24 +25,7 @@ pub(crate) struct PskHandshake {
     incoming: Vec<u8>,
     /// Created when the hello is answered.
     running: Option<SslStream<Pipe>>,
-}
-
-/// An in-memory socket for OpenSSL. OpenSSL reads one record at a time, so data after the handshake stays here.
-#[derive(Debug, Default)]
-struct Pipe {
-    incoming: Vec<u8>,
-    consumed: usize,
-    outgoing: Vec<u8>,
-}
-
-impl Pipe {
-    /// Whether the input holds a complete record or is invalid.
-    fn has_record(&self) -> bool {
-        !matches!(
-            complete_record_bytes(&self.incoming, RECORD_BODY_MAX),
-            Ok(None)
-        )
-    }
+    limit: RecordLimit,
 }
 
 impl PskHandshake {
@@ -49,6 +34,7 @@ impl PskHandshake {
             keys,
             incoming: Vec::new(),
             running: None,
+            limit: RecordLimit::NONE,
         }
     }
 
@@ -88,26 +74,23 @@ impl PskHandshake {
                 Hello::Complete(_) if !may_answer => return Ok(Step::HelloWaiting),
                 // OpenSSL rejects other input with the appropriate alert.
                 Hello::Complete(_) | Hello::Other => {
-                    let pipe = Pipe {
-                        incoming: std::mem::take(&mut self.incoming),
-                        ..Pipe::default()
-                    };
-                    let ssl = self.keys.begin().map_err(|error| setup_error(&error))?;
-                    let stream = SslStream::new(ssl, pipe).map_err(|error| setup_error(&error))?;
+                    self.limit = Offer::new(&self.incoming).record_limit();
+                    let pipe = Pipe::new(std::mem::take(&mut self.incoming));
+                    let stream = SslStream::new(self.keys.begin()?, pipe)?;
                     self.running.insert(stream)
                 }
             },
         };
         let outcome = stream.accept();
         let pipe = stream.get_mut();
-        pipe.incoming.drain(..pipe.consumed);
-        pipe.consumed = 0;
-        let flight = std::mem::take(&mut pipe.outgoing);
-        wire.extend_from_slice(&flight);
+        let start = wire.len();
+        pipe.drain(wire);
+        self.limit.reframe(wire, start);
         match outcome {
             Ok(()) => {
                 let rest = std::mem::take(&mut pipe.incoming);
-                let (traffic, peer) = extract_session(stream.ssl(), &flight)?;
+                let (mut traffic, peer) = extract_session(stream.ssl(), &wire[start..])?;
+                traffic.limit_records(self.limit);
                 Ok(Step::Done(Box::new(Established {
                     traffic,
                     peer,
@@ -115,7 +98,7 @@ impl PskHandshake {
                 })))
             }
             Err(error) if error.code() == ErrorCode::WANT_READ => Ok(Step::Waiting),
-            Err(error) => Err(handshake_error(stream.ssl(), &error)),
+            Err(error) => Err(handshake_error(stream.ssl(), error)),
         }
     }
 }
@@ -199,7 +182,7 @@ fn finished_nonce(mut flight: &[u8]) -> Option<[u8; EXPLICIT_NONCE_BYTES]> {
 }
 
 /// Why a handshake failed, for the log.
-fn handshake_error(ssl: &SslRef, error: &openssl::ssl::Error) -> TlsError {
+fn handshake_error(ssl: &SslRef, error: openssl::ssl::Error) -> TlsError {
     let state = ssl.ex_data(state_index());
     if state.is_some_and(|state| state.has_unknown_identity && state.identity.is_none()) {
         return TlsError::SharedKey("its identity is unknown".to_owned());
@@ -211,31 +194,5 @@ fn handshake_error(ssl: &SslRef, error: &openssl::ssl::Error) -> TlsError {
     if state.is_some_and(|state| state.identity.is_some()) {
         return TlsError::SharedKey(reason.to_owned());
     }
-    TlsError::Protocol(reason.to_owned())
-}
-
-fn setup_error(error: &openssl::error::ErrorStack) -> TlsError {
-    TlsError::Protocol(format!("OpenSSL cannot begin: {error}"))
-}
-
-impl Read for Pipe {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let size = (&self.incoming[self.consumed..]).read(buffer)?;
-        if size == 0 {
-            return Err(ErrorKind::WouldBlock.into());
-        }
-        self.consumed += size;
-        Ok(size)
-    }
-}
-
-impl Write for Pipe {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.outgoing.extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
+    error.into()
 }

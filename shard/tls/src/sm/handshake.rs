@@ -77,7 +77,7 @@ impl SmHandshake {
         });
         match &step {
             Ok(Step::Waiting | Step::HelloWaiting) => {}
-            Ok(Step::Done(_) | Step::SmDone(_)) => self.is_over = true,
+            Ok(Step::Done(_) | Step::SmDone(_) | Step::Legacy(_)) => self.is_over = true,
             Err(error) => self.fail(error),
         }
         step

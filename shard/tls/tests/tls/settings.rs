@@ -96,8 +96,8 @@ fn versions_suites_and_tickets() {
         "a TLS listener needs a version"
     );
     assert_eq!(
-        error_message(&|settings| settings.suites = vec!["AES128-SHA".to_owned()]),
-        "the cipher suite AES128-SHA is not supported"
+        error_message(&|settings| settings.suites = vec!["DES-CBC3-SHA".to_owned()]),
+        "the cipher suite DES-CBC3-SHA is not supported"
     );
     assert_eq!(
         error_message(&|settings| settings.suites = vec!["TLS_AES_128_GCM_SHA256".to_owned()]),

@@ -6,6 +6,7 @@ use rustls::{AlertDescription, DistinguishedName};
 
 use crate::direction::ContentType;
 use crate::limits::RECORD_PLAIN_MAX;
+pub(super) use crate::reader::Reader;
 use crate::sm::direction::header;
 
 pub(super) const CLIENT_HELLO: u8 = 1;
@@ -24,29 +25,6 @@ const RENEGOTIATION_INFO: [u8; 2] = [0xFF, 1];
 
 /// The cipher suite value that stands for an empty `renegotiation_info`, RFC 5746.
 const RENEGOTIATION_SIGNAL: u16 = 0x00FF;
-
-/// Reads fields from the front of a message.
-pub(super) struct Reader<'a>(pub(super) &'a [u8]);
-
-impl<'a> Reader<'a> {
-    pub(super) fn array<const BYTES: usize>(&mut self) -> Option<[u8; BYTES]> {
-        let (array, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*array)
-    }
-
-    /// A big-endian number of `BYTES` bytes.
-    pub(super) fn length<const BYTES: usize>(&mut self) -> Option<usize> {
-        let bytes = self.array::<BYTES>()?.into_iter();
-        Some(bytes.fold(0, |length, byte| length << 8 | usize::from(byte)))
-    }
-
-    /// A vector whose length has `BYTES` bytes.
-    pub(super) fn vector<const BYTES: usize>(&mut self) -> Option<&'a [u8]> {
-        let length = self.length::<BYTES>()?;
-        self.0.split_off(..length)
-    }
-}
 
 /// The content of the vector that fills `bytes`.
 pub(super) fn sole_vector<const BYTES: usize>(bytes: &[u8]) -> Option<&[u8]> {
