@@ -4,13 +4,15 @@ mod attributes;
 mod backoff;
 mod chain;
 mod expression;
+mod fingerprint;
 mod scram;
 mod token;
 
 pub use self::attributes::{AttributeRules, FormulaError};
-pub use self::backoff::{Attempt, BackoffSettings, LoginBackoff};
+pub use self::backoff::{Attempt, BackoffSettings, LoginBackoff, Reservation};
 pub use self::chain::{
     Authenticator, Chain, Check, Checks, Link, Passwords, Progress, ScramServer, Step, UserSource,
 };
 pub use self::expression::{Expression, ExpressionError};
+pub use self::fingerprint::{Fingerprint, FingerprintKey};
 pub use self::token::{TokenSettings, Tokens};

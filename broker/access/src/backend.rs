@@ -88,6 +88,22 @@ impl BackendQuery {
         self.template.fill(&inputs).ok_or(Outcome::Ignore)
     }
 
+    /// Identifies the account that a login addresses: a digest of all that the backend is sent,
+    /// apart from the source port.
+    pub(crate) fn account(&self, auth: &AuthRequest<'_>) -> [u8; 32] {
+        let request = self.authentication_request(&AuthRequest {
+            // A request's digest may cover the client ID even if it is not sent.
+            client: if self.template.sends_client_id() {
+                auth.client
+            } else {
+                ""
+            },
+            peer: (auth.peer.ip(), 0).into(),
+            ..*auth
+        });
+        request.map_or([0; 32], |request| request.digest())
+    }
+
     /// Interprets the answer to an authentication request.
     pub(crate) fn authenticate(
         &self,
@@ -104,7 +120,8 @@ impl BackendQuery {
             Some(Answer::Deny) => Outcome::Deny(Refusal::UNKNOWN),
             Some(Answer::User(user)) => {
                 let mut stored = core::iter::once(&user.password).chain(&user.alternatives);
-                let verify = |given| stored.any(|stored| (context.compare)(stored, given));
+                let account = self.account(auth);
+                let verify = |given| stored.any(|stored| context.verify(&account, stored, given));
                 let is_match = auth.password.is_some_and(verify);
                 if !is_match {
                     return Outcome::Deny(Refusal::UNKNOWN);
@@ -123,7 +140,7 @@ impl BackendQuery {
             Some(Answer::Ignore) => {
                 // Take as long as for a wrong password, to prevent user enumeration by timing.
                 if let Some(password) = auth.password.filter(|_| self.template.compares_locally()) {
-                    _ = (context.compare)(&Password::decoy(), password);
+                    _ = context.verify(&self.account(auth), &Password::decoy(), password);
                 }
                 Outcome::Ignore
             }

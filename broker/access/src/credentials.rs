@@ -12,7 +12,7 @@ pub use self::key_set::KeySet;
 pub use self::password::{HashError, HashMemory, HashSettings, Password, hash_password};
 pub(crate) use self::password::{hex_digest, unhex};
 pub(crate) use self::request::Outcome;
-pub use self::request::{AuthContext, AuthRequest, Refusal};
+pub use self::request::{AuthContext, AuthRequest, PasswordCheck, Refusal};
 pub(crate) use self::scram::{ITERATIONS_MAX, Verifier};
 pub use self::scram::{ScramHash, ScramSettings, scram_password};
 pub use self::token_key::{Algorithm, KeyError, TokenKey};

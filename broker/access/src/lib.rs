@@ -25,8 +25,8 @@ pub use acl::{
 };
 pub use authn::{
     Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, Expression,
-    ExpressionError, FormulaError, Link, LoginBackoff, Passwords, Progress, ScramServer, Step,
-    TokenSettings, Tokens, UserSource,
+    ExpressionError, Fingerprint, FingerprintKey, FormulaError, Link, LoginBackoff, Passwords,
+    Progress, Reservation, ScramServer, Step, TokenSettings, Tokens, UserSource,
 };
 pub use backend::{
     Answer, Attributes, BackendId, BackendQuery, Breaker, Comparison, Dialect, HttpRequest,
@@ -37,8 +37,8 @@ pub use backend::{
 };
 pub use credentials::{
     Algorithm, AuthContext, AuthRequest, HashError, HashMemory, HashSettings, ImportedUser,
-    KeyError, KeySet, Password, Refusal, ScramHash, ScramSettings, Secret, TokenKey, User,
-    UserImport, UserKey, UserProblem, Users, UsersError, hash_password, is_valid_username,
+    KeyError, KeySet, Password, PasswordCheck, Refusal, ScramHash, ScramSettings, Secret, TokenKey,
+    User, UserImport, UserKey, UserProblem, Users, UsersError, hash_password, is_valid_username,
     scram_password,
 };
 pub use csv::{Cells, Column, Table, TableRow, table_record};

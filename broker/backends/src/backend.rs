@@ -27,7 +27,7 @@ pub use self::health::BackendHealth;
 pub use crate::metrics::BackendMetrics;
 
 /// Capacity of the request queue. Full: further requests complete without an answer.
-const QUEUED_MAX: usize = 4096;
+const QUEUED_MAX: usize = 16_384;
 
 /// Permits for callers that can wait before they submit a request. Less than [`QUEUED_MAX`], so that a burst of such
 /// callers does not overflow the queue.

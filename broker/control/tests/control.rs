@@ -70,6 +70,8 @@ pub(crate) fn settings() -> ControlSettings {
         access_chain: AccessChain::default(),
         auth: AuthSettings {
             threads: NonZeroUsize::MIN,
+            hash_threads: NonZeroUsize::MIN,
+            caches_passwords: true,
             timeout: Duration::from_secs(5),
             backoff: BackoffSettings::default(),
         },

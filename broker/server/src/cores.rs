@@ -8,6 +8,12 @@ use tracing::warn;
 /// By default, one CPU in this many is reserved for the kernel, the store and the control plane.
 const PROCESSORS_PER_RESERVED: usize = 16;
 
+/// The memory budget for each default hashing thread, of which an Argon2id hash takes 19 MiB.
+const BYTES_PER_HASH_THREAD: u64 = 256 << 20;
+
+/// The upper end of `authentication_settings.threads`. Further CPUs hash no passwords.
+const HASH_THREADS_MAX: usize = 64;
+
 /// The CPUs of the shards.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Assignment {
@@ -17,6 +23,8 @@ pub(crate) struct Assignment {
     pub(crate) free: Vec<usize>,
     /// Whether shards are pinned to their processors.
     pub(crate) is_pinned: bool,
+    /// How many CPUs idle-priority threads can keep busy without delaying the shards.
+    pub(crate) idle_cpus: usize,
 }
 
 /// [`assign`] for this process, within its cgroup's CPU quota. To be called on a thread that is not pinned.
@@ -68,6 +76,7 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
         free: free.collect(),
         shards,
         is_pinned,
+        idle_cpus: available.len(),
     })
 }
 
@@ -82,13 +91,26 @@ impl Assignment {
             self.free.clear();
             self.is_pinned = false;
         }
+        // Idle-priority threads use up the quota too, and then the shards are throttled.
+        if let Some(quota) = quota {
+            self.idle_cpus = quota.saturating_sub(self.shards.len());
+        }
         self
+    }
+
+    /// The default number of password hashing threads, for a memory budget in bytes.
+    pub(crate) fn hash_threads(&self, memory_budget: Option<u64>) -> usize {
+        let affordable =
+            memory_budget.and_then(|bytes| usize::try_from(bytes / BYTES_PER_HASH_THREAD).ok());
+        self.idle_cpus
+            .min(affordable.unwrap_or(usize::MAX))
+            .clamp(1, HASH_THREADS_MAX)
     }
 
     /// The CPUs for the control plane: the free ones. Empty, meaning unrestricted, if there are
     /// fewer of them than authentication threads.
-    pub(crate) fn control_cpus(&self, auth_threads: u8) -> Vec<usize> {
-        let is_enough = self.free.len() >= usize::from(auth_threads);
+    pub(crate) fn control_cpus(&self, auth_threads: usize) -> Vec<usize> {
+        let is_enough = self.free.len() >= auth_threads;
         self.free.iter().copied().filter(|_| is_enough).collect()
     }
 }
@@ -162,6 +184,21 @@ mod tests {
             let found = assign(&node, &available).unwrap().with_quota(quota, &node);
             let found = (found.shards.len(), found.free.len(), found.is_pinned);
             assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
+        }
+    }
+
+    #[test]
+    fn passwords_are_hashed_on_all_cpus_within_the_quota_and_memory() {
+        let (node, available) = (node("2", "auto"), (0..16).collect::<Vec<_>>());
+        for (quota, memory, expected) in [
+            (None, None, 16),
+            (None, Some(1 << 30), 4),
+            (None, Some(64 << 20), 1),
+            (Some(8), None, 6),
+            (Some(1), None, 1),
+        ] {
+            let found = assign(&node, &available).unwrap().with_quota(quota, &node);
+            assert_eq!(found.hash_threads(memory), expected);
         }
     }
 

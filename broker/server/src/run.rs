@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, anyhow, bail};
 use broker_api::ApiSettings;
 use broker_cli::{Outcome, RunArguments};
-use broker_config::value::{List, LogFormat, Network, NodeIo};
+use broker_config::value::{Auto, List, LogFormat, Network, NodeIo};
 use broker_config::{AlarmsConfig, Config, Loaded};
 use broker_control::{
     AccessChain, AlarmLimits, AuthSettings, Checkpoints, Control, ControlSettings, CorsPolicy,
@@ -97,7 +97,8 @@ fn control_thread(
     cores: Assignment,
     log_levels: LogLevels,
 ) -> anyhow::Result<()> {
-    cores::restrict_affinity(&cores.control_cpus(loaded.config.authentication_settings.threads));
+    let auth = auth_settings(&loaded.config, &cores);
+    cores::restrict_affinity(&cores.control_cpus(auth.threads.get()));
     let node = node(&loaded.config);
     startup_log::starting(&node, file, &cores);
     data_dir::warn_if_exposed(&loaded.config.node.data_dir);
@@ -106,7 +107,7 @@ fn control_thread(
         .enable_all()
         .build()
         .context("start the control thread")?;
-    let result = runtime.block_on(serve(loaded, file, node, cores, log_levels));
+    let result = runtime.block_on(serve(loaded, file, node, cores, auth, log_levels));
     // Remaining blocking tasks wait for shards that did not stop.
     runtime.shutdown_background();
     result
@@ -117,6 +118,7 @@ async fn serve(
     file: Option<&Path>,
     mut node: Node,
     cores: Assignment,
+    auth: AuthSettings,
     log_levels: LogLevels,
 ) -> anyhow::Result<()> {
     // Install handlers first, so that a signal cannot kill a half-started broker.
@@ -146,7 +148,7 @@ async fn serve(
     let listeners = shards.take_listeners();
     node.listeners = listeners.iter().flat_map(Listeners::bound).collect();
     let (reload, mut reloads) = mpsc::channel(1);
-    let hooks = (reload, access.access_chain.clone());
+    let hooks = (reload, access.access_chain.clone(), auth);
     let ports = membership.zip(shards.take_cluster());
     let api = (&api_keys, certificates.api(), &integration);
     let started = start_control(config, node, log_levels, hooks, api, &mut shards);
@@ -251,12 +253,30 @@ async fn await_cancelled(
     }
 }
 
+/// The settings of the authentication workers.
+fn auth_settings(config: &Config, cores: &Assignment) -> AuthSettings {
+    let settings = &config.authentication_settings;
+    let counts = match settings.threads {
+        Auto::Auto => [1, cores.hash_threads(memory_budget(config))],
+        Auto::Of(threads) => [usize::from(threads); 2],
+    };
+    let [threads, hash_threads] =
+        counts.map(|count| NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN));
+    AuthSettings {
+        threads,
+        hash_threads,
+        caches_passwords: settings.password_cache,
+        timeout: settings.timeout.0,
+        backoff: access::backoff(config),
+    }
+}
+
 /// Starts the control plane and the API, connected to the running shards.
 async fn start_control(
     config: &Config,
     mut node: Node,
     log_levels: LogLevels,
-    (reload, access_chain): (mpsc::Sender<ReloadRequest>, AccessChain),
+    (reload, access_chain, auth): (mpsc::Sender<ReloadRequest>, AccessChain, AuthSettings),
     (api_keys, tls, integration): (&ApiKeys, Option<SharedTls>, &Integration),
     shards: &mut Shards,
 ) -> anyhow::Result<Control> {
@@ -292,12 +312,7 @@ async fn start_control(
             .finite()
             .map(|interval| interval.0),
         access_chain,
-        auth: AuthSettings {
-            threads: NonZeroUsize::new(config.authentication_settings.threads.into())
-                .unwrap_or(NonZeroUsize::MIN),
-            timeout: config.authentication_settings.timeout.0,
-            backoff: access::backoff(config),
-        },
+        auth,
         log_levels,
         reload,
         store: shards.store_handle(),

@@ -25,6 +25,7 @@ listeners.ssl.default {
   ssl_options { certfile = "{data}/server.pem", keyfile = "{data}/server.key" }
 }
 api.key_file = "{data}/keys"
+authentication_settings.password_cache = false
 authentication = [
   { file = "{data}/passwords", listeners = ["tcp:file"] }
   { backend = http, listeners = ["tcp:http"], http.url = "http://BACKEND/" }

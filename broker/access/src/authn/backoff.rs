@@ -6,7 +6,8 @@
 //! from that network do not lock it out.
 //!
 //! An attempt during the delay is neither checked nor counted, so a client that retries in a loop
-//! does not extend its own lockout.
+//! does not extend its own lockout. Neither does a device that repeats an outdated password lock
+//! out the others of its user: see [`LoginBackoff::is_new_guess`].
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -15,14 +16,20 @@ use ipnet::IpNet;
 use shard_table::Recent;
 use wire_message::{Instant, Seed};
 
+use super::fingerprint::Fingerprint;
+
 /// How many failures from an address weigh as much as one failure for a user.
 const ADDRESS_FACTOR: u32 = 20;
 
-/// Capacity of each of the two tables. Eviction is approximately LRU.
+/// Capacity of each table. Eviction is approximately LRU.
 const ENTRIES_MAX: usize = 1 << 16;
 
 /// Maximum number of times the delay doubles.
 const DOUBLINGS_MAX: u32 = 16;
+
+/// For how many maximum delays a guess is remembered. A backend can change a password unnoticed,
+/// so an attacker must not collect ever more guesses that are free to repeat.
+const GUESS_LIFETIME_FACTOR: u32 = 60;
 
 /// Login back-off settings. The default disables back-off.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +63,15 @@ pub struct LoginBackoff {
     failures: Recent<u64, Record>,
     /// Failures by pair of user and address, for pairs that have logged in successfully.
     trusted: Recent<u64, Record>,
+    /// Wrong guesses, with the time from which they count again.
+    guesses: Recent<Fingerprint, Instant>,
+    /// The keys of all current [`Reservation`]s.
+    reserved: Vec<u64>,
 }
+
+/// The permission to run one password check. Pass it to [`LoginBackoff::release`].
+#[derive(Debug, Default)]
+pub struct Reservation(Vec<u64>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
@@ -76,6 +91,8 @@ impl LoginBackoff {
             seed,
             failures: Recent::new(ENTRIES_MAX, seed),
             trusted: Recent::new(ENTRIES_MAX, seed),
+            guesses: Recent::new(ENTRIES_MAX, seed),
+            reserved: Vec::new(),
         }
     }
 
@@ -92,6 +109,55 @@ impl LoginBackoff {
         let records = applicable.filter_map(|key| self.failures.find(key).copied());
         let retry_at = records.map(|record| record.retry_at).max();
         retry_at.unwrap_or_default().since(now)
+    }
+
+    /// Reserves a check for one login under all of its names. `None` if running checks would start
+    /// a delay for it by failing, so that parallel checks allow no more guesses than serial ones.
+    pub fn reserve(&mut self, attempts: &[Attempt<'_>], now: Instant) -> Option<Reservation> {
+        let mut reservation = Reservation::default();
+        for attempt in attempts {
+            let keys = self.keys(attempt);
+            let (table, counts) = if self.trusted.find(keys.pair).is_some() {
+                (&mut self.trusted, [Some((keys.pair, 1)), None])
+            } else {
+                let address = keys.address.map(|key| (key, ADDRESS_FACTOR));
+                (&mut self.failures, [Some((keys.name, 1)), address])
+            };
+            for (key, divisor) in counts.into_iter().flatten() {
+                let mut record = table.find(key).copied().unwrap_or_default();
+                for _ in self.reserved.iter().filter(|reserved| **reserved == key) {
+                    record.add(&self.settings, divisor, now);
+                    if record.retry_at > now {
+                        return None;
+                    }
+                }
+            }
+            // The pair may become trusted while the check runs, so all keys are reserved.
+            reservation.0.extend([keys.name, keys.pair]);
+            reservation.0.extend(keys.address);
+        }
+        self.reserved.extend(&reservation.0);
+        Some(reservation)
+    }
+
+    /// Ends a check, after its result has been recorded.
+    pub fn release(&mut self, reservation: Reservation) {
+        for key in reservation.0 {
+            if let Some(index) = self.reserved.iter().position(|reserved| *reserved == key) {
+                self.reserved.swap_remove(index);
+            }
+        }
+    }
+
+    /// Remembers a wrong guess, and returns whether it counts as a failure. A repetition does not,
+    /// because it reveals nothing. `guess` must cover the password and all that selects the account.
+    pub fn is_new_guess(&mut self, guess: Fingerprint, now: Instant) -> bool {
+        let is_known = self.guesses.find(guess).is_some_and(|until| now < *until);
+        if !is_known {
+            let lifetime = self.settings.delay_max * GUESS_LIFETIME_FACTOR;
+            self.guesses.insert(guess, now + lifetime);
+        }
+        !is_known
     }
 
     /// Records a failure for the name and the address.

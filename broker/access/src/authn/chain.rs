@@ -228,6 +228,21 @@ impl Chain {
         names
     }
 
+    /// Identifies the accounts for which backends have checked this login. The same user name and
+    /// password are a new guess if these differ.
+    #[must_use]
+    pub fn backend_accounts(&self, auth: &AuthRequest<'_>, progress: &Progress) -> Vec<u8> {
+        let mut accounts = Vec::new();
+        for position in progress.undecided.iter().chain([&progress.position]) {
+            let authenticator = self.0.get(*position).map(|link| &link.authenticator);
+            if let Some(Authenticator::Backend(query)) = authenticator {
+                accounts.extend(position.to_be_bytes());
+                accounts.extend(query.account(auth));
+            }
+        }
+        accounts
+    }
+
     /// Which of [`Self::names`] an accepted client has authenticated as, if any.
     #[must_use]
     pub fn verified_name<'a>(

@@ -106,6 +106,11 @@ impl QueryTemplate {
         self.has(Variable::is_client_id) && !self.has(Variable::is_username)
     }
 
+    /// Whether the server gets the client ID.
+    pub(super) fn sends_client_id(&self) -> bool {
+        self.has(Variable::is_client_id)
+    }
+
     /// Whether the server gets the password.
     pub(crate) fn sends_password(&self) -> bool {
         self.has(Variable::is_password) || matches!(self, Self::Ldap(template) if template.binds())

@@ -15,6 +15,7 @@
 
 mod crypt;
 mod directory;
+mod generated;
 mod memory;
 mod new;
 mod settings;

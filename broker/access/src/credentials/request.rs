@@ -72,8 +72,20 @@ pub struct AuthContext<'a> {
     pub dynamic: &'a dyn Fn(&str) -> Option<User>,
     /// The hash settings of the built-in database.
     pub hash_settings: HashSettings,
-    /// Runs [`Password::verify`], on a thread of the caller's choice.
-    pub compare: &'a dyn Fn(&Password, &[u8]) -> bool,
+    /// Runs [`Password::verify`] on a thread of the caller's choice, or recalls its result.
+    pub compare: &'a dyn Fn(PasswordCheck<'_>) -> bool,
+}
+
+/// A comparison of a client's password with a stored one.
+#[derive(Clone, Copy)]
+pub struct PasswordCheck<'a> {
+    /// Identifies the account that was looked up, whether or not it exists. Unknown accounts share
+    /// a decoy hash, so a cache that ignored this field would reveal them by timing.
+    pub account: &'a [u8],
+    /// The account's password hash, or a decoy.
+    pub stored: &'a Password,
+    /// The client's password.
+    pub password: &'a [u8],
 }
 
 /// The result of an authenticator.
@@ -128,6 +140,15 @@ impl Refusal {
         reason: ReasonCode::ServerUnavailable,
         is_password_guess: false,
     };
+
+    /// A refusal that says nothing about the password.
+    #[must_use]
+    pub const fn without_guess(reason: ReasonCode) -> Self {
+        Self {
+            reason,
+            is_password_guess: false,
+        }
+    }
 }
 
 impl AuthContext<'_> {
@@ -143,8 +164,17 @@ impl AuthContext<'_> {
             secret: &[],
             dynamic: &no_user,
             hash_settings: HashSettings::default(),
-            compare: &Password::verify,
+            compare: &|check| check.stored.verify(check.password),
         }
+    }
+
+    /// Whether `password` matches the hash that is stored for `account`.
+    pub(crate) fn verify(&self, account: &[u8], stored: &Password, password: &[u8]) -> bool {
+        (self.compare)(PasswordCheck {
+            account,
+            stored,
+            password,
+        })
     }
 }
 

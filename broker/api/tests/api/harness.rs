@@ -90,6 +90,8 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
         },
         auth: AuthSettings {
             threads: NonZeroUsize::MIN,
+            hash_threads: NonZeroUsize::MIN,
+            caches_passwords: true,
             timeout: Duration::from_secs(5),
             backoff: BackoffSettings::default(),
         },

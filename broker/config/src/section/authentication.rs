@@ -3,7 +3,7 @@
 use super::{BackendRequestsConfig, DatabaseConfig, HashConfig, HttpConfig, LdapConfig};
 use crate::field::section;
 use crate::value::{
-    AnonymousClients, Interval, List, Mechanism, Network, OnMissing, Pairs, PasswordBackend,
+    AnonymousClients, Auto, Interval, List, Mechanism, Network, OnMissing, Pairs, PasswordBackend,
     Secret, TokenField, UserIdType, Verdict,
 };
 
@@ -92,11 +92,15 @@ section! {
         /// Allow anonymous clients: those with neither user name nor password, and all clients while `authentication` is empty. `loopback`
         /// allows only local clients. `auto`: `loopback` while `authentication` is empty, otherwise `false`.
         allow_anonymous: AnonymousClients = "auto" => AtReload,
-        /// Number of password hashing threads; one check takes about 20 ms. A second pool of the same size runs fast checks, such as JWT
-        /// verification.
-        threads: u8 = "1"; in "1..64",
+        /// Number of password hashing threads; each checks about 30 Argon2id passwords per second. A second pool of the same size runs
+        /// fast checks, such as JWT verification. `auto`: one hashing thread per CPU, within the CPU quota and memory limit, and one
+        /// thread for fast checks.
+        threads: Auto<u8> = "auto"; in "1..64",
+        /// Cache verified passwords in memory as keyed digests, so that further logins need no slow hash. A password change takes
+        /// effect immediately either way.
+        password_cache: bool = "true",
         /// Authentication timeout. When it expires, the client is refused with 0x89, Server busy.
-        timeout: Interval = "5s"; in "100ms..1m",
+        timeout: Interval = "10s"; in "100ms..1m",
         /// Brute-force protection.
         wrong_passwords: WrongPasswordsConfig,
     }

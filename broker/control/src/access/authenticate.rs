@@ -6,23 +6,26 @@
 //! its job times out or if it is in login back-off.
 
 mod backoff;
+mod cache;
 mod counters;
 mod hasher;
 mod hooks;
 mod queues;
 
-use core::cell::Cell;
+use core::cell::{Cell, RefCell};
 use core::num::NonZeroUsize;
 use core::time::Duration;
 use shard_uring::run_as_batch;
 use std::io;
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use broker_access::{AuthContext, BackoffSettings, LoginBackoff, Progress, Refusal, Step};
+use broker_access::{
+    AuthContext, BackoffSettings, Fingerprint, FingerprintKey, LoginBackoff, PasswordCheck,
+    Progress, Refusal, Step,
+};
 use broker_backends::BackendRequest;
 use shard_engine::{ClientAttributes, ConnectionKey, ControlInput, Credentials, Grant};
 use tokio::runtime::Handle;
@@ -35,13 +38,14 @@ use super::chain::{AccessChain, auth_request};
 use super::denials::{Denials, authentication_event};
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
-use crate::sync::locked;
 
+use backoff::SharedBackoff;
+use cache::PasswordCache;
 pub(crate) use counters::AuthCounters;
 pub use counters::AuthStats;
 use hasher::Hasher;
 use hooks::HookProgress;
-use queues::Queues;
+use queues::{Queue, QueueReceiver, Queues};
 
 /// Maximum length of a password, user name or authentication data; large enough for a token. Longer ones are refused.
 pub(super) const SECRET_BYTES_MAX: usize = 16 << 10;
@@ -57,8 +61,12 @@ pub(super) fn is_too_long(credentials: &Credentials) -> bool {
 /// Settings of the authentication workers.
 #[derive(Clone, Debug)]
 pub struct AuthSettings {
-    /// Number of threads in each of the two pools: one hashes passwords, the other runs all cheaper checks.
+    /// Number of threads for cheap checks, and of the hashes that may run at normal priority on a saturated machine.
     pub threads: NonZeroUsize,
+    /// Number of threads that hash passwords at idle priority.
+    pub hash_threads: NonZeroUsize,
+    /// Whether verified passwords are cached.
+    pub caches_passwords: bool,
     /// Time limit for authenticating one client.
     pub timeout: Duration,
     /// Back-off after failed logins.
@@ -83,6 +91,8 @@ struct AuthJob {
     attributes: Option<ClientAttributes>,
     access: AccessChain,
     progress: Progress,
+    /// The password comparisons that have failed so far.
+    mismatches: Vec<Fingerprint>,
     hooks: HookProgress,
     /// The control thread's runtime, on which hooks are called.
     runtime: Option<Handle>,
@@ -104,9 +114,10 @@ type ReplySender = mpsc::Sender<(ShardId, ControlInput)>;
 struct Worker {
     replies: ReplySender,
     denials: Denials,
-    backoff: Mutex<LoginBackoff>,
-    /// The origin of the back-off's clock.
-    started: Instant,
+    backoff: SharedBackoff,
+    cache: PasswordCache,
+    /// Random for each process.
+    fingerprints: FingerprintKey,
     /// See [`crate::Secret`]. Random for each process if there is no data directory.
     secret: [u8; 32],
     counters: Arc<AuthCounters>,
@@ -128,29 +139,27 @@ impl AuthWorkers {
         let worker = Arc::new(Worker {
             replies: replies.clone(),
             denials: denials.clone(),
-            backoff: Mutex::new(LoginBackoff::new(settings.backoff, seed)),
-            started: Instant::now(),
+            backoff: SharedBackoff::new(LoginBackoff::new(settings.backoff, seed)),
+            cache: PasswordCache::new(settings.caches_passwords, seed),
+            fingerprints: FingerprintKey::new(&random_bytes()?),
             secret: match secret {
                 Some(secret) => secret,
                 None => random_bytes()?,
             },
             counters: Arc::clone(&counters),
         });
+        let mut fallbacks = Vec::new();
         for number in 0..settings.threads.get() {
-            let hasher = Hasher::start(number)?;
-            for (name, queue, hasher) in [
-                ("access", &jobs, None),
-                ("password", &passwords, Some(hasher)),
-            ] {
-                let (worker, queue) = (Arc::clone(&worker), Arc::clone(queue));
-                std::thread::Builder::new()
-                    .name(format!("{name}-{number}"))
-                    .spawn(move || {
-                        // If this is not permitted, the thread may preempt a shard.
-                        _ = run_as_batch();
-                        worker.serve(&queue, hasher.as_ref());
-                    })?;
-            }
+            worker.spawn(format!("access-{number}"), jobs.clone(), None)?;
+            fallbacks.push(Arc::default());
+        }
+        for number in 0..settings.hash_threads.get() {
+            let hasher = Hasher::start(number, Arc::clone(&fallbacks[number % settings.threads]))?;
+            worker.spawn(
+                format!("password-{number}"),
+                passwords.clone(),
+                Some(hasher),
+            )?;
         }
         Ok(Self {
             queues,
@@ -203,11 +212,11 @@ impl AuthWorkers {
             attributes: None,
             access: self.access.clone(),
             progress: Progress::default(),
+            mismatches: Vec::new(),
             queues: self.queues.clone(),
             deadline: Instant::now() + self.timeout,
         };
-        let (TrySendError::Full(job) | TrySendError::Disconnected(job)) =
-            self.queues.fast.try_send(job).err()?;
+        let job = self.queues.fast.push(job).err()?;
         let verdict = self.counters.count(Err(ReasonCode::ServerBusy));
         Some(self.reply(connection, &job.credentials, verdict))
     }
@@ -231,12 +240,25 @@ impl AuthWorkers {
 }
 
 impl Worker {
+    /// Starts a thread that serves `queue`.
+    fn spawn(
+        self: &Arc<Self>,
+        name: String,
+        queue: QueueReceiver,
+        hasher: Option<Hasher>,
+    ) -> io::Result<()> {
+        let worker = Arc::clone(self);
+        let thread = std::thread::Builder::new().name(name).spawn(move || {
+            // If this is not permitted, the thread may preempt a shard.
+            _ = run_as_batch();
+            worker.serve(&queue, hasher.as_ref());
+        });
+        thread.map(drop)
+    }
+
     /// The main loop of a worker thread.
-    fn serve(self: &Arc<Self>, queue: &Mutex<Receiver<AuthJob>>, hasher: Option<&Hasher>) {
-        loop {
-            // One idle worker holds the lock while it waits for a job; the others wait for the lock.
-            let job = locked(queue).recv();
-            let Ok(mut job) = job else { return };
+    fn serve(self: &Arc<Self>, queue: &QueueReceiver, hasher: Option<&Hasher>) {
+        while let Some(mut job) = queue.pop() {
             let step = match self.step(&mut job, hasher) {
                 Ok(step) => step,
                 Err(Delegate::Hasher) => {
@@ -290,10 +312,9 @@ impl Worker {
     }
 
     /// Moves `job` to the selected queue, or refuses the client if that queue is full.
-    fn enqueue(&self, job: AuthJob, queue: fn(&Queues) -> &SyncSender<AuthJob>) {
+    fn enqueue(&self, job: AuthJob, queue: fn(&Queues) -> &Queue) {
         let queue = queue(&job.queues).clone();
-        if let Err(TrySendError::Full(job) | TrySendError::Disconnected(job)) = queue.try_send(job)
-        {
+        if let Err(job) = queue.push(job) {
             self.reply(&job, Some(&job.progress), Err(ReasonCode::ServerBusy));
         }
     }
@@ -328,13 +349,7 @@ impl Worker {
 
     /// Runs `job` until it has a verdict, or needs the client, a backend or a [`Delegate`].
     fn step(&self, job: &mut AuthJob, hasher: Option<&Hasher>) -> Result<Step, Delegate> {
-        let refuse = |reason| {
-            let is_password_guess = false;
-            Ok(Step::Done(Err(Refusal {
-                reason,
-                is_password_guess,
-            })))
-        };
+        let refuse = |reason| Ok(Step::Done(Err(Refusal::without_guess(reason))));
         if Instant::now() >= job.deadline {
             return refuse(ReasonCode::ServerBusy);
         }
@@ -345,8 +360,12 @@ impl Worker {
         });
         let auth = auth_request(&job.credentials, job.attributes.as_ref());
         let names = job.access.chain.names(&auth);
+        let turn = hasher.map(|_| self.backoff.wait_for_turn(&auth, &names, job.deadline));
+        if matches!(turn, Some(None)) {
+            return refuse(ReasonCode::ServerBusy);
+        }
         // Checked again after a backend's response, so that parallel guesses cannot bypass the back-off.
-        if self.is_backing_off(&auth, &names) {
+        if self.backoff.is_backing_off(&auth, &names) {
             return refuse(ReasonCode::ConnectionRateExceeded);
         }
         let nonce = match auth.step.map(|_| random_bytes::<18>()) {
@@ -357,6 +376,7 @@ impl Worker {
         };
         let users = &job.access.dynamic.users;
         let (is_unreadable, is_slow) = (Cell::new(false), Cell::new(false));
+        let mismatches = RefCell::new(Vec::new());
         let before = hasher.is_none().then(|| job.progress.clone());
         let context = AuthContext {
             now: wall_time(),
@@ -370,13 +390,16 @@ impl Worker {
                 })
             },
             hash_settings: job.access.hash_settings,
-            compare: &|stored, password| match hasher {
-                Some(hasher) => hasher.verify(stored, password),
-                None if stored.is_slow() => {
-                    is_slow.set(true);
-                    false
+            compare: &|check| {
+                let is_match = self.verify(check, hasher);
+                match is_match {
+                    Some(true) => {}
+                    Some(false) => mismatches
+                        .borrow_mut()
+                        .push(self.fingerprints.of_check(check)),
+                    None => is_slow.set(true),
                 }
-                None => stored.verify(password),
+                is_match == Some(true)
             },
         };
         let run_chain = || job.access.chain.advance(&auth, &mut job.progress, &context);
@@ -386,6 +409,7 @@ impl Worker {
             job.progress = before;
             return Err(Delegate::Hasher);
         }
+        job.mismatches.extend(mismatches.take());
         // A database read error must not count as a failed login.
         if is_unreadable.get() && matches!(step, Step::Done(Err(_))) {
             return refuse(ReasonCode::ServerUnavailable);
@@ -396,6 +420,18 @@ impl Worker {
         let step = job.after_hooks(step);
         self.record_attempt(job, (&auth, &names), &step);
         Ok(step)
+    }
+
+    /// Whether the password matches; `None` if that takes a slow hash and there is no `hasher`.
+    fn verify(&self, check: PasswordCheck<'_>, hasher: Option<&Hasher>) -> Option<bool> {
+        if !check.stored.is_slow() {
+            return Some(check.stored.verify(check.password));
+        }
+        let hasher = hasher?;
+        Some(self.cache.verify(self.fingerprints.of_check(check), || {
+            self.counters.count_hash();
+            hasher.verify(check.stored, check.password)
+        }))
     }
 }
 

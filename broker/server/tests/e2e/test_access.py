@@ -22,6 +22,7 @@ from test_api import api, run
 pytestmark = pytest.mark.skein
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BANNED, ADMINISTRATIVE_ACTION, MAXIMUM_CONNECT_TIME = 0x86, 0x87, 0x8A, 0x98, 0xA0
 PACKET_ID_NOT_FOUND, QUOTA_EXCEEDED, CONNECTION_RATE_EXCEEDED = 0x92, 0x97, 0x9F
+ALWAYS_HASH = {"authentication_settings.password_cache": False, "authentication_settings.threads": 1}
 READ_AGAIN = "Configuration reloaded"
 PASSWORDS = {"alice": "open sesame", "bob": "builder", "root": "toor"}
 
@@ -332,7 +333,7 @@ def test_checks_refuse_clients_that_need_not_prove_anything(start):
 def test_who_waits_for_a_password_keeps_nobody_else_waiting(start, idle, tmp_path):
     made = subprocess.run([idle.command()[0], "users", "hash", "alice"], input="right", capture_output=True, text=True, check=True)
     (tmp_path / "users").write_text(made.stdout + "bob:$plain$builder\n")
-    broker = start({"authentication": [{"file": str(tmp_path / "users")}], "authentication_settings.timeout": "1m"})
+    broker = start({"authentication": [{"file": str(tmp_path / "users")}], "authentication_settings.timeout": "1m", **ALWAYS_HASH})
     bob = broker.client("bob", user="bob", password=b"builder")
     crowd = [broker.dial() for _ in range(100)]
     for number, client in enumerate(crowd):
@@ -352,7 +353,7 @@ def test_who_waits_for_a_password_keeps_nobody_else_waiting(start, idle, tmp_pat
 def test_a_client_that_is_not_checked_in_time_is_told_to_come_again(start, idle, tmp_path, timed):
     made = subprocess.run([idle.command()[0], "users", "hash", "alice"], input="right", capture_output=True, text=True, check=True)
     (tmp_path / "users").write_text(made.stdout)
-    broker = start({"authentication": [{"file": str(tmp_path / "users")}], "authentication_settings.timeout": "100ms"})
+    broker = start({"authentication": [{"file": str(tmp_path / "users")}], "authentication_settings.timeout": "100ms", **ALWAYS_HASH})
     crowd = [broker.dial() for _ in range(150)]
     for number, client in enumerate(crowd):
         client.send(wire.connect(wire.V5, f"c{number}", user="alice", password=b"right"))
@@ -369,8 +370,8 @@ def test_who_guesses_has_to_wait_and_nobody_else(start, tmp_path, version):
     # Who was there before has a count of his own, which is at its end now.
     files.client("bob", "b", version=version)
     for user in ("alice", "bob"):
-        for _ in range(3):
-            files.broker.dial(version).connect("c", code=BAD_USER_NAME_OR_PASSWORD if five else 4, user=user, password=b"guess")
+        for number in range(3):
+            files.broker.dial(version).connect("c", code=BAD_USER_NAME_OR_PASSWORD if five else 4, user=user, password=b"guess %d" % number)
         begin = time.monotonic()
         code = CONNECTION_RATE_EXCEEDED if five else 3
         files.broker.dial(version).connect("c", code=code, user=user, password=PASSWORDS[user].encode())

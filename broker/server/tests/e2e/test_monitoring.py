@@ -125,10 +125,12 @@ def test_whoever_guesses_at_passwords_sets_off_an_alert(start, tmp_path, free):
         query = rules["SkeinRefusesClients"].replace("[10m]", "[10s]")
         assert "[10s]" in query
 
+        guesses = iter(range(1 << 30))
+
         def guess():
             for _ in range(5):
                 client = broker.dial()
-                client.send(wire.connect(wire.V5, "guest", user="alice", password=b"x"))
+                client.send(wire.connect(wire.V5, "guest", user="alice", password=b"%d" % next(guesses)))
                 assert client.expect(wire.CONNACK).code in (0x86, 0x9F)
                 client.close()
             return prometheus.value(query)

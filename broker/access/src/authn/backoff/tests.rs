@@ -152,3 +152,47 @@ fn a_zero_delay_disables_tracking() {
     assert!(backoff.wait(&alice, Instant::ZERO).is_zero());
     assert!(backoff.failures.is_empty() && backoff.trusted.is_empty());
 }
+
+#[test]
+fn a_repeated_guess_counts_once_an_hour() {
+    let mut backoff = backoff();
+    let is_new =
+        |second: &u64| backoff.is_new_guess(Fingerprint([1; 16]), Instant::from_secs(*second));
+    assert_eq!(
+        (0..8000).filter(is_new).collect::<Vec<_>>(),
+        [0, 3600, 7200]
+    );
+    assert!(backoff.is_new_guess(Fingerprint([2; 16]), Instant::from_secs(8000)));
+}
+
+#[test]
+fn parallel_checks_allow_as_many_guesses_as_serial_ones() {
+    let names: Vec<_> = (0..200).map(|number| number.to_string()).collect();
+    let one_user = vec![attempt("alice", "192.0.2.1"); 200];
+    let many_users = names
+        .iter()
+        .map(|name| attempt(name, "192.0.2.1"))
+        .collect();
+    for (attempts, is_trusted, expected) in [
+        (&one_user, false, 4),
+        (&one_user, true, 4),
+        (&many_users, false, 61),
+    ] {
+        let (mut backoff, now) = (backoff(), Instant::ZERO);
+        if is_trusted {
+            backoff.record_success(&attempts[0]);
+        }
+        let running = attempts.iter().map_while(|it| backoff.reserve(&[*it], now));
+        let running: Vec<_> = running.collect();
+        assert_eq!(running.len(), expected);
+        let other = backoff.reserve(&[attempt("bob", "192.0.2.2")], now);
+        backoff.release(other.expect("others do not wait"));
+        for (attempt, reservation) in attempts.iter().zip(running) {
+            assert!(backoff.wait(attempt, now).is_zero());
+            backoff.record_failure(attempt, now);
+            backoff.release(reservation);
+        }
+        assert!(!backoff.wait(&attempts[expected], now).is_zero());
+        assert!(backoff.reserved.is_empty());
+    }
+}

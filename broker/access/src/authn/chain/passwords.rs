@@ -92,22 +92,30 @@ impl Passwords {
         let (Some(name), Some(password), false) = (name, auth.password, self.scram_only) else {
             return Outcome::Ignore;
         };
-        let Some(user) = self.find(name, context) else {
+        let verify_decoy = || {
             let default_decoy: Password = context.hash_settings.decoy();
             let decoy = match &self.source {
                 UserSource::Static(users) => users.decoy(),
                 UserSource::Dynamic => &default_decoy,
             };
-            _ = (context.compare)(decoy, password);
+            _ = context.verify(name.as_bytes(), decoy, password);
+        };
+        let Some(user) = self.find(name, context) else {
+            verify_decoy();
             return Outcome::Ignore;
         };
-        if (context.compare)(&user.password, password) {
+        if context.verify(name.as_bytes(), &user.password, password) {
             Outcome::Allow(Grant {
                 is_user: self.user_key == UserKey::Username,
                 superuser: user.superuser,
                 ..Grant::default()
             })
         } else {
+            // Take as long as for an unknown user. Other fast hashes must not: their passwords may
+            // be weak, and guesses would go uncounted while they wait for the decoy.
+            if user.password.is_generated() {
+                verify_decoy();
+            }
             Outcome::Deny(Refusal::UNKNOWN)
         }
     }

@@ -1,10 +1,28 @@
 //! Login back-off: recording attempts and blocking repeated failures.
 
 use std::borrow::Cow;
+use std::sync::{Condvar, Mutex};
+use std::time::Instant;
 
-use broker_access::{Attempt, AuthRequest, Step};
+use broker_access::{Attempt, AuthRequest, Fingerprint, LoginBackoff, Reservation, Step};
 
-use super::{AuthJob, Worker, locked};
+use super::{AuthJob, Worker};
+use crate::sync::locked;
+
+/// The login back-off that all workers share.
+pub(super) struct SharedBackoff {
+    backoff: Mutex<LoginBackoff>,
+    /// Notified when a [`Turn`] ends.
+    released: Condvar,
+    /// The origin of the back-off's clock.
+    started: Instant,
+}
+
+/// A running password check, which ends when this is dropped.
+pub(super) struct Turn<'a> {
+    shared: &'a SharedBackoff,
+    reservation: Reservation,
+}
 
 impl Worker {
     /// If `step` is a verdict, records it in the provider counters and the login back-off.
@@ -24,14 +42,63 @@ impl Worker {
         match step {
             Step::Done(Ok(grant)) => {
                 if let Some(name) = job.access.chain.verified_name(auth, &job.progress, grant) {
-                    locked(&self.backoff).record_success(&attempt(auth, &name));
+                    locked(&self.backoff.backoff).record_success(&attempt(auth, &name));
                 }
             }
             // An attempt without a password is not a guess.
             Step::Done(Err(refusal)) if refusal.is_password_guess && auth.has_secret() => {
-                self.record_failure(auth, names);
+                self.backoff
+                    .record_failure(auth, names, self.guess(job, auth));
             }
             Step::Done(Err(_)) | Step::Ask(..) | Step::Challenge(..) => {}
+        }
+    }
+
+    /// Identifies what a failed login has tested. `None` for SCRAM, whose proofs differ each time.
+    fn guess(&self, job: &AuthJob, auth: &AuthRequest<'_>) -> Option<Fingerprint> {
+        let password = auth.password.filter(|_| auth.step.is_none())?;
+        let (name, address) = (auth.name(), auth.peer.ip().to_string());
+        let accounts = job.access.chain.backend_accounts(auth, &job.progress);
+        let mut fields = vec![name.as_bytes(), password, &accounts[..]];
+        fields.extend(job.mismatches.iter().map(|check| &check.0[..]));
+        // A hook may select the account by any of these.
+        if job.hooks.is_answered {
+            fields.extend([auth.client, auth.listener, &address[..]].map(str::as_bytes));
+            for (name, text) in auth.user_properties {
+                fields.extend([name.as_bytes(), text.as_bytes()]);
+            }
+        }
+        Some(self.fingerprints.of(&fields))
+    }
+}
+
+impl SharedBackoff {
+    pub(super) fn new(backoff: LoginBackoff) -> Self {
+        Self {
+            backoff: Mutex::new(backoff),
+            released: Condvar::new(),
+            started: Instant::now(),
+        }
+    }
+
+    /// Blocks while the checks on other threads could start a delay for this login; `None` after `deadline`.
+    pub(super) fn wait_for_turn(
+        &self,
+        auth: &AuthRequest<'_>,
+        names: &[Cow<'_, str>],
+        deadline: Instant,
+    ) -> Option<Turn<'_>> {
+        let attempts: Vec<_> = names.iter().map(|name| attempt(auth, name)).collect();
+        let mut backoff = locked(&self.backoff);
+        loop {
+            if let Some(reservation) = backoff.reserve(&attempts, self.now()) {
+                return Some(Turn {
+                    shared: self,
+                    reservation,
+                });
+            }
+            let left = deadline.checked_duration_since(Instant::now())?;
+            backoff = self.released.wait_timeout(backoff, left).ok()?.0;
         }
     }
 
@@ -43,8 +110,16 @@ impl Worker {
     }
 
     /// Records a failed login for every account name that the password may have been checked against.
-    fn record_failure(&self, auth: &AuthRequest<'_>, names: &[Cow<'_, str>]) {
+    fn record_failure(
+        &self,
+        auth: &AuthRequest<'_>,
+        names: &[Cow<'_, str>],
+        guess: Option<Fingerprint>,
+    ) {
         let (mut backoff, now) = (locked(&self.backoff), self.now());
+        if guess.is_some_and(|guess| !backoff.is_new_guess(guess, now)) {
+            return;
+        }
         backoff.record_failure(&attempt(auth, &names[0]), now);
         for name in &names[1..] {
             backoff.record_additional_failure(&attempt(auth, name), now);
@@ -53,6 +128,13 @@ impl Worker {
 
     fn now(&self) -> wire_message::Instant {
         wire_message::Instant::ZERO + self.started.elapsed()
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        locked(&self.shared.backoff).release(core::mem::take(&mut self.reservation));
+        self.shared.released.notify_all();
     }
 }
 

@@ -16,6 +16,8 @@ pub struct AuthStats {
     pub delayed: u64,
     /// Clients refused because the workers were busy or a backend did not respond.
     pub unanswered: u64,
+    /// Password checks that needed a slow hash.
+    pub hashed: u64,
 }
 
 /// The atomic counters behind [`AuthStats`].
@@ -25,6 +27,7 @@ pub(crate) struct AuthCounters {
     refused: AtomicU64,
     delayed: AtomicU64,
     unanswered: AtomicU64,
+    hashed: AtomicU64,
 }
 
 impl AuthCounters {
@@ -40,13 +43,19 @@ impl AuthCounters {
         verdict
     }
 
+    /// Counts a slow password hash.
+    pub(super) fn count_hash(&self) {
+        self.hashed.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// The current values.
     pub(crate) fn stats(&self) -> AuthStats {
-        let [allowed, refused, delayed, unanswered] = [
+        let [allowed, refused, delayed, unanswered, hashed] = [
             &self.allowed,
             &self.refused,
             &self.delayed,
             &self.unanswered,
+            &self.hashed,
         ]
         .map(|counter| counter.load(Ordering::Relaxed));
         AuthStats {
@@ -54,6 +63,7 @@ impl AuthCounters {
             refused,
             delayed,
             unanswered,
+            hashed,
         }
     }
 }

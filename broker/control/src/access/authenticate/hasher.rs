@@ -1,16 +1,19 @@
 //! Password verification at idle priority.
 //!
 //! A password hash occupies a CPU for tens of milliseconds, which would delay the messages of connected clients. It is
-//! therefore computed on an idle-priority thread. That thread can starve on a saturated machine, so after a timeout the
-//! caller computes the hash itself.
+//! therefore computed on an idle-priority thread, which may use the CPUs of the shards. That thread can starve on a saturated
+//! machine, so after a timeout the caller computes the hash itself.
 
 use core::cell::Cell;
 use core::time::Duration;
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
+use std::sync::{Arc, Mutex};
 
 use broker_access::{HashMemory, Password};
-use shard_uring::run_when_idle;
+use shard_uring::{available_cores, run_when_idle, set_affinity};
+
+use crate::sync::locked;
 
 /// How long to wait for the idle-priority thread: about fifty times the duration of a hash on an idle machine.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,6 +26,8 @@ pub(super) struct Hasher {
     jobs: SyncSender<Job>,
     /// The reply channel of a job that timed out and is still running.
     overdue: Cell<Option<Receiver<bool>>>,
+    /// Held while hashing at normal priority, so that the workers that share it take one CPU at most.
+    fallback: Arc<Mutex<()>>,
 }
 
 struct Job {
@@ -33,18 +38,19 @@ struct Job {
 
 impl Hasher {
     /// Starts the idle-priority thread, which exits when the handle is dropped.
-    pub(super) fn start(number: usize) -> io::Result<Self> {
+    pub(super) fn start(number: usize, fallback: Arc<Mutex<()>>) -> io::Result<Self> {
         let (jobs, queue) = sync_channel::<Job>(1);
         std::thread::Builder::new()
             .name(format!("hash-{number}"))
             .spawn(move || {
-                // If this is not permitted, the thread keeps its normal priority.
-                _ = run_when_idle();
+                // If this is not permitted, the thread keeps its normal priority, and stays off the shards' CPUs.
+                _ = run_when_idle().and_then(|()| set_affinity(&available_cores()));
                 run(&queue);
             })?;
         Ok(Self {
             jobs,
             overdue: Cell::new(None),
+            fallback,
         })
     }
 
@@ -54,8 +60,12 @@ impl Hasher {
     }
 
     fn verify_within(&self, timeout: Duration, stored: &Password, password: &[u8]) -> bool {
-        if !stored.is_slow() || self.is_busy() {
-            return stored.verify(password);
+        let verify_here = || {
+            let _permit = locked(&self.fallback);
+            stored.verify(password)
+        };
+        if self.is_busy() {
+            return verify_here();
         }
         let (reply, result) = sync_channel(1);
         let job = Job {
@@ -64,11 +74,11 @@ impl Hasher {
             reply,
         };
         if self.jobs.try_send(job).is_err() {
-            return stored.verify(password);
+            return verify_here();
         }
         result.recv_timeout(timeout).unwrap_or_else(|_| {
             self.overdue.set(Some(result));
-            stored.verify(password)
+            verify_here()
         })
     }
 
@@ -109,7 +119,7 @@ mod tests {
 
     #[test]
     fn verification_gives_the_same_result_after_a_timeout() {
-        let hasher = Hasher::start(0).expect("startup succeeds");
+        let hasher = Hasher::start(0, Arc::default()).expect("startup succeeds");
         let slow = broker_access::hash_password(b"open", b"0123456789abcdef").expect("valid");
         for stored in [&slow, "$plain$open"] {
             let stored = Password::new(stored).expect("valid");

@@ -17,7 +17,7 @@ pub(super) struct HookProgress {
     /// The policy's verdict if the authenticator chain is skipped; `None` if the chain runs.
     pub(super) without_chain: Option<Result<(), ReasonCode>>,
     /// Whether the hooks have answered.
-    is_answered: bool,
+    pub(super) is_answered: bool,
     decision: Option<Decision>,
 }
 

@@ -32,6 +32,8 @@ fn access_of(key: UserKey, users: &str) -> AccessChain {
 fn start(access: AccessChain, timeout: Duration, replies: &ReplySender) -> AuthWorkers {
     let settings = AuthSettings {
         threads: NonZeroUsize::MIN,
+        hash_threads: NonZeroUsize::new(8).expect("not zero"),
+        caches_passwords: true,
         timeout,
         backoff: BackoffSettings {
             free: 2,
@@ -94,12 +96,13 @@ fn replies_go_to_the_requesting_shard() {
 fn fast_checks_do_not_wait_for_slow_hashes() {
     const SLOW: u64 = 20;
     let slow = broker_access::hash_password(b"open", b"0123456789abcdef").expect("valid");
-    let lines = format!("alice:{slow}\nbob:$plain$open");
-    let access = access_of(UserKey::Username, &lines);
+    let mut lines: Vec<_> = (0..SLOW).map(|number| format!("{number}:{slow}")).collect();
+    lines.push(format!("{SLOW}:$plain$open"));
+    let access = access_of(UserKey::Username, &lines.join("\n"));
     let (replies, mut receiver) = mpsc::channel(32);
     let auth = start(access, Duration::from_mins(5), &replies);
     for number in 0..=SLOW {
-        let name = if number == SLOW { "bob" } else { "alice" };
+        let name = number.to_string();
         let credentials = Credentials {
             username: Some(name.into()),
             ..credentials("open")
@@ -286,6 +289,21 @@ fn a_full_queue_gets_server_busy_immediately() {
         busy.iter()
             .all(|result| *result == Err(ReasonCode::ServerBusy))
     );
+}
+
+#[test]
+fn large_credentials_fill_the_queue_sooner() {
+    let (replies, _unread) = mpsc::channel(1);
+    let auth = start(access(), Duration::from_mins(1), &replies);
+    let (connection, large) = (
+        ConnectionKey::from_bits(1),
+        credentials(&"x".repeat(SECRET_BYTES_MAX)),
+    );
+    let is_refused = |_| {
+        auth.authenticate(ShardId(0), connection, large.clone())
+            .is_some()
+    };
+    assert!((0..QUEUED_MAX / 16).any(is_refused));
 }
 
 #[test]

@@ -144,6 +144,21 @@ impl UserStore {
         self.write(&mut locked(&self.count), changes)
     }
 
+    /// Applies `changes` atomically, unless one of their users exists. Then it writes nothing and returns that name.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the users can't be read or stored.
+    pub fn create<'a>(&self, changes: &'a [UserChange]) -> io::Result<Option<&'a str>> {
+        let mut count = locked(&self.count);
+        for UserChange::Set(name, _) | UserChange::Remove(name) in changes {
+            if self.find(name)?.is_some() {
+                return Ok(Some(name));
+            }
+        }
+        self.write(&mut count, changes).map(|()| None)
+    }
+
     /// Reads and modifies a user atomically. If `change` returns `None`, writes nothing and returns false.
     ///
     /// # Errors

@@ -77,6 +77,11 @@ pub(super) fn write(snapshot: &Snapshot, all: &mut Families) {
             "Clients whose credentials could not be checked in time",
             metrics.unanswered,
         ),
+        (
+            "skein_authentication_hashes_total",
+            "Password checks that computed a slow hash, because the result was not cached",
+            metrics.hashed,
+        ),
     ];
     for (name, help, value) in counters {
         all.single(name, Kind::Counter, help, value);
