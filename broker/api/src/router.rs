@@ -22,7 +22,7 @@ use crate::cluster;
 use crate::middleware::{ApiAuth, ApiSettings, authenticate_request, enforce_revocation};
 use crate::request::{BASE, ErrorCode, Problem, error};
 use crate::routes::access::acl::{self, transfer};
-use crate::routes::access::users::{self, import};
+use crate::routes::access::users::{self, generate, import};
 use crate::routes::access::{bans, providers};
 use crate::routes::accounts::{api_keys, login};
 use crate::routes::clients::{self, messages, slow, subscribe, subscriptions, why};
@@ -248,6 +248,7 @@ fn access() -> OpenApiRouter<BrokerHandle> {
             users::change_user,
             users::delete_user
         ))
+        .routes(routes!(generate::generate_users))
         .routes(routes!(import::import_users))
         .routes(routes!(users::export_users))
         .routes(routes!(

@@ -35,7 +35,11 @@ impl<W: Write> Escaped<W> {
                 | Command::Operate(OperateCommand::Trace(TraceCommand::Show { .. }))
                 | Command::Retained(RetainedCommand::Show { .. })
                 | Command::Rules(RulesCommand::Export { .. } | RulesCommand::Import { .. })
-                | Command::Users(UsersCommand::Export { .. } | UsersCommand::Hash { .. })
+                | Command::Users(
+                    UsersCommand::Export { .. }
+                        | UsersCommand::Generate { .. }
+                        | UsersCommand::Hash { .. }
+                )
         );
         // It sends escape sequences itself, and its widgets drop those in the text.
         let is_full_screen =

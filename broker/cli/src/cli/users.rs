@@ -40,6 +40,25 @@ pub enum UsersCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
+    /// Add users with random secrets to a running broker, and print them once as CSV; their fast hash allows over 10,000 logins per
+    /// second and core
+    Generate {
+        /// File with one user name per line
+        #[arg(long, value_name = "FILE", required_unless_present = "count", conflicts_with_all = ["count", "prefix"])]
+        names: Option<PathBuf>,
+        /// Number of users, which are named by the prefix and a number from 1
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+        count: Option<u32>,
+        /// Prefix of the numbered names
+        #[arg(long, default_value = "device-")]
+        prefix: String,
+        /// Replace existing users, which lose their password and superuser flag
+        #[arg(long)]
+        replace: bool,
+        /// The target broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// Hash a password from standard input, and print the line `name:hash` for a user file
     Hash {
         /// User name
@@ -77,11 +96,11 @@ pub enum UsersCommand {
 /// A password hash algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum PasswordHash {
-    /// Password authentication only
+    /// Password authentication only; about 30 logins per second and core
     Argon2id,
-    /// Password authentication and SCRAM-SHA-256
+    /// Password authentication and SCRAM-SHA-256; about 500 password logins per second and core
     ScramSha256,
-    /// Password authentication and SCRAM-SHA-512
+    /// Password authentication and SCRAM-SHA-512; about 250 password logins per second and core
     ScramSha512,
 }
 

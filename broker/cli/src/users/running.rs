@@ -6,18 +6,18 @@ use std::io::{self, BufRead, Write};
 use broker_access::{ImportedUser, UserImport, table_record};
 use serde_json::{Value, json};
 
-use super::{line, password};
+use super::{generate, line, password};
 use crate::broker::{Broker, CliError, Query, encoded};
 use crate::import_file::ImportFile;
 use crate::{PasswordHash, UsersCommand};
 
-const PATH: &str = "/api/v5/authentication/password_based:built_in_database";
+pub(super) const PATH: &str = "/api/v5/authentication/password_based:built_in_database";
 
 /// The header row of a CSV export.
 const CSV_HEADER: &str = "user_id,password_hash,salt,is_superuser";
 
-/// Users per import request.
-const CHUNK: usize = 1000;
+/// Users per request.
+pub(super) const CHUNK: usize = 1000;
 
 /// Plaintext passwords per request. Hashing this many takes the broker two seconds.
 const PLAIN_CHUNK: usize = 100;
@@ -58,6 +58,17 @@ pub(super) fn users(
         UsersCommand::Export { csv, broker } => {
             export(&Broker::of(broker, environment)?, (*csv, broker.json), out)
         }
+        UsersCommand::Generate {
+            names,
+            count,
+            prefix,
+            replace,
+            broker,
+        } => {
+            let names = generate::names(names.as_deref(), prefix, count.unwrap_or(0))?;
+            let options = (*replace, broker.json);
+            generate::generate(&Broker::of(broker, environment)?, &names, options, out)
+        }
         UsersCommand::Import {
             file,
             hash_function,
@@ -68,26 +79,26 @@ pub(super) fn users(
             let digests = [hash_function.as_deref(), salt_position.as_deref()];
             import(&broker, &ImportFile::read(file)?, digests, out, progress)
         }
-        UsersCommand::List { broker } => {
-            let json = broker.json;
-            let broker = Broker::of(broker, environment)?;
-            let path = format!("{PATH}/users");
-            broker.rows(&path, &Query::default(), usize::MAX, |row| {
-                if json {
-                    return writeln!(out, "{row}");
-                }
-                let superuser = if is_superuser(row) {
-                    "  (superuser)"
-                } else {
-                    ""
-                };
-                let name = row["user_id"].as_str().unwrap_or_default();
-                writeln!(out, "{name}{superuser}")
-            })
-        }
+        UsersCommand::List { broker } => list(&Broker::of(broker, environment)?, broker.json, out),
         // Hashing is offline, and handled by the caller.
         UsersCommand::Hash { .. } => Ok(()),
     }
+}
+
+fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), CliError> {
+    let path = format!("{PATH}/users");
+    broker.rows(&path, &Query::default(), usize::MAX, |row| {
+        if json {
+            return writeln!(out, "{row}");
+        }
+        let superuser = if is_superuser(row) {
+            "  (superuser)"
+        } else {
+            ""
+        };
+        let name = row["user_id"].as_str().unwrap_or_default();
+        writeln!(out, "{name}{superuser}")
+    })
 }
 
 fn export(

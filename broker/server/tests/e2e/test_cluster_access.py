@@ -244,3 +244,15 @@ def test_a_node_that_is_set_back_learns_again_what_it_has_told(nodes):
     one.start()
     ban(one, "mallory", "late")
     agree(nodes, bans | {"ban mallory late"})
+
+
+def test_no_node_accepts_a_cached_password_after_a_change(nodes):
+    def codes(password):
+        return {connack(node, client_id="c", user="eve", password=password) for node in nodes}
+
+    assert codes(b"x") == {0}
+    status, generated = api(nodes[1], "POST", USERS.replace("/users", "/generate_users"), {"user_ids": ["eve", "new"], "replace": True})
+    assert status == 200
+    agree(nodes, {"user eve", "user new"})
+    assert codes(b"x") == {BAD_USER_NAME_OR_PASSWORD}
+    assert codes(generated["data"][0]["password"].encode()) == {0}

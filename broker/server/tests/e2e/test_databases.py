@@ -14,6 +14,7 @@ import transports
 import wire
 from broker import HOST, until
 from databases import KINDS, PASSWORDS, SECRET, MongoMember, MySql, hashed
+from test_fleet_login import at_once, hashes, slow_hash
 
 pytestmark = pytest.mark.skein
 MALFORMED_PACKET, BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, SERVER_UNAVAILABLE, SERVER_BUSY = 0x81, 0x86, 0x87, 0x88, 0x89
@@ -357,3 +358,17 @@ def test_mongodb_recovers_after_it_hung(start, running):
     finally:
         server.process.send_signal(signal.SIGCONT)
     assert code(broker, "bob") == 0, "the late answer about alice is not taken for his"
+
+
+def test_a_slow_hash_from_a_database_is_computed_once_until_it_changes(start, running):
+    server = running("postgresql")
+    server.execute(f"INSERT INTO mqtt_user (username, password_hash) VALUES ('fleet', '{slow_hash('old')}')")
+    broker = start({"authentication": [server.authenticator()]})
+    assert at_once(broker, [("fleet", "old")] * 50) == [0] * 50
+    assert hashes(broker) == 1
+    server.execute(f"UPDATE mqtt_user SET password_hash = '{slow_hash('new')}' WHERE username = 'fleet'")
+    assert at_once(broker, [("fleet", "old")] * 50) == [BAD_USER_NAME_OR_PASSWORD] * 50
+    assert (code(broker, "fleet", "new"), hashes(broker)) == (0, 3)
+    server.execute("DELETE FROM mqtt_user WHERE username = 'fleet'")
+    assert code(broker, "fleet", "new") == code(broker, "nobody", "new") == BAD_USER_NAME_OR_PASSWORD
+    assert hashes(broker) == 5, "unknown users share no result"

@@ -4,12 +4,13 @@ import hashlib
 import json
 import subprocess
 import urllib.error
+from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 
 import wire
-from broker import binary
+from broker import binary, until
 from test_api import api, run
 
 pytestmark = pytest.mark.skein
@@ -127,14 +128,25 @@ def test_passwords_of_a_table_are_hashed_as_they_are(broker):
     assert (ran.returncode, ran.stderr) == (1, f"skein: {table}: line 3: there are 1 values for 2 columns\n")
 
 
+def cpu_ticks(broker) -> int:
+    return sum(map(int, Path(f"/proc/{broker.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]))
+
+
 def test_nobody_waits_for_passwords_that_are_hashed(broker, timed):
     add(broker, "alice", "open sesame")
     table = broker.folder / "users.csv"
     table.write_text("user_id,password\n" + "".join(f"u{number},{number}\n" for number in range(250)))
     command = [binary(), "users", "import", str(table), "--config", str(broker.config_file())]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=broker.folder) as importing:
+        # A batch of 100 users appears atomically, once all its passwords are hashed.
+        until(lambda: api(broker, "GET", f"{USERS}/u99")[0] == 200, "the first batch is stored", 120)
+        before = cpu_ticks(broker)
+        until(lambda: cpu_ticks(broker) >= before + 10, "the second batch is being hashed", 60)
+        broker.client("c", user="alice", password=b"open sesame").close()
+        assert api(broker, "GET", f"{USERS}/alice")[0] == 200
+        assert api(broker, "GET", f"{USERS}/u100")[0] == 404, "the login or the request waited for the batch"
         served = 0
-        while importing.poll() is None:
+        while timed and importing.poll() is None:
             broker.client("c", user="alice", password=b"open sesame").close()
             assert api(broker, "GET", f"{USERS}/alice")[0] == 200
             served += 1

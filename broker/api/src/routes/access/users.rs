@@ -1,5 +1,6 @@
 //! The MQTT users of the built-in database.
 
+pub(crate) mod generate;
 pub(crate) mod import;
 pub(crate) mod upload;
 
@@ -38,7 +39,7 @@ pub(crate) struct UserRecord {
     is_superuser: bool,
 }
 
-/// A password hash algorithm
+/// A password hash algorithm. Logins per second and core: about 30 with Argon2id, and 250 to 500 with SCRAM
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Algorithm {

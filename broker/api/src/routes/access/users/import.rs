@@ -26,7 +26,7 @@ const IMPORT_MAX: usize = 10_000;
 const HASHED_MAX: usize = 100;
 
 /// Limits hashing imports to one core, which leaves the others to connecting clients. Full: the next import waits.
-static HASHING: Semaphore = Semaphore::const_new(1);
+pub(super) static HASHING: Semaphore = Semaphore::const_new(1);
 
 /// A user with a password or a password hash, in the export format of other brokers too
 #[derive(Deserialize, ToSchema)]

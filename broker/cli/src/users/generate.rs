@@ -1,0 +1,84 @@
+//! `skein users generate`: users with random secrets.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::path::Path;
+
+use broker_access::{is_valid_username, table_record};
+use serde_json::{Value, json};
+
+use super::running::{CHUNK, PATH};
+use crate::broker::{Broker, CliError};
+use crate::import_file::ImportFile;
+
+/// The names in the file at `path`, or else `count` numbered ones.
+pub(super) fn names(
+    path: Option<&Path>,
+    prefix: &str,
+    count: u32,
+) -> Result<Vec<String>, CliError> {
+    let Some(path) = path else {
+        return Ok((1..=count)
+            .map(|number| format!("{prefix}{number}"))
+            .collect());
+    };
+    let file = ImportFile::read(path)?;
+    let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+    let lines = (1_usize..).zip(file.text.lines().map(str::trim));
+    for (line, name) in lines.filter(|(_, name)| !name.is_empty()) {
+        if !is_valid_username(name) {
+            let why = "a name must be text of 1 to 65535 bytes, without control characters";
+            return Err(file.refused(format!("line {line}: {why}")));
+        }
+        if !seen.insert(name) {
+            return Err(file.refused(format!("line {line}: duplicate user")));
+        }
+        names.push(name.to_owned());
+    }
+    if names.is_empty() {
+        return Err(file.refused("no names found"));
+    }
+    Ok(names)
+}
+
+/// Creates the users in batches. Each is printed before the next is requested, so a refusal loses no secret.
+pub(super) fn generate(
+    broker: &Broker,
+    names: &[String],
+    (replace, json): (bool, bool),
+    out: &mut impl Write,
+) -> Result<(), CliError> {
+    let path = format!("{PATH}/generate_users");
+    let lost = |why: String| {
+        CliError::Failed(format!(
+            "{why}; secrets were lost, so generate them again with --replace"
+        ))
+    };
+    for (index, batch) in names.chunks(CHUNK).enumerate() {
+        let request = json!({ "user_ids": batch, "replace": replace });
+        let response = broker.request("POST", &path, &request.to_string())?;
+        let response: Value = serde_json::from_str(&response).unwrap_or_default();
+        let users = response["data"]
+            .as_array()
+            .filter(|users| users.len() == batch.len());
+        let users = users.ok_or_else(|| lost("the broker's response is incomplete".to_owned()))?;
+        print(users, (index == 0, json), out)
+            .map_err(|error| lost(format!("write the output: {error}")))?;
+    }
+    Ok(())
+}
+
+fn print(users: &[Value], (is_first, json): (bool, bool), out: &mut impl Write) -> io::Result<()> {
+    if is_first && !json {
+        writeln!(out, "user_id,password")?;
+    }
+    for user in users {
+        if json {
+            writeln!(out, "{user}")?;
+        } else {
+            let cells = ["user_id", "password"].map(|name| user[name].as_str().unwrap_or_default());
+            writeln!(out, "{}", table_record(&cells))?;
+        }
+    }
+    out.flush()
+}
