@@ -1,4 +1,4 @@
-//! A model of `shard/runtime` that drives one real engine.
+//! Drives one real engine with random timing and injected defects.
 //!
 //! It follows the engine's contract exactly: unconsumed bytes are fed again, a paused connection is
 //! neither read nor reported closed, pending bytes are sent before a close, and an invalidated key
@@ -21,11 +21,12 @@ use shard_engine::{
     ConnectionKey, ControlOutput, Engine, Input, ListenerId, ListenerSettings, Outputs, RequestId,
     RingMessage, ShardInfo,
 };
+use shard_testkit::{ReadState, shard_id};
 use shard_topics::Epochs;
 use store_memory::Opened;
 use wire_message::{Instant, Seed, ShardId};
 
-use self::connection::{Closing, Connection, State};
+use self::connection::{Closing, Connection};
 use self::control::Reply;
 use self::reads::SessionReads;
 use crate::context::SimContext;
@@ -210,7 +211,7 @@ impl Driver {
 
     fn drain_rings(&mut self, context: &mut SimContext) -> Checked {
         for index in 0..context.plan.shards {
-            let from = ShardId(u8::try_from(index).expect("the shard count is small"));
+            let from = shard_id(index);
             while let Some(feedback) = context.rings.next_answer(from, self.shard, context.now) {
                 context.progress += 1;
                 match feedback {
@@ -243,8 +244,8 @@ impl Driver {
             (RingMessage::Handover(handover), Some(handover_state)) => {
                 let key = self.engine.accept_handover(&handover, context.time());
                 let mut connection = Connection::new(handover_state.link);
-                connection.rest = handover_state.rest;
-                connection.state = State::Again;
+                connection.unread.bytes = handover_state.rest;
+                connection.unread.state = ReadState::Again;
                 self.add(key, connection, context)?;
                 self.perform(context)
             }
@@ -269,7 +270,7 @@ impl Driver {
         self.perform(context)?;
         let now = context.now;
         for index in 0..context.plan.shards {
-            let to = ShardId(u8::try_from(index).expect("the shard count is small"));
+            let to = shard_id(index);
             context
                 .rings
                 .send_watermark(self.shard, to, now, &mut context.rng);
@@ -305,7 +306,7 @@ impl Driver {
     /// Tells the engine which of its outgoing rings have gained free slots.
     fn report_room(&mut self, context: &mut SimContext) -> Checked {
         for index in 0..context.plan.shards {
-            let to = ShardId(u8::try_from(index).expect("the shard count is small"));
+            let to = shard_id(index);
             let slots = context.rings.room(self.shard, to);
             if to != self.shard && slots > self.free_slots[index] {
                 self.free_slots[index] = slots;

@@ -3,7 +3,6 @@
 mod failure;
 mod quiesce;
 mod restart;
-mod restore;
 
 use core::time::Duration;
 

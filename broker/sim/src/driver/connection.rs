@@ -1,30 +1,16 @@
 //! Per-connection driver state.
 
+use shard_testkit::{ReadBuffer, ReadState};
 use wire_message::Instant;
 
 use crate::context::SimContext;
 use crate::links::LinkId;
 
-/// The read state requested by the engine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
-    /// Feed the rest again.
-    Again,
-    /// Wait for `Resume`.
-    Paused,
-    /// Read.
-    Reading,
-}
-
 /// A connection of this shard.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) link: LinkId,
-    /// Bytes read and not consumed.
-    pub(super) rest: Vec<u8>,
-    /// Length of the first packet in `rest`, as far as the engine knows.
-    pub(super) wanted: usize,
-    pub(super) state: State,
+    pub(super) unread: ReadBuffer,
     /// Bytes to send.
     pub(super) unsent: Vec<u8>,
     /// Bytes sent and not yet reported to the engine.
@@ -33,12 +19,10 @@ pub(super) struct Connection {
 
 impl Connection {
     /// A connection of which nothing was read.
-    pub(super) const fn new(link: LinkId) -> Self {
+    pub(super) fn new(link: LinkId) -> Self {
         Self {
             link,
-            rest: Vec::new(),
-            wanted: 0,
-            state: State::Reading,
+            unread: ReadBuffer::default(),
             unsent: Vec::new(),
             unreported: 0,
         }
@@ -52,7 +36,7 @@ impl Connection {
 
     /// Whether no work is pending.
     pub(super) fn has_no_work(&self) -> bool {
-        self.state == State::Reading && self.unsent.is_empty() && self.unreported == 0
+        self.unread.state == ReadState::Reading && self.unsent.is_empty() && self.unreported == 0
     }
 }
 

@@ -1,9 +1,9 @@
 //! Feeding of client bytes to the engine.
 
 use shard_engine::{ConnectionKey, Input, Next};
+use shard_testkit::ReadState;
 
 use super::Driver;
-use super::connection::State;
 use crate::context::SimContext;
 use crate::violation::{Checked, ensure};
 
@@ -27,13 +27,15 @@ impl Driver {
         let Some(connection) = self.connections.get_mut(&key) else {
             return Ok(());
         };
-        let is_due = connection.state == State::Again;
-        if connection.state == State::Paused {
+        let is_due = connection.unread.state == ReadState::Again;
+        if connection.unread.state == ReadState::Paused {
             return Ok(());
         }
         let limit = 1 + context.rng.below(READ_BYTES_MAX);
         let link = &mut context.links[connection.link];
-        let read = link.up.read(&mut connection.rest, limit, context.now);
+        let read = link
+            .up
+            .read(&mut connection.unread.bytes, limit, context.now);
         context.progress += read as u64;
         if read == 0 && !is_due {
             if link.up.is_at_end(context.now) {
@@ -42,7 +44,7 @@ impl Driver {
             return Ok(());
         }
         // Sometimes feed an incomplete packet, which must be harmless.
-        if connection.rest.len() < connection.wanted && context.rng.chance(800) {
+        if connection.unread.bytes.len() < connection.unread.wanted && context.rng.chance(800) {
             return Ok(());
         }
         self.feed_buffered(key, context)
@@ -53,27 +55,17 @@ impl Driver {
         let Some(connection) = self.connections.get_mut(&key) else {
             return Ok(());
         };
-        let bytes = core::mem::take(&mut connection.rest);
-        let received = self
-            .engine
-            .received(key, &bytes, context.time(), &mut self.outputs);
+        let (unread, link) = (&mut connection.unread, connection.link);
+        let (shard, length) = (self.shard, unread.bytes.len());
+        let received = unread.feed(&mut self.engine, key, context.time(), &mut self.outputs);
         context.log(format_args!(
-            "shard {}: {:?} of {} bytes of {:?}",
-            self.shard,
-            received,
-            bytes.len(),
-            connection.link
+            "shard {shard}: {received:?} of {length} bytes of {link:?}"
         ));
-        let mut consumed = received.consumed;
-        let is_disconnect = bytes
-            .get(consumed)
-            .is_some_and(|first| first >> 4 == DISCONNECT);
+        let is_disconnect = unread.bytes.first().is_some_and(|it| it >> 4 == DISCONNECT);
         if received.next == Next::Gone && is_disconnect {
-            consumed = bytes.len();
+            unread.bytes.clear();
         }
-        ensure(consumed <= bytes.len(), "contract", || {
-            "consumed more than there was".into()
-        })?;
+        let consumed = length - unread.bytes.len();
         let behind = context.is_disk_behind();
         let link = &mut context.links[connection.link];
         link.consumed += consumed as u64;
@@ -81,24 +73,7 @@ impl Driver {
             .history
             .consume(connection.link, link.consumed, context.now, behind);
         context.progress += consumed as u64;
-        connection.rest.extend_from_slice(&bytes[consumed..]);
-        let left = connection.rest.len();
-        connection.wanted = 0;
-        match received.next {
-            Next::Again => connection.state = State::Again,
-            Next::Gone => {}
-            Next::More { wanted } => {
-                connection.state = State::Reading;
-                connection.wanted = wanted;
-                ensure(wanted > left, "contract", || {
-                    format!("{wanted} wanted, {left} there")
-                })?;
-            }
-            Next::Paused => {
-                connection.state = State::Paused;
-                context.stats.paused += 1;
-            }
-        }
+        context.stats.paused += u64::from(received.next == Next::Paused);
         self.perform(context)?;
         let is_gone = !self.connections.contains_key(&key);
         ensure(received.next != Next::Gone || is_gone, "contract", || {

@@ -1,13 +1,11 @@
 //! Execution of engine outputs.
 
-use core::ops::Range;
-
 use shard_engine::limits::REQUESTS_PER_PEER_MAX;
 use shard_engine::{ConnectionKey, Output, Publish, RingMessage, RingReply};
+use shard_testkit::{ReadState, sent_bytes};
 use wire_message::ShardId;
-use wire_mqtt::PacketId;
 
-use super::connection::{Closing, Connection, State};
+use super::connection::{Closing, Connection};
 use super::{CLOSE_GRACE, Driver};
 use crate::context::SimContext;
 use crate::defect::Defect;
@@ -49,7 +47,7 @@ impl Driver {
                     ));
                     let handover_state = HandoverState {
                         link: removed.link,
-                        rest: removed.rest,
+                        rest: removed.unread.bytes,
                     };
                     let entry = RingMessage::Handover(handover);
                     self.push(to, entry, Some(Box::new(handover_state)), context)?;
@@ -61,7 +59,12 @@ impl Driver {
                     range,
                     packet_id,
                 } => {
-                    self.send(connection, &outputs.bytes, range, packet_id, context)?;
+                    let shard = self.shard;
+                    context.log(format_args!(
+                        "shard {shard}: {connection:?} {range:?} {packet_id:?}"
+                    ));
+                    let bytes = sent_bytes(&outputs.bytes, range, packet_id);
+                    self.append(connection, &bytes, context)?;
                 }
                 Output::SendPayload {
                     connection,
@@ -124,7 +127,7 @@ impl Driver {
             context.stats.defects_injected += 1;
             return Ok(());
         }
-        self.connection_mut(key)?.state = State::Again;
+        self.connection_mut(key)?.unread.state = ReadState::Again;
         Ok(())
     }
 
@@ -194,27 +197,6 @@ impl Driver {
             let payload = publish.message.payload();
             context.monitors.entry(self.shard, to, payload);
         }
-    }
-
-    fn send(
-        &mut self,
-        key: ConnectionKey,
-        bytes: &[u8],
-        range: Range<u32>,
-        packet_id: Option<(u32, PacketId)>,
-        context: &mut SimContext,
-    ) -> Checked {
-        let range = range.start as usize..range.end as usize;
-        context.log(format_args!(
-            "shard {}: {key:?} {range:?} {packet_id:?}",
-            self.shard
-        ));
-        let mut copy = bytes[range].to_vec();
-        if let Some((offset, id)) = packet_id {
-            let offset = offset as usize;
-            copy[offset..offset + 2].copy_from_slice(&id.value().to_be_bytes());
-        }
-        self.append(key, &copy, context)
     }
 
     fn append(&mut self, key: ConnectionKey, bytes: &[u8], context: &mut SimContext) -> Checked {

@@ -1,9 +1,7 @@
 //! Store requests, store events and recovery.
 
-use shard_engine::{Input, Restored};
-use store_model::{
-    Answer, Batch, Event, Operation, Read, RequestId, StoredDelayed, StoredRetained, StoredSession,
-};
+use shard_engine::Input;
+use store_model::{Answer, Batch, Event, Operation, Read, RequestId};
 use wire_message::ShardId;
 
 use super::Driver;
@@ -12,28 +10,21 @@ use crate::defect::Defect;
 use crate::violation::{Checked, Violation};
 
 impl Driver {
-    /// Restores a session and returns the state that other shards need.
-    pub(crate) fn restore_session(
-        &mut self,
-        session: &StoredSession,
-        context: &SimContext,
-    ) -> Vec<(ShardId, Restored)> {
-        self.engine.restore_session(session, context.time())
-    }
-
-    /// Restores state for a session on another shard.
-    pub(crate) fn restore_for(&mut self, from: ShardId, restored: &Restored) {
-        self.engine.restore_for(from, restored);
-    }
-
-    /// A retained message of a topic that this shard owns.
-    pub(crate) fn restore_retained(&mut self, retained: StoredRetained, context: &SimContext) {
-        self.engine.restore_retained(retained, context.time());
-    }
-
-    /// A delayed message that this shard is to publish.
-    pub(crate) fn restore_delayed(&mut self, delayed: StoredDelayed, context: &SimContext) {
-        self.engine.restore_delayed(delayed, context.time());
+    /// Gives the engines what is on the disk, subject to the injected defect.
+    pub(crate) fn restore(drivers: &mut [Self], context: &mut SimContext) {
+        let Some(storage) = &context.storage else {
+            return;
+        };
+        let (image, seed) = (storage.image().clone(), storage.opened().seed);
+        let (clock, now) = (context.process.clock(), context.time());
+        let mut engines: Vec<_> = drivers.iter_mut().map(|it| &mut it.engine).collect();
+        shard_testkit::restore(&mut engines, &image, clock, seed, now, |session| {
+            context.log(format_args!("restored: {session:?}"));
+            let is_lost = context.injects(Defect::SessionLost, 200);
+            context.stats.defects_injected += u64::from(is_lost);
+            context.stats.restored += u64::from(!is_lost);
+            !is_lost
+        });
     }
 
     /// Delivers store events to the engine.

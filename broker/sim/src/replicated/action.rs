@@ -109,7 +109,7 @@ impl Action {
     }
 
     fn handle_buffer_events(&mut self, machine: &mut Machine, context: &mut Context) {
-        for event in core::mem::take(&mut machine.buffer_events) {
+        for event in core::mem::take(&mut machine.hook.buffer_events) {
             match event {
                 BufferEvent::Leading(term) => {
                     let mut count = 0;

@@ -84,7 +84,8 @@ impl Node {
         }
         let skew = u64::from(context.rng.between(0, CLOCK_SKEW_MS));
         let start = Start {
-            disk: persisted.disk,
+            disk: Some(persisted.disk),
+            is_in_cluster: true,
             shards: shards.into(),
             clock: WallClock::new(UnixMillis(1_700_000_000_000 + skew)),
             rng_seed: context.rng.number(),

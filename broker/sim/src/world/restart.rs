@@ -3,10 +3,10 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use shard_testkit::shard_id;
 use shard_topics::Epochs;
 use store_memory::Disk;
 use store_model::{Family, StoreState};
-use wire_message::ShardId;
 
 use super::World;
 use crate::context::SimContext;
@@ -107,11 +107,8 @@ impl World {
         let process = context.process;
         context.log(format_args!("{process:?} begins with {shards} shards"));
         self.drivers = drivers(context);
-        let Some(storage) = &context.storage else {
-            return Ok(());
-        };
-        let (image, seed) = (storage.image().clone(), storage.opened().seed);
-        self.restore(&image, seed)
+        Driver::restore(&mut self.drivers, context);
+        Ok(())
     }
 
     /// Checks that ended sessions have left no records.
@@ -151,7 +148,7 @@ fn drivers(context: &mut SimContext) -> Vec<Driver> {
     let shards = context.plan.shards;
     let common = Arc::new(Epochs::new(shards));
     let driver = |index| {
-        let shard = ShardId(u8::try_from(index).expect("the shard count is small"));
+        let shard = shard_id(index);
         let is_stale = context.plan.defect == Some(Defect::RoutesStale);
         let epochs = if is_stale {
             Arc::new(Epochs::new(shards))

@@ -74,7 +74,9 @@ fn check_member_order(tree: &Tree, findings: &mut Vec<Finding>) {
             .iter()
             .filter(|other| manifest.depends_on(&other.name))
         {
-            if position(&dependency.folder).is_some_and(|other| other > own) {
+            // Cargo allows a cycle only through dev-dependencies, as between a crate and its test kit.
+            let is_cycle = dependency.depends_on(&manifest.name);
+            if !is_cycle && position(&dependency.folder).is_some_and(|other| other > own) {
                 let message = format!("lists {} above {}", manifest.folder, dependency.folder);
                 findings.push(Finding::file("Cargo.toml", message));
             }
@@ -140,6 +142,13 @@ mod tests {
             "{found:?}"
         );
         assert_eq!(found.len(), 1);
+    }
+
+    #[test]
+    fn two_crates_that_depend_on_each_other_have_no_order() {
+        let wire = manifest("wire-mqtt", "core", "shard-engine");
+        let engine = manifest("shard-engine", "core", "wire-mqtt");
+        assert!(findings(&wire, &engine, ORDER).is_empty());
     }
 
     #[test]

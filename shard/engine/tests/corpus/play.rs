@@ -5,7 +5,6 @@
 
 mod packets;
 mod script;
-mod shard;
 mod world;
 
 use script::Script;
@@ -15,7 +14,7 @@ use world::World;
 ///
 /// # Panics
 ///
-/// If an engine panics or breaks its contract, see [`shard`] for what is checked.
+/// If an engine panics or breaks its contract, see [`world`] for what is checked.
 pub(crate) fn play(bytes: &[u8]) {
     let mut script = Script(bytes);
     let mut world = World::new(script.byte());

@@ -25,7 +25,7 @@ impl Broker {
     /// Requests a blocked delivery again.
     fn recall(&mut self, client: Client, id: PacketId) -> bool {
         let (shard, connection) = self.location_of(client);
-        self.engines[shard].recall(connection, id, self.now)
+        self.call(shard, |engine, now, _| engine.recall(connection, id, now))
     }
 }
 
