@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use loadgen_report::{Checks, Report, Stage, Verdict};
+use scripts_testkit::Port;
 use shard_uring::available_cores;
 
 use crate::bench::{Bench, temp_dir};
 use crate::build::GENERATOR;
 use crate::memory::HoldMonitor;
-use crate::process::{Group, Running, free_addresses};
+use crate::process::{Group, Running};
 
 /// Extra time for connecting, warm-up and draining. It exceeds the generator's own timeout of a
 /// minute, so that the generator can report the failure.
@@ -91,8 +92,9 @@ impl Load {
         command.args(["--quiet", "--json"]).arg(json);
         command.stdout(log.try_clone()?).stderr(log);
         let mut monitor = None;
-        if self.until_stable {
-            let [metrics] = free_addresses()?;
+        let port = self.until_stable.then(Port::reserve);
+        if let Some(port) = &port {
+            let metrics = port.address();
             command.args(["--interval", "200ms", "--prometheus", &metrics.to_string()]);
             monitor = Some(HoldMonitor::new(metrics));
         }

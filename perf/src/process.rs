@@ -6,17 +6,18 @@ mod ready;
 mod tree;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Error, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use scripts_testkit::{Port, Process};
 use tempfile::TempDir;
 use wire_mqtt::Version;
 
@@ -34,12 +35,10 @@ const RELAY_TIME: Duration = Duration::from_secs(10);
 /// Time allowed for a graceful shutdown, before the process is killed.
 const STOP_TIME: Duration = Duration::from_secs(10);
 
-/// Lines of output that an error message includes.
-const LOG_LINES_SHOWN: usize = 20;
-
 /// A child process and its descendants, stopped on drop.
 pub(crate) struct Running {
-    child: Child,
+    child: Process,
+    _ports: [Port; 5],
     /// The TCP listener. MQTT 5.0 clients use `mqtt5`.
     pub(crate) address: SocketAddr,
     pub(crate) mqtt5: SocketAddr,
@@ -61,14 +60,14 @@ impl Running {
         let (folder, settings) = (temp_dir()?, &adapter.start);
         let data = folder.path().join("data");
         fs::create_dir(&data).context("create the data directory")?;
-        let addresses: [SocketAddr; 5] = free_addresses()?;
+        let ports = [(); 5].map(|()| Port::reserve());
         let mut values = Values::default()
             .with("brokers", brokers_cache()?.display())
             .with("data", data.display())
             .with("program", program.display());
-        let ports = ["port", "port2", "port3", "port4", "port5"];
-        for (name, address) in ports.into_iter().zip(addresses) {
-            values = values.with(name, address.port());
+        let names = ["port", "port2", "port3", "port4", "port5"];
+        for (name, port) in names.into_iter().zip(&ports) {
+            values = values.with(name, port.address().port());
         }
         if settings.transports.keys().any(|it| *it != Transport::Ws) {
             certificate::write(&data)?;
@@ -81,7 +80,7 @@ impl Running {
         for (name, text) in &settings.environment {
             command.env(name, values.fill(text));
         }
-        let mut running = Self::spawn(command.current_dir(data), addresses, folder, interrupt)?;
+        let mut running = Self::spawn(command.current_dir(data), ports, folder, interrupt)?;
         if settings.stop == StopSignal::Int {
             running.stop = Signal::SIGINT;
         }
@@ -102,11 +101,12 @@ impl Running {
 
     /// Starts this program as a relay, and waits until it listens.
     pub(crate) fn relay(interrupt: &Interrupt) -> Result<Self> {
-        let addresses: [SocketAddr; 5] = free_addresses()?;
+        let ports = [(); 5].map(|()| Port::reserve());
+        let address = ports[0].address();
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["relay", "--address", &addresses[0].to_string()]);
-        let mut running = Self::spawn(&mut command, addresses, temp_dir()?, interrupt)?;
-        let connect = |_| Ok(TcpStream::connect(addresses[0]).map(drop)?);
+        command.args(["relay", "--address", &address.to_string()]);
+        let mut running = Self::spawn(&mut command, ports, temp_dir()?, interrupt)?;
+        let connect = |_| Ok(TcpStream::connect(address).map(drop)?);
         running.await_ready(RELAY_TIME, connect)?;
         Ok(running)
     }
@@ -114,15 +114,15 @@ impl Running {
     /// Starts `command` in its own process group, so that Ctrl-C reaches only this program.
     fn spawn(
         command: &mut Command,
-        [address, others @ ..]: [SocketAddr; 5],
+        ports: [Port; 5],
         folder: TempDir,
         interrupt: &Interrupt,
     ) -> Result<Self> {
-        let log = File::create(folder.path().join("output.log")).context("create a log")?;
-        command.stdout(log.try_clone()?).stderr(log);
-        let child = command.stdin(Stdio::null()).process_group(0).spawn();
+        let [address, others @ ..] = ports.each_ref().map(Port::address);
+        let child = Process::spawn(command.process_group(0), &folder.path().join("output.log"));
         Ok(Self {
-            child: child.with_context(|| format!("run {command:?}"))?,
+            child: child.map_err(Error::msg)?,
+            _ports: ports,
             address,
             mqtt5: address,
             others,
@@ -136,18 +136,17 @@ impl Running {
 
     /// Retries `probe`, passing the attempt number, until it succeeds.
     fn await_ready(&mut self, timeout: Duration, probe: impl Fn(u32) -> Result<()>) -> Result<()> {
-        let (started, mut attempt) = (Instant::now(), 0);
-        while let Err(error) = probe(attempt) {
-            attempt += 1;
-            self.interrupt.check()?;
-            self.ensure_alive()?;
-            if started.elapsed() > timeout {
-                let (seconds, log) = (timeout.as_secs(), self.log_tail());
-                bail!("not ready after {seconds} s ({error:#}):\n{log}");
+        let mut attempt = 0;
+        let outcome = self.child.wait_until(timeout, || {
+            if let Err(interrupted) = self.interrupt.check() {
+                return Ok(Err(interrupted));
             }
-            thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+            probe(attempt).map(Ok).inspect_err(|_| {
+                attempt += 1;
+                thread::sleep(POLL_INTERVAL);
+            })
+        });
+        outcome.map_err(Error::msg)?
     }
 
     /// Waits until the broker has written nothing for `quiet`. Skein preallocates its write-ahead
@@ -171,14 +170,11 @@ impl Running {
 
     /// Fails with the tail of the log if the process has exited.
     pub(crate) fn ensure_alive(&mut self) -> Result<()> {
-        if let Ok(Some(status)) = self.child.try_wait() {
-            bail!("the process ended with {status}:\n{}", self.log_tail());
-        }
-        Ok(())
+        self.child.ensure_alive().map_err(Error::msg)
     }
 
     pub(crate) fn has_exited(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(Some(_)))
+        self.child.has_ended()
     }
 
     /// The process IDs of its process tree, leader first.
@@ -211,11 +207,7 @@ impl Running {
 
     /// The last lines of its output, each indented.
     pub(crate) fn log_tail(&self) -> String {
-        let bytes = fs::read(self.log_path()).unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
-        let lines: Vec<_> = text.lines().collect();
-        let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-        format!("    {}", tail.join("\n    "))
+        self.child.log_tail()
     }
 
     /// Kills its process tree, deletes its data, and returns the time of the kill.
@@ -230,29 +222,13 @@ impl Drop for Running {
     /// Stops the process gracefully, then kills whatever remains of its process tree.
     fn drop(&mut self) {
         let (members, deadline) = (process_tree(self.child.id()), Instant::now() + STOP_TIME);
-        if !self.has_exited() {
-            _ = signal(self.child.id(), self.stop);
-        }
+        _ = self.child.signal(self.stop);
         while !self.has_exited() && Instant::now() < deadline && !self.interrupt.is_repeated() {
             thread::sleep(POLL_INTERVAL);
         }
         _ = self.child.kill();
-        _ = self.child.wait();
         kill_survivors(&members);
     }
-}
-
-/// Distinct loopback addresses whose ports were free a moment ago.
-pub(crate) fn free_addresses<const N: usize>() -> Result<[SocketAddr; N]> {
-    let mut addresses = [SocketAddr::from(([127, 0, 0, 1], 0)); N];
-    for (listener, address) in addresses
-        .map(TcpListener::bind)
-        .into_iter()
-        .zip(&mut addresses)
-    {
-        *address = listener.context("find a free port")?.local_addr()?;
-    }
-    Ok(addresses)
 }
 
 /// Signals a process that this program started.

@@ -6,9 +6,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
+use scripts_testkit::Broker;
+
 use self::rollback::WRITE_LAG_MAX;
 use crate::audit::{Violation, ViolationKind, audit, format_violations, has_seen_all, missing};
-use crate::broker::{Broker, Launch, is_error_line};
+use crate::broker::{Launch, Threads, is_error_line};
 use crate::client_set::{ClientSet, QUIET};
 use crate::history::Event;
 use crate::log::Log;
@@ -145,17 +147,20 @@ impl<'a> Round<'a> {
             if run_number > 0 {
                 self.probe_retained(&mut broker)?;
             }
+            // Waits before the load delay none of its writes.
+            let mut threads = Threads::of(&broker.process);
+            threads.take_cpu_wait();
             self.load(&mut broker)?;
             if run_number + 1 == self.run_count {
                 self.finish(&mut broker)?;
-                broker.terminate()?;
-                return broker.stopped();
+                broker.process.terminate()?;
+                return broker.process.stopped();
             }
             if self.settings.ending == Ending::Never {
                 self.client_set.close_all();
                 running = Some((broker, disk_state));
             } else {
-                self.end(broker, &disk_state)?;
+                self.end(broker, threads, &disk_state)?;
             }
         }
         Ok(())
@@ -171,7 +176,7 @@ impl<'a> Round<'a> {
     }
 
     fn begin(&mut self, run_number: usize, broker: &Broker) {
-        self.client_set.addresses = vec![broker.address];
+        self.client_set.addresses = vec![broker.address()];
         self.client_set.run_number = run_number;
         if let Some((target, _)) = &self.target {
             // An outage, a backlog that drains, another outage.
@@ -192,8 +197,6 @@ impl<'a> Round<'a> {
         let longest = if self.rng.once_in(4) { 150 } else { 1500 };
         let time = Duration::from_millis(self.rng.within(10, longest));
         self.client_set.mode = Mode::Load;
-        // Waits before the load delay none of its writes.
-        broker.take_cpu_wait();
         self.run_until(broker, time, |_| false).map(|_| ())
     }
 
@@ -206,7 +209,7 @@ impl<'a> Round<'a> {
     ) -> Result<bool, String> {
         let mut ended = false;
         let held = self.client_set.until(limit, |client_set| {
-            ended = broker.has_ended();
+            ended = broker.process.has_ended();
             ended || condition(client_set)
         });
         if ended {
@@ -217,22 +220,27 @@ impl<'a> Round<'a> {
     }
 
     /// Ends the broker run as configured.
-    fn end(&mut self, mut broker: Broker, disk_state: &DiskState) -> Result<(), String> {
+    fn end(
+        &mut self,
+        mut broker: Broker,
+        mut threads: Threads,
+        disk_state: &DiskState,
+    ) -> Result<(), String> {
         // Sometimes stop gracefully, which must lose nothing either.
         let graceful = self.settings.ending != Ending::Wiped && self.rng.once_in(6);
         // The store syncs while it preallocates its logs. That holds up writes for as long as the disk takes.
         let (client_set, settings) = (&mut self.client_set, self.settings);
         let waits = settings.ending == Ending::Kill && settings.durability != Durability::Strict;
-        let mut has_caught_up = broker.unblocked_for(WRITE_LAG_MAX);
+        let mut has_caught_up = threads.unblocked_for(WRITE_LAG_MAX);
         if waits && !client_set.until(FINISH_TIMEOUT, |_| has_caught_up()) {
             return Err("the store never catches up".to_owned());
         }
-        let cpu_wait = broker.take_cpu_wait();
+        let cpu_wait = threads.take_cpu_wait();
         let now = self.client_set.log.now();
         if graceful {
-            broker.terminate()?;
+            broker.process.terminate()?;
         } else {
-            broker.kill()?;
+            broker.process.kill()?;
             self.after_kill(disk_state)?;
         }
         // Record each connection's close as it happens, while the broker stops.
@@ -246,7 +254,11 @@ impl<'a> Round<'a> {
                 device.forget_unreleased();
             }
         }
-        if graceful { broker.stopped() } else { Ok(()) }
+        if graceful {
+            broker.process.stopped()
+        } else {
+            Ok(())
+        }
     }
 
     /// Kills the broker during startup, before any client request.
@@ -255,7 +267,7 @@ impl<'a> Round<'a> {
         let mut broker = self.launch.spawn()?;
         let time = Duration::from_millis(self.rng.within(0, 300));
         self.client_set.until(time, |_| false);
-        broker.kill()?;
+        broker.process.kill()?;
         self.client_set.log.record(Event::Killed);
         self.after_kill(&disk_state)
     }

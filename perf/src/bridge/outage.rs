@@ -6,6 +6,7 @@ use std::{io, thread};
 
 use anyhow::{Context, Result};
 use loadgen_report::units::{float, nanoseconds};
+use scripts_testkit::Port;
 use shard_uring::run_when_idle;
 
 use super::target::Target;
@@ -13,7 +14,6 @@ use super::{BridgeOptions, publish};
 use crate::bench::{Bench, concurrently, skein};
 use crate::beside::TRAFFIC;
 use crate::load::Load;
-use crate::process::free_addresses;
 
 /// Measures on a fresh broker, and describes the result.
 pub(super) fn measure(
@@ -21,7 +21,7 @@ pub(super) fn measure(
     server: SocketAddr,
     options: &BridgeOptions,
 ) -> Result<String> {
-    let [proxy] = free_addresses()?;
+    let proxy = Port::reserve().keep();
     let (target, seconds) = (Target::PostgreSql(server), options.outage_seconds);
     target.clear()?;
     let mut brokers = [bench.start(&skein(&Target::PostgreSql(proxy).config())?)?];

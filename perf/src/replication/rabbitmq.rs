@@ -5,13 +5,14 @@ use std::path::{Path, absolute};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use scripts_testkit::Port;
 use tempfile::TempDir;
 
 use super::NODES;
 use crate::adapter;
 use crate::bench::temp_dir;
 use crate::interrupt::Interrupt;
-use crate::process::{Group, Running, free_addresses};
+use crate::process::{Group, Running};
 
 /// Clients that subscribe at the same time. Each creates a Raft group.
 pub(super) const CONCURRENCY: usize = 8;
@@ -33,7 +34,7 @@ impl RabbitMq {
     /// Starts the nodes from the installation at `prefix`.
     pub(super) fn form(prefix: &Path, interrupt: &Interrupt) -> Result<Self> {
         let programs = absolute(prefix)?.join("bin");
-        let port = free_addresses::<1>()?[0].port().to_string();
+        let port = Port::reserve().keep().port().to_string();
         let mut epmd = Command::new(programs.join("epmd"));
         epmd.args(["-address", "127.0.0.1", "-port", &port]);
         let mut cluster = Self {

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use nix::sys::signal::Signal;
+use scripts_testkit::Process;
 use serde_json::Value;
 
 use super::network::{Network, address};
-use crate::broker::{Broker, is_error_line};
+use crate::broker::{Threads, is_error_line};
 
 const PORT: u16 = 1883;
 const GOSSIP_PORT: u16 = 7946;
@@ -19,11 +20,11 @@ pub(super) struct Node {
     /// For configuration, data and log.
     folder: PathBuf,
     pub(super) binary: PathBuf,
-    broker: Option<Broker>,
+    broker: Option<Process>,
     /// The previous process, if it is shutting down.
-    leaving: Option<Broker>,
+    leaving: Option<Process>,
     /// The previous process, if it was killed.
-    killed: Option<Broker>,
+    killed: Option<Process>,
 }
 
 /// The configuration of all nodes.
@@ -96,7 +97,7 @@ impl Node {
 
     /// Waits for the previous process to exit, then spawns a new one.
     pub(super) fn start(&mut self) -> Result<(), String> {
-        self.leaving.take().map_or(Ok(()), Broker::stopped)?;
+        self.leaving.take().map_or(Ok(()), Process::stopped)?;
         let mut command = Network::command(self.number);
         command.arg(&self.binary).arg("run").arg("--config");
         command.arg(self.folder.join("skein.conf"));
@@ -104,7 +105,7 @@ impl Node {
             // At its first start, the first node has no cluster to wait for.
             command.env("SKEIN__CLUSTER__JOIN_WAIT", "0s");
         }
-        let broker = Broker::run(command, &self.log_file(), self.address())?;
+        let broker = Process::spawn(&mut command, &self.log_file())?;
         self.broker = Some(broker);
         Ok(())
     }
@@ -124,20 +125,20 @@ impl Node {
     /// Whether the previous process has exited. On a busy machine that takes seconds even after
     /// SIGKILL, and clients keep running meanwhile.
     pub(super) fn has_previous_exited(&mut self) -> bool {
-        self.killed.take_if(Broker::has_ended);
-        self.killed.is_none() && self.leaving.as_mut().is_none_or(Broker::has_ended)
+        self.killed.take_if(Process::has_ended);
+        self.killed.is_none() && self.leaving.as_mut().is_none_or(Process::has_ended)
     }
 
     /// Starts a graceful shutdown.
     pub(super) fn terminate(&mut self) -> Result<(), String> {
         self.leaving = self.broker.take();
-        self.leaving.as_mut().map_or(Ok(()), Broker::terminate)
+        self.leaving.as_mut().map_or(Ok(()), Process::terminate)
     }
 
     /// Shuts down gracefully and waits for the exit.
     pub(super) fn stop(&mut self) -> Result<(), String> {
         self.terminate()?;
-        self.leaving.take().map_or(Ok(()), Broker::stopped)
+        self.leaving.take().map_or(Ok(()), Process::stopped)
     }
 
     /// Deletes the data directory.
@@ -147,7 +148,7 @@ impl Node {
 
     /// Whether the process has exited.
     pub(super) fn has_ended(&mut self) -> bool {
-        self.broker.as_mut().is_some_and(Broker::has_ended)
+        self.broker.as_mut().is_some_and(Process::has_ended)
     }
 
     pub(super) fn cli(&self) -> Cli {
@@ -180,7 +181,7 @@ impl Node {
 
     /// Thread states and logged errors, to diagnose an unresponsive node.
     pub(super) fn diagnostics(&self) -> String {
-        let threads = self.broker.as_ref().map(Broker::threads);
+        let threads = self.broker.as_ref().map(|it| Threads::of(it).describe());
         let threads = threads.unwrap_or_default();
         format!("node {}: {threads}\n{}", self.number, self.logged_errors())
     }

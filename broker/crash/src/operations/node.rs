@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use scripts_testkit::Port;
+use scripts_testkit::{Port, Process};
 use serde_json::Value;
 
-use crate::broker::{Broker, is_error_line};
+use crate::broker::is_error_line;
 
 /// Every node has an address of its own, so all use the same ports.
 pub(super) static MQTT_PORT: LazyLock<u16> = LazyLock::new(|| Port::reserve().keep().port());
@@ -30,7 +30,7 @@ pub(super) struct Node {
     binary: PathBuf,
     /// For configuration, data and log. The cluster key is beside it.
     folder: PathBuf,
-    broker: Option<Broker>,
+    broker: Option<Process>,
 }
 
 impl Node {
@@ -61,13 +61,9 @@ impl Node {
         let written = fs::create_dir_all(&self.folder);
         let written = written.and_then(|()| fs::write(self.folder.join("skein.conf"), config));
         written.map_err(|error| format!("configure {name}: {error}"))?;
-        let command = self.command("run --config skein.conf");
+        let mut command = self.command("run --config skein.conf");
         let log = self.folder.join("log");
-        self.broker = Some(Broker::run(
-            command,
-            &log,
-            (self.address, *API_PORT).into(),
-        )?);
+        self.broker = Some(Process::spawn(&mut command, &log)?);
         Ok(())
     }
 

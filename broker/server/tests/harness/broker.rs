@@ -2,16 +2,12 @@
 #![allow(clippy::disallowed_methods, reason = "tests drive a real process")]
 
 use std::env;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
-
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// A timeout that allows for a loaded machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
@@ -24,53 +20,23 @@ pub(crate) fn skein(arguments: &[&str]) -> Command {
     command
 }
 
-/// Whether `/status` on the API's port answers with 200.
-fn is_ready(port: u16) -> std::io::Result<bool> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(DEADLINE))?;
-    stream.write_all(b"GET /status HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response)?;
-    Ok(response.starts_with(b"HTTP/1.1 200"))
-}
-
 /// A broker with a data folder; killed if the test fails before it is stopped.
 pub(crate) struct Broker {
-    child: Child,
+    running: scripts_testkit::Broker,
     pub(crate) port: u16,
 }
 
 impl Broker {
     /// Starts it with the folder `data` and more `settings`; its configuration and log are in `folder`.
     pub(crate) fn start(folder: &Path, data: &Path, settings: &str) -> Self {
-        let [port, api] = [(); 2].map(|()| scripts_testkit::Port::reserve().keep().port());
-        let config = folder.join("skein.conf");
-        let text = format!(
-            "listeners.tcp.default.bind = \"127.0.0.1:{port}\"\napi.bind = \"127.0.0.1:{api}\"\n\
-             node.shards = 1\n\
-             store.reserve_bytes = 0\nnode.data_dir = \"{}\"\n{settings}\n",
-            data.display()
-        );
-        fs::write(&config, text).expect("the write succeeds");
-        let log = File::create(folder.join("log")).expect("the write succeeds");
-        let mut command = skein(&["run", "--config", config.to_str().expect("text")]);
-        command.stdout(Stdio::null()).stderr(log);
+        let mut command = skein(&[]);
         // Otherwise resident memory includes recently freed pages, and so depends on the machine's speed.
         command.env("MIMALLOC_PURGE_DELAY", "0");
-        let child = command.spawn().expect("the broker starts");
-        let mut broker = Self { child, port };
-        let start = Instant::now();
-        // The API starts after the listeners, and its memory belongs to the idle broker.
-        let has_api = !settings.contains("api.enable = false");
-        while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err()
-            || has_api && !is_ready(api).unwrap_or(false)
-        {
-            let ended = broker.child.try_wait().expect("the child exists");
-            let log = fs::read_to_string(folder.join("log")).unwrap_or_default();
-            assert!(ended.is_none() && start.elapsed() < DEADLINE, "{log}");
-            thread::sleep(Duration::from_millis(10));
-        }
-        broker
+        let settings = format!("store.reserve_bytes = 0\n{settings}");
+        let spawned = scripts_testkit::Broker::spawn(command, folder, data, &settings);
+        let running = spawned.expect("it runs").ready().expect("it gets ready");
+        let port = running.address().port();
+        Self { running, port }
     }
 
     /// Connects client `id` with a persistent session. Also returns the body of CONNACK.
@@ -101,7 +67,7 @@ impl Broker {
 
     /// Resident memory in bytes, without file-backed pages.
     pub(crate) fn anonymous_rss(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
+        let status = fs::read_to_string(format!("/proc/{}/status", self.running.process.id()));
         let status = status.expect("the broker is running");
         let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
@@ -110,22 +76,8 @@ impl Broker {
 
     /// Sends SIGTERM and asserts a clean exit.
     pub(crate) fn stop(mut self) {
-        let process = Pid::from_raw(i32::try_from(self.child.id()).expect("small"));
-        kill(process, Signal::SIGTERM).expect("it runs");
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while matches!(self.child.try_wait(), Ok(None)) {
-            assert!(Instant::now() < deadline, "the broker did not stop");
-            thread::sleep(Duration::from_millis(10));
-        }
-        assert!(self.child.wait().expect("it was started").success());
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // Nothing to do for one that was stopped.
-        _ = self.child.kill();
-        _ = self.child.wait();
+        self.running.process.terminate().expect("it runs");
+        self.running.process.stopped().expect("it exits cleanly");
     }
 }
 
