@@ -3,6 +3,8 @@
 mod admission;
 mod codec;
 mod context;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod identity;
 pub mod limits;
 mod outputs;

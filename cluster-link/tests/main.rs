@@ -1,5 +1,6 @@
 //! The integration tests of this crate, linked into one program.
 
+mod codecs;
 mod interest;
 mod link;
 mod membership;

@@ -17,6 +17,8 @@
 
 mod consensus;
 mod discovery;
+#[cfg(test)]
+mod golden_tests;
 mod group;
 mod host;
 pub mod limits;

@@ -40,6 +40,8 @@ use crate::rng::Rng;
 use crate::routing::{MatchBudget, Rings, Router};
 use crate::settings::{ListenerId, Settings, ShardInfo};
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub use self::cluster::fuzz;
 pub use self::cluster::{MemberInfo, MemberSet, Origin, OutboundLink, Placed};
 pub use self::connect::StreamInfo;
 pub use self::storage::Restored;

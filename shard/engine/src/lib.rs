@@ -34,6 +34,8 @@ pub use admission::{
     ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, Refused, Tenant,
     TenantPermit, TenantSettings,
 };
+#[cfg(any(test, feature = "fuzzing"))]
+pub use engine::fuzz;
 pub use engine::{
     Engine, MemberInfo, MemberSet, Origin, OutboundLink, Placed, Restored, StreamInfo,
 };

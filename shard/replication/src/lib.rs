@@ -7,6 +7,8 @@ mod channel;
 mod claims;
 mod codec;
 mod controller;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod generation;
 mod limits;
 mod log;

@@ -2,6 +2,7 @@
 
 mod balancer;
 mod controller;
+mod golden_maps;
 mod map;
 mod nodes;
 mod replica;

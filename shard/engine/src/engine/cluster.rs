@@ -54,6 +54,8 @@ pub use self::link::{Origin, OutboundLink, Placed};
 pub use self::members::{MemberInfo, MemberSet};
 pub(crate) use self::replicated::OutboxRecord;
 pub(crate) use self::replicated::PROXY_OPEN_GRACE;
+#[cfg(any(test, feature = "fuzzing"))]
+pub use self::replicated::fuzz;
 
 /// The interval of the tick that drives all cluster work in progress.
 const TICK: Duration = Duration::from_millis(20);

@@ -3,5 +3,6 @@
 mod golden;
 mod keys;
 mod records;
+mod replicated;
 mod strategies;
 mod writes;

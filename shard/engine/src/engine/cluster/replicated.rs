@@ -20,6 +20,8 @@ mod claims;
 mod confirmations;
 mod delayed;
 mod forwarding;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod groups;
 mod import;
 mod interest;

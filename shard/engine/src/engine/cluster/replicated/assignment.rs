@@ -9,7 +9,7 @@ use wire_message::{Message, MessageRef};
 use crate::routing::index;
 
 /// A shared subscription that is owed a message.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Assignment {
     pub(super) group: u64,
     /// `None` if a member must still be picked.

@@ -136,7 +136,7 @@ pub(super) fn encode_entry(append: &Append, now: Instant) -> Arc<Message> {
     Arc::new(message.to_message())
 }
 
-fn decode_entry(order_key: u64, payload: &[u8]) -> Option<Append> {
+pub(super) fn decode_entry(order_key: u64, payload: &[u8]) -> Option<Append> {
     let (created, rest) = payload.split_first_chunk()?;
     let mut parts = rest.splitn(3, |byte| *byte == 0);
     Some(Append {

@@ -8,7 +8,7 @@
 //! accepting shard reports them as sent, so a slow client is handled like a local one.
 
 mod accepting;
-mod codec;
+pub(super) mod codec;
 mod devices;
 mod leader;
 mod proxied;

@@ -153,3 +153,20 @@ fn expired_tombstones_are_not_replicated() {
     let told = |at| replicas.later(&missing, Instant::from_secs(at)).replicas;
     assert_eq!((told(8).len(), told(9).len()), (1, 0));
 }
+
+#[test]
+fn the_positions_stamps_and_digests_that_nodes_compare_match_their_samples() {
+    let mut samples = scripts_golden::Samples::open(env!("CARGO_MANIFEST_DIR"), "retained");
+    let mut replicas = replicas(0, 1);
+    let stamp = replicas.next_stamp(WALL, &message("site/7", b"on"));
+    let position = put(&mut replicas, "site/7", b"on", stamp.time);
+    let slice = slice_of(position);
+    samples.pin("time", &stamp.time.to_be_bytes());
+    samples.pin("mark", &stamp.mark.to_be_bytes());
+    samples.pin("position", &position.to_be_bytes());
+    samples.pin("slice", &slice.to_be_bytes());
+    samples.pin(
+        "digest",
+        &replicas.digests[usize::from(slice)].to_be_bytes(),
+    );
+}

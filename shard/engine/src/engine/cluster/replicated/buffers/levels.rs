@@ -39,7 +39,7 @@ impl Levels {
     }
 
     /// Applies the levels of the other live nodes, and sends them this node's if those have changed.
-    pub(super) fn exchange(
+    pub(crate) fn exchange(
         &mut self,
         buffers: &BTreeMap<Arc<str>, Arc<BufferLevel>>,
         map: &PartitionMap,

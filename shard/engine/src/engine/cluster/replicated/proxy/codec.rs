@@ -37,22 +37,22 @@ const CLOSE: u8 = 134;
 
 /// One connection's stream on a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Stream {
-    pub(super) peer: Endpoint,
+pub(crate) struct Stream {
+    pub(crate) peer: Endpoint,
     /// The connection's key on the accepting shard. Its generation tells reused slots apart.
-    pub(super) id: u64,
+    pub(crate) id: u64,
 }
 
 /// A frame without its stream ID.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Frame<'a> {
+pub(crate) enum Frame<'a> {
     Request(Request<'a>),
     Response(Response<'a>),
 }
 
 /// A frame from the accepting shard. Most stand for the driver's call or input of the same name.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Request<'a> {
+pub(crate) enum Request<'a> {
     Open(Box<Open<'a>>),
     /// Whole packets, or the header of an invalid one.
     Packets(&'a [u8]),
@@ -70,7 +70,7 @@ pub(super) enum Request<'a> {
 
 /// A frame from the leader.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Response<'a> {
+pub(crate) enum Response<'a> {
     /// CONNECT is consumed. Enhanced authentication may still fail.
     Accepted,
     /// The session belongs to another partition. Ends the stream.
@@ -90,41 +90,41 @@ pub(super) enum Response<'a> {
 
 /// The first frame of a stream.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Open<'a> {
-    pub(super) partition: PartitionId,
-    pub(super) listener: ListenerIdentity<'a>,
-    pub(super) peer: SocketAddr,
-    pub(super) transport: TransportInfo,
-    pub(super) connect: &'a [u8],
+pub(crate) struct Open<'a> {
+    pub(crate) partition: PartitionId,
+    pub(crate) listener: ListenerIdentity<'a>,
+    pub(crate) peer: SocketAddr,
+    pub(crate) transport: TransportInfo,
+    pub(crate) connect: &'a [u8],
 }
 
 /// The settings of a listener that must be equal on both nodes.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ListenerIdentity<'a> {
+pub(crate) struct ListenerIdentity<'a> {
     /// Includes the gateway and the transport, as in `stomp:tcp:default`.
-    pub(super) name: &'a str,
-    pub(super) zone: &'a str,
-    pub(super) mountpoint: &'a str,
-    pub(super) durability: u8,
-    pub(super) authenticates: bool,
-    pub(super) has_own_chain: bool,
+    pub(crate) name: &'a str,
+    pub(crate) zone: &'a str,
+    pub(crate) mountpoint: &'a str,
+    pub(crate) durability: u8,
+    pub(crate) authenticates: bool,
+    pub(crate) has_own_chain: bool,
 }
 
 impl Stream {
     /// Takes the stream ID off a frame.
-    pub(super) fn decode(peer: Endpoint, frame: &mut Bytes) -> Result<Self, MalformedFrame> {
+    pub(crate) fn decode(peer: Endpoint, frame: &mut Bytes) -> Result<Self, MalformedFrame> {
         let id = frame.try_get_u64()?;
         Ok(Self { peer, id })
     }
 
-    pub(super) fn request(self, request: &Request<'_>, channels: &mut Channels) {
+    pub(crate) fn request(self, request: &Request<'_>, channels: &mut Channels) {
         channels.send(self.peer, Service::Proxy, |frame| {
             self.id.write(frame);
             request.encode(frame);
         });
     }
 
-    pub(super) fn respond(self, response: &Response<'_>, channels: &mut Channels) {
+    pub(crate) fn respond(self, response: &Response<'_>, channels: &mut Channels) {
         channels.send(self.peer, Service::Proxy, |frame| {
             self.id.write(frame);
             response.encode(frame);
@@ -132,7 +132,7 @@ impl Stream {
     }
 
     /// Writes [`Response::Packets`] in place, as part of the previous frame if possible.
-    pub(super) fn respond_packets(self, channels: &mut Channels, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn respond_packets(self, channels: &mut Channels, write: impl FnOnce(&mut Vec<u8>)) {
         let mut header = [LEADER_PACKETS; 9];
         header[..8].copy_from_slice(&self.id.to_be_bytes());
         channels.extend(self.peer, Service::Proxy, &header, write);
@@ -140,7 +140,7 @@ impl Stream {
 }
 
 impl<'a> Frame<'a> {
-    pub(super) fn decode(mut bytes: &'a [u8]) -> Result<Self, MalformedFrame> {
+    pub(crate) fn decode(mut bytes: &'a [u8]) -> Result<Self, MalformedFrame> {
         let rest = &mut bytes;
         let frame = match read::<u8>(rest)? {
             OPEN => Self::Request(Request::Open(Box::new(read(rest)?))),
