@@ -30,6 +30,7 @@ mod streams;
 mod tap;
 mod tenants;
 mod timer;
+mod window;
 mod zones;
 
 use std::sync::Arc;

@@ -22,6 +22,7 @@ mod queue;
 mod session_expiry;
 mod subscriptions;
 mod will;
+mod window;
 
 pub use delivery::{Delivery, Record};
 pub use inbound::{Inbound, InboundLimits, InboundOutcome};

@@ -11,6 +11,12 @@ pub const OVERSHOOT_BYTES_MAX: u64 = 64 << 20;
 /// Full: further ones wait in the queue.
 pub const WINDOW_BYTES_MAX: usize = 16 << 20;
 
+/// Messages that an adaptive window holds at first. Further ones wait in the queue.
+pub const WINDOW_INITIAL: u16 = 32;
+
+/// Messages that an adaptive window holds however slow its client is. Further ones wait in the queue.
+pub(crate) const WINDOW_MIN: u16 = 8;
+
 /// Deliveries at the front of a queue among which the oldest of QoS 0 is looked for. Full: one pass over the queue drops a 64th
 /// of its length at once, so that a flood of QoS 0 behind many others costs little per message.
 pub(crate) const QOS0_SEARCH_MAX: usize = 256;

@@ -76,6 +76,7 @@ impl Default for ConnectLimits {
 
 /// The connection parameters agreed by CONNECT and CONNACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent parameters")]
 pub struct Negotiated<'a> {
     /// The protocol version.
     pub version: Version,
@@ -89,6 +90,8 @@ pub struct Negotiated<'a> {
     pub session_expiry: SessionExpiry,
     /// Maximum unacknowledged messages to the client.
     pub window: u16,
+    /// Whether the window follows the pace of acknowledgements, because the client named no Receive Maximum.
+    pub is_window_adaptive: bool,
     /// Maximum unacknowledged messages from the client; `u16::MAX` for MQTT 3.x.
     pub receive_max: u16,
     /// Maximum outbound packet size in bytes; [`u32::MAX`]: unlimited.
@@ -143,6 +146,7 @@ pub fn negotiate<'a>(
             .unwrap_or(connect.keep_alive_s),
         session_expiry,
         window: client_receive_max.min(limits.inflight_max).max(1),
+        is_window_adaptive: properties.receive_maximum.is_none(),
         receive_max: if v5 { limits.receive_max } else { u16::MAX },
         packet_bytes_max: properties
             .maximum_packet_size

@@ -1,5 +1,6 @@
 //! Messages sent to a client and not yet acknowledged.
 
+mod adapt;
 mod blocked;
 mod contents;
 mod flight;
@@ -19,6 +20,7 @@ use wire_mqtt::PacketId;
 use crate::Delivery;
 use crate::coarse::Coarse;
 use crate::limits::WINDOW_BYTES_MAX;
+use crate::window::Window;
 
 /// The outcome of an acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +60,7 @@ pub enum Resend<'a> {
 pub struct Outbound {
     flight: Option<Box<Flight>>,
     next: PacketId,
-    window: u16,
+    window: Window,
     keeps: bool,
 }
 
@@ -70,7 +72,7 @@ impl Outbound {
         Self {
             flight: None,
             next: flight::FIRST,
-            window,
+            window: Window::fixed(window),
             keeps: true,
         }
     }
@@ -81,7 +83,7 @@ impl Outbound {
         Self {
             flight: None,
             next: self.next,
-            window: 1,
+            window: Window::fixed(1),
             keeps: true,
         }
     }
@@ -158,7 +160,7 @@ impl Outbound {
     pub fn has_room(&self) -> bool {
         self.flight.as_ref().is_none_or(|flight| {
             flight.waiting() == 0
-                && flight.open() < usize::from(self.window)
+                && flight.open() < self.window.size()
                 && flight.open_bytes() < WINDOW_BYTES_MAX
         })
     }
@@ -168,7 +170,7 @@ impl Outbound {
     #[must_use]
     pub fn has_room_for(&self, count: usize) -> bool {
         let open = self.flight.as_ref().map_or(0, |flight| flight.open());
-        self.has_room() && open + count <= usize::from(self.window)
+        self.has_room() && open + count <= self.window.size()
     }
 
     /// Adds a QoS 1 or 2 delivery that is being sent, and returns its packet ID.
@@ -246,7 +248,7 @@ impl Outbound {
     /// Schedules all entries for retransmission after a reconnect, within the new `window`; see
     /// [`Outbound::next_resend`].
     pub fn resume(&mut self, window: u16) {
-        self.window = window;
+        self.window = Window::fixed(window);
         if let Some(flight) = &mut self.flight {
             flight.resume();
         }
@@ -270,14 +272,14 @@ impl Outbound {
     ///
     /// \[v5 4.4.0-1\], \[v311 4.4.0-1\], \[v5 4.3.3-6\], \[v5 4.9.0-3\].
     pub fn next_resend(&mut self, now: Instant) -> Option<Resend<'_>> {
-        let window = usize::from(self.window);
+        let window = self.window.size();
         self.flight.as_mut()?.next_resend(window, Coarse::at(now))
     }
 
     /// The delivery that [`Outbound::next_resend`] would return, if that is a PUBLISH.
     #[must_use]
     pub fn peek_resend(&self) -> Option<&Delivery> {
-        self.flight.as_ref()?.peek_resend(self.window.into())
+        self.flight.as_ref()?.peek_resend(self.window.size())
     }
 
     /// Retransmits, in order, all packets sent at least `interval` ago, and resets their send time. For MQTT 3.x

@@ -38,7 +38,8 @@ section! {
         /// one topic, so this bounds the work that one client adds to a publish. A resumed session keeps its subscriptions.
         max_wildcard_subscriptions: Limit<u32> = "10000"; in "1..infinity",
         /// In-flight window: the maximum number of unacknowledged QoS 1 and 2 messages to one client, even if its Receive Maximum is
-        /// higher. The window is also full when it holds 16MB.
+        /// higher. The window is also full when it holds 16MB. For a client that names no Receive Maximum it starts at 32, and follows
+        /// the pace of acknowledgements up to this limit.
         max_inflight: u16 = "1024"; in "1..65535",
         /// The broker's Receive Maximum: the maximum number of unacknowledged QoS 1 and 2 messages from one client. Exceeding it gets 0x93,
         /// Receive Maximum exceeded.

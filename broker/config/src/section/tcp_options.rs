@@ -15,7 +15,7 @@ section! {
         /// The kernel's receive buffer (`SO_RCVBUF`); `auto`: the kernel tunes it. On a QUIC listener all clients of a shard share one
         /// buffer, overflow causes retransmissions, and `auto` is 8 MB, or as much as `net.core.rmem_max` permits.
         recbuf: Auto<ByteCount> = "auto"; in "4KB..1GB",
-        /// Send timeout: a client that reads nothing for this long while data is pending is disconnected.
+        /// Send timeout: a client that reads and acknowledges nothing for this long while data is pending is disconnected.
         send_timeout: Interval = "15s"; in "1s..1h",
         /// Unsent bytes above which a client counts as congested and further messages are queued in its session.
         high_watermark: ByteCount = "1MB"; in "16KB..1GB",

@@ -152,6 +152,14 @@ impl Connection {
         }
     }
 
+    /// Restarts the send timeout: the client has acknowledged a message. The kernel's buffer can hide its reading for minutes.
+    #[inline]
+    pub(crate) fn note_progress(&mut self, now: Instant) {
+        if self.stalled != UNARMED {
+            self.stalled = now;
+        }
+    }
+
     /// Whether the packet at the front waits for something.
     pub(crate) fn is_waiting(&self) -> bool {
         self.waiting().is_some()

@@ -46,7 +46,7 @@ impl Clients {
         let Some((connection_key, connection)) =
             connection.filter(|(_, connection)| may_go && !connection.congested)
         else {
-            return self.enqueue(key, options, envelope);
+            return self.hold_back(key, options, envelope, now, out);
         };
         let account = (&self.listeners, &mut self.counters);
         if let Some(until) = connection.charge_delivery(account, envelope.message(), now) {
@@ -90,6 +90,25 @@ impl Clients {
         let id = self.put_in_flight(key, delivery, now);
         self.send_publish(connection_key, options, id, envelope, out);
         Delivered::Done
+    }
+
+    /// Queues a message that the client cannot take now, unless its window widens for it.
+    #[inline(never)]
+    fn hold_back(
+        &mut self,
+        key: SessionKey,
+        options: &DeliveryOptions<'_>,
+        envelope: &mut Envelope<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Delivered {
+        if self.connection_of(key).is_some() {
+            if self.widen_window_for(key, envelope, now, out) {
+                return self.deliver(key, options, envelope, now, out);
+            }
+            self.watch_window(key);
+        }
+        self.enqueue(key, options, envelope)
     }
 
     /// Gives a delivery its packet identifier. `message.acked` needs the message, which most sessions do not keep.
@@ -140,6 +159,7 @@ impl Clients {
             }
             if session.outbound.has_resends() {
                 if !self.resend_next(key, connection, now, out) {
+                    self.watch_window(key);
                     return false;
                 }
                 continue;
@@ -173,6 +193,9 @@ impl Clients {
             }
             self.prefetch_page(key);
             let Some(next) = next else {
+                if !has_room {
+                    self.watch_window(key);
+                }
                 return next_qos.is_none() && has_room && is_drained;
             };
             self.note_sending(connection, &next, now);

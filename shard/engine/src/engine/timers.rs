@@ -233,6 +233,7 @@ impl Engine {
                 self.publish_will(key, now);
             }
         } else {
+            session.outbound.handle_timeout(now);
             self.expire_awaited_pubrels(key, now);
             self.retry(key, now, out);
             self.pump(key, now, out);

@@ -1,5 +1,6 @@
 //! Backpressure on a client that does not read its responses.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use shard_engine::{
@@ -72,4 +73,27 @@ fn unread_responses_pause_the_connection() {
     assert!(out.actions.iter().any(resumed));
     let received = engine.received(key, &pings, NOW, &mut out);
     assert_eq!((received.consumed, sent(&engine) - unsent), (100, 100));
+}
+
+#[test]
+fn only_an_acknowledgement_of_a_message_restarts_the_send_timeout() {
+    for (qos, ack) in [(1, 0x40), (2, 0x50)] {
+        let (mut engine, key, mut out) = connected();
+        engine.received(key, b"\x82\x06\x00\x01\x00\x01t\x02", NOW, &mut out);
+        for id in 1..=12 {
+            let mut publish = vec![0x30 | qos << 1, 105, 0, 1, b't', 0, id];
+            publish.resize(107, b'x');
+            engine.received(key, &publish, NOW, &mut out);
+        }
+        // The driver never reports a send, and the last two IDs are not in flight.
+        let mut now = NOW;
+        for (id, timeouts) in [(1, 0), (2, 0), (3, 0), (4, 0), (99, 0), (99, 1)] {
+            now = now + Duration::from_secs(10);
+            while engine.next_timeout().is_some_and(|due| due <= now) {
+                engine.handle_timeout(now, &mut out);
+            }
+            assert_eq!(engine.counters().client_send_timeout, timeouts);
+            engine.received(key, &[ack, 2, 0, id], now, &mut out);
+        }
+    }
 }

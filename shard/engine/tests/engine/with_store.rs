@@ -48,3 +48,4 @@ mod stored_quota;
 mod subscribing;
 mod unread_responses;
 mod wills;
+mod window;

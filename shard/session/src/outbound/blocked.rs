@@ -46,9 +46,9 @@ impl Outbound {
         flight.is_some_and(|flight| flight.recall(id))
     }
 
-    /// Packets that may be in flight at once.
+    /// The most packets that may be in flight at once. An adaptive window may allow fewer at present.
     #[must_use]
     pub const fn window(&self) -> u16 {
-        self.window
+        self.window.max()
     }
 }

@@ -15,7 +15,7 @@ impl Outbound {
         if !self.has_room() {
             return 0;
         }
-        usize::from(self.window) - self.flight.as_ref().map_or(0, |flight| flight.open())
+        self.window.size() - self.flight.as_ref().map_or(0, |flight| flight.open())
     }
 
     /// The messages awaiting PUBACK or PUBREC, in order. They are lost if the session ends now.

@@ -10,6 +10,7 @@ use super::stage::Stage;
 use super::{Resend, Unacked};
 use crate::Delivery;
 use crate::coarse::Coarse;
+use crate::window::AckRate;
 
 /// Number of valid packet IDs.
 const IDS: usize = u16::MAX as usize;
@@ -62,6 +63,8 @@ pub(super) struct Flight {
     waiting: usize,
     /// The retransmission queue. It may list IDs that were acknowledged in the meantime.
     resends: VecDeque<PacketId>,
+    /// Present once an adaptive window has been full.
+    pub(super) ack_rate: Option<Box<AckRate>>,
 }
 
 impl Flight {
@@ -240,6 +243,7 @@ impl Flight {
                 .all(|(id, entry)| entry.stage.resend(id).is_some()),
             "a session whose messages are not kept ends with its connection"
         );
+        self.ack_rate = None;
         self.resends = self.iter().map(|(id, _)| id).collect();
         (self.open, self.open_bytes, self.waiting) = (0, 0, self.len());
         for (_, entry) in self.iter_mut() {

@@ -3,7 +3,7 @@
 //! The oldest entries of an offline session are only on disk. So a new message is written first,
 //! and the queue is trimmed once the store has identified them.
 
-use shard_session::limits::OVERSHOOT_BYTES_MAX;
+use shard_session::limits::{OVERSHOOT_BYTES_MAX, WINDOW_BYTES_MAX};
 use shard_session::{DropReason, Overflow, QueueLimits};
 use store_model::{EntryKey, EntryPlace, Number, Operation, Read};
 use wire_message::{Message, Qos};
@@ -42,6 +42,16 @@ impl Session {
     fn fits(&self, (count, cost): (u64, u64), limits: &QueueLimits) -> bool {
         let (length, bytes) = self.queued();
         length + count <= limits.messages_max.into() && bytes + cost <= limits.bytes_max
+    }
+
+    /// Whether a message fits once the adaptive window has taken its share, which is still being read from the disk.
+    fn fits_with_window(&self, cost: u64, limits: &QueueLimits) -> bool {
+        let ((length, bytes), reserve) = (self.queued(), self.outbound.reserve() as u64);
+        self.connection.is_some()
+            && self.queue.is_empty()
+            && length < u64::from(limits.messages_max) + reserve
+            && (bytes + cost).saturating_sub(limits.bytes_max)
+                <= (reserve * cost).min(WINDOW_BYTES_MAX as u64)
     }
 
     /// Whether the front of the queue is in memory, or on its way there.
@@ -93,7 +103,7 @@ impl Clients {
             return Room::Dropped;
         }
         let cost = message.cost_bytes() as u64;
-        let fits = session.fits((1, cost), limits);
+        let fits = session.fits((1, cost), limits) || session.fits_with_window(cost, limits);
         let excess = (session.queued().1 + cost).saturating_sub(limits.bytes_max);
         let evicts = overflow.evicts() && cost <= limits.bytes_max && limits.messages_max > 0;
         let never_loaded = session.never_loaded;

@@ -252,6 +252,7 @@ impl Engine {
         session.update_tenant();
         session.expiry = negotiated.session_expiry;
         session.outbound.resume(negotiated.window);
+        session.outbound.set_adaptive(negotiated.is_window_adaptive);
         session
             .outbound
             .set_keeps(has_retries || negotiated.session_expiry.outlives_connection());

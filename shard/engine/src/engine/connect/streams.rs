@@ -60,6 +60,8 @@ impl Engine {
         if let Some(session) = self.clients.sessions.get_mut(session) {
             // Keep in-flight messages, to resend them if their stream is lost.
             session.outbound.set_keeps(true);
+            // One stream that is not read would fill a small window, and stop the others.
+            session.outbound.set_adaptive(false);
             blocked_limits.window = session.outbound.window();
         }
         Some(StreamInfo {

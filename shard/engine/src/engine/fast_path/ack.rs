@@ -98,6 +98,13 @@ impl Clients {
         }
         let (counters, now) = (&mut self.counters, self.now);
         let (mut size, mut backlogged) = (0, None);
+        // Measurements take one acknowledgement at a time.
+        let is_measured = is_measured || session.outbound.is_measuring();
+        if is_measured
+            && (kind == AckKind::Puback || kind == AckKind::Pubrec && !connection.congested)
+        {
+            session.outbound.measure_ack(id, now);
+        }
         loop {
             // The general path handles replies to a congested client.
             if connection.congested && matches!(kind, AckKind::Pubrec | AckKind::Pubrel)
@@ -123,6 +130,7 @@ impl Clients {
         if size == 0 {
             return None;
         }
+        connection.note_progress(now);
         connection.keep_alive.packet_received(now);
         connection.received.add(size, 0, size / PLAIN_ACK_BYTES);
         counters.bytes_received += u64::from(size);

@@ -20,6 +20,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         self.clients.counters.packets_puback_received += 1;
+        self.clients.note_ack(key, ack.packet_id, now);
         self.clients.raise_acked(key, ack, Qos::AtLeastOnce);
         if ack.reason.is_error() {
             self.refuse_leased(key, ack.packet_id);
@@ -40,6 +41,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         self.clients.counters.packets_pubrec_received += 1;
+        self.clients.note_ack(key, ack.packet_id, now);
         self.clients.raise_acked(key, ack, Qos::ExactlyOnce);
         self.note_ack_latency(key, ack.packet_id);
         let Some((session_key, session)) = self.clients.session_of(key) else {
@@ -92,6 +94,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         self.clients.counters.packets_pubcomp_received += 1;
+        self.clients.note_ack(key, ack.packet_id, now);
         let step = self.finish_exchange(key, ack.packet_id, Outbound::pubcomp, now, out);
         step.unwrap_or_else(|| {
             self.clients.counters.packets_pubcomp_missed += 1;

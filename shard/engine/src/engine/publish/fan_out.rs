@@ -206,7 +206,11 @@ impl Engine {
         let group = self.router.index_mut().group_mut(id);
         let member = group.pick(&choice, |session| {
             let session = clients.sessions.get(clients.session_key(session));
-            session.map_or(0, |session| saturate(session.outbound.len()))
+            session.map_or(0, |session| {
+                // A slow member has few messages in flight only because its window is small.
+                let held_back = session.queue.len().min(session.outbound.reserve());
+                saturate(session.outbound.len() + held_back)
+            })
         })?;
         Some((id, member))
     }

@@ -219,6 +219,7 @@ impl Engine {
                 self.record_handler().write_position(key, id, position);
             }
         }
+        self.clients.watch_window(key);
         Some(self.clients.stream_room(key, options.qos)?.1)
     }
 

@@ -341,7 +341,7 @@ impl Engine {
     fn run_replays(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         for _ in 0..PUMP_MESSAGES_MAX {
             match self.replay_handler().step(key, now, out) {
-                None => return,
+                None => return self.clients.watch_window(key),
                 Some(ReplayStep::Continue) => {}
                 Some(ReplayStep::Fetch(query)) => {
                     let (here, chunk) = (self.info.shard, self.chunk_for_replay(query, now, out));
