@@ -36,6 +36,7 @@ pub(crate) fn check(config: &Config, values: &[Effective]) -> Vec<Finding> {
         found: Vec::new(),
     };
     node_name(config, &mut findings);
+    retainer(config, &mut findings);
     cluster(config, &mut findings);
     listeners(config, &mut findings);
     zones(&mut findings, config);
@@ -82,6 +83,16 @@ fn node_name(config: &Config, findings: &mut Findings<'_>) {
     let name = &config.node.name;
     if name.is_empty() || name.contains('/') || TopicRef::new(name).is_err() {
         findings.add("node.name", "must be a word without `/`, `+` and `#`");
+    }
+}
+
+/// Checks that Sparkplug certificates can be retained.
+fn retainer(config: &Config, findings: &mut Findings<'_>) {
+    if config.retainer.sparkplug_aware && !config.retainer.enable {
+        findings.add(
+            "retainer.sparkplug_aware",
+            "requires `retainer.enable = true`",
+        );
     }
 }
 

@@ -290,6 +290,7 @@ fn retained(config: &RetainerConfig, shards: u16) -> RetainedSettings {
             sweep
         },
         clear_is_silent: config.stop_publish_clear_msg,
+        is_sparkplug_aware: config.sparkplug_aware,
     }
 }
 

@@ -129,7 +129,7 @@ pub(crate) struct Clients {
 impl Clients {
     pub(crate) fn new(settings: Arc<Settings>, info: &ShardInfo, now: Instant) -> Self {
         let seed = info.seed;
-        let rules = Tap::new(&settings.rules, info);
+        let rules = Tap::new(&settings.rules, settings.retained.is_sparkplug_aware, info);
         Self {
             admission: Admission::new(settings.overload, seed),
             authorizer: Authorizer::new(Arc::clone(&settings.access), seed),

@@ -316,3 +316,6 @@ pub const LAST_ADDRESSES_MAX: usize = 4096;
 
 /// Declared streams and queues together. Full: a further declaration is refused.
 pub const STREAMS_MAX: usize = 1000;
+
+/// Levels of the mount point in front of a Sparkplug birth. A birth under a longer one gets no certificate.
+pub(crate) const SPARKPLUG_MOUNT_LEVELS_MAX: usize = 8;

@@ -12,6 +12,7 @@ mod order_key;
 mod publishers;
 mod runner;
 mod set;
+pub(crate) mod sparkplug;
 
 pub use self::counters::{BufferLevel, RuleCount, RuleCounters};
 pub use self::effects::{BufferEvent, RuleEffects, RuleReport};

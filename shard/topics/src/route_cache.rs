@@ -82,7 +82,7 @@ pub struct RouteCache {
     /// Routes for the next misses.
     prefetch: Prefetch,
     /// The filters of rules. [`Self::current`] declines topics that match them.
-    tapped: Option<Arc<FilterSet>>,
+    tapped: Vec<Arc<FilterSet>>,
 }
 
 impl RouteCache {
@@ -94,13 +94,13 @@ impl RouteCache {
             entries: Clock::new(limits),
             uncached: Default::default(),
             prefetch: Prefetch::default(),
-            tapped: None,
+            tapped: Vec::new(),
         }
     }
 
     /// Makes [`Self::current`] decline topics that match these filters, so that they take the
     /// general path.
-    pub fn set_tapped(&mut self, filters: Option<Arc<FilterSet>>) {
+    pub fn set_tapped(&mut self, filters: Vec<Arc<FilterSet>>) {
         self.tapped = filters;
         self.entries.clear();
     }
@@ -108,8 +108,7 @@ impl RouteCache {
     /// Whether the topic matches a rule's filter: see [`Self::set_tapped`].
     #[must_use]
     pub fn is_tapped(&self, topic: TopicRef<'_>) -> bool {
-        let tapped = self.tapped.as_ref();
-        tapped.is_some_and(|filters| filters.matches(topic))
+        self.tapped.iter().any(|filters| filters.matches(topic))
     }
 
     /// The route of a topic on which a session of this shard publishes.

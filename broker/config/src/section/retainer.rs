@@ -20,6 +20,9 @@ section! {
         msg_expiry_interval: Limit<Interval> = "infinity",
         /// Interval between sweeps for expired retained messages; `0s` means 1m.
         msg_clear_interval: Interval = "1m"; in "0s..30d",
+        /// Act as a Sparkplug Aware MQTT Server: retain each NBIRTH and DBIRTH under `$sparkplug/certificates/`, where clients may then not
+        /// publish. See [Sparkplug B](edge.md#sparkplug-b).
+        sparkplug_aware: bool = "false",
         /// Do not deliver the empty message that clears a retained message to subscribers.
         stop_publish_clear_msg: bool = "false",
     }

@@ -107,7 +107,7 @@ impl Clients {
     /// # Errors
     ///
     /// [`ReasonCode::TopicNameInvalid`] if the result is not a valid topic, and
-    /// [`ReasonCode::NotAuthorized`] if it is under `$SYS/`.
+    /// [`ReasonCode::NotAuthorized`] if only the broker may publish there.
     pub(crate) fn effective_topic<'t>(
         &self,
         key: SessionKey,
@@ -120,7 +120,9 @@ impl Clients {
         }
         match self.name(key, topic.as_str(), action) {
             Cow::Borrowed(_) => Ok(EffectiveTopic::Borrowed(topic)),
-            Cow::Owned(text) if text.starts_with("$SYS/") => Err(ReasonCode::NotAuthorized),
+            Cow::Owned(text) if text.starts_with("$SYS/") || self.rules.is_reserved(&text) => {
+                Err(ReasonCode::NotAuthorized)
+            }
             Cow::Owned(text) => {
                 let named = TopicName::try_from(text.as_str());
                 named

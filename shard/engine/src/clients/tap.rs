@@ -15,7 +15,7 @@ use self::hooks::HookPoints;
 use crate::key::SessionKey;
 use crate::persistence::Journal;
 use crate::rng::Rng;
-use crate::rules::{Lineage, RuleEffects, RuleEntry, RuleRunner, RuleSet};
+use crate::rules::{Lineage, RuleEffects, RuleEntry, RuleRunner, RuleSet, sparkplug};
 use crate::settings::ShardInfo;
 
 pub(crate) use self::events::{Dropped, EventClient};
@@ -30,6 +30,8 @@ pub(crate) struct Tap {
     /// The kinds of inputs that any rule selects.
     events: EventSet,
     pub(crate) hooks: HookPoints,
+    /// Whether Sparkplug births are tapped too.
+    is_sparkplug_aware: bool,
     /// Whether there has ever been a publish hook, whose verdict a parked packet may still have.
     pub(crate) had_publish_hooks: bool,
     /// Whether `pending` needs attention.
@@ -57,7 +59,7 @@ pub(crate) struct TapState {
 }
 
 impl Tap {
-    pub(crate) fn new(set: &Arc<RuleSet>, info: &ShardInfo) -> Self {
+    pub(crate) fn new(set: &Arc<RuleSet>, is_sparkplug_aware: bool, info: &ShardInfo) -> Self {
         let (mut random, mut seed) = (Rng::new(!info.rng_seed), [0; 32]);
         for chunk in seed.chunks_mut(8) {
             chunk.copy_from_slice(&random.next().to_le_bytes());
@@ -80,6 +82,7 @@ impl Tap {
         Self {
             events: set.events,
             hooks,
+            is_sparkplug_aware,
             had_publish_hooks: hooks.publish,
             is_dirty: false,
             state: Box::new(state),
@@ -96,10 +99,10 @@ impl Tap {
         core::mem::replace(&mut self.state.set, set)
     }
 
-    /// Whether there is any rule.
+    /// Whether there is any rule, or Sparkplug births are kept.
     #[inline]
     pub(crate) fn is_active(&self) -> bool {
-        self.events != EventSet::default()
+        self.events != EventSet::default() || self.is_sparkplug_aware
     }
 
     /// Whether a rule selects this kind of event.
@@ -114,9 +117,17 @@ impl Tap {
     }
 
     /// The filters whose topics the fast path must decline.
-    pub(crate) fn filters(&self) -> Option<Arc<FilterSet>> {
+    pub(crate) fn filters(&self) -> Vec<Arc<FilterSet>> {
         let topics = &self.state.set.tapped;
-        (!topics.is_empty()).then(|| Arc::clone(topics))
+        let of_rules = (!topics.is_empty()).then(|| Arc::clone(topics));
+        let of_sparkplug = self.is_sparkplug_aware.then(sparkplug::filters);
+        of_rules.into_iter().chain(of_sparkplug).collect()
+    }
+
+    /// Whether a topic is reserved for Sparkplug certificates.
+    #[inline]
+    pub(crate) fn is_reserved(&self, topic: &str) -> bool {
+        self.is_sparkplug_aware && sparkplug::is_certificate(topic)
     }
 
     /// When a message that arrives `now` counts as received; see [`RuleRunner::stamp`].

@@ -215,7 +215,7 @@ impl Engine {
         };
         let mqtt = &self.clients.settings.mqtt;
         let topic = will.topic.as_str();
-        if topic.starts_with("$SYS/") {
+        if topic.starts_with("$SYS/") || self.clients.rules.is_reserved(topic) {
             return Err((will, ReasonCode::NotAuthorized));
         }
         if !is_within_limits(topic, mqtt) {

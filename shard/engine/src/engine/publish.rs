@@ -294,8 +294,8 @@ impl Engine {
             return Err(Fault::Disconnect(ReasonCode::RetainNotSupported));
         }
         let text = topic.as_str();
-        // Only the broker publishes under `$SYS`.
-        if text.starts_with("$SYS/") {
+        // Only the broker publishes under `$SYS` and `$sparkplug/certificates`.
+        if text.starts_with("$SYS/") || self.clients.rules.is_reserved(text) {
             return Err(Fault::Refuse(ReasonCode::NotAuthorized));
         }
         if !is_within_limits(text, &self.clients.settings.mqtt) {

@@ -22,6 +22,8 @@ pub struct RetainedSettings {
     pub sweep_interval: Duration,
     /// Whether the publish that clears a retained message is kept from subscribers.
     pub clear_is_silent: bool,
+    /// Whether Sparkplug births are retained under `$sparkplug/certificates/`.
+    pub is_sparkplug_aware: bool,
 }
 
 impl Default for RetainedSettings {
@@ -33,6 +35,7 @@ impl Default for RetainedSettings {
             expiry_default_s: None,
             sweep_interval: Duration::from_mins(1),
             clear_is_silent: false,
+            is_sparkplug_aware: false,
         }
     }
 }

@@ -129,6 +129,7 @@ impl Engine {
         };
         let text = format!("{prefix}{}", change.topic.as_str());
         let is_allowed = is_within_limits(&text, &self.clients.settings.mqtt)
+            && !self.clients.rules.is_reserved(&text)
             && (text == original.as_str() || !change.topic.as_ref().is_dollar());
         match TopicName::try_from(text.as_str()) {
             Ok(topic) if is_allowed => Ok(Some((change, topic))),

@@ -16,13 +16,14 @@ use super::route::{Routed, Scope};
 use crate::clients::{Clients, EventClient, Wait, describe, is_within_limits, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::interface::{ControlOutput, ControlRequestId, Outputs};
+use crate::interface::{ControlOutput, ControlRequestId, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::PUMP_MESSAGES_MAX;
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
 use crate::rules::{
-    FROM_MESSAGE_EVENT, Lineage, Origin, Publisher, Republication, RuleEffects, RuleReport, RuleSet,
+    FROM_MESSAGE_EVENT, Lineage, Origin, Publisher, Republication, RuleEffects, RuleReport,
+    RuleSet, sparkplug,
 };
 
 /// The acknowledgement of a PUBLISH.
@@ -34,6 +35,17 @@ pub(crate) struct Ack {
 }
 
 impl Clients {
+    /// Adds the certificate of a Sparkplug birth. Like a client's retained message, it is not kept while memory is short.
+    #[inline]
+    fn add_certificate(&mut self, message: &MessageRef<'_>, effects: &mut RuleEffects) {
+        if self.settings.retained.is_sparkplug_aware
+            && let Some(certificate) = sparkplug::certificate_of(message)
+            && !self.lacks_memory(MemoryPressure::High)
+        {
+            effects.republications.push_back(certificate);
+        }
+    }
+
     /// Hands buffer entries to the store and reports to the control side. Returns what must be durable.
     fn flush(&mut self, effects: &mut RuleEffects, out: &mut Outputs) -> Watermarks {
         let before = self.store.journal().operations();
@@ -142,6 +154,7 @@ impl Engine {
             self.flush_events(out);
         }
         let mut job = Job::new(RuleEffects::default(), waits, Requester::Client(key, ack));
+        self.clients.add_certificate(message, &mut job.effects);
         let clients = &mut self.clients;
         let (rules, journal) = (&mut clients.rules, clients.store.journal());
         if let Some(session) = clients.sessions.get(session) {
@@ -180,6 +193,7 @@ impl Engine {
         } else {
             let requester = job.map_or(Requester::Internal(after), |it| it.requester);
             let mut job = Job::new(RuleEffects::default(), waits, requester);
+            self.clients.add_certificate(message, &mut job.effects);
             let is_system = message.topic.as_str().starts_with("$SYS/");
             let author = author.or_else(|| self.clients.publisher_of(message.publisher));
             let client = client_of(message, author.as_deref());
@@ -199,6 +213,7 @@ impl Engine {
         any: bool,
         effects: &mut RuleEffects,
     ) {
+        self.clients.add_certificate(message, effects);
         if let Some((rule, lineage)) = origin {
             let client = Client {
                 id: &rule,
@@ -311,7 +326,7 @@ impl Engine {
         true
     }
 
-    /// Schedules a republished `$delayed` message, or drops one whose topic exceeds the limits. Returns false for any other.
+    /// Schedules a republished `$delayed` message, or drops one whose topic is reserved or exceeds the limits. Returns false for any other.
     fn delay_or_drop(
         &mut self,
         (message, origin): (&MessageRef<'_>, &Origin),
@@ -319,7 +334,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let is_valid = is_within_limits(message.topic.as_str(), &self.clients.settings.mqtt);
+        let topic = message.topic.as_str();
+        // A rule may take its topic from a client's payload.
+        let is_forged =
+            self.clients.rules.is_reserved(topic) && message.publisher != sparkplug::PUBLISHER;
+        let is_valid = !is_forged && is_within_limits(topic, &self.clients.settings.mqtt);
         if is_valid && !self.is_delayed_topic(message.topic) {
             return false;
         }
