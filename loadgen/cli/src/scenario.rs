@@ -50,9 +50,12 @@ pub(crate) fn plan(chosen: &Scenario) -> anyhow::Result<Plan> {
         Scenario::Shared(of) => {
             scenario::shared(&options(&of.run)?, of.publishers, of.subscribers, of.groups)?
         }
-        Scenario::Slow(of) => {
-            scenario::slow(&options(&of.run)?, of.subscribers, of.slow, of.read_rate)?
-        }
+        Scenario::Slow(of) => match of.ack_rate {
+            Some(rate) => {
+                scenario::slow_devices(&options(&of.run)?, of.subscribers, of.slow, rate)?
+            }
+            None => scenario::slow(&options(&of.run)?, of.subscribers, of.slow, of.read_rate)?,
+        },
         Scenario::TlsStorm(of) => {
             scenario::tls_storm(&options(&of.run)?, of.pairs, of.clients, of.handshakes)?
         }

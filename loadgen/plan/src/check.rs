@@ -177,7 +177,10 @@ fn check_group(group: &Group) -> Result<(), PlanError> {
     }
     let has_sequence = group.subscribe.iter().any(|of| of.filter.has_sequence());
     require(group, !has_sequence, "a filter cannot contain ${s}")?;
-    let reads = group.reading != Reading::BytesPerSecond(0);
+    let reads = !matches!(
+        group.reading,
+        Reading::BytesPerSecond(0) | Reading::MessagesPerSecond(0)
+    );
     require(group, reads, "the read rate must be above zero")?;
     if let Some(churn) = &group.churn {
         check_rate(|| of_group(group), "churn", churn.per_s)?;

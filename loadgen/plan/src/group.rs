@@ -148,6 +148,8 @@ pub enum Reading {
     Full,
     /// This many bytes per second each; their latencies are not recorded.
     BytesPerSecond(u64),
+    /// One message at a time, each acknowledged after its share of a second; their latencies are not recorded.
+    MessagesPerSecond(u32),
 }
 
 /// Churn: clients disconnect and reconnect, or change their address.

@@ -11,7 +11,8 @@ pub(crate) mod stages;
 
 pub use connect::{ConnectMode, connect, idle};
 pub use messaging::{
-    fan_in, fan_out, head_of_line, p2p, quic_rebind, request_response, shared, slow, tls_storm,
+    fan_in, fan_out, head_of_line, p2p, quic_rebind, request_response, shared, slow, slow_devices,
+    tls_storm,
 };
 pub use retained::retained;
 pub use session::session;

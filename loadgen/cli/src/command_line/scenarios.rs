@@ -235,6 +235,9 @@ pub(crate) struct SlowArguments {
     /// Bytes per second that each of the slow ones reads
     #[arg(long, value_name = "BYTES", default_value_t = 10_000)]
     pub(crate) read_rate: u64,
+    /// Messages per second that each of the slow ones takes and acknowledges, one at a time
+    #[arg(long, value_name = "NUMBER", conflicts_with = "read_rate")]
+    pub(crate) ack_rate: Option<u32>,
     #[command(flatten)]
     pub(crate) run: RunOptions,
 }

@@ -25,7 +25,17 @@ impl schema::Group {
         });
         let publish = self.publish.as_ref();
         let publish = publish.map(|publish| self.publishing(publish, options, scale));
-        let reading = self.read_bytes_per_s;
+        let reading = match (self.read_bytes_per_s, self.acks_per_s) {
+            (None, None) => Reading::Full,
+            (Some(rate), None) => Reading::BytesPerSecond(rate),
+            (None, Some(rate)) => Reading::MessagesPerSecond(rate),
+            (Some(_), Some(_)) => {
+                return Err(FileError::Group {
+                    group: self.name.clone(),
+                    rule: "`read_bytes_per_s` and `acks_per_s` exclude each other",
+                });
+            }
+        };
         Ok(Group {
             name: self.name.clone(),
             clients,
@@ -33,7 +43,7 @@ impl schema::Group {
             connect: self.connect(options),
             subscribe: subscribe.collect(),
             publish: publish.transpose()?,
-            reading: reading.map_or(Reading::Full, Reading::BytesPerSecond),
+            reading,
             churn: self.churn.as_ref().map(|churn| Churn {
                 per_s: self.rescaled(churn.rate, scale),
                 abrupt: churn.abrupt,

@@ -73,6 +73,7 @@ pub(super) struct Group {
     pub(super) will: Option<Will>,
     pub(super) churn: Option<Churn>,
     pub(super) read_bytes_per_s: Option<u64>,
+    pub(super) acks_per_s: Option<u32>,
     pub(super) respond: Option<Respond>,
 }
 

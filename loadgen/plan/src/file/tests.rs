@@ -183,6 +183,8 @@ fn contradictions_are_refused() {
             "`duration` is only valid",
         ),
         (group("read_bytes_per_s = 0"), "above zero"),
+        (group("acks_per_s = 0"), "above zero"),
+        (group("acks_per_s = 1\nread_bytes_per_s = 1"), "exclude"),
     ] {
         let error = read(&text).expect_err(&text).to_string();
         assert!(error.contains(part), "{error}");

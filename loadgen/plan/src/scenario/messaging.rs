@@ -137,11 +137,34 @@ pub fn request_response(
 ///
 /// [`PlanError`].
 pub fn slow(options: &Options, fast: u32, slow: u32, bytes_per_s: u64) -> Result<Plan, PlanError> {
+    with_slow_group(options, fast, slow, Reading::BytesPerSecond(bytes_per_s))
+}
+
+/// Like [`slow()`], with devices that take one message at a time and acknowledge `acks_per_s` each.
+///
+/// # Errors
+///
+/// [`PlanError`].
+pub fn slow_devices(
+    options: &Options,
+    fast: u32,
+    slow: u32,
+    acks_per_s: u32,
+) -> Result<Plan, PlanError> {
+    with_slow_group(options, fast, slow, Reading::MessagesPerSecond(acks_per_s))
+}
+
+fn with_slow_group(
+    options: &Options,
+    fast: u32,
+    slow: u32,
+    reading: Reading,
+) -> Result<Plan, PlanError> {
     build::at_least("slow", "fast subscribers", 1, fast)?;
     build::at_least("slow", "slow subscribers", 1, slow)?;
     let filter = build::wildcard(options, "slow/${r}/+");
     let mut slowly = build::subscribers(options, "slow", slow, &filter);
-    slowly.reading = Reading::BytesPerSecond(bytes_per_s);
+    slowly.reading = reading;
     let groups = vec![
         build::subscribers(options, "fast", fast, &filter),
         slowly,

@@ -67,6 +67,8 @@ impl ClientPool {
 
     /// Pings a client that has been idle, or closes its connection if PINGRESP is overdue.
     fn visit(&mut self, local: u32, now: Instant, out: &mut Out) {
+        // A device pings on a timer, whatever else it sends.
+        let is_device = self.message_time(local).is_some();
         let member = self.member(local);
         if member.phase != Phase::Ready || member.keep_alive_s == 0 {
             return;
@@ -82,7 +84,7 @@ impl ClientPool {
         let keep_alive = Duration::from_secs(member.keep_alive_s.into());
         // True on the third visit after a ping, and at most 7/8 of the interval after any other
         // packet.
-        if now.since(member.last_sent) >= keep_alive * 5 / 8 {
+        if is_device || now.since(member.last_sent) >= keep_alive * 5 / 8 {
             member.flags.set(Flags::PINGED, true);
             // It is connected, and PINGREQ always fits.
             let _ = member.client.ping(now, &mut out.bytes);

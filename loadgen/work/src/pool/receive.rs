@@ -37,6 +37,10 @@ impl ClientPool {
         let pending = core::mem::take(&mut member.pending);
         let slow = !self.slow.is_empty() || !self.group_of(local).is_measured;
         if slow {
+            if self.message_time(local).is_some() {
+                self.member(local).pending = [&pending[..], bytes].concat();
+                return self.run_device(local, false, now, out);
+            }
             self.read_slowly(local, bytes.len(), now, out);
         }
         let result = if pending.is_empty() {
@@ -87,7 +91,7 @@ impl ClientPool {
     }
 
     /// Processes the complete packets in `bytes` and returns the number of bytes consumed.
-    fn process(
+    pub(super) fn process(
         &mut self,
         local: u32,
         bytes: &[u8],

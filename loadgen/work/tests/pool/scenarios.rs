@@ -257,6 +257,16 @@ fn slow_consumers_do_not_spoil_the_figures_of_fast_ones() {
 }
 
 #[test]
+fn slow_devices_take_one_message_at_a_time() {
+    let plan = scenario::slow_devices(&options(), 3, 2, 20);
+    let mut world = World::new(plan.expect("valid plan"), 1);
+    assert_eq!(world.run().violations, Vec::<String>::new());
+    // 20 a second each, for 1.2 s and 5 s of draining.
+    let slow = world.tally.messages.delivered - 3 * world.tally.messages.sent;
+    assert!((230..260).contains(&slow), "{slow}");
+}
+
+#[test]
 fn every_connect_mode_completes() {
     let hold = Duration::from_secs(1);
     for (mode, connects) in [
