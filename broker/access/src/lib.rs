@@ -43,6 +43,6 @@ pub use credentials::{
 };
 pub use csv::{Cells, Column, Table, TableRow, table_record};
 pub use policy::{
-    Anonymous, AuthzStep, DecisionReason, Excerpt, Policy, PolicyDiff, PolicySettings,
+    Anonymous, AuthzStep, DecisionReason, Excerpt, Filtering, Policy, PolicyDiff, PolicySettings,
     PolicyTransition, Source,
 };

@@ -3,6 +3,7 @@
 mod admission;
 mod changes;
 mod diff;
+mod filtering;
 mod reason;
 mod transition;
 mod version;
@@ -23,6 +24,7 @@ use crate::backend::{BackendId, BackendQuery, Request};
 
 pub use self::admission::Anonymous;
 pub use self::diff::{Excerpt, PolicyDiff};
+pub use self::filtering::Filtering;
 pub use self::transition::PolicyTransition;
 
 /// Maximum length of the rule change history. Decisions cached under an older version are invalid.
@@ -95,6 +97,8 @@ pub struct PolicySettings {
     pub no_match: Effect,
     /// Whether a denied action disconnects the client.
     pub deny_disconnects: bool,
+    /// Which denied subscriptions are granted and filtered at delivery.
+    pub filtering: Filtering,
     /// Maximum number of backend decisions cached per client; `None` for the shard's own limit.
     pub cached_decisions_max: Option<u32>,
     /// The ACL cache configuration as text. A change invalidates all cached decisions.
@@ -336,6 +340,10 @@ impl Access for Policy {
             .bans
             .is_banned(principal, now)
             .then_some(ReasonCode::Banned)
+    }
+
+    fn may_filter(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.grants_with_filtering(principal, action)
     }
 
     fn permits_all(&self) -> bool {

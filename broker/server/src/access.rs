@@ -13,13 +13,13 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::{
     Anonymous, AttributeRules, Authenticator, BackoffSettings, Bans, Chain, Check, Checks, Effect,
-    Expression, Link, Passwords, Policy, PolicySettings, Purpose, TokenKey, TokenSettings, Tokens,
-    UserKey, UserSource, Users,
+    Expression, Filtering, Link, Passwords, Policy, PolicySettings, Purpose, TokenKey,
+    TokenSettings, Tokens, UserKey, UserSource, Users,
 };
 use broker_backends::Backends;
 use broker_config::value::{
-    AnonymousClients, DenyAction, Mechanism, OnMissing, PasswordBackend, Permission, SourceType,
-    TokenField, UserIdType, Verdict, is_pem,
+    AnonymousClients, DenyAction, FilterSubscriptions, Mechanism, OnMissing, PasswordBackend,
+    Permission, SourceType, TokenField, UserIdType, Verdict, is_pem,
 };
 use broker_config::{AuthenticationConfig, Config};
 use broker_control::{AccessChain, DynamicAccess, Providers, Tenants};
@@ -79,6 +79,11 @@ pub(crate) fn load(
             Permission::Deny => Effect::Deny,
         },
         deny_disconnects: config.authorization.deny_action == DenyAction::Disconnect,
+        filtering: match config.authorization.filter_subscriptions {
+            FilterSubscriptions::All => Filtering::All,
+            FilterSubscriptions::Exceptions => Filtering::Exceptions,
+            FilterSubscriptions::Never => Filtering::Off,
+        },
         cached_decisions_max: Some(cache.max_size),
         cache_config: format!("{cache:?}").into(),
     };

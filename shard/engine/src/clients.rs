@@ -12,6 +12,7 @@ mod cluster_sessions;
 mod connection;
 mod dedup;
 mod deliver;
+mod delivery_acl;
 mod delivery_filter;
 mod delivery_rate;
 
@@ -47,6 +48,7 @@ use wire_mqtt::{
 use self::cluster_sessions::ClusterSessions;
 use crate::streams::Streams;
 
+use self::delivery_acl::FilteredSessions;
 use self::diagnostics::Diagnostics;
 use self::memory::MemoryGuard;
 use self::persistent::Writing;
@@ -91,6 +93,7 @@ pub(crate) struct Clients {
     pub(crate) listeners: Listeners,
     admission: Admission,
     pub(crate) authorizer: Authorizer,
+    pub(crate) filtered: FilteredSessions,
     pub(crate) store: Persistence,
     pub(crate) streams: Box<Streams>,
     pub(crate) cluster: ClusterSessions,
@@ -133,6 +136,7 @@ impl Clients {
         Self {
             admission: Admission::new(settings.overload, seed),
             authorizer: Authorizer::new(Arc::clone(&settings.access), seed),
+            filtered: FilteredSessions::default(),
             store: Persistence::new(info, settings.waiting_bytes_max),
             cluster: ClusterSessions::default(),
             diagnostics: Diagnostics::new(seed),
@@ -206,6 +210,7 @@ impl Clients {
         let session = self.sessions.remove(key)?;
         self.diagnostics.last_addresses_mut().remove(key);
         self.backpressure.recheck(key);
+        self.filtered.remove(key);
         self.of_tenants.remove(&session.client, key, self.seed);
         let hash = self.hash_of(session.client.as_str());
         let entry = self.by_id.find_entry(hash, |index| *index == key.index());

@@ -66,6 +66,9 @@ pub const TRANSACTION_OPERATIONS_MAX: usize = 64;
 /// timer tick, 8 ms later. A million sessions take about ten seconds.
 pub const RECHECKS_PER_TURN_MAX: usize = 1024;
 
+/// Filtered subscriptions that are remembered per connection. With more, every message to the client is checked.
+pub const FILTERED_SUBSCRIPTIONS_MAX: usize = 64;
+
 /// The retry interval for subscriptions that an ACL recheck left undecided.
 pub const RECHECK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use shard_engine::{AclAction, Principal};
 
+use super::Effect;
 use content::Content;
 
 pub use rule::DynamicRule;
@@ -126,6 +127,16 @@ impl DynamicAcl {
         action: &AclAction<'_>,
     ) -> Option<(RuleScope, &DynamicRule)> {
         self.content.decide(principal, action)
+    }
+
+    /// The effect of the first rule that matches all topics of a subscription.
+    pub(crate) fn decide_ignoring_exceptions(
+        &self,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> Option<Effect> {
+        let is_match = |rule: &DynamicRule| rule.matches_whole(principal, action);
+        Some(self.content.first(principal, is_match)?.1.effect)
     }
 
     /// The rule list with this scope and name; empty if there is none.

@@ -205,9 +205,20 @@ impl AclRule {
         let mut topics = self.topics.iter();
         self.topics.is_empty() || topics.any(|topic| topic.matches(self.effect, principal, action))
     }
+
+    /// Whether a pattern matches all topics of a subscription.
+    pub(crate) fn covers_whole(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        let mut topics = self.topics.iter();
+        self.topics.is_empty() || topics.any(|topic| topic.covers_whole(principal, action))
+    }
 }
 
 impl Pattern {
+    /// Whether the pattern matches all topics of a subscription, as that of an allow rule must.
+    pub(crate) fn covers_whole(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.matches(Effect::Allow, principal, action)
+    }
+
     /// Whether the pattern matches the action's topic or filter, in a rule with this effect.
     pub(crate) fn matches(
         &self,

@@ -29,8 +29,18 @@ impl RuleSet {
         principal: &Principal<'_>,
         action: &AclAction<'_>,
     ) -> Option<(usize, Effect)> {
-        let index = self.index.first(&self.rules, principal, action)?;
+        let index = self.index.first::<false>(&self.rules, principal, action)?;
         Some((index, self.rules[index].effect))
+    }
+
+    /// The effect of the first rule that matches all topics of a subscription.
+    pub(crate) fn decide_ignoring_exceptions(
+        &self,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> Option<Effect> {
+        let index = self.index.first::<true>(&self.rules, principal, action)?;
+        Some(self.rules[index].effect)
     }
 
     /// The rules.
@@ -43,10 +53,22 @@ impl RuleSet {
 /// An action that no rule matches is undecided.
 impl AclRules for RuleSet {
     fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
-        match self.decide(principal, action) {
-            Some((_, Effect::Allow)) => Permission::Allow,
-            Some((_, Effect::Deny)) => Permission::Deny,
-            None => Permission::Undecided,
-        }
+        permission(self.decide(principal, action).map(|(_, effect)| effect))
+    }
+
+    fn permit_ignoring_exceptions(
+        &self,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> Permission {
+        permission(self.decide_ignoring_exceptions(principal, action))
+    }
+}
+
+const fn permission(effect: Option<Effect>) -> Permission {
+    match effect {
+        Some(Effect::Allow) => Permission::Allow,
+        Some(Effect::Deny) => Permission::Deny,
+        None => Permission::Undecided,
     }
 }

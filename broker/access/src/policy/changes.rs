@@ -59,6 +59,7 @@ pub(super) fn between(before: &PolicySettings, after: &PolicySettings) -> Option
     if before.sources.is_empty() != after.sources.is_empty()
         || before.no_match != after.no_match
         || before.deny_disconnects != after.deny_disconnects
+        || before.filtering != after.filtering
         || before.cache_config != after.cache_config
     {
         return None;

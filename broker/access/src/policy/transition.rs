@@ -54,6 +54,10 @@ impl Access for PolicyTransition {
         self.after.disconnect_reason(principal, now)
     }
 
+    fn may_filter(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.after.may_filter(principal, action)
+    }
+
     fn permits_all(&self) -> bool {
         self.after.permits_all()
     }

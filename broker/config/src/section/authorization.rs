@@ -2,7 +2,7 @@
 
 use super::{BackendRequestsConfig, DatabaseConfig, HttpConfig, LdapConfig};
 use crate::field::section;
-use crate::value::{DenyAction, Interval, List, Permission, SourceType};
+use crate::value::{DenyAction, FilterSubscriptions, Interval, List, Permission, SourceType};
 
 section! {
     /// Publish and subscribe permissions. Without `sources`, everything is allowed.
@@ -11,6 +11,9 @@ section! {
         no_match: Permission = "deny" => AtReload,
         /// What to do when a publish or subscribe is denied: refuse only that operation (`ignore`), or `disconnect` the client.
         deny_action: DenyAction = "ignore" => AtReload,
+        /// Which denied subscriptions are granted, and receive only the permitted messages: those that are allowed but for
+        /// `exceptions` among their topics, or `all`. Shared subscriptions are always refused.
+        filter_subscriptions: FilterSubscriptions = "never" => AtReload,
         /// Include the listener's `mountpoint` in the topics that ACL rules and backends see. Otherwise they see topics as the client sent
         /// them.
         include_mountpoint: bool = "false",

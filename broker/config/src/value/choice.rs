@@ -77,6 +77,16 @@ choice! {
         Ignore = "ignore",
     }
 
+    /// Which denied subscriptions are granted and filtered at delivery.
+    pub enum FilterSubscriptions {
+        /// All.
+        All = "all",
+        /// Those that are allowed but for rules that deny some of their topics.
+        Exceptions = "exceptions",
+        /// None.
+        Never = "never",
+    }
+
     /// A password hash algorithm.
     pub enum HashFunction {
         /// Argon2id.

@@ -139,6 +139,11 @@ impl Access for Hooked {
         self.rest.disconnect_reason(principal, now)
     }
 
+    fn may_filter(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        // A hook cannot be asked about each delivery.
+        !self.authorizes && self.rest.may_filter(principal, action)
+    }
+
     fn permits_all(&self) -> bool {
         !self.authorizes && self.rest.permits_all()
     }

@@ -17,6 +17,7 @@ CORE = (
     "test_access.py::test_reasons_as_clients_know_them[v5]",
     "test_access.py::test_new_rules_hold_for_clients_that_are_there[2]",
     "test_access.py::test_bans_hold_for_clients_that_are_there",
+    "test_access_filtering.py::test_a_queue_is_filtered_after_a_crash",
     "test_accounts.py::test_the_printed_link_creates_the_first_administrator_once",
     "test_accounts.py::test_api_keys_are_created_limited_and_deleted",
     "test_accounts.py::test_the_dashboard_is_served_without_a_key_beside_the_api",

@@ -130,6 +130,15 @@ pub trait AclRules: fmt::Debug + Send + Sync {
     fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         (self.permit(principal, action), true)
     }
+
+    /// Like [`Self::permit`], but skips the rules that deny only some of a subscription's topics.
+    fn permit_ignoring_exceptions(
+        &self,
+        principal: &Principal<'_>,
+        action: &AclAction<'_>,
+    ) -> Permission {
+        self.permit(principal, action)
+    }
 }
 
 /// An immutable snapshot of the access policy, by which a shard decides without the control plane.
@@ -147,6 +156,12 @@ pub trait Access: AclRules {
 
     /// Whether [`AclRules::permit`] always allows, so that the check can be skipped.
     fn permits_all(&self) -> bool;
+
+    /// Whether a subscription that [`AclRules::permit`] denies is granted nevertheless. The client then receives only the
+    /// topics that it may subscribe to.
+    fn may_filter(&self, _principal: &Principal<'_>, _action: &AclAction<'_>) -> bool {
+        false
+    }
 
     /// Whether usernames can be authenticated. If so, an unauthenticated username is never
     /// substituted into a topic, because it may belong to another user.

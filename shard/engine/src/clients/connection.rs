@@ -53,8 +53,8 @@ pub(crate) struct Connection {
     pub(crate) tls: Option<TlsSuite>,
     pub(crate) zone: Zone,
     pub(crate) version: Version,
-    /// Whether shared encodings can be sent unchanged: no size limit, topic alias, mount point or
-    /// rate limit.
+    /// Whether shared encodings can be sent unchanged: no size limit, topic alias, mount point,
+    /// rate limit or filtered subscription.
     pub(crate) plain: bool,
     /// Whether the session has a mount point, to be taken off the topics of deliveries.
     pub(crate) mounted: bool,

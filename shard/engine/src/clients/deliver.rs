@@ -34,6 +34,9 @@ impl Clients {
         now: Instant,
         out: &mut Outputs,
     ) -> Delivered {
+        if self.withhold(key, envelope.message().topic) {
+            return Delivered::Done;
+        }
         let Some(session) = self.sessions.get_mut(key) else {
             return Delivered::Done;
         };
@@ -231,7 +234,8 @@ impl Clients {
             ..DeliveryOptions::of(&delivery, &ids)
         };
         let stored = self.stored(key).filter(|_| delivery.record().is_some());
-        let is_dropped = self.is_too_large(connection, &options, &envelope);
+        let is_dropped = self.withhold(key, message.topic())
+            || self.is_too_large(connection, &options, &envelope);
         if options.qos == Qos::AtMostOnce || is_dropped {
             if let Some(number) = stored {
                 self.write_removal(number, &delivery, None);

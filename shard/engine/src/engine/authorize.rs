@@ -126,7 +126,13 @@ impl AclHandler<'_> {
             unmatched += u64::from(!is_matched);
             (action, permission)
         };
-        let checked: Vec<_> = actions.map(evaluate).collect();
+        let mut checked: Vec<_> = actions.map(evaluate).collect();
+        for ((named, qos), (_, permission)) in named.iter().zip(&mut checked) {
+            let is_denied = matches!(permission, Permission::Deny | Permission::Disconnect);
+            if is_denied && self.clients.try_filter(session, named, *qos) {
+                *permission = Permission::Allow;
+            }
+        }
         if self.tracer.is_some() {
             self.trace_decisions(key, |it| it.principal(session), &checked);
         }

@@ -155,8 +155,9 @@ pub enum AdminReply {
 pub struct AccessView {
     /// Its identity.
     pub principal: OwnedPrincipal,
-    /// Its subscriptions, except automatic ones, which need no authorization.
-    pub subscriptions: Vec<AclRequest>,
+    /// Its subscriptions, except automatic ones, which need no authorization. The flag is set for those that can be
+    /// filtered: they are neither shared nor exclusive.
+    pub subscriptions: Vec<(AclRequest, bool)>,
 }
 
 /// Grants can't be compared, so the client ID stands for the identity.

@@ -190,6 +190,8 @@ counters! {
     delivery_dropped_revoked = "delivery.dropped.revoked",
     /// Deliveries lost with a session that ended.
     delivery_dropped_session_ended = "delivery.dropped.session_ended",
+    /// Messages withheld from a filtered subscription because the ACL denies their topic.
+    delivery_filtered = "delivery.filtered",
     /// Shared subscription deliveries redispatched because the first member disconnected.
     delivery_redispatched = "delivery.redispatched",
     /// Connections accepted.

@@ -77,6 +77,15 @@ impl Content {
         principal: &Principal<'_>,
         action: &AclAction<'_>,
     ) -> Option<(RuleScope, &DynamicRule)> {
+        self.first(principal, |rule| rule.matches(principal, action))
+    }
+
+    /// The first of a client's rules for which `is_match` holds.
+    pub(super) fn first(
+        &self,
+        principal: &Principal<'_>,
+        is_match: impl Fn(&DynamicRule) -> bool,
+    ) -> Option<(RuleScope, &DynamicRule)> {
         let names = [
             (RuleScope::Client, Some(principal.client)),
             // An unverified user name must not select a user's rules.
@@ -88,7 +97,7 @@ impl Content {
         ];
         names.into_iter().find_map(|(scope, name)| {
             let mut rules = self.find(scope, name?)?.iter();
-            let rule = rules.find(|rule| rule.matches(principal, action))?;
+            let rule = rules.find(|rule| is_match(rule))?;
             Some((scope, rule))
         })
     }

@@ -181,4 +181,9 @@ impl DynamicRule {
                 .iter()
                 .all(|condition| condition.matches(principal))
     }
+
+    /// Whether the rule matches all topics of a subscription.
+    pub(super) fn matches_whole(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.matches(principal, action) && self.topic.covers_whole(principal, action)
+    }
 }

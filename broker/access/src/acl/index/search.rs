@@ -11,8 +11,8 @@ impl Index {
     /// built from.
     ///
     /// A topic without wildcards is looked up in the trie. A wildcard subscription is compared with
-    /// every rule that may apply to the client.
-    pub(crate) fn first(
+    /// every rule that may apply to the client. With `WHOLE`, a rule must match all of its topics even to deny it.
+    pub(crate) fn first<const WHOLE: bool>(
         &self,
         rules: &[AclRule],
         principal: &Principal<'_>,
@@ -20,7 +20,7 @@ impl Index {
     ) -> Option<usize> {
         let (AclAction::Publish { topic: text, .. } | AclAction::Subscribe { filter: text, .. }) =
             *action;
-        let mut search = Search {
+        let mut search = Search::<WHOLE> {
             index: self,
             rules,
             principal,
@@ -39,7 +39,7 @@ impl Index {
 }
 
 /// The state of one lookup.
-struct Search<'a> {
+struct Search<'a, const WHOLE: bool> {
     index: &'a Index,
     rules: &'a [AclRule],
     principal: &'a Principal<'a>,
@@ -50,7 +50,7 @@ struct Search<'a> {
     best: u32,
 }
 
-impl Search<'_> {
+impl<const WHOLE: bool> Search<'_, WHOLE> {
     /// Searches a subtree with the remaining levels. `is_system` is set for a first level that starts
     /// with `$`, which wildcards do not match.
     fn walk(&mut self, mut at: u32, mut remaining: Option<&[u8]>, mut is_system: bool) {
@@ -150,6 +150,14 @@ impl Search<'_> {
             .get(entry.missing_placeholder as usize);
         missing_placeholder.is_none_or(|placeholder| !placeholder.has_value(self.principal))
             && rule.applies_to(self.principal)
-            && (!self.compares_topics || rule.covers(self.principal, self.action))
+            && (!self.compares_topics || self.covers(rule))
+    }
+
+    fn covers(&self, rule: &AclRule) -> bool {
+        if WHOLE {
+            rule.covers_whole(self.principal, self.action)
+        } else {
+            rule.covers(self.principal, self.action)
+        }
     }
 }

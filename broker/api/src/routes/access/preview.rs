@@ -222,11 +222,16 @@ impl Comparison {
     fn count_subscriptions(&mut self, row: &AccessView) -> bool {
         let (client, version) = (row.principal.principal(), self.before.acl_version());
         let revoked_before = self.impact.revoked_subscriptions;
-        for request in &row.subscriptions {
+        for (request, is_plain) in &row.subscriptions {
             self.impact.subscriptions += 1;
             let action = request.intent();
             let counter = match self.after.permit(&client, &action) {
                 Permission::Allow => continue,
+                Permission::Deny | Permission::Disconnect
+                    if *is_plain && self.after.may_filter(&client, &action) =>
+                {
+                    continue;
+                }
                 Permission::Deny | Permission::Disconnect => &mut self.impact.revoked_subscriptions,
                 Permission::Undecided => &mut self.impact.undecided_subscriptions,
             };

@@ -10,7 +10,7 @@ use shard_engine::{
     PageRequest, Permission,
 };
 use utoipa::{IntoParams, ToSchema};
-use wire_message::{ClientId, FilterRef, TopicRef};
+use wire_message::{ClientId, FilterRef, FilterTarget, TopicRef};
 use wire_mqtt::Version;
 
 use super::candidate::test_permit;
@@ -119,6 +119,11 @@ impl AclQuery {
         Ok(client)
     }
 
+    fn is_plain_subscription(&self) -> bool {
+        matches!(self.action, AclAction::Subscribe)
+            && matches!(FilterTarget::parse(&self.topic), Ok(FilterTarget::Plain(_)))
+    }
+
     fn acl_request(&self) -> Result<AclRequest, Problem> {
         let (topic, qos, retain) = (self.topic.as_str(), parse_qos(self.qos)?, self.retain);
         let invalid = |why: String| Problem::bad_request(format!("`topic`: {why}"));
@@ -148,8 +153,9 @@ pub(crate) async fn check_acl(
     Parameters(query): Parameters<AclQuery>,
 ) -> Result<Json<AclVerdict>, Problem> {
     let request = query.acl_request()?;
+    let is_plain = query.is_plain_subscription();
     let client = query.into_principal(&broker).await?;
-    let (permission, reason) = broker.test_access(&client, &request).await;
+    let (permission, reason) = test_locally(&broker, &client, &request, is_plain).await;
     let result = result_name(permission);
     Ok(Json(AclVerdict { result, reason }))
 }
@@ -165,8 +171,9 @@ pub(crate) async fn check_live_acl(
     let request = query.acl_request()?;
     let found = connected_client(&broker, &query.clientid).await?;
     let connected = found.is_some();
+    let is_plain = query.is_plain_subscription();
     let client = found.unwrap_or(query.into_principal(&broker).await?);
-    let mut verdict = broker.test_access(&client, &request).await;
+    let mut verdict = test_locally(&broker, &client, &request, is_plain).await;
     if verdict.0 == Permission::Undecided {
         let permit = test_permit()?;
         let access = broker.access_chain().await;
@@ -239,6 +246,24 @@ pub(crate) async fn check_login(
         }))
     })
     .await
+}
+
+/// The decision without external sources, and its reason. A filtered subscription is allowed.
+async fn test_locally(
+    broker: &BrokerHandle,
+    client: &OwnedPrincipal,
+    request: &AclRequest,
+    is_plain_subscription: bool,
+) -> (Permission, String) {
+    let (permission, reason) = broker.test_access(client, request).await;
+    if is_plain_subscription && matches!(permission, Permission::Deny | Permission::Disconnect) {
+        let access = broker.access_chain().await;
+        let policy = access.with_hooks(access.policy.clone());
+        if policy.may_filter(&client.principal(), &request.intent()) {
+            return (Permission::Allow, format!("filtered at delivery: {reason}"));
+        }
+    }
+    (permission, reason)
 }
 
 async fn connected_client(

@@ -84,6 +84,10 @@ impl Access for Unavailable {
         self.0.disconnect_reason(principal, now)
     }
 
+    fn may_filter(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.0.may_filter(principal, action)
+    }
+
     fn permits_all(&self) -> bool {
         self.0.permits_all()
     }

@@ -46,7 +46,7 @@ impl PurgeHandler<'_> {
 
     /// Withdraws a resumed session's in-flight messages that match no subscription and whose topic
     /// the client may not subscribe to. A client that merely unsubscribed still gets them,
-    /// \[v5 3.10.4-3\].
+    /// \[v5 3.10.4-3\]. Also withdraws those that a filtered subscription may not receive.
     pub(crate) fn withdraw_unauthorized(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -58,6 +58,9 @@ impl PurgeHandler<'_> {
                 return false;
             };
             let topic = delivery.message().topic();
+            if clients.is_filtered_out(key, topic) {
+                return true;
+            }
             let topic_key = TopicKey::new(topic, seed);
             !matches_subscription(index, topic_key, matches, |id| {
                 subscriptions.contains(id.to_bits())

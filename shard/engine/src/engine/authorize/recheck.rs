@@ -16,7 +16,7 @@ use self::external::ExternalRecheck;
 use crate::access::{Access, AclRequest, Permission};
 use crate::clients::{Clients, Connection, Placeholders, TimerId};
 use crate::engine::events::text_as_indexed;
-use crate::interface::{ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
+use crate::interface::{ControlOutput, DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Router;
 use crate::settings::ShardInfo;
@@ -167,13 +167,29 @@ impl RecheckHandler<'_> {
         if !authorizer.is_restricted() {
             return None;
         }
-        let RecheckVerdict { denied, undecided } = self.recheck_entitlements(key, since, now);
-        let action = if undecided.is_empty() {
+        let RecheckVerdict {
+            mut denied,
+            undecided,
+        } = self.recheck_entitlements(key, since, now);
+        denied.retain(|(entitlement, _)| match entitlement {
+            Entitlement::Subscription(id) => !self.try_filter(key, *id),
+            Entitlement::Will => true,
+        });
+        let action = if !self.clients.may_keep_filtering(key) {
+            // Filtering lasts as long as the connection, and would withhold what only a backend allows.
+            RecheckAction::Disconnect(connection_key, ReasonCode::NotAuthorized)
+        } else if undecided.is_empty() {
             RecheckAction::Keep
         } else {
             RecheckAction::Defer
         };
         Some((denied, action))
+    }
+
+    /// Filters a connected client's denied subscription. Returns false if it must be revoked.
+    pub(crate) fn try_filter(&mut self, key: SessionKey, id: SubscriptionId) -> bool {
+        let subscription = self.filter_and_qos(key, id);
+        subscription.is_some_and(|(text, qos)| self.clients.try_filter(key, &text, qos))
     }
 
     /// Saves a disconnecting client's identity with its delayed will, for later rechecks.
@@ -186,17 +202,11 @@ impl RecheckHandler<'_> {
         let Some(request) = self.request_for(key, Entitlement::Will, now) else {
             return;
         };
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        let who = session.who(connection, &self.clients.listeners);
-        let (peer, grant) = (connection.peer.into(), session.shared_grant());
-        let mut principal = OwnedPrincipal::new(&session.client, &who, peer, grant);
-        // Do not hold on to the tenant's connection slot.
-        if let Some(grant) = principal.grant.as_mut().filter(|it| it.tenant.is_some()) {
-            Arc::make_mut(grant).tenant = None;
+        if let Some(principal) = self.clients.offline_principal(key, connection)
+            && let Some(session) = self.clients.sessions.get_mut(key)
+        {
+            session.set_will_principal(principal, request);
         }
-        session.set_will_principal(principal, request);
     }
 
     /// Discards an offline client's will if the local policy denies it. External decisions stand.

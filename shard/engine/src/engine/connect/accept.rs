@@ -53,7 +53,7 @@ impl Engine {
             .count_authenticated(key, connect, (client, &granted));
         let session_present = old.is_some();
         let identity = self.clients.identity(key, connect, (client, &granted));
-        let (session, denied) = match old {
+        let (session, mut denied) = match old {
             Some(old) => old,
             None => (
                 self.new_session(key, client.clone(), negotiated, now),
@@ -65,6 +65,7 @@ impl Engine {
         }
         self.apply_negotiated(key, session, negotiated, now);
         self.attach(key, session, negotiated, identity, now);
+        denied.retain(|id| !self.recheck_handler().try_filter(session, *id));
         self.clients.arm_release(session);
         self.clients.write_session(session);
         self.will_handler().set_will(session, connect, now, out);
@@ -224,6 +225,7 @@ impl Engine {
         self.clients.count_connected(now);
         let addresses = self.clients.diagnostics.last_addresses_mut();
         addresses.remove(session);
+        self.clients.filtered.remove(session);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             // Date the connection from now, so that it begins after the one that it replaces has
             // ended.

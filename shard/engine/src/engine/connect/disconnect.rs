@@ -202,6 +202,8 @@ impl Engine {
         }
         self.recheck_handler()
             .save_will_principal(session_key, &connection, now);
+        self.clients
+            .keep_filtering_offline(session_key, &connection);
         if let Some(session) = self.clients.sessions.get_mut(session_key) {
             session.set_identity(Identity::default());
             let addresses = self.clients.diagnostics.last_addresses_mut();

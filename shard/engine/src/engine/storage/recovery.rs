@@ -147,6 +147,8 @@ impl Engine {
         if subscribed.replaced.is_some() {
             return;
         }
+        self.clients
+            .filter_imported(key, target.filter(), subscription.qos);
         if stored.subscription.owes_retained {
             // Replay progress is not stored, so start over.
             self.replay_handler().start(

@@ -21,7 +21,13 @@ pub(crate) struct Group {
 
 const AUTHORIZATION: Group = Group {
     prefix: "authorization.",
-    only: &["cache", "deny_action", "include_mountpoint", "no_match"],
+    only: &[
+        "cache",
+        "deny_action",
+        "filter_subscriptions",
+        "include_mountpoint",
+        "no_match",
+    ],
 };
 const GLOBAL_ZONE: Group = Group {
     prefix: "",

@@ -80,10 +80,11 @@ impl QueryHandler<'_> {
             };
             let text = text_as_indexed(self.router.index().target(id), &subscription);
             if !automatic.contains(&text) {
-                subscriptions.push(AclRequest::Subscribe {
+                let request = AclRequest::Subscribe {
                     filter: self.clients.acl_topic(key, &text).into(),
                     qos: subscription.qos,
-                });
+                };
+                subscriptions.push((request, id.group().is_none() && !subscription.exclusive));
             }
         }
         let who = session.who(connection, &self.clients.listeners);

@@ -1,0 +1,215 @@
+//! Authorization at delivery, for subscriptions that were granted although the ACL denies some of their topics.
+//!
+//! Nothing about them is stored or replicated. A session's subscriptions are authorized whenever a client resumes it, which
+//! finds the filtered ones again, and every queued message is checked when it is sent.
+
+use std::sync::Arc;
+
+use wire_message::{FilterRef, FilterTarget, Qos, TopicFilter, TopicRef};
+
+use super::{Clients, Connection};
+use crate::access::{AclAction, Permission, Principal};
+use crate::interface::OwnedPrincipal;
+use crate::key::SessionKey;
+use crate::limits::FILTERED_SUBSCRIPTIONS_MAX;
+
+/// The filtered subscriptions of a shard's sessions, by session index. Empty until there is one.
+#[derive(Debug, Default)]
+pub(crate) struct FilteredSessions(Vec<Option<Box<Filtered>>>);
+
+/// The filtered subscriptions of a session's latest connection.
+#[derive(Debug, Default)]
+struct Filtered {
+    /// Their effective filters. These outlive an UNSUBSCRIBE, because their messages may still be queued.
+    listed: Vec<(TopicFilter, Qos)>,
+    /// The QoS levels of those that did not fit into the list, which count as matching every topic.
+    unlisted: Vec<Qos>,
+    /// The client and its mount point while it is offline, so that denied messages take no room in its queue.
+    offline: Option<(OwnedPrincipal, Box<str>)>,
+}
+
+impl FilteredSessions {
+    #[inline]
+    fn find(&self, key: SessionKey) -> Option<&Filtered> {
+        self.0.get(key.index() as usize)?.as_deref()
+    }
+
+    fn find_mut(&mut self, key: SessionKey) -> Option<&mut Filtered> {
+        self.0.get_mut(key.index() as usize)?.as_deref_mut()
+    }
+
+    fn add(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {
+        let index = key.index() as usize;
+        if self.0.len() <= index {
+            self.0.resize_with(index + 1, || None);
+        }
+        let session = self.0[index].get_or_insert_default();
+        let mut listed = session.listed.iter_mut();
+        if let Some((_, known)) = listed.find(|(it, _)| it.as_str() == filter.as_str()) {
+            *known = qos;
+        } else if session.listed.len() < FILTERED_SUBSCRIPTIONS_MAX {
+            session.listed.push((filter.to_owned(), qos));
+        } else if !session.unlisted.contains(&qos) {
+            session.unlisted.push(qos);
+        }
+    }
+
+    /// Forgets a session that has ended, or that another connection resumes.
+    pub(crate) fn remove(&mut self, key: SessionKey) {
+        if let Some(session) = self.0.get_mut(key.index() as usize) {
+            *session = None;
+        }
+    }
+}
+
+impl Filtered {
+    /// The QoS of each subscription that matches a topic.
+    fn matching(&self, topic: TopicRef<'_>) -> impl Iterator<Item = Qos> {
+        let listed = self.listed.iter();
+        let listed = listed.filter(move |(filter, _)| filter.as_ref().matches(topic));
+        listed
+            .map(|(_, qos)| *qos)
+            .chain(self.unlisted.iter().copied())
+    }
+}
+
+/// What the policy makes of a subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Allow,
+    Filter,
+    Refuse,
+    Undecided,
+}
+
+impl Clients {
+    /// Filters a connected client's denied subscription, given by its effective text. Returns false if it must be refused.
+    ///
+    /// Only plain subscriptions qualify. A group or a queue would lose the messages that a member may not receive, and an
+    /// exclusive subscription would claim a filter that the client has no right to.
+    pub(crate) fn try_filter(&mut self, key: SessionKey, text: &str, qos: Qos) -> bool {
+        let Ok(FilterTarget::Plain(filter)) = FilterTarget::parse(text) else {
+            return false;
+        };
+        let is_granted = self.subscription_verdict(key, filter, qos) == Verdict::Filter;
+        if is_granted {
+            self.start_filtering(key, filter, qos);
+        }
+        is_granted
+    }
+
+    /// Filters a denied subscription that an import adds to the session of a connected client.
+    pub(crate) fn filter_imported(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {
+        let verdict = self.subscription_verdict(key, filter, qos);
+        if matches!(verdict, Verdict::Filter | Verdict::Refuse) {
+            self.start_filtering(key, filter, qos);
+        }
+    }
+
+    /// Whether the policy still grants all that a connected client was granted with filtering.
+    pub(crate) fn may_keep_filtering(&self, key: SessionKey) -> bool {
+        let mut listed = self
+            .filtered
+            .find(key)
+            .into_iter()
+            .flat_map(|it| &it.listed);
+        listed.all(|(filter, qos)| {
+            let verdict = self.subscription_verdict(key, filter.as_ref(), *qos);
+            matches!(verdict, Verdict::Allow | Verdict::Filter)
+        })
+    }
+
+    /// Keeps the identity of a disconnecting client that has filtered subscriptions.
+    pub(crate) fn keep_filtering_offline(&mut self, key: SessionKey, connection: &Connection) {
+        if self.filtered.find(key).is_some() {
+            let principal = self.offline_principal(key, connection);
+            if let Some(filtered) = self.filtered.find_mut(key) {
+                let mount = self.sessions.get(key).map(|it| it.mount().into());
+                filtered.offline = principal.zip(mount);
+            }
+        }
+    }
+
+    /// The identity of a disconnecting client, without its tenant's connection slot.
+    pub(crate) fn offline_principal(
+        &self,
+        key: SessionKey,
+        connection: &Connection,
+    ) -> Option<OwnedPrincipal> {
+        let session = self.sessions.get(key)?;
+        let who = session.who(connection, &self.listeners);
+        let (peer, grant) = (connection.peer.into(), session.shared_grant());
+        let mut principal = OwnedPrincipal::new(&session.client, &who, peer, grant);
+        if let Some(grant) = principal.grant.as_mut().filter(|it| it.tenant.is_some()) {
+            Arc::make_mut(grant).tenant = None;
+        }
+        Some(principal)
+    }
+
+    /// Whether a message must be withheld from a session. If so, it is counted.
+    #[inline]
+    pub(super) fn withhold(&mut self, key: SessionKey, topic: TopicRef<'_>) -> bool {
+        let is_withheld = self.filtered.find(key).is_some() && self.is_filtered_out(key, topic);
+        if is_withheld {
+            self.counters.delivery_filtered += 1;
+        }
+        is_withheld
+    }
+
+    /// Whether a topic matches a filtered subscription, and the client may not subscribe to it.
+    #[inline(never)]
+    pub(crate) fn is_filtered_out(&self, key: SessionKey, topic: TopicRef<'_>) -> bool {
+        let Some(filtered) = self.filtered.find(key) else {
+            return false;
+        };
+        let offline = filtered.offline.as_ref();
+        let offline = offline.map(|(principal, mount)| (principal.principal(), &**mount));
+        let Some((principal, mount)) = self.principal_and_mount(key).or(offline) else {
+            // The client is disconnecting, so the message is checked when it leaves the queue.
+            return false;
+        };
+        let filter = self.settings.acl_topic(topic.as_str(), mount);
+        filtered.matching(topic).any(|qos| {
+            filter.is_none_or(|filter| {
+                let action = AclAction::Subscribe { filter, qos };
+                self.authorizer.policy().permit(&principal, &action) != Permission::Allow
+            })
+        })
+    }
+
+    fn start_filtering(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {
+        self.filtered.add(key, filter, qos);
+        let connection = self.connection_of(key);
+        if let Some(connection) = connection.and_then(|it| self.connections.get_mut(it)) {
+            // The fast path copies packets to plain connections without a check.
+            connection.plain = false;
+        }
+    }
+
+    /// Evaluates an effective filter. It is undecided while the client is offline.
+    fn subscription_verdict(&self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) -> Verdict {
+        let Some((principal, mount)) = self.principal_and_mount(key) else {
+            return Verdict::Undecided;
+        };
+        let Some(filter) = self.settings.acl_topic(filter.as_str(), mount) else {
+            return Verdict::Refuse;
+        };
+        let (policy, action) = (
+            self.authorizer.policy(),
+            AclAction::Subscribe { filter, qos },
+        );
+        match policy.permit(&principal, &action) {
+            Permission::Allow => Verdict::Allow,
+            Permission::Undecided => Verdict::Undecided,
+            _ if policy.may_filter(&principal, &action) => Verdict::Filter,
+            Permission::Deny | Permission::Disconnect => Verdict::Refuse,
+        }
+    }
+
+    /// The identity and mount point of a connected client.
+    fn principal_and_mount(&self, key: SessionKey) -> Option<(Principal<'_>, &str)> {
+        let session = self.sessions.get(key)?;
+        let connection = self.connections.get(session.connection?)?;
+        Some((session.who(connection, &self.listeners), session.mount()))
+    }
+}
