@@ -134,7 +134,11 @@ fn no_name_is_a_part_of_a_statement() {
         (Dialect::MySql, ["?"; 3]),
     ] {
         let [first, second, third] = parameters;
-        let expected = format!("SELECT a FROM t WHERE a={first} AND b = {second} OR c = {third}");
+        let exact = |column| {
+            let [stored, given] =
+                [column, "?"].map(|it| format!("CAST(CONVERT({it} USING utf8mb4) AS BINARY)"));
+            format!("({column} = ? AND {stored} = {given})")
+        };
         for (purpose, last) in [
             (Purpose::Authentication, "${password}"),
             (Purpose::Authorization, "${topic}"),
@@ -144,6 +148,12 @@ fn no_name_is_a_part_of_a_statement() {
             );
             let template = SqlTemplate::new(&text, dialect, purpose, HashSettings::default());
             let template = QueryTemplate::Sql(template.expect("valid"));
+            let names = if (dialect, purpose) == (Dialect::MySql, Purpose::Authorization) {
+                format!("{} AND {}", exact("a"), exact("b"))
+            } else {
+                format!("a={first} AND b = {second}")
+            };
+            let expected = format!("SELECT a FROM t WHERE {names} OR c = {third}");
             for name in attempts() {
                 let acl_request = publish(&name);
                 let acl_request = Some(&acl_request).filter(|_| purpose == Purpose::Authorization);

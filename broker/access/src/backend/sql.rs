@@ -1,5 +1,7 @@
 //! SQL statements for `PostgreSQL` and `MySQL`. Client input is sent only in bind parameters.
 
+mod exact_names;
+
 use std::sync::Arc;
 
 use super::QueryError;
@@ -52,7 +54,9 @@ impl SqlTemplate {
         purpose: Purpose,
         hash: HashSettings,
     ) -> Result<Self, QueryError> {
-        let Template(parts) = Template::parse(&unquote_placeholders(text), purpose)?;
+        let text = unquote_placeholders(text);
+        let exact = with_exact_names(&text, purpose).filter(|_| dialect == Dialect::MySql);
+        let Template(parts) = Template::parse(exact.as_ref().unwrap_or(&text), purpose)?;
         let (mut statement, mut values) = (String::new(), Vec::new());
         let mut quote = None;
         for part in &parts {
@@ -80,8 +84,33 @@ impl SqlTemplate {
                 Purpose::Authentication => RowKind::User(hash, is_verified),
                 Purpose::Authorization => RowKind::Rules,
             },
-            is_case_insensitive: dialect == Dialect::MySql,
+            is_case_insensitive: dialect == Dialect::MySql && exact.is_none(),
         })
+    }
+
+    /// The names that the statement must select, because the database may not compare them exactly.
+    #[must_use]
+    pub fn required_columns(&self) -> &'static [&'static str] {
+        if self.is_case_insensitive {
+            self.name_columns()
+        } else {
+            &[]
+        }
+    }
+
+    /// The names that the statement looks up.
+    fn name_columns(&self) -> &'static [&'static str] {
+        match (
+            self.has(Variable::is_client_id),
+            self.has(Variable::is_username),
+        ) {
+            // The row may match on either name, so neither counts as verified.
+            (true, true) if self.row_kind != RowKind::Rules => &[],
+            (true, true) => &["clientid", "username"],
+            (true, false) => &["clientid"],
+            (false, true) => &["username"],
+            (false, false) => &[],
+        }
     }
 
     /// Whether any placeholder satisfies `predicate`.
@@ -101,21 +130,19 @@ impl SqlTemplate {
             identity: ExactMatch {
                 client: inputs.client.to_owned(),
                 username: inputs.username.map(ToOwned::to_owned),
-                name_columns: match (
-                    self.has(Variable::is_client_id),
-                    self.has(Variable::is_username),
-                ) {
-                    // The row may match on either name, so neither counts as verified.
-                    (true, true) if self.row_kind != RowKind::Rules => &[],
-                    (true, true) => &["clientid", "username"],
-                    (true, false) => &["clientid"],
-                    (false, true) => &["username"],
-                    (false, false) => &[],
-                },
+                name_columns: self.name_columns(),
                 is_case_insensitive: self.is_case_insensitive,
             },
         })
     }
+}
+
+/// A statement for `MySQL` that finds only rows with the client's exact names, if `text` can be turned into one.
+fn with_exact_names(text: &str, purpose: Purpose) -> Option<String> {
+    // Such a lookup does not show that the row belongs to the name.
+    let is_ambiguous = exact_names::has_alternatives(text)
+        || text.contains("${username}") && text.contains("${clientid}");
+    exact_names::rewrite(text).filter(|_| purpose == Purpose::Authorization || !is_ambiguous)
 }
 
 /// Rewrites `'${name}'` to `${name}`.
@@ -243,7 +270,7 @@ mod tests {
     #[test]
     fn rows_for_a_name_in_another_case_are_ignored() {
         use crate::backend::record::ReplyError;
-        let read = |dialect, purpose, placeholder, columns: &[(&str, &str)]| {
+        let read = |dialect, purpose, placeholder: &str, columns: &[(&str, &str)]| {
             let text = format!("SELECT * FROM t WHERE a = {placeholder}");
             let template = SqlTemplate::new(&text, dialect, purpose, HashSettings::default());
             let request = template.expect("valid").fill(&inputs(Some("ALICE")));
@@ -279,14 +306,38 @@ mod tests {
             }
             for (placeholder, column) in [("${username}", "username"), ("${clientid}", "clientid")]
             {
-                let hidden = read(Dialect::MySql, purpose, placeholder, row);
+                assert!(read(Dialect::MySql, purpose, placeholder, row).is_ok());
+                let hidden = read(
+                    Dialect::MySql,
+                    purpose,
+                    &format!("TRIM({placeholder})"),
+                    row,
+                );
                 assert_eq!(hidden.err(), Some(ReplyError::NameNotSelected(column)));
                 assert!(read(Dialect::PostgreSql, purpose, placeholder, row).is_ok());
             }
         }
         let either = "${username} OR b = ${clientid}";
         assert!(read(Dialect::MySql, user, either, &[hash]).is_ok());
-        assert!(read(Dialect::MySql, rules, either, &rule).is_err());
+        assert!(read(Dialect::MySql, rules, either, &rule).is_ok());
+        assert!(
+            read(
+                Dialect::MySql,
+                rules,
+                "${username} OR b LIKE ${clientid}",
+                &rule
+            )
+            .is_err()
+        );
+        assert!(
+            read(
+                Dialect::MySql,
+                user,
+                "${username} OR b = ${peerhost}",
+                &[hash]
+            )
+            .is_err()
+        );
         // The query has no user name, so its cached answer may be used for other users.
         let wrong = [&rule[..], &[("username", "ALICE")]].concat();
         let wrong = read(Dialect::MySql, rules, "${topic}", &wrong);

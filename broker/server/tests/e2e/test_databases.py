@@ -289,6 +289,22 @@ def test_postgresql_keeps_no_prepared_statement(start, running):
     assert code(broker, "alice") == 0
 
 
+@pytest.mark.parametrize("more", ["", ", ipaddress, qos, retain"])
+def test_mysql_queries_need_not_select_the_name(start, running, more):
+    server = running("mysql")
+    users = server.authenticator(query="SELECT password_hash, salt, is_superuser FROM mqtt_user WHERE username = ${username} LIMIT 1")
+    table = f"(SELECT *, '{HOST}' AS ipaddress FROM mqtt_acl) acl"
+    rules = server.source(query=f"SELECT action, permission, topic{more} FROM {table} where username = ${{username}} and ipaddress = ${{peerhost}}")
+    (file := server.folder / "users").write_text("Alice:$plain$x\n")
+    chain = [{"file": str(file)}, users]
+    broker = start({"authentication": chain, "authorization.sources": [rules], "authentication_settings.wrong_passwords.delay": "0s"})
+    for name in filter(str.isprintable, NAMES):
+        assert code(broker, name) == BAD_USER_NAME_OR_PASSWORD, name
+    alice = broker.client("c", user="alice", password=PASSWORDS["alice"].encode())
+    assert [alice.publish(topic, b"", 1).code == NOT_AUTHORIZED for topic in ("up/c/x", "up/c/secret")] == [False, True]
+    assert broker.client("d", user="Alice", password=b"x").publish("up/d/x", b"", 1).code == NOT_AUTHORIZED
+
+
 def test_mysql_flags_can_be_bits(start, running):
     server = running("mysql")
     known = server.authenticator(query="SELECT username, password_hash, is_superuser FROM bit_user WHERE username = ${username}")
