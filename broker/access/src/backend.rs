@@ -65,7 +65,7 @@ impl BackendQuery {
         &self,
         auth: &AuthRequest<'_>,
     ) -> Result<Request, Outcome> {
-        // Never send a missing password as an empty one, which some servers accept for any user.
+        // A missing password would be sent as an empty one, which some servers accept for any user.
         if auth.password.is_none() && self.template.needs_password() {
             return Err(Outcome::Ignore);
         }

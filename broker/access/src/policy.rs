@@ -79,6 +79,8 @@ pub struct PolicySettings {
     /// Whether the chain has client info checks, which can also allow or deny clients without
     /// credentials.
     pub has_client_checks: bool,
+    /// Whether a backend of the chain decides about clients without credentials.
+    pub asks_without_password: bool,
     /// Whether authentication can return per-client ACL rules.
     pub has_client_rules: bool,
     /// Whether client attributes are configured. The control plane computes them, even for

@@ -46,15 +46,20 @@ pub(crate) fn config_migrate(
         }
     };
     out.write_all(migration.text.as_bytes())?;
-    for note in &migration.notes {
-        writeln!(errors, "{note}")?;
-    }
+    errors.write_all(migration.summary().as_bytes())?;
     let found = start_check(&migration.config);
     for warning in &found.warnings {
         writeln!(errors, "warning: {warning}")?;
     }
     for error in &found.errors {
         writeln!(errors, "error: {error}")?;
+    }
+    if found.errors.is_empty() && migration.is_incomplete() {
+        writeln!(
+            errors,
+            "skein: the configuration was written, but is incomplete: see the errors above"
+        )?;
+        return Ok(Outcome::Refused);
     }
     if found.errors.is_empty() {
         return Ok(Outcome::Done);

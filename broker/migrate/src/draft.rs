@@ -30,6 +30,47 @@ pub struct Note {
     pub subject: String,
     /// What became of it, and why.
     pub message: String,
+    impact: Impact,
+}
+
+/// How much a note matters, in the order of the summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Impact {
+    /// Clients or the receivers of data will notice it.
+    Behaviour,
+    /// The operator must do or verify something.
+    Task,
+    Minor,
+}
+
+impl Migration {
+    /// The notes under headings, beginning with what will behave differently.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let mut summary = String::new();
+        for (impact, heading) in [
+            (Impact::Behaviour, "What will behave differently:\n"),
+            (Impact::Task, "\nWhat to check before clients connect:\n"),
+            (
+                Impact::Minor,
+                "\nOther settings that were dropped or changed:\n",
+            ),
+        ] {
+            let mut notes: Vec<_> = self.notes.iter().filter(|it| it.impact == impact).collect();
+            notes.sort_by_key(|it| it.kind != "error");
+            if !notes.is_empty() {
+                summary.push_str(heading);
+            }
+            summary.extend(notes.iter().map(|note| format!("{note}\n")));
+        }
+        summary
+    }
+
+    /// Whether the result would discard data that the other broker forwards.
+    #[must_use]
+    pub fn is_incomplete(&self) -> bool {
+        self.notes.iter().any(|note| note.kind == "error")
+    }
 }
 
 impl fmt::Display for Note {
@@ -73,7 +114,14 @@ pub(crate) struct Draft {
 }
 
 fn note(kind: &'static str, subject: &str, message: &str) -> Note {
+    let is_about_logs = subject.split(['.', '_']).next() == Some("log");
+    let impact = match kind {
+        "note" => Impact::Task,
+        "differs" | "error" if !is_about_logs => Impact::Behaviour,
+        _ => Impact::Minor,
+    };
     Note {
+        impact,
         kind,
         subject: subject.to_owned(),
         message: message.to_owned(),
@@ -103,6 +151,19 @@ impl Draft {
 
     pub(crate) fn dropped(&mut self, subject: &str, why: &str) {
         self.notes.push(note("dropped", subject, why));
+    }
+
+    /// Drops something that clients or the receivers of data will miss.
+    pub(crate) fn lost(&mut self, subject: &str, why: &str) {
+        self.notes.push(Note {
+            impact: Impact::Behaviour,
+            ..note("dropped", subject, why)
+        });
+    }
+
+    /// Reports an error that must be corrected in the result.
+    pub(crate) fn incomplete(&mut self, subject: &str, why: &str) {
+        self.notes.push(note("error", subject, why));
     }
 
     /// Drops those of `names`, separated by spaces, that `section` has.
@@ -166,6 +227,10 @@ impl Draft {
             let why = format!("it has more than {OUTPUT_BYTES_MAX} bytes or {KEYS_MAX} keys");
             return Err(MigrationError::new("the translation", why));
         }
+        self.differs(
+            "sessions",
+            "they are not copied, so clients must subscribe again",
+        );
         let notes = self.notes;
         Ok(Migration {
             text,
@@ -193,7 +258,7 @@ impl Draft {
                 match path.filter(|_| setting.is_some_and(|it| it.is_optional)) {
                     Some(path) => {
                         self.settings.remove(path);
-                        self.dropped(&from, &format!("in Skein, {message}"));
+                        self.lost(&from, &format!("in Skein, {message}"));
                     }
                     None => errors.push(note("error", &from, &format!("in Skein, {message}"))),
                 }

@@ -65,6 +65,7 @@ const ROOT: &[Row] = &[
     ("rule_engine.ignore_sys_message rule_engine.jq_function_default_timeout", Try),
     ("topic_metrics", Drop("add topic metrics through the API")),
     ("banned.bootstrap_file", Off("import this file with `skein bans import` before clients connect, and remove the setting")),
+    ("session", Drop("EMQX 5 has no such section: its session settings are in `mqtt`")),
     ("license telemetry", Drop("not needed")),
     ("broker.perf broker.route_batch_clean broker.routing retainer.backend.index_specs \
       rule_engine.jq_implementation_module", TUNING),
@@ -136,6 +137,7 @@ fn protocol(root: &mut Section, draft: &mut Draft) {
         let from = mqtt.key(&key[1]);
         draft.put(key.into(), strategy, &from, true);
     }
+    mqtt.set_default("max_inflight", 32);
     apply(MQTT, &mqtt, "mqtt", draft);
     for (name, mut zone) in zones.take_sections() {
         let to = format!("zones.{name}");

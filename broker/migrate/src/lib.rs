@@ -4,6 +4,7 @@
 //! access, or an error. Start with `table.rs`, then `emqx.rs` or `mosquitto.rs`.
 
 mod api_import;
+mod certificates;
 mod ciphers;
 mod draft;
 mod emqx;

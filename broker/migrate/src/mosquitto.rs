@@ -13,7 +13,7 @@ use self::read::Options;
 pub(crate) use self::read::is_option;
 use crate::draft::Draft;
 use crate::section::{Section, flag, text};
-use crate::table::Action::{Differs, Drop, Move, Off, TryMove};
+use crate::table::Action::{Drop, Lose, Move, Off, TryMove};
 use crate::table::{MISSING, Row, TUNING, apply, packet_size, seconds, unchanged, unlimited};
 use crate::{Migration, MigrationError};
 
@@ -29,12 +29,12 @@ const GLOBAL: &[Row] = &[
     ("allow_duplicate_messages", TryMove("mqtt.overlapping_subscriptions", overlapping)),
     ("memory_limit", TryMove("node.max_memory", unlimited)),
     ("persistence retained_persistence", Move("store.enabled", boolean)),
-    ("sys_interval", Differs(&TryMove("sys_topics.sys_msg_interval", seconds), "Skein's topics are below `$SYS/brokers/`")),
+    ("sys_interval", TryMove("sys_topics.sys_msg_interval", seconds)),
     ("persistence_file persistence_location", Drop("Skein does not read Mosquitto's database: set `node.data_dir` to a new folder")),
     ("autosave_interval autosave_on_changes", Drop("Skein stores every change: see `store.durability`")),
     ("pid_file user", Drop("leave this to the service manager")),
     ("check_retain_source", Drop("Skein authorizes a retained message once, when it is published")),
-    ("max_keepalive", Drop("see `mqtt.server_keepalive`")),
+    ("max_keepalive", Lose("clients keep the keep-alive that they ask for: see `mqtt.server_keepalive`")),
     ("connection_messages log_facility log_timestamp log_timestamp_format websockets_log_level", Drop("see `log`")),
     ("set_tcp_nodelay store_clean_interval", TUNING),
     ("max_inflight_bytes retry_interval websockets_headers_size", MISSING),
@@ -76,10 +76,11 @@ pub fn from_mosquitto(file: &Path) -> Result<Migration, MigrationError> {
     log(&mut global, &mut draft);
     limits(&mut global, &mut draft);
     apply(GLOBAL, &global, "", &mut draft);
+    draft.differs("$SYS/broker/", "Skein's topics are below `$SYS/brokers/`");
     draft.finish("Mosquitto")
 }
 
-/// Translates size and expiry limits. Skein's defaults would refuse large messages and end sessions after two hours.
+/// Translates limits, with Mosquitto's defaults. Skein's defaults would refuse large messages and end sessions after two hours.
 fn limits(global: &mut Section, draft: &mut Draft) {
     let packet = global
         .get("max_packet_size")
@@ -95,6 +96,8 @@ fn limits(global: &mut Section, draft: &mut Draft) {
         }
     }
     global.set_default("max_packet_size", 0);
+    global.set_default("max_inflight_messages", 20);
+    global.set_default("queue_qos0_messages", false);
     if global.has("max_queued_messages") || global.has("max_queued_bytes") {
         draft.set("mqtt.mqueue_overflow", "drop_newest", "max_queued_messages");
     }

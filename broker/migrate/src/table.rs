@@ -28,6 +28,8 @@ pub(crate) enum Action {
     Differs(&'static Action, &'static str),
     /// It does not restrict access, and is dropped for this reason.
     Drop(&'static str),
+    /// Like [`Self::Drop`], for a setting that clients will miss.
+    Lose(&'static str),
     /// It restricts access and can't be translated, so it must be off.
     Off(&'static str),
 }
@@ -39,7 +41,7 @@ pub(crate) const NO_SETTING: &str = "Skein does not have this setting, and may b
 
 pub(crate) const TUNING: Action = Action::Drop(ONLY_TUNING);
 pub(crate) const MISSING: Action = Action::Drop(NO_SETTING);
-pub(crate) const UNSUPPORTED: Action = Action::Drop("Skein does not have this feature");
+pub(crate) const UNSUPPORTED: Action = Action::Lose("Skein does not have this feature");
 
 const UNKNOWN: &str =
     "unknown setting or value, which might restrict access; if it does not, remove it";
@@ -94,6 +96,7 @@ fn perform(
             draft.differs(from, how);
         }
         Action::Drop(why) => draft.dropped(from, why),
+        Action::Lose(why) => draft.lost(from, why),
         Action::Off(why) => {
             if !["", "[]", "disabled", "false"].contains(&text(value).as_str()) {
                 draft.error(from, why);

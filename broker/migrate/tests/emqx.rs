@@ -27,6 +27,7 @@ fn emqx_defaults_are_written_out() {
         "listeners": {"tcp": {"default": {"bind": "0.0.0.0:1883"}}, "ws": {"default": {"bind": "0.0.0.0:8083"}}},
         "authentication_settings.allow_anonymous": true,
         "authorization.no_match": "allow",
+        "authorization.filter_subscriptions": "exceptions",
     }));
     assert!(result.text.contains("deny all subscribe $SYS/#,eq #"));
     result.assert_notes(&[
@@ -71,6 +72,47 @@ fn layers_override_each_other_in_emqx_order() {
 }
 
 #[test]
+fn numbered_variables_make_lists_but_not_of_names() {
+    let variables = [
+        ("EMQX_MQTT__CLIENT_ATTRS_INIT__1__EXPRESSION", "username"),
+        ("EMQX_MQTT__CLIENT_ATTRS_INIT__1__SET_AS_ATTR", "owner"),
+        ("EMQX_AUTHORIZATION__CACHE__EXCLUDES__10", "last"),
+        ("EMQX_AUTHORIZATION__CACHE__EXCLUDES__2", "first"),
+        ("EMQX_ZONES__1__MQTT__MAX_INFLIGHT", "5"),
+    ];
+    let folder = Folder::with(&[("etc/emqx.conf", "session.max_inflight = 7")]);
+    let result = folder.emqx(&variables, None).unwrap();
+    result.assert_has(&json!({
+        "mqtt.client_attrs_init": [{"expression": "username", "set_as_attr": "owner"}],
+        "authorization.cache.excludes": ["first", "last"],
+        "zones": {"1": {"mqtt": {"max_inflight": 5}}},
+    }));
+    result.assert_notes(&["dropped: session.max_inflight:"]);
+}
+
+#[test]
+fn database_backends_get_notes_only_where_they_differ() {
+    let backend = |keys: &str| {
+        try_emqx(&format!(
+            "authentication {{mechanism = password_based, server = db, database = d, {keys}}}"
+        ))
+    };
+    for (operator, has_note) in [("=", false), ("LIKE", true)] {
+        let query = format!("SELECT password_hash FROM u WHERE name {operator} ${{username}}");
+        let result = backend(&format!("backend = mysql, query = \"{query}\"")).unwrap();
+        assert_eq!(result.notes.contains("selects `username`"), has_note);
+    }
+    let mongodb = "backend = mongodb, collection = c, clientid_override_field";
+    backend(&format!("{mongodb} = clientid_override"))
+        .unwrap()
+        .assert_notes(&["dropped: authentication[0].clientid_override_field:"]);
+    assert_fails(
+        backend(&format!("{mongodb} = device")),
+        "clientid_override_field",
+    );
+}
+
+#[test]
 fn values_and_zones_are_converted() {
     let result = emqx(
         r#"listeners.tcp.default { bind = 1884, max_conn_rate = 1000, access_rules = ["deny 10.0.0.0/8"]
@@ -85,7 +127,7 @@ fn values_and_zones_are_converted() {
         "listeners.tcp.default": {"bind": "0.0.0.0:1884", "max_conn_rate": "1000/s", "zone": "default",
             "access_rules": ["deny 10.0.0.0/8", "allow all"], "tcp_options": {"backlog": 7}},
         "listeners.ws": null,
-        "mqtt": {"max_mqueue_len": "infinity", "max_packet_size": "268435455B"},
+        "mqtt": {"max_mqueue_len": "infinity", "max_packet_size": "268435455B", "max_inflight": 32},
         "zones.default.mqtt": {"max_inflight": 5},
         "broker.shared_subscription_strategy": "random",
         "alarms.cpu": "80",
@@ -133,7 +175,8 @@ fn flat_backends_are_nested_with_their_secrets() {
     );
     result.assert_has(&json!({
         "authentication.0": {"mechanism": "password_based", "backend": "http", "questions": {"timeout": "3s"},
-            "http": {"method": "post", "url": "http://127.0.0.1:9/a"}, "precondition": "clientid ~ '(?s:.*)(?:^gw)(?s:.*)'"},
+            "http": {"method": "post", "url": "http://127.0.0.1:9/a", "ask_without_password": true},
+            "precondition": "clientid ~ '(?s:.*)(?:^gw)(?s:.*)'"},
         "authentication.1.database": {"server": "db", "name": "mqtt", "password": "p$w",
             "query": "SELECT password_hash FROM u WHERE name = ${username}"},
         "authentication.1.password_hash_algorithm.name": "sha256",

@@ -55,7 +55,8 @@ fn included_files_limits_and_logs_are_translated() {
     result.assert_has(&json!({
         "listeners.tcp.default": {"bind": "0.0.0.0:1883", "zone": "tcp_default", "max_connections": "infinity", "mountpoint": "m/"},
         "zones.tcp_default.mqtt.max_qos_allowed": 1,
-        "mqtt": {"max_mqueue_len": "infinity", "mqueue_overflow": "drop_newest", "max_packet_size": 4096, "session_expiry_interval": "60d"},
+        "mqtt": {"max_mqueue_len": "infinity", "mqueue_overflow": "drop_newest", "max_packet_size": 4096, "session_expiry_interval": "60d",
+            "max_inflight": 20, "mqueue_store_qos0": false},
         "authentication": [{"file": folder.name("pass words")}],
         "authentication_settings.allow_anonymous": false,
         "authorization.include_mountpoint": true,
@@ -186,5 +187,27 @@ fn a_restriction_that_cannot_be_translated_is_an_error() {
         (&format!("{bridge}{bridge}"), "another bridge"),
     ] {
         assert_fails(try_mosquitto(text), cause);
+    }
+}
+
+#[test]
+fn a_certificate_keeps_the_chain_from_its_ca_file() {
+    let [own, issuer] = ["own", "issuer"].map(|it| format!("-----BEGIN CERTIFICATE-----\n{it}\n"));
+    let text = "listener 8883\ncafile chain.pem\ncertfile cert.pem\nkeyfile key.pem";
+    for (full, used) in [
+        (format!("{own}{issuer}"), "fullchain.pem"),
+        (issuer, "cert.pem"),
+    ] {
+        let folder = Folder::with(&[
+            ("mosquitto.conf", text),
+            ("cert.pem", &own),
+            ("fullchain.pem", &full),
+        ]);
+        let result = folder.mosquitto().unwrap();
+        assert_eq!(
+            result.at("listeners.ssl.default.ssl_options.certfile"),
+            folder.name(used)
+        );
+        result.assert_notes(&["note: listener 8883: certfile:"]);
     }
 }

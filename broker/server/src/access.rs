@@ -69,6 +69,7 @@ pub(crate) fn load(
         authenticated: config.authentication.iter().any(|entry| entry.enable),
         own_chain_listeners: config.listeners_with_own_chain().map(Into::into).collect(),
         has_client_checks: chain.has_client_checks(),
+        asks_without_password: chain.asks_without_password(),
         has_client_rules: chain.can_return_rules(),
         has_attributes: !attributes.is_empty(),
         open_listeners: open.map(|listener| listener.to_string().into()).collect(),

@@ -5,7 +5,7 @@
 /// Fill in what differs and take the rest from [`Default`]: there may be more fields later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebSocketSettings {
-    /// The request path; a query string is ignored. Default: `/mqtt`.
+    /// The request path, or `*` for any; a query string is ignored. Default: `/mqtt`.
     pub path: String,
     /// Supported subprotocols in order of preference. Default: `mqtt`, `mqttv3.1`.
     pub subprotocols: Vec<String>,

@@ -5,7 +5,7 @@ mod emqx;
 mod term;
 
 use super::syntax::{RuleError, parse_rules};
-use differences::{ALLOW_BY_NAME, Origin};
+use differences::{ALLOW_BY_NAME, Origin, UNAUTHENTICATED_NAMES, WIDE_SUBSCRIPTIONS};
 
 pub use emqx::rules_of_emqx;
 
@@ -19,6 +19,20 @@ pub struct Translation {
 }
 
 impl Translation {
+    /// Removes the warnings that wide subscriptions are refused, and returns whether there were any.
+    pub fn assume_filtering(&mut self) -> bool {
+        let before = self.warnings.len();
+        self.warnings
+            .retain(|it| !WIDE_SUBSCRIPTIONS.contains(&it.message.as_str()));
+        self.warnings.len() < before
+    }
+
+    /// Removes the warnings about user names that are not authenticated.
+    pub fn assume_authenticated_names(&mut self) {
+        self.warnings
+            .retain(|it| !UNAUTHENTICATED_NAMES.contains(&it.message.as_str()));
+    }
+
     /// Checks the translation of one line, and warns of differences in meaning.
     fn check(&mut self, line: usize, rules: &str, origin: Origin) -> Result<(), String> {
         let rules = parse_rules(rules).map_err(|errors| {

@@ -148,6 +148,14 @@ impl Chain {
         self.0.is_empty()
     }
 
+    /// Whether a backend decides about clients without credentials.
+    #[must_use]
+    pub fn asks_without_password(&self) -> bool {
+        self.0.iter().any(|link| {
+matches!(&link.authenticator, Authenticator::Backend(it) if it.template.asks_without_password())
+})
+    }
+
     /// Whether the client satisfies the entry's listener list and precondition.
     fn applies_to(&self, link: &Link, auth: &AuthRequest<'_>) -> bool {
         let names = |link: &Link| link.listeners.iter().any(|name| **name == *auth.listener);

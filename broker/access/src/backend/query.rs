@@ -118,7 +118,12 @@ impl QueryTemplate {
 
     /// Whether clients without a password skip this backend.
     pub(super) fn needs_password(&self) -> bool {
-        !matches!(self, Self::Http(_)) || self.sends_password()
+        !matches!(self, Self::Http(_)) || self.sends_password() && !self.asks_without_password()
+    }
+
+    /// Whether the backend is configured to decide about clients without credentials.
+    pub(crate) const fn asks_without_password(&self) -> bool {
+        matches!(self, Self::Http(template) if template.asks_without_password)
     }
 
     /// Whether the backend returns a hash that the broker compares the password with.

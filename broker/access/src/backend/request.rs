@@ -52,6 +52,8 @@ pub struct RequestTemplate {
     headers: Vec<(Box<str>, Template)>,
     body: Vec<(Box<str>, Template)>,
     is_form: bool,
+    /// Whether clients without a password are authenticated too.
+    pub(crate) asks_without_password: bool,
 }
 
 /// An HTTP request that is ready to send. It may contain the client's password.
@@ -106,7 +108,15 @@ impl RequestTemplate {
             headers: fields(&settings.headers)?,
             body: fields(&settings.body)?,
             is_form,
+            asks_without_password: false,
         })
+    }
+
+    /// Sets whether clients without a password are authenticated too, with an empty one.
+    #[must_use]
+    pub const fn ask_without_password(mut self, asks: bool) -> Self {
+        self.asks_without_password = asks;
+        self
     }
 
     /// Whether any placeholder satisfies `predicate`.

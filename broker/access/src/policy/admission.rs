@@ -100,7 +100,9 @@ impl Policy {
             AuthDecision::Defer
         } else if is_verified_by_transport || self.allows_anonymous(principal) {
             AuthDecision::Accept
-        } else if self.settings.authenticated && self.settings.has_client_checks {
+        } else if self.settings.authenticated
+            && (self.settings.has_client_checks || self.settings.asks_without_password)
+        {
             AuthDecision::Defer
         } else {
             AuthDecision::Refuse(ReasonCode::NotAuthorized)

@@ -16,6 +16,7 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
     }
     if let Some(web_socket) = &listener.websocket
         && !web_socket.mqtt_path.starts_with('/')
+        && web_socket.mqtt_path != "*"
     {
         findings.add(
             &format!("{path}.websocket.mqtt_path"),

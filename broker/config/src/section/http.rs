@@ -18,6 +18,8 @@ section! {
         /// `${qos}` and `${retain}` for authorization. Empty: the client's identity and address, with its password or the requested
         /// operation, named like the placeholders.
         body: Pairs = "" => AtReload,
+        /// Also send authentication requests for clients without a password or user name, with empty values in their place.
+        ask_without_password: bool = "false" => AtReload,
         /// CA bundle (PEM) used to verify the server. Empty: the system's CAs.
         cacertfile: String = "" => AtReload,
         /// Client certificate (PEM) for mutual TLS. Empty: none.

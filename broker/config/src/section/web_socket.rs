@@ -6,7 +6,7 @@ use crate::value::{ByteCount, Limit, List};
 section! {
     /// WebSocket, for listeners of the kinds `ws` and `wss`.
     pub struct WebSocketConfig {
-        /// URL path of the WebSocket endpoint. Other paths get status 404.
+        /// URL path of the WebSocket endpoint, or `*` for any. Other paths get status 404.
         mqtt_path: String = "/mqtt",
         /// Accepted WebSocket subprotocols, by preference: the first one that the client offers is selected.
         supported_subprotocols: List<String> = "mqtt, mqttv3.1, mqtt-v3, mqtt-v3.1.1, mqtt-v5",

@@ -33,6 +33,11 @@ allow all
 const UNAUTHENTICATED_DENY: &str = "denies a user name, but some listener does not authenticate names, and Skein \
     would not apply the rule there. Configure authentication, or deny by client ID or address";
 
+const FILTERED: &str = "a wider subscription does not receive the topics that a rule denies. It is refused if it is \
+    shared, if a backend comes before the rule that allows it, or with an authorization hook";
+
+const DATABASE_DENY: &str = "a rule that denies topics also refuses every wider subscription";
+
 /// Translates `authentication` everywhere, and `authorization`.
 pub(super) fn translate(root: &mut Section, all: AuthScopes, paths: &Paths<'_>, draft: &mut Draft) {
     let authenticates_usernames = authentication(root, all, paths, draft);
@@ -51,6 +56,11 @@ pub(super) fn translate(root: &mut Section, all: AuthScopes, paths: &Paths<'_>, 
     }
     for source in enabled(section.take_list("sources"), draft) {
         let kind = text(source.get("type"));
+        match kind.as_str() {
+            "file" | "http" => {}
+            "built_in_database" => draft.differs(&source.name(), FILTERED),
+            _ => draft.differs(&source.name(), DATABASE_DENY),
+        }
         sources.extend(if kind == "file" {
             acl_file(source, authenticates_usernames, paths, draft)
         } else {
@@ -62,6 +72,11 @@ pub(super) fn translate(root: &mut Section, all: AuthScopes, paths: &Paths<'_>, 
         sources.push(json!({"type": "file", "rules": "deny all"}));
     }
     draft.set("authorization.sources", sources, "authorization.sources");
+    draft.set(
+        "authorization.filter_subscriptions",
+        "exceptions",
+        "authorization",
+    );
     apply(AUTHORIZATION, &section, "authorization", draft);
 }
 
@@ -198,7 +213,13 @@ fn acl_file(
             draft.error(&name, &error.to_string());
         }
     });
-    let translation = translation.ok()?;
+    let mut translation = translation.ok()?;
+    if translation.assume_filtering() {
+        draft.differs(&name, FILTERED);
+    }
+    if authenticates_usernames {
+        translation.assume_authenticated_names();
+    }
     for warning in &translation.warnings {
         draft.differs(&name, &warning.to_string());
     }

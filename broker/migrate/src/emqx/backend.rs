@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use broker_access::{Dialect, HashSettings, Purpose, SqlTemplate};
 use serde_json::{Value, json};
 
 use super::expression;
@@ -14,9 +15,6 @@ use crate::table::NO_SETTING;
 
 /// Keys that only select a variant, and so are not reported as dropped.
 const SELECTORS: [&str; 4] = ["algorithm", "bootstrap_type", "mongo_type", "use_jwks"];
-
-const MYSQL: &str = "the query must also select the `username` or `clientid` that it looks up, \
-    because MySQL ignores case; otherwise its clients are refused";
 
 /// The entry in Skein's keys. `kind` is its ID in the API.
 pub(super) fn translate(
@@ -41,7 +39,8 @@ pub(super) fn translate(
         Some("built_in_database") => built_in(kind, &mut entry, draft),
         Some("ldap") => ldap(kind, &mut entry),
         Some("mongodb") => mongodb(&mut entry, draft),
-        Some(database @ ("mysql" | "postgresql")) => sql(database, &mut entry, draft),
+        Some("http") if kind == "password_based:http" => entry.insert("ask_without_password", true),
+        Some("mysql" | "postgresql") => sql(kind, &mut entry, draft),
         _ => {}
     }
     let nested = nested_entry(kind, entry.fields.into());
@@ -144,13 +143,19 @@ fn ldap(kind: &str, entry: &mut Section) {
 
 fn mongodb(entry: &mut Section, draft: &mut Draft) {
     entry.set_default("filter", json!({}));
+    // EMQX saves this default with every authenticator. Any other value is an error.
+    let name = "clientid_override_field";
+    if entry.get(name) == "clientid_override" {
+        entry.take(name);
+        draft.lost(&entry.key(name), "a document can't replace the client ID");
+    }
     draft.drop_keys(entry, "limit", "Skein reads all of a client's rules");
     if entry.take("skip").is_some_and(|skip| skip != 0) {
         draft.error(&entry.key("skip"), "Skein can't skip documents");
     }
 }
 
-fn sql(database: &str, entry: &mut Section, draft: &mut Draft) {
+fn sql(kind: &str, entry: &mut Section, draft: &mut Draft) {
     let Some(query) = entry.take_text("query") else {
         return;
     };
@@ -162,8 +167,19 @@ fn sql(database: &str, entry: &mut Section, draft: &mut Draft) {
         let query = query.replace(&format!("'{bare}'"), &bare);
         query.replace(&format!("\"{bare}\""), &bare)
     });
-    if database == "mysql" {
-        draft.differs(&entry.key("query"), MYSQL);
+    let purpose = if kind.contains(':') {
+        Purpose::Authentication
+    } else {
+        Purpose::Authorization
+    };
+    let template = SqlTemplate::new(&unquoted, Dialect::MySql, purpose, HashSettings::default());
+    if let Some(template) = template.ok().filter(|_| kind.ends_with("mysql")) {
+        for column in template.required_columns() {
+            let how = format!(
+                "clients are refused unless it selects `{column}`, because MySQL ignores case"
+            );
+            draft.differs(&entry.key("query"), &how);
+        }
     }
     entry.insert("query", unquoted.trim());
 }

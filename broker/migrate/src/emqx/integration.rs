@@ -50,7 +50,7 @@ pub(crate) fn translate(root: &mut Section, draft: &mut Draft) {
             let kind = current_type(&kind);
             for (name, part) in named.take_sections() {
                 match TYPES.iter().find(|(known, _)| *known == kind) {
-                    None => all.draft.dropped(&part.name(), NO_TYPE),
+                    None => all.draft.lost(&part.name(), NO_TYPE),
                     Some((_, keys)) if role == "bridges" => all.bridge((kind, &name), keys, part),
                     Some(_) => all.part(role, (kind, &name), part),
                 }
@@ -120,7 +120,7 @@ impl Integration<'_> {
             {
                 parameters.insert("no_local", true);
             } else {
-                draft.dropped(&parameters.key("no_local"), NO_LOCAL);
+                draft.lost(&parameters.key("no_local"), NO_LOCAL);
             }
         }
         let mut local = parameters.take_section("local");
@@ -156,7 +156,7 @@ impl Integration<'_> {
     fn bridge(&mut self, (kind, name): (&str, &str), keys: &str, mut bridge: Section) {
         if keys.is_empty() && kind != "mqtt" {
             let why = "bridges of this type are translated only as connectors and actions, which EMQX 5.4 and later save";
-            return self.draft.dropped(&bridge.name(), why);
+            return self.draft.lost(&bridge.name(), why);
         }
         bridge.rename("kafka", "parameters");
         if kind == "mqtt" {
@@ -242,18 +242,22 @@ impl Integration<'_> {
         });
         if let Some(source) = missing {
             let why = format!("its source `{source}` is missing");
-            return self.draft.dropped(&rule.name(), &why);
+            return self.draft.lost(&rule.name(), &why);
         }
         let written = rule.take("actions").unwrap_or_default();
         let mut actions = Vec::new();
         for (index, action) in written.as_array().into_iter().flatten().enumerate() {
             match self.action(action) {
                 Some(action) => actions.push(action),
-                None => self.draft.dropped(
+                None => self.draft.lost(
                     &rule.key(&format!("actions[{index}]")),
                     "Skein does not have this action",
                 ),
             }
+        }
+        if actions.is_empty() && written.get(0).is_some() && rule.is_enabled() {
+            let why = "no action is left, so its output is discarded: add one, or remove the rule";
+            self.draft.incomplete(&rule.name(), why);
         }
         rule.insert("actions", actions);
         let from = rule.name();

@@ -8,7 +8,7 @@ use super::load::Paths;
 use super::tls::{self, Psk};
 use crate::draft::Draft;
 use crate::section::{Section, flag, text, words};
-use crate::table::Action::{Differs, Drop, Keep, KeepAs, Off, Try, TryMove};
+use crate::table::Action::{Differs, Drop, Keep, KeepAs, Lose, Off, Try, TryMove};
 use crate::table::{MISSING, Row, TUNING, apply, refuse_rest, unchanged, unlimited};
 
 /// The kinds of MQTT listeners, with the port of each. All but the last have an implied listener `default`.
@@ -53,7 +53,7 @@ const GATEWAY: &[Row] = &[
     ("enable mountpoint connection_required enable_qos3 predefined frame xml_dir translators", Keep),
     ("enable_stats idle_timeout gateway_id subs_resume heartbeat notify_type subscribe_qos publish_qos \
       lifetime_min lifetime_max qmode_time_window auto_observe update_msg_publish_condition", Try),
-    ("broadcast", Drop("Skein does not broadcast ADVERTISE")),
+    ("broadcast", Lose("Skein does not broadcast ADVERTISE")),
     ("clientinfo_override", Off("Skein can't replace the credentials of a gateway's clients")),
 ];
 
@@ -108,7 +108,7 @@ pub(super) fn translate(root: &mut Section, paths: &Paths<'_>, draft: &mut Draft
     for (name, gateway) in gateways.take_sections() {
         match GATEWAYS.into_iter().find(|known| *known == name) {
             Some(name) => all.gateway(name, gateway, draft),
-            None => draft.dropped(&gateway.name(), "Skein does not have this gateway"),
+            None => draft.lost(&gateway.name(), "Skein does not have this gateway"),
         }
     }
     refuse_rest(&gateways, draft);

@@ -12,7 +12,7 @@ use crate::MigrationError;
 use crate::draft::Draft;
 use crate::limits::DEPTH_MAX;
 use crate::recognize::{emqx_variables, is_emqx_4, is_mosquitto};
-use crate::section::{Section, text};
+use crate::section::{Section, indexed, text};
 
 const BASE: &str = "base.hocon";
 const CLUSTER: &str = "cluster.hocon";
@@ -34,6 +34,11 @@ const FILE_KEYS: [&str; 6] = [
 /// Variables without `__` that are settings; the last three only in EMQX 4.
 const ROOT_VARIABLES: &str = "authentication authorization listeners gateway exhook zones mqtt rewrite \
     allow_anonymous acl_nomatch acl_file";
+
+/// Settings that are lists, wherever they stand. Elsewhere a number is a name, such as a rule's.
+const LIST_KEYS: &str = "access_rules actions authentication check_origins checks ciphers client_attrs_init core_nodes \
+    excludes fallback_actions ids is_match kafka_ext_headers predefined rewrite seeds servers sources \
+    static_clientids supported_subprotocols tags topics verify_claims versions";
 
 /// EMQX's directories, to which its paths are relative.
 pub(super) struct Paths<'a> {
@@ -164,9 +169,26 @@ pub(super) fn load<'a>(
     {
         return Err(MigrationError::new("the input", EMQX_4));
     }
+    numbered_to_lists(&mut tree);
     paths.resolve_all(&mut tree);
     let fields = tree.as_object().cloned().unwrap_or_default();
     Ok((Section::new("", fields), paths))
+}
+
+/// Turns the objects that numbered keys and variables make, as in `EMQX_REWRITE__1__ACTION`, into lists.
+fn numbered_to_lists(value: &mut Value) {
+    for item in value.as_array_mut().into_iter().flatten() {
+        numbered_to_lists(item);
+    }
+    for (name, member) in value.as_object_mut().into_iter().flatten() {
+        if let Some(items) = member.as_object().and_then(indexed)
+            && !items.is_empty()
+            && LIST_KEYS.split_whitespace().any(|key| key == name)
+        {
+            *member = items.into_iter().map(|(_, item)| item.clone()).collect();
+        }
+        numbered_to_lists(member);
+    }
 }
 
 /// A higher precedence overrides a lower one. Environment variables have 3.

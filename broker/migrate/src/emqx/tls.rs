@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::load::Paths;
+use crate::certificates::complete_chain;
 use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
 use crate::draft::Draft;
 use crate::section::{Section, flag, text, words};
@@ -86,6 +87,7 @@ pub(super) fn translate(
     } else if !certificate(&mut tls, &listener.name(), paths, draft) {
         return None;
     }
+    complete_chain(&mut tls, "cacertfile", draft);
     if verifies {
         tls.set_default(
             "cacertfile",
@@ -129,7 +131,7 @@ pub(super) fn certificate(
     if *tls.get("certfile") == example {
         if !Path::new(&example).exists() {
             let why = format!("its certificate is EMQX's default, {example}, which does not exist");
-            draft.dropped(listener, &why);
+            draft.lost(listener, &why);
             return false;
         }
         let why = "if this is still EMQX's example certificate, replace it: its key is public";

@@ -36,6 +36,7 @@ pub(super) fn translate(listeners: &[ListenerAuth], draft: &mut Draft) {
         sources.push(json!({"type": "file", "rules": rules}));
     }
     draft.set("authorization.sources", sources, "acl_file");
+    draft.set("authorization.filter_subscriptions", "all", "acl_file");
     draft.set("authorization.no_match", "deny", "acl_file");
 }
 
@@ -97,7 +98,7 @@ fn authentication(listeners: &[ListenerAuth], draft: &mut Draft) {
 /// The rules of an ACL file that `listeners` use.
 fn acl(file: &str, listeners: &[&ListenerAuth], draft: &mut Draft) -> String {
     let text = read(Path::new(file)).map_err(|why| draft.error(file, &why));
-    let translation = match rules_of_mosquitto(&text.unwrap_or_default()) {
+    let mut translation = match rules_of_mosquitto(&text.unwrap_or_default()) {
         Ok(translation) => translation,
         Err(errors) => {
             for error in errors {
@@ -106,11 +107,20 @@ fn acl(file: &str, listeners: &[&ListenerAuth], draft: &mut Draft) -> String {
             return String::new();
         }
     };
+    let is_unauthenticated =
+        |it: &&ListenerAuth| it.allows_anonymous && !it.has_identity && it.password_file.is_none();
+    if translation.assume_filtering() {
+        draft.differs(
+            file,
+            "a shared subscription is refused unless the client may read all of its topics",
+        );
+    }
+    if !listeners.iter().any(is_unauthenticated) {
+        translation.assume_authenticated_names();
+    }
     for warning in &translation.warnings {
         draft.differs(file, &warning.to_string());
     }
-    let is_unauthenticated =
-        |it: &&ListenerAuth| it.allows_anonymous && !it.has_identity && it.password_file.is_none();
     let mut rules = translation.rules.lines();
     if listeners.iter().any(is_unauthenticated) && rules.any(|rule| rule.starts_with("deny user "))
     {

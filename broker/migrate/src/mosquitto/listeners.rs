@@ -3,10 +3,11 @@
 use serde_json::Value;
 
 use super::read::Options;
+use crate::certificates::complete_chain;
 use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
 use crate::draft::Draft;
 use crate::section::{Section, words};
-use crate::table::Action::{Drop, KeepAs, Move, Off};
+use crate::table::Action::{Drop, KeepAs, Lose, Move, Off};
 use crate::table::{MISSING, Row, apply, unchanged, unlimited};
 
 #[rustfmt::skip]
@@ -18,14 +19,14 @@ const LISTENER: &[Row] = &[
     ("bind_interface", Off("Skein binds addresses: give the interface's address after the port of `listener` instead")),
     ("use_username_as_clientid", Off("Skein does not derive the client ID from the user name")),
     ("tls_engine tls_engine_kpass_sha1", Off("Skein reads keys only from files")),
-    ("http_dir", Drop("Skein does not serve files")),
+    ("http_dir", Lose("Skein does not serve files")),
     ("dhparamfile tls_keyform", MISSING),
 ];
 
 #[rustfmt::skip]
 const SECURITY: &[Row] = &[
     ("auth_plugin plugin", Off("Mosquitto's plugins can't be translated: configure Skein's authentication backends, and remove this option")),
-    ("allow_zero_length_clientid auto_id_prefix", Drop("Skein assigns an ID of its own form to a client without one")),
+    ("allow_zero_length_clientid auto_id_prefix", Lose("Skein assigns an ID of its own form to a client without one")),
     ("auth_plugin_deny_special_chars", Drop("it is for plugins")),
 ];
 
@@ -42,7 +43,8 @@ pub(super) struct ListenerAuth {
     pub(super) acl_file: Option<String>,
 }
 
-pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<ListenerAuth> {
+/// Takes all listeners, including the default one, and returns whether that is the implied local one.
+fn take_listeners(options: &mut Options, draft: &mut Draft) -> (Vec<Section>, bool) {
     let mut all = core::mem::take(&mut options.listeners);
     let mut default = core::mem::take(&mut options.default_listener);
     let is_named = default.has("port") || default.has("bind_address");
@@ -66,6 +68,11 @@ pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Listene
             "it precedes the first `listener`, and so applies to none of them",
         );
     }
+    (all, is_local)
+}
+
+pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<ListenerAuth> {
+    let (all, is_local) = take_listeners(options, draft);
     if !all.iter().any(|listener| listener.has("psk_hint")) {
         draft.drop_keys(
             &mut options.security,
@@ -87,6 +94,9 @@ pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Listene
         let key = format!("listeners.{kind}.{name}");
         let from = listener.key("listener");
         draft.set(&format!("{key}.bind"), bind(&mut listener), &from);
+        if matches!(kind, "ws" | "wss") {
+            draft.set(&format!("{key}.websocket.mqtt_path"), "*", &from);
+        }
         zone(&mut listener, (&key, &format!("{kind}_{name}")), draft);
         let has_identity = tls(&mut listener, &mut security, &key, draft);
         if listener.has("mount_point") {
@@ -123,11 +133,11 @@ fn kind(listener: &mut Section, draft: &mut Draft) -> &'static str {
     let from = listener.key("protocol");
     match listener.take_text("protocol").as_deref() {
         Some("websockets") => {
-            draft.differs(
-                &from,
-                "clients must ask for the path `/mqtt`, or for `websocket.mqtt_path`",
-            );
-            if is_secure { "wss" } else { "ws" }
+            if is_secure {
+                "wss"
+            } else {
+                "ws"
+            }
         }
         other => {
             if other.is_some_and(|it| it != "mqtt") {
@@ -177,6 +187,7 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
     let set = |draft: &mut Draft, name: &str, value: Value| {
         draft.set(&format!("{key}.ssl_options.{name}"), value, &from);
     };
+    complete_chain(listener, "cafile", draft);
     let has_psk = listener.take("psk_hint").is_some();
     let is_secure = has_psk || listener.has("certfile") || listener.has("keyfile");
     let verifies = listener.take_flag("require_certificate") == Some(true);

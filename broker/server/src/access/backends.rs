@@ -138,6 +138,7 @@ impl BackendBuilder<'_> {
         let path = self.path;
         let request = RequestTemplate::new(&settings, self.purpose);
         let request = request.map_err(|error| anyhow!("`{path}.http`: {error}"))?;
+        let request = request.ask_without_password(config.ask_without_password);
         let trust = http_trust(path, &config.url, config)?;
         let root = root(&config.url);
         let service = Service::Http(HttpServer { root, trust });

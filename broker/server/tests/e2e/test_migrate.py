@@ -1,12 +1,14 @@
 """`skein config migrate`: a translated configuration admits and refuses the clients that the original does."""
 
 import os
+import socket
 import subprocess
 
 import pytest
 
 import transports
 import wire
+from backends import Http
 from bridges import await_status
 from broker import HOST, binary, free_port, until
 from databases import SECRET, Server
@@ -98,6 +100,17 @@ def decisions(ports) -> dict:
     return found
 
 
+def deliveries(ports) -> list:
+    """What a restricted user is granted and receives."""
+    with RawClient((HOST, ports[0])) as writer, RawClient((HOST, ports[1])) as reader:
+        writer.connect("writer")
+        reader.connect("reader", user="bob", password=SECRET)
+        codes = [reader.subscribe(it).code for it in ("#", "b/secret")]
+        for topic in ("lobby", "b/secret", "b/1"):
+            writer.publish(topic, qos=1)
+        return [*codes, reader.message().topic]
+
+
 def test_skein_decides_like_mosquitto(mosquitto, start):
     expected = decisions(mosquitto.ports)
     assert expected[1, "bob", "b/1"] and not expected[1, "bob", "b/secret"] and not expected[3, "anonymous"]
@@ -105,6 +118,45 @@ def test_skein_decides_like_mosquitto(mosquitto, start):
     mosquitto.write("copy.conf", mosquitto.configuration(ports))
     start(text=migrated(mosquitto.folder, "mosquitto", "copy.conf"))
     assert decisions(ports) == expected
+    assert deliveries(ports) == deliveries(mosquitto.ports) == [0, 0, "b/1"]
+
+
+def test_a_websocket_listener_of_mosquitto_serves_any_path(start, tmp_path):
+    port = free_port()
+    (tmp_path / "m.conf").write_text(f"listener {free_port()} {HOST}\nlistener {port} {HOST}\nprotocol websockets\n")
+    start(text=migrated(tmp_path, "mosquitto", "m.conf"))
+    for path in (b"/", b"/mqtt", b"/a/b?c=d"):
+        with socket.create_connection((HOST, port), 10) as stream:
+            stream.sendall(transports.request().replace(b"/mqtt", path, 1))
+            assert transports.read_head(stream).startswith(b"HTTP/1.1 101 ")
+
+
+def test_an_http_service_of_emqx_decides_about_clients_without_a_password(start, tmp_path, request):
+    admitted = {("meter", "")}
+    service = Http(lambda it: {"result": "allow" if (it["username"], it["password"]) in admitted else "deny"})
+    request.addfinalizer(service.stop)
+    port = free_port()
+    (tmp_path / "emqx.conf").write_text(
+        f"""listeners {{ tcp.default.bind = "{HOST}:{port}", ws.default.enable = false }}
+            authentication {{ mechanism = password_based, backend = http, url = "{service.url()}" }}"""
+    )
+    start(text=migrated(tmp_path, "emqx", "emqx.conf"))
+    assert admits(port, user="meter") and not admits(port, user="other") and not admits(port)
+    admitted.add(("", ""))
+    assert admits(port)
+
+
+def test_the_summary_begins_with_what_changes_and_a_rule_without_actions_fails(tmp_path):
+    (tmp_path / "emqx.conf").write_text(
+        """node.cookie = x
+           actions.rabbitmq.out.connector = out
+           rule_engine.rules.r { sql = "SELECT * FROM \\"t\\"", actions = ["rabbitmq:out"] }"""
+    )
+    done = skein(tmp_path, "config", "migrate", "--from", "emqx", "emqx.conf")
+    changes, tasks, others = done.stderr.split("\n\n")
+    assert changes.startswith("What will behave differently:\nerror: rule_engine.rules.r: no action is left")
+    assert "actions.rabbitmq.out" in changes and "cluster.hocon" in tasks and "node.cookie" in others
+    assert done.returncode == 1 and "SELECT" in done.stdout
 
 
 def test_a_bridge_forwards_both_ways_without_a_loop(mosquitto, start, tmp_path):

@@ -46,7 +46,7 @@ pub(crate) fn answer(
     if is_http_1_1 && headers.only("Host").is_none() {
         return Err(UpgradeError::Malformed);
     }
-    if path(request.path.unwrap_or_default()) != settings.path {
+    if path(request.path.unwrap_or_default()) != settings.path && settings.path != "*" {
         return Err(UpgradeError::Path);
     }
     match request.method {

@@ -16,6 +16,11 @@ const ALLOW_WIDER: &str = "a subscription wider than this topic (such as `#`) is
 const ALLOW_LAST_PLUS: &str = "a subscription with `#` in place of the last `+` is not covered by \
     this rule, although EMQX may accept it";
 
+/// The warnings that do not apply to filtered subscriptions.
+pub(super) const WIDE_SUBSCRIPTIONS: [&str; 2] = [DENY_OVERLAP, ALLOW_WIDER];
+/// The warnings that do not apply if every user name is authenticated.
+pub(super) const UNAUTHENTICATED_NAMES: [&str; 2] = [DENY_BY_NAME, ALLOW_BY_NAME];
+
 /// The broker whose rules are translated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
