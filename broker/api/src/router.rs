@@ -25,7 +25,7 @@ use crate::routes::access::acl::{self, transfer};
 use crate::routes::access::users::{self, generate, import};
 use crate::routes::access::{bans, providers};
 use crate::routes::accounts::{api_keys, login};
-use crate::routes::clients::{self, messages, slow, subscribe, subscriptions, why};
+use crate::routes::clients::{self, messages, refusals, slow, subscribe, subscriptions, why};
 use crate::routes::cluster::{evacuation, join, leave, nodes};
 use crate::routes::messages::{delayed, publish, retained, retained_tree, topics};
 use crate::routes::monitoring::topic_metrics::{self, TopicCounter};
@@ -174,6 +174,7 @@ fn api_routes() -> OpenApiRouter<BrokerHandle> {
 fn diagnostics() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(why::why))
+        .routes(routes!(refusals::list_refusals))
         .routes(routes!(drops::list_drops))
         .routes(routes!(watch::watch))
         .routes(routes!(live_topics::watch_topics))

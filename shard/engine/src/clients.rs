@@ -68,7 +68,7 @@ pub(crate) use self::backpressure::{ActiveBlock, Backpressure};
 pub(crate) use self::connection::{Connection, UNARMED};
 pub(crate) use self::dedup::served;
 pub(crate) use self::deliver::Delivered;
-pub(crate) use self::diagnostics::{topic_of, waited};
+pub(crate) use self::diagnostics::{Refusal, topic_of, waited};
 pub(crate) use self::listeners::{Drain, Listeners};
 pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, Pending, Prefetching, ResumeCheck, Wait,

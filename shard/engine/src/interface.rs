@@ -30,7 +30,7 @@ pub use self::control::{
     Credentials, MemoryPressure, OwnedPrincipal,
 };
 pub use self::diagnostics::{
-    Denial, DeniedAction, DenyReason, Diagnostic, DropSample, SampledDrop,
+    Denial, DeniedAction, DenyReason, Diagnostic, DropSample, RefusalView, SampledDrop,
 };
 pub use self::input::{Input, Next, Received};
 pub use self::output::{Output, Outputs};

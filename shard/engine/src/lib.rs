@@ -47,13 +47,13 @@ pub use interface::{
     Evacuation, GroupPick, Handover, Input, InterestOptions, InterestUpdate, Interested,
     ListCursor, ListPage, MemoryPressure, MessageView, MessagesOf, MessagesPage, Next, NotRetained,
     Output, Outputs, OwnedPrincipal, PageRequest, PeerIncarnation, Picks, Publish, PublishBatch,
-    PublishRequest, Received, RequestId, RetainedChunk, RetainedPage, RetainedQuery, RetainedView,
-    Retaining, RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView, StreamPage,
-    StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter, SubscriptionView,
-    TopicCounts, TraceEvent, TraceTarget,
+    PublishRequest, Received, RefusalView, RequestId, RetainedChunk, RetainedPage, RetainedQuery,
+    RetainedView, Retaining, RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView,
+    StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter,
+    SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
-pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, Traffic};
+pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, RefusalCause, Traffic};
 pub use rules::{
     BufferEvent, BufferLevel, BufferTarget, Lineage, RuleAction, RuleCount, RuleCounters,
     RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,

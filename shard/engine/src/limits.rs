@@ -130,6 +130,15 @@ pub const ATTRIBUTE_BYTES_MAX: usize = 256;
 /// Bytes of CONNECT user properties available for deriving attributes. Full: the rest is omitted.
 pub const USER_PROPERTY_BYTES_MAX: usize = 4096;
 
+/// Refused clients that a shard remembers per cause. Beyond it, the oldest is forgotten.
+pub const REFUSALS_PER_CAUSE_MAX: usize = 256;
+
+/// Refusals per cause in a shard's answer to one query. Older ones are left out.
+pub const REFUSALS_LISTED_MAX: usize = 20;
+
+/// Length of the client ID and of the detail of a refusal. The rest is cut.
+pub const REFUSAL_TEXT_BYTES_MAX: usize = 256;
+
 /// Denials that a shard reports per second. Full: the rest is only counted.
 pub const DENIALS_PER_S_MAX: u64 = 50;
 

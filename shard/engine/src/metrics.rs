@@ -4,10 +4,12 @@ mod counters;
 mod gauges;
 mod histogram;
 mod latency;
+mod refusal;
 mod traffic;
 
 pub use self::counters::Counters;
 pub use self::gauges::Gauges;
 pub use self::histogram::Histogram;
 pub use self::latency::{Durations, Latencies};
+pub use self::refusal::RefusalCause;
 pub use self::traffic::Traffic;

@@ -6,6 +6,7 @@ use quinn_proto::{ConnectionHandle, Dir, Event, StreamEvent, Transmit};
 use shard_table::Key;
 use wire_message::{Instant, ShardId};
 
+use crate::failure::Failures;
 use crate::{LossReason, Output, QuicPeer, StreamId};
 
 /// Marker type for [`QuicKey`].
@@ -193,7 +194,12 @@ impl Connection {
     }
 
     /// Converts pending connection and stream events into outputs.
-    pub(crate) fn poll_events(&mut self, connection: QuicKey, out: &mut Vec<Output>) {
+    pub(crate) fn poll_events(
+        &mut self,
+        connection: QuicKey,
+        failures: &mut Failures,
+        out: &mut Vec<Output>,
+    ) {
         let tag = self.tag;
         while let Some(event) = self.quic.poll() {
             match event {
@@ -204,6 +210,9 @@ impl Connection {
                 Event::Connected => self.establish(connection, Phase::Established, out),
                 Event::ConnectionLost { reason } => {
                     let is_reported = self.is_known();
+                    if !is_reported && self.phase == Phase::Handshaking {
+                        failures.add_error(self.address(), &reason);
+                    }
                     self.phase = Phase::Lost;
                     if is_reported {
                         let reason = LossReason::of(&reason);

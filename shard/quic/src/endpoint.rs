@@ -25,6 +25,7 @@ use crate::clock::{Clock, TokenTime};
 use crate::congestion::FlooredNewRenoFactory;
 use crate::connection::{Connection, OfQuic, Origin, QuicKey};
 use crate::connection_id::{Generator, SteeringKey};
+use crate::failure::{FailedHandshake, Failures};
 use crate::limits::{
     INCOMING_BYTES_MAX, INCOMING_TOTAL_BYTES_MAX, INITIAL_STREAMS_MAX, PACKETS_PER_ACKNOWLEDGEMENT,
     RECEIVED_BYTES_MAX, RESET_INTERVAL, RETRY_TOKEN_LIFETIME, TIMERS_PER_CALL_MAX,
@@ -73,6 +74,7 @@ pub struct Endpoint {
     token_seed: [u8; 32],
     clock: Clock,
     counts: EndpointCounts,
+    failures: Failures,
 }
 
 impl Endpoint {
@@ -131,6 +133,7 @@ impl Endpoint {
             token_seed: identity.seed,
             clock: Clock::new(identity.clock_start),
             counts: EndpointCounts::default(),
+            failures: Failures::default(),
         };
         if let Some(tls) = tls {
             endpoint.replace_tls(tls)?;
@@ -207,6 +210,11 @@ impl Endpoint {
     #[must_use]
     pub const fn counts(&self) -> EndpointCounts {
         self.counts
+    }
+
+    /// Takes the clients' attempts that have failed since the last call. They have no [`Output`].
+    pub fn take_failures(&mut self) -> Vec<FailedHandshake> {
+        core::mem::take(&mut self.failures.0)
     }
 
     /// The peer's last validated address; `None` for a stale key.

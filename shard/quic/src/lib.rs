@@ -19,6 +19,7 @@ mod congestion;
 mod connection;
 mod connection_id;
 mod endpoint;
+mod failure;
 mod limits;
 mod output;
 mod settings;
@@ -30,5 +31,6 @@ pub use endpoint::{
     ConnectError, Endpoint, EndpointMessage, QuicClient, ReadError, StreamRead, UnsuitableTls,
     WriteError,
 };
+pub use failure::{FailedHandshake, HandshakeError};
 pub use output::{LossReason, Output, QuicPeer, StreamId};
 pub use settings::{EndpointCounts, EndpointIdentity, EndpointSettings};

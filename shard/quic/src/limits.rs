@@ -44,3 +44,6 @@ pub(crate) const SESSION_CACHE_MAX: usize = 4096;
 /// Minimum interval between stateless resets. It is short because after a restart every client
 /// needs one. Full: the packet is ignored, and a later one may trigger the reset.
 pub(crate) const RESET_INTERVAL: Duration = Duration::from_micros(50);
+
+/// Failed handshakes that wait for the caller. Further ones appear only in the endpoint's counts.
+pub(crate) const FAILURES_MAX: usize = 1024;

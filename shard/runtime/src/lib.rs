@@ -35,6 +35,7 @@ mod listeners;
 mod listening;
 mod mailbox;
 mod quic;
+mod refusal;
 mod reply_sender;
 mod rings;
 mod shard;

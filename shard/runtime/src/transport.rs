@@ -7,14 +7,16 @@ mod settings;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use shard_engine::TransportInfo;
+use shard_engine::{RefusalCause, TransportInfo};
 use shard_tls::{Progress, TlsConnection, TlsError};
 use wire_framing::{FrameError, ProxyHeader, WebSocket, WebSocketError};
 
+use self::info::Opening;
 use crate::by_connection::ByConnection;
 use crate::gateway::Stream;
 use crate::handshakes::HandshakeResult;
 use crate::limits::CONTROL_BYTES_MAX;
+use crate::refusal;
 use crate::unread::Unread;
 
 pub use settings::{CertificateName, SharedTls, TransportSettings, WebSocketTransport};
@@ -32,8 +34,8 @@ pub(crate) struct Transport {
     web_socket: Option<WebSocket>,
     /// The translator, on a gateway listener. The outer layers then carry its protocol instead of MQTT.
     pub(crate) gateway: Option<Box<Stream>>,
-    /// The client's address and identity, until they are passed to the engine.
-    info: Option<Box<TransportInfo>>,
+    /// What the handshakes have found, until the first MQTT bytes.
+    opening: Option<Box<Opening>>,
     /// Whether the socket's peer is a trusted proxy.
     trusted: bool,
     /// Whether the access rules allow the client's address, as currently known.
@@ -110,7 +112,7 @@ impl Transport {
                 .gateway
                 .as_ref()
                 .map(|gateway| Box::new(Stream::new(gateway, peer))),
-            info: Some(Box::default()),
+            opening: Some(Box::default()),
             trusted,
             admitted: settings.access.admit(peer.ip()),
             staged: Vec::new(),
@@ -127,7 +129,7 @@ impl Transport {
 
     /// Sets the information that is known when the connection is accepted.
     pub(crate) fn set_info(&mut self, info: TransportInfo) {
-        self.info = Some(Box::new(info));
+        self.update_info(|own| *own = info);
     }
 
     /// Whether the transport has ended and the client's address is denied.
@@ -145,8 +147,13 @@ impl Transport {
         self.ended || self.pending_frames.is_some()
     }
 
-    /// Stops accepting input.
-    pub(crate) const fn end(&mut self) {
+    /// Stops accepting input. Before the first MQTT bytes, that is a refusal with this cause.
+    pub(crate) fn end(&mut self, cause: RefusalCause, detail: &dyn core::fmt::Display) {
+        if let Some(opening) = &mut self.opening {
+            opening
+                .failure
+                .get_or_insert_with(|| (cause, detail.to_string()));
+        }
         self.ended = true;
     }
 
@@ -223,9 +230,10 @@ impl Transport {
             }
             Ok(None) => {
                 self.proxy = Some(header.into());
+                self.set_unfinished(Some("it closed the connection in its PROXY header"));
                 LayerOutcome::Continue
             }
-            Err(error) => self.fail(&error),
+            Err(error) => self.fail(RefusalCause::ProxyProtocol, &error),
         }
     }
 
@@ -280,7 +288,7 @@ impl Transport {
     }
 
     fn receive_tls(&mut self, bytes: &[u8], scratch: &mut Scratch) -> LayerOutcome {
-        if self.tls.is_none() {
+        if self.tls.is_none() || bytes.is_empty() {
             self.receive_web_socket(bytes, scratch);
             return LayerOutcome::Continue;
         }
@@ -315,12 +323,16 @@ impl Transport {
         }
         match progress {
             Ok(Progress::HelloWaiting) => LayerOutcome::HelloWaiting,
-            Ok(Progress::Handshaking | Progress::Established) => LayerOutcome::Continue,
+            Ok(Progress::Handshaking) => {
+                self.set_unfinished(Some("it closed the connection in the TLS handshake"));
+                LayerOutcome::Continue
+            }
+            Ok(Progress::Established) => LayerOutcome::Continue,
             Ok(Progress::PeerClosed) => {
                 self.ended = true;
                 LayerOutcome::Continue
             }
-            Err(error) => self.fail(&error),
+            Err(error) => self.fail(refusal::of_tls(&error), &error),
         }
     }
 
@@ -336,6 +348,9 @@ impl Transport {
         let mut reply = core::mem::take(&mut scratch.reply);
         let settings = settings.for_peer(self.trusted);
         let received = web_socket.receive(bytes, settings, &mut scratch.plain, &mut reply);
+        if self.opening.is_some() && reply.is_empty() && !web_socket.is_open() {
+            self.set_unfinished(Some("it closed the connection in its HTTP request"));
+        }
         self.reply(&reply, &mut scratch.wire);
         reply.clear();
         scratch.reply = reply;
@@ -355,15 +370,15 @@ impl Transport {
             }
             Err(error) => {
                 self.frame_too_large = matches!(error, WebSocketError::Frame(FrameError::TooLarge));
-                self.fail(&error);
+                self.fail(RefusalCause::WebSocket, &error);
             }
         }
     }
 
     /// Ends the transport after a protocol error. The failing layer has already written its error response.
-    fn fail(&mut self, error: &dyn core::fmt::Display) -> LayerOutcome {
+    fn fail(&mut self, cause: RefusalCause, error: &dyn core::fmt::Display) -> LayerOutcome {
         tracing::debug!(code = "transport_refused", %error, "A transport refused what the peer sent");
-        self.ended = true;
+        self.end(cause, error);
         LayerOutcome::Continue
     }
 }

@@ -79,6 +79,7 @@ const PREFIXES: &[(&str, Scope)] = &[
     ("/api/v5/publish", Scope::Publish),
     ("/api/v5/queue", Scope::Connections),
     ("/api/v5/queues", Scope::Connections),
+    ("/api/v5/refusals", Scope::Connections),
     ("/api/v5/rule_events", Scope::DataIntegration),
     ("/api/v5/rule_test", Scope::DataIntegration),
     ("/api/v5/rules", Scope::DataIntegration),

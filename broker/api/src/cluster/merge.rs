@@ -37,6 +37,8 @@ pub(super) enum Merge {
     Backlog,
     /// Drop counts are summed by reason, and the newest examples are kept.
     Drops,
+    /// The refusals of all nodes, the newest first.
+    Refusals,
     /// The newest errors across all nodes.
     Errors,
     /// The log sizes by node, for one trace or a list of them.
@@ -92,6 +94,7 @@ impl Merge {
                         merge_drops,
                     );
                 }
+                Self::Refusals => merge_newest_first(&mut first["data"], other["data"].take()),
                 Self::Errors => {
                     append_rows(first, other);
                     sort(first, |error| Reverse(error["at"].as_u64()), ERRORS_MAX);
@@ -223,12 +226,14 @@ fn merge_diagnostics(why: &mut Value, mut other: Value) {
         (why["node"], why["now"]) = (other["node"].take(), other["now"].take());
         why["state"] = other["state"].take();
     }
-    append_rows(&mut why["troubles"], other["troubles"].take());
-    sort(
-        &mut why["troubles"],
-        |diagnostic| Reverse(diagnostic["last_at"].to_string()),
-        usize::MAX,
-    );
+    for list in ["troubles", "refusals"] {
+        merge_newest_first(&mut why[list], other[list].take());
+    }
+}
+
+fn merge_newest_first(rows: &mut Value, more: Value) {
+    append_rows(rows, more);
+    sort(rows, |row| Reverse(row["last_at"].to_string()), usize::MAX);
 }
 
 #[cfg(test)]

@@ -65,6 +65,7 @@ fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
         }
         ["monitor"] => FanOut::Gather(Merge::History),
         ["drops"] => FanOut::Gather(Merge::Drops),
+        ["refusals"] => FanOut::Gather(Merge::Refusals),
         ["nodes"] => FanOut::Gather(Merge::Nodes),
         ["slow_subscriptions"] => FanOut::Gather(Merge::Slowest),
         ["trace"] => FanOut::Gather(Merge::Traces),

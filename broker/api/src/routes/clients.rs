@@ -2,6 +2,7 @@
 
 pub(crate) mod messages;
 mod query;
+pub(crate) mod refusals;
 pub(crate) mod slow;
 mod stored;
 pub(crate) mod subscribe;

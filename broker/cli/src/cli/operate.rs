@@ -90,7 +90,7 @@ pub enum OperateCommand {
     Trace(TraceCommand),
     /// Diagnose a client: show its state and its recent drops, denials and disconnects
     Why {
-        /// Client ID
+        /// Client ID, or an IP address to find failed handshakes too
         client: String,
         /// Only what concerns this topic, without the listener's mount point
         topic: Option<String>,

@@ -1,6 +1,7 @@
 //! `skein why`: diagnoses a client.
 
 use std::io::Write;
+use std::net::IpAddr;
 
 use serde_json::Value;
 
@@ -21,13 +22,27 @@ pub(super) fn why(
     if json {
         return Ok(writeln!(out, "{why:#}")?);
     }
-    for sentence in why["now"].as_array().into_iter().flatten() {
+    let has_session = !why["node"].is_null();
+    let is_address = !has_session && client.parse::<IpAddr>().is_ok();
+    for sentence in why["now"]
+        .as_array()
+        .filter(|_| !is_address)
+        .into_iter()
+        .flatten()
+    {
         writeln!(out, "{}", sentence.as_str().unwrap_or_default())?;
     }
     let problems = why["troubles"].as_array().map_or(&[][..], Vec::as_slice);
-    if problems.is_empty() {
+    let refusals = why["refusals"].as_array().map_or(&[][..], Vec::as_slice);
+    if problems.is_empty() && refusals.is_empty() {
         writeln!(out, "\nNo recent problems are recorded for this client.")?;
-    } else {
+        if !has_session && !is_address {
+            writeln!(
+                out,
+                "A failed handshake has no client ID: try its IP address."
+            )?;
+        }
+    } else if !problems.is_empty() {
         writeln!(
             out,
             "\n{:<19} {:>7} {:<11} WHAT",
@@ -37,7 +52,30 @@ pub(super) fn why(
     for problem in problems {
         writeln!(out, "{}", line(problem))?;
     }
+    for refusal in refusals {
+        writeln!(out, "\n{}", paragraph(refusal))?;
+    }
     Ok(())
+}
+
+/// Formats a refusal. Strangers choose some of its text, so control characters are replaced.
+fn paragraph(refusal: &Value) -> String {
+    let field = |name: &str, prefix: &str| match refusal[name].as_str() {
+        None | Some("") => String::new(),
+        Some(text) => [prefix, &text.replace(char::is_control, "\u{FFFD}")].concat(),
+    };
+    let last = to_second(refusal["last_at"].as_str().unwrap_or_default());
+    [
+        field("ip_address", "Refused: "),
+        field("clientid", ", client "),
+        field("listener", ", listener "),
+        field("node", ", node "),
+        format!("\n  Times:  {}, last at {last} UTC", refusal["times"]),
+        field("message", "\n  Cause:  "),
+        field("detail", "\n  Detail: "),
+        field("remedy", "\n  Remedy: "),
+    ]
+    .concat()
 }
 
 /// Formats a problem as a table row.

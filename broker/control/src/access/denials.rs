@@ -10,7 +10,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 use std::sync::Arc;
 
-use shard_engine::{ClientAttributes, Denial};
+use shard_engine::{ClientAttributes, Denial, RefusalCause};
 use store_model::UnixMillis;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::Instant;
@@ -53,6 +53,8 @@ pub struct DenialEvent {
     pub topic: Box<str>,
     /// The reason code. The client receives it only if its protocol version allows.
     pub reason_code: u8,
+    /// The cause of a failed handshake, or of a CONNECT that was refused without an access decision.
+    pub cause: Option<RefusalCause>,
     /// An explanation that names the rule and its line, the authenticator, or the ban.
     pub why: Box<str>,
     /// The number of denials.
@@ -94,6 +96,7 @@ impl DenialEvent {
             attributes: ClientAttributes::default(),
             topic: Box::default(),
             reason_code: 0,
+            cause: None,
             why: "too many denials at once to record individually".into(),
             times,
             topics: 0,
@@ -194,6 +197,7 @@ impl Aggregator {
             ?attributes,
             topic,
             reason_code,
+            cause = event.cause.map(RefusalCause::name),
             why,
             times,
             topics,

@@ -7,7 +7,7 @@ const TLS13: &str = "tlsv1.3";
 const TLCP: &str = "tlcp";
 
 /// The suites that listeners negotiate; each belongs to one protocol.
-const SUITES: [(&str, &str); 18] = [
+const SUITES: [(&str, &str); 32] = [
     (TLS13, "TLS_AES_128_GCM_SHA256"),
     (TLS13, "TLS_AES_256_GCM_SHA384"),
     (TLS13, "TLS_CHACHA20_POLY1305_SHA256"),
@@ -26,7 +26,24 @@ const SUITES: [(&str, &str); 18] = [
     (TLCP, "ECC_SM4_CBC_SM3"),
     (TLCP, "ECDHE_SM4_GCM_SM3"),
     (TLCP, "ECDHE_SM4_CBC_SM3"),
+    (TLS12, "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256"),
+    (TLS12, "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA384"),
+    (TLS12, "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA"),
+    (TLS12, "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA"),
+    (TLS12, "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256"),
+    (TLS12, "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA384"),
+    (TLS12, "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA"),
+    (TLS12, "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA"),
+    (TLS12, "TLS_RSA_WITH_AES_128_GCM_SHA256"),
+    (TLS12, "TLS_RSA_WITH_AES_256_GCM_SHA384"),
+    (TLS12, "TLS_RSA_WITH_AES_128_CBC_SHA256"),
+    (TLS12, "TLS_RSA_WITH_AES_256_CBC_SHA256"),
+    (TLS12, "TLS_RSA_WITH_AES_128_CBC_SHA"),
+    (TLS12, "TLS_RSA_WITH_AES_256_CBC_SHA"),
 ];
+
+/// The number of leading suites whose names a node of 0.3.0 can decode.
+const KNOWN_TO_ALL_NODES: u8 = 18;
 
 /// A cipher suite of TLS or TLCP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +55,11 @@ impl TlsSuite {
     pub fn named(name: &str) -> Option<Self> {
         let (_, number) = SUITES.iter().zip(1..).find(|((_, own), _)| *own == name)?;
         NonZeroU8::new(number).map(Self)
+    }
+
+    /// Whether every supported release can decode the suite in a frame.
+    pub(crate) const fn is_known_to_all_nodes(self) -> bool {
+        self.0.get() <= KNOWN_TO_ALL_NODES
     }
 
     /// `tlsv1.2`, `tlsv1.3` or `tlcp`.

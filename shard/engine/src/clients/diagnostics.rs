@@ -4,6 +4,7 @@ mod congestion;
 mod denials;
 mod drop_samples;
 mod last_addresses;
+mod refusals;
 mod slow_subscribers;
 
 use shard_session::DropReason;
@@ -15,6 +16,7 @@ use self::congestion::Congestion;
 use self::denials::Denials;
 use self::drop_samples::DropSamples;
 use self::last_addresses::LastAddresses;
+use self::refusals::RecentRefusals;
 use self::slow_subscribers::SlowSubscribers;
 use super::connection::Connection;
 use super::pending::Wait;
@@ -26,6 +28,7 @@ use crate::limits::{
 };
 use crate::settings::SlowSettings;
 
+pub(crate) use self::refusals::Refusal;
 pub(crate) use self::slow_subscribers::{topic_of, waited};
 
 /// The limit on entries with the same client and cause. Beyond it, the oldest of them is evicted.
@@ -38,6 +41,7 @@ pub(crate) struct Diagnostics {
     /// `None`: slow subscribers are not tracked.
     slow: Option<Box<SlowSubscribers>>,
     denials: Denials,
+    refusals: RecentRefusals,
     congestion: Congestion,
     last_addresses: LastAddresses,
 }
@@ -48,6 +52,7 @@ impl Diagnostics {
             recent: RecentDiagnostics::new(seed),
             slow: None,
             denials: Denials::default(),
+            refusals: RecentRefusals::default(),
             congestion: Congestion::default(),
             last_addresses: LastAddresses::default(),
         }

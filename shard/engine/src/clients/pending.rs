@@ -50,6 +50,8 @@ pub(crate) struct Pending {
     pub(crate) certificate: Option<Arc<Certificate>>,
     /// The client id it was assigned.
     pub(crate) client: Option<ClientId>,
+    /// The client ID under which a refusal is recorded.
+    pub(super) named: Option<ClientId>,
     /// The result of authentication.
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
     /// Whether the CONNECT pauses after authentication, for a gateway.

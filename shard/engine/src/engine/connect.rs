@@ -4,6 +4,7 @@ mod accept;
 mod authenticate;
 mod disconnect;
 mod enhanced_auth;
+mod first_bytes;
 mod hold;
 mod home;
 mod listeners;
@@ -20,10 +21,11 @@ use shard_topics::SubscriptionId;
 use wire_message::{ClientId, Instant};
 use wire_mqtt::{
     Connack, ConnackProperties, Connect, DecodeError, Packet, ReasonCode, UserProperties, Version,
-    Will,
+    Will, connect_version,
 };
 
 use self::accept::{Accepted, success_properties};
+use self::first_bytes::claimed_client_id;
 use self::normalize::normalized;
 use super::Engine;
 use super::receive::Step;
@@ -33,9 +35,11 @@ use crate::admission::RETRY_AFTER;
 use crate::clients::{Clients, is_within_limits, limit, reference};
 use crate::interface::{Cause, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
+use crate::metrics::RefusalCause;
 
 pub(crate) use self::authenticate::AuthHandler;
 pub(crate) use self::disconnect::Detach;
+pub(crate) use self::first_bytes::guess_protocol;
 pub(crate) use self::resume::ResumeHandler;
 pub use self::streams::StreamInfo;
 pub(crate) use self::will::{PendingWills, RECORD_DUE, WillHandler};
@@ -50,6 +54,8 @@ impl Engine {
     ) -> Step {
         let transport_info = self.record_version(key, connect);
         if let Err(reason) = self.check_listener(key, connect.version) {
+            self.clients
+                .name_connecting(key, ClientId::new(connect.client_id));
             return self.refuse_connect(key, reason, None, now, out);
         }
         let transport_info = transport_info.as_deref();
@@ -282,7 +288,38 @@ impl Engine {
         let limit = limit.or(limit::of_authentication(reason));
         let diagnostics = self.clients.diagnostics.recent_mut();
         diagnostics.note_with_limit(client.as_str(), cause, limit, None, now);
-        self.refuse_connect(key, reason, None, now, out)
+        let detail = limit.unwrap_or_default();
+        if let Some(mut refusal) = self
+            .clients
+            .refusal_of(key, RefusalCause::of(reason), detail)
+        {
+            refusal.reason = Some(reason);
+            // An assigned ID differs with each attempt.
+            if self.clients.pending(key).and_then(|it| it.client.as_ref()) != Some(client) {
+                refusal.client = client.as_str();
+            }
+            if is_about_packet(reason) {
+                self.clients.report_refusal(&refusal, out);
+            } else {
+                self.clients.note_refusal(&refusal);
+            }
+        }
+        self.send_refusal(key, reason, None, now, out)
+    }
+
+    /// Reports and refuses a CONNECT.
+    pub(super) fn refuse_connect(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        why: Option<&str>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let cause = (RefusalCause::of(reason), Some(reason));
+        self.clients
+            .report_failed(key, cause, why.unwrap_or_default(), out);
+        self.send_refusal(key, reason, why, now, out)
     }
 
     /// Sends a failure CONNACK, with a retry delay where that helps, and closes the connection.
@@ -290,7 +327,7 @@ impl Engine {
     /// # Specification
     ///
     /// \[v5 3.1.4-2\], \[v5 3.2.2-7\], \[v311 3.2.2-5\].
-    pub(super) fn refuse_connect(
+    pub(super) fn send_refusal(
         &mut self,
         key: ConnectionKey,
         reason: ReasonCode,
@@ -331,15 +368,43 @@ impl Engine {
         Step::Last
     }
 
+    /// Reports a connection that has no session, and closes it without a CONNACK.
+    #[cold]
+    pub(super) fn fail_connect(
+        &mut self,
+        key: ConnectionKey,
+        cause: RefusalCause,
+        detail: &str,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.report_failed(key, (cause, None), detail, out);
+        self.close(key, self.clients.now, out)
+    }
+
     /// Refuses a malformed CONNECT. Sends a CONNACK only if the version has a code for the error.
     pub(super) fn refuse_malformed_connect(
         &mut self,
         key: ConnectionKey,
-        version: Option<Version>,
+        packet: &[u8],
         error: DecodeError,
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
+        let (version, reason, why) = (
+            connect_version(packet),
+            error.reason_code(),
+            error.to_string(),
+        );
+        if let Some(client) = claimed_client_id(packet) {
+            self.clients.name_connecting(key, ClientId::new(client));
+        }
+        // A TLS record begins like a CONNECT with reserved flags.
+        let (cause, detail) = if version.is_none() && error == DecodeError::ReservedFlags {
+            ((RefusalCause::WrongProtocol, None), guess_protocol(packet))
+        } else {
+            ((RefusalCause::of(reason), Some(reason)), why.as_str())
+        };
+        self.clients.report_failed(key, cause, detail, out);
         let has_reason_code = match version {
             Some(Version::V5) => true,
             Some(Version::V31 | Version::V311) | None => error.v3_return_code().is_some(),
@@ -350,8 +415,7 @@ impl Engine {
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.version = version.unwrap_or(Version::V311);
         }
-        let why = error.to_string();
-        self.refuse_connect(key, error.reason_code(), Some(&why), now, out)
+        self.send_refusal(key, reason, Some(&why), now, out)
     }
 
     /// Loads a session for resumption and returns it with its denied subscriptions.
@@ -391,4 +455,18 @@ impl Engine {
         }
         Ok((session, denied))
     }
+}
+
+/// Whether the content of the CONNECT is the reason. The code that denies a client for any other
+/// reason also reports that denial, with the rule or the authenticator.
+const fn is_about_packet(reason: ReasonCode) -> bool {
+    matches!(
+        reason,
+        ReasonCode::ClientIdentifierNotValid
+            | ReasonCode::PacketTooLarge
+            | ReasonCode::PayloadFormatInvalid
+            | ReasonCode::ProtocolError
+            | ReasonCode::QosNotSupported
+            | ReasonCode::RetainNotSupported
+    )
 }

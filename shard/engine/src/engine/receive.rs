@@ -2,16 +2,17 @@
 
 use wire_message::Instant;
 use wire_mqtt::{
-    DecodeError, Frame, Packet, PacketType, Publish, ReasonCode, Side, Version, connect_version,
-    frame,
+    DecodeError, Frame, Packet, PacketType, Publish, ReasonCode, Side, Version, frame,
 };
 
 use super::Engine;
+use super::connect::guess_protocol;
 use super::shutdown::Stopping;
 use crate::clients::limit;
 use crate::interface::{MemoryPressure, Next, Outputs, Received};
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
+use crate::metrics::RefusalCause;
 use crate::routing::index;
 
 /// The outcome of handling a packet.
@@ -128,7 +129,7 @@ impl Engine {
         // Close on the first byte of another protocol, without waiting for a whole packet.
         let is_expected = |first: &u8| self.is_expected(key, *first);
         if !connected && !rest.first().is_none_or(is_expected) {
-            self.close(key, now, out);
+            self.fail_connect(key, RefusalCause::WrongProtocol, guess_protocol(rest), out);
             return Err(Next::Gone);
         }
 
@@ -143,7 +144,7 @@ impl Engine {
                     let reason = ReasonCode::QuotaExceeded;
                     self.disconnect_over_limit(key, reason, limit::MEMORY, now, out);
                 } else {
-                    self.close(key, now, out);
+                    self.fail_connect(key, RefusalCause::Overloaded, limit::MEMORY, out);
                 }
                 return Err(Next::Gone);
             }
@@ -262,7 +263,8 @@ impl Engine {
             return self.handle_early_auth(key, auth, now, out);
         }
         let Packet::Connect(connect) = packet else {
-            return self.close(key, now, out);
+            let detail = "it sent DISCONNECT during authentication";
+            return self.fail_connect(key, RefusalCause::Aborted, detail, out);
         };
         let method = connect.properties.authentication_method;
         if method.is_some()
@@ -337,7 +339,7 @@ impl Engine {
             };
             return self.disconnect_because(key, reason, Some(&why), now, out);
         }
-        self.refuse_malformed_connect(key, connect_version(bytes), error, now, out)
+        self.refuse_malformed_connect(key, bytes, error, now, out)
     }
 
     /// Whether the client uses MQTT 5.0, and so receives reason codes.

@@ -13,6 +13,7 @@ use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
 use crate::interface::{DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
+use crate::metrics::RefusalCause;
 
 impl Engine {
     /// Does what is due at `now`. Early or repeated calls are harmless.
@@ -113,7 +114,7 @@ impl Engine {
             }
             Some((_, Overdue::Connect)) => {
                 self.clients.counters.client_connect_timeout += 1;
-                self.close(key, now, out);
+                self.fail_connect(key, RefusalCause::Timeout, "", out);
             }
             Some((_, Overdue::Load)) => self.refuse_unloaded(key, now, out),
             Some((_, Overdue::Proxy)) => self.end_proxied(key, ReasonCode::ServerBusy, now, out),

@@ -13,7 +13,7 @@ use wire_message::{ClientId, Qos, TopicFilter, TopicName};
 use wire_mqtt::ReasonCode;
 
 use super::control::OwnedPrincipal;
-use super::diagnostics::{Diagnostic, DropSample};
+use super::diagnostics::{Diagnostic, DropSample, RefusalView};
 use super::ring::RetainedQuery;
 use super::trace::TopicCounts;
 use super::{StreamQuery, StreamReply};
@@ -41,6 +41,9 @@ pub enum AdminQuery {
     Delayed(DelayedId),
     /// The most recent drops and denials of each cause. Answered with [`AdminReply::Drops`].
     Drops,
+    /// The recent refusals: all, or those of a client ID or IP address. Answered with
+    /// [`AdminReply::Refusals`].
+    Refusals(Option<Box<str>>),
     /// End a session, and disconnect its client with 0x98 if it is connected. Answered with
     /// [`AdminReply::Done`].
     End(Box<str>),
@@ -116,6 +119,8 @@ pub enum AdminReply {
     Done(bool),
     /// The newest first, each with its client if the session is found; and the sampled drops.
     Drops(Vec<(Option<ClientId>, Diagnostic)>, Vec<DropSample>),
+    /// The newest refusals of each cause.
+    Refusals(Vec<RefusalView>),
     /// For each client that is connected here, its ID and a JSON result or an error message.
     Gateway(Vec<(Box<str>, Result<String, String>)>),
     /// All slow subscriber records, unordered.

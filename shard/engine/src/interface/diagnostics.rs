@@ -1,5 +1,7 @@
 //! Denials and client diagnostics as the control plane gets them.
 
+use core::net::IpAddr;
+
 use store_model::UnixMillis;
 use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
@@ -7,6 +9,7 @@ use wire_mqtt::ReasonCode;
 use super::cause::Cause;
 use super::control::OwnedPrincipal;
 use crate::access::AclRequest;
+use crate::metrics::RefusalCause;
 
 /// The action that was denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +34,8 @@ pub enum DenyReason {
     /// The listener accepts no more connections, or none from this address. Nothing was read or
     /// sent.
     Listener,
+    /// A handshake failed, or a CONNECT was refused for none of the other reasons.
+    Refusal(RefusalCause),
     /// The credentials have expired.
     Expiry,
     /// The client is banned for flapping.
@@ -64,6 +69,31 @@ pub struct Denial {
     pub deny_reason: DenyReason,
     /// The reason code, sent if the protocol allows.
     pub reason: ReasonCode,
+    /// The error behind a [`DenyReason::Refusal`]; may be empty.
+    pub detail: Box<str>,
+}
+
+/// The failed connection attempts with the same cause, listener, address and client ID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusalView {
+    /// The cause.
+    pub cause: RefusalCause,
+    /// The listener's name, such as `ssl:default`.
+    pub listener: Box<str>,
+    /// The client's address.
+    pub address: IpAddr,
+    /// The client ID, truncated if long; empty if it is unknown.
+    pub client: Box<str>,
+    /// The reason code of the latest attempt, if it got as far as CONNECT.
+    pub reason: Option<ReasonCode>,
+    /// The error or the limit behind the latest attempt; may be empty.
+    pub detail: Box<str>,
+    /// The number of attempts.
+    pub times: u64,
+    /// The first attempt.
+    pub first: UnixMillis,
+    /// The latest attempt.
+    pub last: UnixMillis,
 }
 
 /// Something that happened to a client, once or several times.

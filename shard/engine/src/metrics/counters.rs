@@ -4,6 +4,8 @@ use shard_session::DropReason;
 use wire_message::Qos;
 use wire_mqtt::AckKind;
 
+use super::refusal::RefusalCause;
+
 /// Released metrics that nothing counts. They are exported as zero, so that queries keep working.
 const RETIRED: [&str; 3] = [
     "messages.nodes.passed_on",
@@ -17,6 +19,8 @@ macro_rules! counters {
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct Counters {
             $($(#[doc = $help])+ pub $field: u64,)+
+            /// Failed connection attempts, indexed by [`RefusalCause`].
+            pub refusals: [u64; RefusalCause::ALL.len()],
         }
 
         impl Counters {
@@ -24,12 +28,17 @@ macro_rules! counters {
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
                 let live = [$(($name, concat!($($help),+).trim_ascii_start(), self.$field),)+];
                 let retired = RETIRED.map(|name| (name, "Always zero; kept for compatibility.", 0));
-                live.into_iter().chain(retired)
+                let refusals = RefusalCause::ALL.iter().map(|cause| cause.metric()).zip(self.refusals);
+                let refusals = refusals.map(|((name, help), count)| (name, help, count));
+                live.into_iter().chain(refusals).chain(retired)
             }
 
             /// Adds another shard's counters to these.
             pub fn add(&mut self, other: &Self) {
                 $(self.$field += other.$field;)+
+                for (own, more) in self.refusals.iter_mut().zip(other.refusals) {
+                    *own += more;
+                }
             }
         }
     };

@@ -8,7 +8,7 @@ use wire_message::Instant;
 use super::home::Home;
 use super::{Endpoint, HANDSHAKE_TIMER};
 use crate::connection::{Connection, Origin, Phase, QuicKey};
-use crate::{LossReason, Output};
+use crate::{HandshakeError, LossReason, Output};
 
 /// The server configuration, in a normal and a load-shedding variant.
 ///
@@ -60,6 +60,8 @@ impl Endpoint {
         let mut reply = Vec::new();
         if self.refuses() {
             self.counts.refused += 1;
+            self.failures
+                .add(incoming.remote_address(), HandshakeError::Refused);
             let transmit = self.router.refuse(incoming, &mut reply);
             return self.reply(&transmit, reply);
         }
@@ -88,6 +90,7 @@ impl Endpoint {
             return;
         };
         self.counts.accepted += 1;
+        let address = incoming.remote_address();
         let (system_now, mut reply) = (self.clock.system(now), Vec::new());
         match self.router.accept(incoming, system_now, &mut reply, None) {
             Ok((handle, quic)) => {
@@ -96,6 +99,7 @@ impl Endpoint {
             }
             Err(error) => {
                 self.counts.handshake_failures += 1;
+                self.failures.add_error(address, &error.cause);
                 if let Some(transmit) = error.response {
                     self.reply(&transmit, reply);
                 }
@@ -141,6 +145,8 @@ impl Endpoint {
                 tag: slow.tag,
                 reason: LossReason::TimedOut,
             });
+        } else {
+            self.failures.add(slow.address(), HandshakeError::TimedOut);
         }
         self.counts.handshake_failures += 1;
         self.close(key, 0, &[], now);

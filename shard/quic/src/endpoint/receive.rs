@@ -11,7 +11,7 @@ use super::home::Home;
 use crate::connection::{Origin, Phase, QuicKey};
 use crate::limits::REPLIES_MAX;
 use crate::tls::version::{renumber_received, renumber_retry};
-use crate::{EndpointMessage, Output};
+use crate::{EndpointMessage, HandshakeError, Output};
 
 impl Endpoint {
     /// Processes datagrams from the listener's socket. New clients are queued for
@@ -58,7 +58,10 @@ impl Endpoint {
             bytes,
             &mut reply,
         );
-        self.counts.ignored += u64::from(is_shedding && event.is_none());
+        if is_shedding && event.is_none() {
+            self.counts.ignored += 1;
+            self.failures.add(header.peer, HandshakeError::TooMany);
+        }
         match event? {
             DatagramEvent::ConnectionEvent(handle, event) => self.deliver(handle, event, out),
             DatagramEvent::NewConnection(incoming) => {
@@ -125,7 +128,7 @@ impl Endpoint {
             }
         }
         let handshaking = connection.phase == Phase::Handshaking;
-        connection.poll_events(key, out);
+        connection.poll_events(key, &mut self.failures, out);
         if handshaking && connection.phase != Phase::Handshaking {
             self.handshakes -= 1;
             self.counts.handshake_failures += u64::from(connection.has_ended());

@@ -206,6 +206,7 @@ impl Shard {
 
     /// Reports a closed transport to the engine. `finished` means a half-close: the peer can still receive.
     pub(super) fn transport_closed(&mut self, connection: ConnectionKey, finished: bool) {
+        self.report_unfinished(connection);
         self.engine.handle_input(
             Input::Closed { connection },
             self.state.now,

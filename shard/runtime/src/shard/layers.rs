@@ -1,6 +1,6 @@
 //! Input, handshakes and output of connections that have transport layers.
 
-use shard_engine::{ConnectionKey, Input};
+use shard_engine::{ConnectionKey, Input, RefusalCause, TransportInfo};
 use shard_uring::SocketKey;
 use tracing::debug;
 use wire_framing::CloseCode;
@@ -157,6 +157,7 @@ impl Shard {
             return;
         };
         if is_empty {
+            self.report_forwarded_peer(connection);
             self.requeue(connection);
         } else if io.unread.is_some() {
             self.feed_unread(connection, source);
@@ -182,8 +183,41 @@ impl Shard {
             );
             self.engine.count_denied();
         }
+        self.report_unfinished(connection);
         self.handle_input(Input::Closed { connection });
         self.close(connection, false);
+    }
+
+    /// Reports a connection that ends in a handshake or in the middle of its first packet.
+    pub(super) fn report_unfinished(&mut self, connection: ConnectionKey) {
+        self.report_forwarded_peer(connection);
+        let state = &mut self.state;
+        let refusal = state
+            .transports
+            .get_mut(connection)
+            .and_then(Transport::take_refusal);
+        let io = state.connections.get_mut(connection);
+        let why = match &refusal {
+            Some((cause, detail)) => (*cause, detail.as_str()),
+            None if io.is_some_and(|io| io.unread.is_some()) => {
+                (RefusalCause::Aborted, "its CONNECT is incomplete")
+            }
+            None => return,
+        };
+        self.engine
+            .report_handshake(connection, why, state.now, &mut state.out);
+    }
+
+    /// Tells the engine the address behind a proxy early, so that a failed handshake is recorded under it.
+    fn report_forwarded_peer(&mut self, connection: ConnectionKey) {
+        let transport = self.state.transports.get_mut(connection);
+        if let peer @ Some(_) = transport.and_then(|it| it.forwarded_peer()) {
+            let info = TransportInfo {
+                peer,
+                ..TransportInfo::default()
+            };
+            self.engine.set_transport_info(connection, info);
+        }
     }
 
     /// Queues the connection's handshake step and pauses reading.
@@ -196,6 +230,12 @@ impl Shard {
                 "Handshake refused: too many are pending"
             );
             self.mailbox.turns().count_refused_handshake();
+            if let Some(transport) = self.state.transports.get_mut(connection) {
+                transport.end(
+                    RefusalCause::Overloaded,
+                    &"too many TLS handshakes are pending",
+                );
+            }
             return self.end_layered(connection);
         }
         if let Some(io) = self.state.connections.get_mut(connection) {

@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{ListenerId, Refused};
+use shard_engine::{ListenerId, RefusalCause, Refused};
 use shard_uring::{DatagramKey, Driver, ListenerKey, peer_address};
 use tracing::{debug, error, warn};
 use wire_message::Instant;
@@ -127,7 +127,7 @@ impl Shard {
                     "Connections are refused: the limit on open files is reached"
                 );
             }
-            self.report_refused(listener, peer, Refused::Connections);
+            self.report_attempt(listener, peer, RefusalCause::OpenFiles, "");
             return;
         }
         let settings = Arc::clone(self.listening.transport(listener));
@@ -169,6 +169,20 @@ impl Shard {
         let state = &mut self.state;
         self.engine
             .report_refused(listener, peer, reason, state.now, &mut state.out);
+        self.perform();
+    }
+
+    /// Reports an attempt that failed before the engine had a connection for it.
+    pub(super) fn report_attempt(
+        &mut self,
+        listener: ListenerId,
+        peer: SocketAddr,
+        cause: RefusalCause,
+        detail: &str,
+    ) {
+        let state = &mut self.state;
+        self.engine
+            .report_attempt(listener, peer, (cause, detail), state.now, &mut state.out);
         self.perform();
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use shard_engine::{ConnectionKey, Input, TransportInfo};
+use shard_engine::{ConnectionKey, Input, RefusalCause, TransportInfo};
 use shard_quic::{LossReason, Output, QuicKey, QuicPeer, StreamId};
 use shard_tls::ClientCertificate;
 use tracing::debug;
@@ -13,6 +13,7 @@ use crate::limits::{
     DATAGRAM_BATCHES_PER_TURN_MAX, HANDSHAKES_PER_TURN_MAX, QUIC_MESSAGES_PER_TURN_MAX,
 };
 use crate::quic::{EndReason, QuicClient, QuicRingMessage, code};
+use crate::refusal;
 use crate::turns::QuicMetrics;
 
 /// Set in every client's tag, because tag 0 means that a connection has no owner.
@@ -47,6 +48,7 @@ impl Shard {
             if batches > 0 {
                 self.handle_quic_outputs(index);
                 self.update_quic_metrics();
+                self.report_quic_failures(index);
             }
         }
     }
@@ -71,6 +73,22 @@ impl Shard {
             self.state.unfinished = true;
             self.handle_quic_outputs(index);
             self.update_quic_metrics();
+            self.report_quic_failures(index);
+        }
+    }
+
+    fn report_quic_failures(&mut self, index: usize) {
+        for failure in self.quic[index].endpoint.take_failures() {
+            let (listener, id) = (&self.quic[index], self.quic[index].id);
+            let not_accepting = if listener.transport.denies(failure.address.ip()) {
+                RefusalCause::AddressDenied
+            } else if listener.accepts() {
+                self.engine.no_room_cause(id)
+            } else {
+                RefusalCause::Unavailable
+            };
+            let cause = refusal::of_quic(failure.error, not_accepting);
+            self.report_attempt(id, failure.address, cause, &failure.detail);
         }
     }
 
@@ -97,6 +115,7 @@ impl Shard {
                 let endpoint = &mut listener.endpoint;
                 endpoint.handle_timeout(now, &mut self.state.quic_outputs);
                 self.handle_quic_outputs(index);
+                self.report_quic_failures(index);
             }
         }
     }
@@ -277,16 +296,21 @@ impl Shard {
             return;
         };
         if !listener.accepts() {
-            return listener.endpoint.close(quic, code::OVERLOADED, b"", now);
+            listener.endpoint.close(quic, code::OVERLOADED, b"", now);
+            return self.report_attempt(id, address, RefusalCause::Unavailable, "");
         }
         // The access rules may have changed during the handshake.
         let is_denied = listener.transport.denies(address.ip());
         if is_denied || !listener.trusts(peer) {
             debug!(code = "quic_client_denied", shard = self.id.0, listener = id.0, peer = %address, is_denied, "Client denied by its address or its certificate");
-            if is_denied {
+            listener.endpoint.close(quic, code::DENIED, b"", now);
+            let (cause, detail) = if is_denied {
                 self.engine.count_denied();
-            }
-            return listener.endpoint.close(quic, code::DENIED, b"", now);
+                (RefusalCause::AddressDenied, "")
+            } else {
+                (RefusalCause::TlsCertificate, "it expired")
+            };
+            return self.report_attempt(id, address, cause, detail);
         }
         match self.engine.accepted(id, address, now) {
             Ok(connection) => {

@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
-use shard_engine::{ConnectionKey, Input};
+use shard_engine::{ConnectionKey, Input, RefusalCause};
 use shard_uring::{Event, SocketKey};
 use tracing::warn;
 
@@ -167,6 +167,9 @@ impl Shard {
                 Some(socket)
             }
             Err(_full) => {
+                let (state, why) = (&mut self.state, (RefusalCause::OpenFiles, ""));
+                self.engine
+                    .report_handshake(connection, why, state.now, &mut state.out);
                 self.handle_input(Input::Closed { connection });
                 None
             }

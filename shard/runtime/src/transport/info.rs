@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use shard_engine::{Certificate, TlsSuite, TransportInfo};
+use shard_engine::{Certificate, RefusalCause, TlsSuite, TransportInfo};
 use shard_tls::{ClientCertificate, Peer};
 use wire_framing::{ProxyAddresses, ProxyHeader, Upgrade};
 
@@ -13,13 +13,44 @@ use crate::limits::{ALTERNATIVE_NAME_BYTES_MAX, ALTERNATIVE_NAMES_MAX};
 /// Maximum length of an MQTT string.
 const NAME_BYTES_MAX: usize = 65_535;
 
+/// What is known about a connection before its first MQTT bytes.
+#[derive(Default)]
+pub(super) struct Opening {
+    info: TransportInfo,
+    /// Why a layer has ended the connection.
+    pub(super) failure: Option<(RefusalCause, String)>,
+    /// What to report if the client leaves now. `None` between handshakes, which is when health checks leave.
+    unfinished: Option<&'static str>,
+}
+
 impl Transport {
     /// Takes the collected information, which is complete when the first MQTT bytes arrive. Later calls return `None`.
     pub(crate) fn take_info(&mut self) -> Option<TransportInfo> {
-        self.info.take().map(|info| *info)
+        self.opening.take().map(|opening| opening.info)
+    }
+
+    /// The address that a trusted proxy has reported, until [`Self::take_info`].
+    pub(crate) fn forwarded_peer(&self) -> Option<SocketAddr> {
+        self.opening.as_ref()?.info.peer
+    }
+
+    /// Why a connection that ends now did not get as far as MQTT, if a handshake is to blame.
+    pub(crate) fn take_refusal(&mut self) -> Option<(RefusalCause, String)> {
+        let is_denied = self.is_denied();
+        let opening = self.opening.as_mut()?;
+        let denied = || is_denied.then(|| (RefusalCause::AddressDenied, String::new()));
+        let aborted = || Some((RefusalCause::Aborted, opening.unfinished?.to_owned()));
+        opening.failure.take().or_else(denied).or_else(aborted)
+    }
+
+    pub(super) fn set_unfinished(&mut self, detail: Option<&'static str>) {
+        if let Some(opening) = &mut self.opening {
+            opening.unfinished = detail;
+        }
     }
 
     pub(super) fn record_proxy_header(&mut self, header: &ProxyHeader<'_>) {
+        self.set_unfinished(None);
         if let ProxyAddresses::Internet { source, .. } = header.addresses {
             self.record_address(source);
         }
@@ -31,6 +62,7 @@ impl Transport {
     }
 
     pub(super) fn record_tls_peer(&mut self, peer: &Peer) {
+        self.set_unfinished(None);
         if let Some(identity) = &peer.identity {
             self.record_identity(self.settings.psk_info(identity));
         }
@@ -43,6 +75,7 @@ impl Transport {
     /// Records whether a WebSocket upgrade is cross-origin, and the client address forwarded by a trusted proxy. The
     /// port is 0 if the proxy omits it.
     pub(super) fn record_upgrade(&mut self, upgrade: Upgrade) {
+        self.set_unfinished(None);
         if upgrade.is_foreign {
             self.update_info(|info| info.is_foreign = true);
         }
@@ -67,9 +100,9 @@ impl Transport {
         });
     }
 
-    fn update_info(&mut self, change: impl FnOnce(&mut TransportInfo)) {
-        if let Some(info) = &mut self.info {
-            change(info);
+    pub(super) fn update_info(&mut self, change: impl FnOnce(&mut TransportInfo)) {
+        if let Some(opening) = &mut self.opening {
+            change(&mut opening.info);
         }
     }
 }

@@ -4,6 +4,7 @@ use shard_uring::Outbox;
 use wire_framing::{CloseCode, MessageHead};
 
 use super::{Scratch, Transport};
+use crate::refusal;
 
 /// Headroom for a WebSocket frame header. It is larger than a header because, on AMD CPUs, a large copy is twenty times
 /// slower if the destination's page offset is less than 32 bytes past the source's, and both buffers may be
@@ -68,7 +69,7 @@ impl Transport {
         {
             match tls.seal(&mut staged, &mut scratch.wire) {
                 Ok(plain_len) => self.unsent += length(plain_len),
-                Err(error) => _ = self.fail(&error),
+                Err(error) => _ = self.fail(refusal::of_tls(&error), &error),
             }
             self.has_sent_mqtt = true;
             if !scratch.wire.is_empty() {
@@ -153,7 +154,7 @@ impl Transport {
             return;
         };
         if let Err(error) = tls.send(bytes, wire) {
-            self.fail(&error);
+            self.fail(refusal::of_tls(&error), &error);
         }
     }
 }

@@ -13,6 +13,7 @@ use wire_message::{FilterTarget, TopicName, TopicRef};
 
 use self::state::ClientFact;
 use super::find;
+use super::refusals::{self, Refusal};
 use super::subscriptions::subscriptions;
 use crate::request::{ErrorCode, PageSpec, Parameters, PathParams, Problem, gather, time};
 
@@ -38,6 +39,8 @@ pub(crate) struct Why {
     state: Vec<ClientFact>,
     /// Recent problems, the newest first
     troubles: Vec<DiagnosticView>,
+    /// Recent failed connection attempts with this client ID or from this IP address, the newest first
+    refusals: Vec<Refusal>,
 }
 
 /// A problem of a client, possibly repeated
@@ -144,7 +147,7 @@ async fn diagnostics(
 /// Diagnose a client: show its state and its recent drops, denials and disconnects
 ///
 /// The broker keeps the last few problems of each client in memory. When many clients have problems at once, their entries may displace
-/// each other.
+/// each other. An IP address in place of the client ID finds failed handshakes too.
 #[utoipa::path(get, path = "/clients/{clientid}/why", tag = "Clients", params(("clientid" = String, Path,), WhyQuery), responses((status = 200, body = Why)))]
 pub(crate) async fn why(
     broker: BrokerHandle,
@@ -178,11 +181,13 @@ pub(crate) async fn why(
     if let Some(topic) = topic {
         diagnostics.retain(|diagnostic| concerns(diagnostic, topic));
     }
+    let refusals = refusals::recent(&broker, Some(&client)).await?;
     let facts = state::facts(view.as_ref(), &subscribed, topic);
     Ok(Json(Why {
         now: facts.iter().map(|fact| fact.message.clone()).collect(),
         state: facts,
         node: view.is_some().then(|| broker.node().name),
+        refusals,
         clientid: client,
         troubles: diagnostics.into_iter().map(DiagnosticView::from).collect(),
     }))

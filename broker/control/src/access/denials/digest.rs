@@ -91,10 +91,10 @@ impl Digest {
 }
 
 /// The key by which denials are grouped. Connections refused before CONNECT have no client ID and may have many addresses, so
-/// they are grouped by listener and reason code.
+/// they are grouped by listener, reason code and cause.
 fn group_key(event: &DenialEvent) -> Box<str> {
     if event.client.is_empty() {
-        return format!("{} {}", event.listener, event.reason_code).into();
+        return format!("{} {} {:?}", event.listener, event.reason_code, event.cause).into();
     }
     event.client.clone()
 }

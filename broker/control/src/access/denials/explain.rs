@@ -65,6 +65,11 @@ pub(super) fn shard_event(access: &AccessChain, denial: &Denial) -> DenialEvent 
         attributes: attributes.unwrap_or_default(),
         topic: truncate(topic),
         reason_code: reason.byte(),
+        cause: if let DenyReason::Refusal(cause) = denial.deny_reason {
+            Some(cause)
+        } else {
+            None
+        },
         why: truncate(&why),
         times: 1,
         topics: usize::from(!topic.is_empty()),
@@ -78,6 +83,10 @@ fn explain(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) 
         (DenyReason::Access, None) => return admission_reason(access, principal, reason),
         (DenyReason::Access, Some(request)) => return deciding_rule(access, principal, request),
         (DenyReason::Listener, _) => listener_reason(reason),
+        (DenyReason::Refusal(cause), _) => {
+            let colon = if denial.detail.is_empty() { "" } else { ": " };
+            return [cause.about(), colon, &denial.detail, ". ", cause.remedy()].concat();
+        }
         (DenyReason::Expiry, _) => {
             "its credentials have expired: the token's `exp`, or the backend's `expire_at`"
         }
@@ -247,6 +256,7 @@ pub(crate) fn authentication_event(
         attributes: ClientAttributes::default(),
         topic: Box::default(),
         reason_code: reason.byte(),
+        cause: None,
         why: why.into(),
         times: 1,
         topics: 0,

@@ -2,20 +2,20 @@
 //!
 //! Nothing here runs unless something is denied. Beyond a rate limit, denials are only counted, and reported as a number.
 
-use core::net::SocketAddr;
 use core::time::Duration;
 
 use shard_session::{Charge, Limiter, Rate};
-use wire_message::{ClientId, Instant, TopicRef};
+use wire_message::{ClientId, TopicRef};
 use wire_mqtt::{Connect, Publish, ReasonCode, Will};
 
+use super::refusals::{Refusal, truncated};
 use crate::access::{AclAction, Granted};
 use crate::clients::Clients;
 use crate::clients::timer::TimerId;
 use crate::interface::{ControlOutput, Denial, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::DENIALS_PER_S_MAX;
-use crate::settings::ListenerId;
+use crate::metrics::RefusalCause;
 
 /// Rate limits for reporting denials, and the number of unreported ones.
 #[derive(Debug, Default)]
@@ -28,30 +28,64 @@ pub(super) struct Denials {
 }
 
 impl Clients {
-    /// Reports a connection that was refused before CONNECT.
-    pub(crate) fn report_closed(
+    /// Counts and remembers a refusal, and reports it for the log and the audit log.
+    #[cold]
+    pub(crate) fn report_refusal(&mut self, refusal: &Refusal<'_>, out: &mut Outputs) {
+        self.note_refusal(refusal);
+        let (deny_reason, reason) = match (refusal.cause, refusal.reason) {
+            (RefusalCause::AddressDenied, _) => (DenyReason::Listener, ReasonCode::NotAuthorized),
+            (RefusalCause::ListenerFull, _) => (DenyReason::Listener, ReasonCode::QuotaExceeded),
+            (RefusalCause::ListenerRate, _) => {
+                (DenyReason::Listener, ReasonCode::ConnectionRateExceeded)
+            }
+            (cause, reason) => (
+                DenyReason::Refusal(cause),
+                reason.unwrap_or(ReasonCode::UnspecifiedError),
+            ),
+        };
+        if !self.may_report(deny_reason) {
+            return;
+        }
+        let settings = self.listeners.of(refusal.listener);
+        let principal = OwnedPrincipal {
+            client: ClientId::new(truncated(refusal.client)),
+            username: None,
+            is_user: false,
+            peer: refusal.peer,
+            listener: settings.name.clone(),
+            zone: settings.zone_name.clone(),
+            grant: None,
+        };
+        out.control(ControlOutput::Denied(Box::new(Denial {
+            principal,
+            action: DeniedAction::Connect,
+            deny_reason,
+            reason,
+            detail: truncated(refusal.detail).into(),
+        })));
+    }
+
+    /// Reports that a connection without a session is about to be closed.
+    #[cold]
+    pub(crate) fn report_failed(
         &mut self,
-        listener: ListenerId,
-        peer: SocketAddr,
-        reason: ReasonCode,
-        now: Instant,
+        key: ConnectionKey,
+        (cause, reason): (RefusalCause, Option<ReasonCode>),
+        detail: &str,
         out: &mut Outputs,
     ) {
-        self.now = now;
-        let principal = |clients: &Self| {
-            let settings = clients.listeners.of(listener);
-            Some(OwnedPrincipal {
-                client: ClientId::new(""),
-                username: None,
-                is_user: false,
-                peer,
-                listener: settings.name.clone(),
-                zone: settings.zone_name.clone(),
-                grant: None,
-            })
-        };
-        let why = (DenyReason::Listener, reason);
-        self.report_denial(principal, DeniedAction::Connect, why, out);
+        if let Some(refusal) = self.refusal_of(key, cause, detail) {
+            let client = self.connecting_id(key);
+            let client = client.as_ref().map_or("", ClientId::as_str);
+            self.report_refusal(
+                &Refusal {
+                    client,
+                    reason,
+                    ..refusal
+                },
+                out,
+            );
+        }
     }
 
     /// The principal of a connected client, for the control plane.
@@ -98,9 +132,26 @@ impl Clients {
         (deny_reason, reason): (DenyReason, ReasonCode),
         out: &mut Outputs,
     ) {
+        if !self.may_report(deny_reason) {
+            return;
+        }
+        let denial = principal(self).map(|principal| Denial {
+            principal,
+            action: act,
+            deny_reason,
+            reason,
+            detail: Box::default(),
+        });
+        if let Some(denial) = denial {
+            out.control(ControlOutput::Denied(Box::new(denial)));
+        }
+    }
+
+    /// Charges the rate limit for one report. Beyond it, the denial is only counted.
+    fn may_report(&mut self, deny_reason: DenyReason) -> bool {
         let rate = Rate::per_second(DENIALS_PER_S_MAX, DENIALS_PER_S_MAX);
         let denials = &mut self.diagnostics.denials;
-        let limiter = if deny_reason == DenyReason::Listener {
+        let limiter = if matches!(deny_reason, DenyReason::Listener | DenyReason::Refusal(_)) {
             &mut denials.listener_limiter
         } else {
             &mut denials.limiter
@@ -111,17 +162,9 @@ impl Clients {
                 self.wheel.schedule(later, TimerId::Denials.to_bits());
             }
             denials.suppressed += 1;
-            return;
+            return false;
         }
-        let denial = principal(self).map(|principal| Denial {
-            principal,
-            action: act,
-            deny_reason,
-            reason,
-        });
-        if let Some(denial) = denial {
-            out.control(ControlOutput::Denied(Box::new(denial)));
-        }
+        true
     }
 
     /// Reports a refused publish if its topic was the reason.

@@ -100,6 +100,10 @@ impl Engine {
             AdminQuery::Clients(request) => AdminReply::Clients(handler.list_clients(&request)),
             AdminQuery::Delayed(after) => AdminReply::Delayed(handler.list_delayed(after)),
             AdminQuery::Drops => self.clients.recent_drops(self.info.clock),
+            AdminQuery::Refusals(client) => AdminReply::Refusals(
+                self.clients
+                    .recent_refusals(client.as_deref(), self.info.clock),
+            ),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::DeleteRetained(topic) => {
                 AdminReply::Done(self.delete_retained(&topic, now))

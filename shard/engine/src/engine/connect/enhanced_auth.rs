@@ -171,6 +171,8 @@ impl Engine {
             || auth.reason != ReasonCode::ContinueAuthentication
         {
             self.clients.counters.packets_auth_received += 1;
+            self.clients
+                .name_connecting(key, ClientId::new(connect.client_id));
             return self.refuse_connect(key, ReasonCode::ProtocolError, None, now, out);
         }
         let step = if self.auth_handler().challenge(key, method, out) {

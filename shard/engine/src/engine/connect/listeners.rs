@@ -9,11 +9,12 @@ use wire_mqtt::ReasonCode;
 
 use crate::access::TransportInfo;
 use crate::admission::{RETRY_S_MIN, RETRY_S_SPREAD, Refused};
-use crate::clients::{Drain, TimerId};
+use crate::clients::{Drain, Refusal, TimerId};
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
 use crate::limits::DRAINED_PER_TURN_MAX;
+use crate::metrics::RefusalCause;
 use crate::settings::{ListenerId, ListenerSettings};
 
 impl Engine {
@@ -167,13 +168,13 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let reason = match refused {
-            Refused::Connections => ReasonCode::QuotaExceeded,
-            Refused::Rate => ReasonCode::ConnectionRateExceeded,
+        let cause = match refused {
+            Refused::Connections => RefusalCause::ListenerFull,
+            Refused::Rate => RefusalCause::ListenerRate,
             // The shutdown is logged already.
             Refused::Stopping => return,
         };
-        self.clients.report_closed(listener, peer, reason, now, out);
+        self.report_attempt(listener, peer, (cause, ""), now, out);
     }
 
     /// Counts and reports a connection that the driver closed because of the client's address.
@@ -185,8 +186,48 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.count_denied();
-        let reason = ReasonCode::NotAuthorized;
-        self.clients.report_closed(listener, peer, reason, now, out);
+        let cause = RefusalCause::AddressDenied;
+        self.report_attempt(listener, peer, (cause, ""), now, out);
+    }
+
+    /// Counts and reports a connection attempt that failed before [`Self::accepted`].
+    pub fn report_attempt(
+        &mut self,
+        listener: ListenerId,
+        peer: SocketAddr,
+        (cause, detail): (RefusalCause, &str),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.clients.now = now;
+        self.clients
+            .report_refusal(&Refusal::new(listener, peer, cause, detail), out);
+    }
+
+    /// Counts and reports why the driver is about to close a connection. Ignored once its CONNECT
+    /// has been accepted or sent to another node.
+    pub fn report_handshake(
+        &mut self,
+        key: ConnectionKey,
+        (cause, detail): (RefusalCause, &str),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.clients.now = now;
+        if !self.cluster.is_proxied(key) {
+            self.clients.report_failed(key, (cause, None), detail, out);
+        }
+    }
+
+    /// Why a listener takes no client now; see [`Self::has_room`].
+    #[must_use]
+    pub fn no_room_cause(&self, listener: ListenerId) -> RefusalCause {
+        let settings = self.clients.listeners.of(listener);
+        if settings.limiter.connections() >= settings.connections_max {
+            RefusalCause::ListenerFull
+        } else {
+            RefusalCause::Overloaded
+        }
     }
 
     /// Sets whether the CONNECT of a connection stops after authentication. Stale keys are ignored.

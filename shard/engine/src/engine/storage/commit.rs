@@ -10,6 +10,7 @@ use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
+use crate::metrics::RefusalCause;
 use crate::persistence::{DurableWaiter, QueuedPacket, Watermarks};
 
 impl Engine {
@@ -254,7 +255,13 @@ impl Engine {
         } else {
             ReasonCode::QuotaExceeded
         };
-        self.refuse_connect(key, reason, None, now, out);
+        let (cause, detail) = (
+            RefusalCause::Unavailable,
+            "its session was not read in time",
+        );
+        self.clients
+            .report_failed(key, (cause, Some(reason)), detail, out);
+        self.send_refusal(key, reason, None, now, out);
     }
 
     pub(crate) const fn stored_publisher(&mut self) -> StoredPublisher<'_> {

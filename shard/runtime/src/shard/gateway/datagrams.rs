@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use shard_engine::RefusalCause;
 use shard_gateway::{Context, Counter, Route};
 use shard_uring::Datagrams;
 
@@ -72,6 +73,12 @@ impl Shard {
                 .iter()
                 .any(|rings| rings.quic_rings.has_overflow());
             if is_congested || !settings.access.admit(sender.address.ip()) {
+                let cause = if is_congested {
+                    RefusalCause::Overloaded
+                } else {
+                    RefusalCause::AddressDenied
+                };
+                self.report_attempt(sender.listener, sender.address, cause, "");
                 return self.count_for(sender, Counter::DatagramsDropped);
             }
         }

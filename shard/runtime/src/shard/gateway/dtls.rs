@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use shard_engine::RefusalCause;
 use shard_gateway::Counter;
 use shard_tls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsState, TlsError};
 use tracing::debug;
@@ -9,6 +10,7 @@ use wire_message::Instant;
 
 use crate::gateway::{Handshake, Peer, PeerKey, PeerLocation, Remote, Sender};
 use crate::limits::DTLS_HELLOS_PER_TURN_MAX;
+use crate::refusal;
 use crate::shard::Shard;
 
 /// The content type of a record with application data.
@@ -41,6 +43,12 @@ impl Shard {
                 let has_room = gateways.hellos <= DTLS_HELLOS_PER_TURN_MAX
                     && (key.is_some() || self.engine.has_room(sender.listener));
                 let Some(session) = has_room.then(|| acceptor.accept(datagram)).flatten() else {
+                    let cause = if has_room {
+                        RefusalCause::TlsProtocol
+                    } else {
+                        self.engine.no_room_cause(sender.listener)
+                    };
+                    self.report_attempt(sender.listener, sender.address, cause, "");
                     return self.count_for(sender, Counter::DatagramsDropped);
                 };
                 let key = key.unwrap_or_else(|| {
@@ -160,7 +168,17 @@ impl Shard {
     fn record_dtls_failure(&mut self, sender: Sender, error: &TlsError, is_handshake: bool) {
         debug!(code = "dtls_failed", peer = %sender.address, %error, "A DTLS session failed");
         if is_handshake {
-            self.count_for(sender, Counter::HandshakesFailed);
+            self.fail_dtls_handshake(sender, refusal::of_tls(error), &error.to_string());
         }
+    }
+
+    pub(super) fn fail_dtls_handshake(
+        &mut self,
+        sender: Sender,
+        cause: RefusalCause,
+        detail: &str,
+    ) {
+        self.count_for(sender, Counter::HandshakesFailed);
+        self.report_attempt(sender.listener, sender.address, cause, detail);
     }
 }

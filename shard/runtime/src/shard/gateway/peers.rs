@@ -2,8 +2,8 @@
 
 use core::mem;
 
-use shard_engine::{ConnectionKey, Input};
-use shard_gateway::{Context, Counter, Effects, Translator};
+use shard_engine::{ConnectionKey, Input, RefusalCause};
+use shard_gateway::{Context, Effects, Translator};
 use shard_uring::SocketKey;
 use wire_mqtt::Packet;
 
@@ -56,9 +56,15 @@ impl Shard {
         if let Some(connection) = peer.connection {
             self.close_after_input(connection);
         }
+        let has_expired = peer.expiry().is_some_and(|it| it <= self.state.now);
         let remote = &mut peer.remote;
         if remote.is_handshaking() {
-            self.count_for(remote.sender, Counter::HandshakesFailed);
+            let cause = if has_expired {
+                RefusalCause::Timeout
+            } else {
+                RefusalCause::Overloaded
+            };
+            self.fail_dtls_handshake(remote.sender, cause, "");
         } else if let Some(alert) = remote.dtls.as_mut().and_then(|it| it.close()) {
             self.transmit(remote.sender, &alert);
         }
@@ -104,7 +110,7 @@ impl Shard {
             return self.end_peer(key);
         }
         if peer.handshake.take_if(|it| it.ends_at <= now).is_some() {
-            self.count_for(sender, Counter::HandshakesFailed);
+            self.fail_dtls_handshake(sender, RefusalCause::Timeout, "");
         } else if peer.is_handshaking() {
             self.decrypt(key, &[]);
         }

@@ -2,7 +2,7 @@
 
 use core::mem;
 
-use shard_engine::{ConnectionKey, Input};
+use shard_engine::{ConnectionKey, Input, RefusalCause};
 use shard_gateway::{Context, Counter, Translator};
 
 use crate::gateway::packets;
@@ -137,7 +137,10 @@ impl Shard {
             transport.stage(&effects.device, None, &mut state.spare);
         }
         if effects.close || effects.abort {
-            transport.end();
+            transport.end(
+                RefusalCause::WrongProtocol,
+                &"the gateway refused its first frame",
+            );
             self.readable(connection, false);
         }
         self.count(number, Counter::BytesSent, effects.device.len());

@@ -56,6 +56,7 @@ fn explain(
     reason: ReasonCode,
 ) -> String {
     let denial = Denial {
+        detail: Box::default(),
         principal: principal(client),
         action,
         deny_reason,
@@ -200,6 +201,7 @@ fn a_token_in_the_user_name_is_not_reported() {
     };
     for (is_user, expected) in [(false, ""), (true, "eve")] {
         let denial = Denial {
+            detail: Box::default(),
             principal: OwnedPrincipal {
                 is_user,
                 ..principal("c")
@@ -235,6 +237,7 @@ fn long_texts_are_truncated() {
         ..AccessChain::default()
     };
     let denial = Denial {
+        detail: Box::default(),
         principal: OwnedPrincipal {
             username: Some(long.as_str().into()),
             ..principal(&long)

@@ -79,6 +79,7 @@ impl Engine {
             .leader(partition, here)
             .filter(|it| *it != state.endpoint(here));
         if let Some(leader) = leader.filter(|_| !is_tunneled) {
+            self.clients.name_connecting(key, client.clone());
             return Some(self.open_proxy(key, client, leader, partition));
         }
         if now
@@ -87,6 +88,7 @@ impl Engine {
                 .get_or_insert(now + state.settings.session_wait)
         {
             let why = Some("The session's partition has no reachable leader");
+            self.clients.name_connecting(key, client.clone());
             return Some(self.refuse_connect(key, ReasonCode::ServerUnavailable, why, now, out));
         }
         state.unplaced.push(key);
@@ -116,6 +118,7 @@ impl Engine {
                 Some("The authenticator assigns varying client IDs"),
                 self.clients.now,
             );
+            self.clients.name_connecting(key, client.clone());
             return Some(self.refuse_connect(key, ReasonCode::ServerUnavailable, why, now, out));
         }
         self.revoke_claim(client, out);

@@ -282,7 +282,7 @@ fn describe<'a>(
             client_id: names.and_then(|it| it.client_id.clone()),
             process: pending.process,
             certificate: pending.certificate.clone(),
-            tls: connection.tls,
+            tls: connection.tls.filter(|it| it.is_known_to_all_nodes()),
             ..TransportInfo::default()
         },
         connect: packet,
