@@ -10,15 +10,11 @@ use shard_engine::{
 pub(crate) use shard_testkit::{ConnectionId as Client, packets};
 use shard_testkit::{Node, ReadState, Start, shard_id};
 use store_memory::Disk;
-use store_model::WallClock;
 use wire_message::{ClientId, Instant, Seed};
 use wire_mqtt::{Connect, Packet, Publish, Side, Version};
 
 /// The seed of every test's broker.
 pub(crate) const SEED: Seed = Start::SEED;
-
-/// The wall clock of every test's broker.
-pub(crate) const CLOCK: WallClock = Start::CLOCK;
 
 /// A node with a clock, which settles after each action of a client.
 pub(crate) struct Broker {

@@ -7,7 +7,7 @@ use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
 use super::clients::{id, persistent, plain_will, publish_packet, topic};
-use super::harness::{Broker, CLOCK, Client};
+use super::harness::{Broker, Client};
 
 impl Broker {
     /// A client's connection whose CONNECT waits for the disk while `meanwhile` happens.
@@ -332,7 +332,7 @@ fn stored_times_use_the_current_wall_clock() {
     let client = broker.persistent_subscriber("s", "d", Qos::AtMostOnce);
     let (leaving, _) = resume(&mut broker, "l");
     // The machine has slept for an hour.
-    let clock = WallClock::ahead_by(CLOCK.ahead_ms() + 3_600_000);
+    let clock = WallClock::ahead_by(shard_testkit::Start::CLOCK.ahead_ms() + 3_600_000);
     broker.engines[0].set_clock(clock);
     broker.drop_connection(leaving);
     let image = broker.store.as_ref().expect("there is a store").image();
