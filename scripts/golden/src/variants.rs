@@ -2,10 +2,10 @@
 
 /// Asserts that each pattern matches one of the values. It does not compile unless the patterns are exhaustive.
 ///
-/// Variants that nodes do not exchange follow `; except`.
+/// Variants that nodes do not exchange follow `=> except`.
 #[macro_export]
 macro_rules! assert_every_variant {
-    ($values:expr, $($variant:pat),+ $(,)? $(; except $unsent:pat)?) => {{
+    ($values:expr, $($variant:pat),+ $(,)? $(=> except $unsent:pat)?) => {{
         let mut missing = vec![$(stringify!($variant)),+];
         for value in $values {
             let found = match value {

@@ -285,8 +285,9 @@ fn operations() -> Vec<(&'static str, Operation)> {
         Operation::PutSubscription(_), Operation::DropSubscription { .. },
         Operation::PutWill(_), Operation::DropWill { .. },
         Operation::Stream(_, StreamWrite::Put(_)), Operation::Stream(_, StreamWrite::Update(_)),
-        Operation::PutSequence(_);
-        except Operation::Append(_) | Operation::ApplyLog { .. } | Operation::BeginSnapshot { .. }
+        Operation::PutSequence(_)
+        => except Operation::Append(_) | Operation::ApplyLog { .. }
+            | Operation::BeginSnapshot { .. }
             | Operation::ClearPartition { .. } | Operation::DropRetained(_)
             | Operation::FinishSnapshot { .. } | Operation::PutReplica { .. }
             | Operation::PutRetained(_) | Operation::TrimLog { .. } | Operation::WriteLog(_)
