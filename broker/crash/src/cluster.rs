@@ -1,5 +1,6 @@
 //! Fault injection into a cluster of three brokers, one fault at a time.
 
+mod clean_traffic;
 mod configuration;
 mod fault;
 mod half_open;

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::Cluster;
+use super::clean_traffic::CleanTraffic;
 use super::fault::{Fault, Kind};
 use super::workload::{WILL_RUN, create_clients};
 use crate::audit::{audit, format_violations, has_seen_all, latencies, missing};
@@ -22,7 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(20);
 const BACKLOG_MAX: u64 = 20;
 
 /// Time allowed for clients to connect and subscribe.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time allowed for in-flight publishes to complete, and for nodes to reconnect.
 const RECOVER_TIMEOUT: Duration = Duration::from_mins(1);
@@ -87,6 +88,9 @@ impl<'a> Phase<'a> {
     ///
     /// The violations, or the step that failed.
     pub(super) fn run(&mut self) -> Result<String, String> {
+        let nodes = (0..self.cluster.nodes.len()).filter(|it| self.fault.is_unaffected(*it));
+        let addresses = nodes.map(|it| self.cluster.nodes[it].address()).collect();
+        let clean_traffic = CleanTraffic::start(&self.name, addresses);
         self.set_up()?;
         self.load(Duration::from_millis(500))?;
         self.inject(self.fault)?;
@@ -107,7 +111,9 @@ impl<'a> Phase<'a> {
         self.recover()?;
         self.drain()?;
         self.probe_retained()?;
-        self.audit_history()
+        let summary = self.audit_history()?;
+        let delay = clean_traffic.finish()?.as_secs_f64();
+        Ok(format!("clean sessions within {delay:.1} s; {summary}"))
     }
 
     /// Drives the clients until `condition` holds or `limit` passes. Returns whether it held.
