@@ -34,7 +34,9 @@ mod violation;
 mod world;
 
 pub use defect::Defect;
-pub use replicated::{ReplicatedRun, ReplicatedStats, run_replicated};
+pub use replicated::{
+    ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_replicated,
+};
 pub use run::{Failure, run};
 pub use stats::Stats;
 pub use violation::Violation;

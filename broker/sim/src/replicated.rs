@@ -4,7 +4,8 @@
 //! drivers are models. Time advances by milliseconds, and only a shard with work takes a turn.
 //! Faults overlap freely; then they end, and the cluster must recover. Seeds that are
 //! divisible by three use only QoS 1; the others add QoS 2 and wills. In half of the seeds the
-//! logs are so short that followers need snapshots.
+//! logs are so short that followers need snapshots. One seed in thirteen has six to nine nodes, some of
+//! them replicants; the others have three to five core nodes.
 //!
 //! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
 //! published after the faults, to check that service has returned.
@@ -13,12 +14,12 @@
 //! | --- | --- |
 //! | `acknowledged` | An acknowledged message reaches each stored subscription that was in force. |
 //! | `ordered` | Those messages first arrive in their publisher's order, but QoS 2 may overtake QoS 1. |
-//! | `wills` | A due will reaches each stored subscription that was in force before its connection ended. |
+//! | `wills` | A due will reaches each stored subscription that was in force before its connection ended, and a withdrawn one reaches none. |
 //! | `shared` | An acknowledged message reaches one of the two stored members of a shared subscription. |
 //! | `once_per_group` | The members of a shared subscription together get a QoS 2 message once. |
 //! | `redispatched` | What a member has not acknowledged when it ends its session reaches its group. |
 //! | `delayed` | An acknowledged delayed message reaches each stored subscription that was in force, and not early. |
-//! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and on all in the end. |
+//! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and in the end on all, where a new subscriber gets it. |
 //! | `buffered` | In runs with a rule: its output for an acknowledged message is on two disks, reaches the target in order, and is counted once. |
 //! | `stream` | In runs with streams: an acknowledged message is stored in order, with QoS 2 once, and an offset never changes its message. |
 //! | `reader` | A reader gets each offset once and in order, or is told exactly what retention has removed. |
@@ -30,6 +31,7 @@
 //! | `store` | Each store passes its consistency check. |
 //! | `liveness` | Service returns, with one connection per client ID, and the outboxes drain. |
 //! | `balanced` | In a quarter of the runs, which are extended for this check: the balancer evens out the map. |
+//! | `latency` | In runs with clean traffic: a message between clean sessions on healthy nodes arrives within 400 ms, also during a failover. |
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
 //! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 
@@ -38,8 +40,10 @@ mod backlog;
 mod client;
 mod consensus;
 mod context;
+mod defect;
 mod faults;
 mod inbound;
+mod latency;
 mod logs;
 mod machine;
 mod moves;
@@ -49,7 +53,9 @@ mod oracle;
 mod streams;
 mod world;
 
+use self::context::Context;
 pub use self::context::ReplicatedStats;
+pub use self::defect::ReplicatedDefect;
 use self::world::World;
 use crate::violation::{Violation, catch_panic};
 
@@ -64,10 +70,21 @@ pub struct ReplicatedRun {
     pub trace: String,
 }
 
+/// Runs one seed with a defect, unless it lacks the workload that the defect harms.
+#[must_use]
+pub fn find_violation(seed: u64, defect: ReplicatedDefect) -> Option<Violation> {
+    let mut context = Context::new(seed, false);
+    if !defect.affects(&context) {
+        return None;
+    }
+    context.defect = Some(defect);
+    catch_panic(|| World::new(context).run()).err()
+}
+
 /// Runs one seed.
 #[must_use]
 pub fn run_replicated(seed: u64, with_trace: bool) -> ReplicatedRun {
-    let mut world = World::new(seed, with_trace);
+    let mut world = World::new(Context::new(seed, with_trace));
     let violation = catch_panic(|| world.run()).err();
     ReplicatedRun {
         violation,

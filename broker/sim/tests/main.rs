@@ -5,4 +5,5 @@ mod seeds;
 
 mod defects;
 mod replicated;
+mod replicated_defects;
 mod sim;

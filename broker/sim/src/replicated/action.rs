@@ -14,6 +14,7 @@ use store_model::{BufferKey, Family, Number, Release, measure_buffers, walk_buff
 use wire_message::Instant;
 
 use super::context::Context;
+use super::defect::ReplicatedDefect;
 use super::logs::records;
 use super::machine::Machine;
 use super::oracle::Oracle;
@@ -111,6 +112,11 @@ impl Action {
     fn handle_buffer_events(&mut self, machine: &mut Machine, context: &mut Context) {
         for event in core::mem::take(&mut machine.hook.buffer_events) {
             match event {
+                BufferEvent::Leading(term)
+                    if context.injects(ReplicatedDefect::BufferEntriesLost) =>
+                {
+                    self.unread.insert(term, (0, term));
+                }
                 BufferEvent::Leading(term) => {
                     let mut count = 0;
                     _ = measure_buffers(machine.image(), partition(term), &mut |key, _| {

@@ -14,6 +14,7 @@ use wire_mqtt::{PacketId, Version};
 use self::leaving_member::LeavingMember;
 use super::consensus::Consensus;
 use super::context::{Context, PARTITIONS, label};
+use super::defect::ReplicatedDefect;
 use super::faults::Schedule;
 use super::node::Node;
 use super::oracle::{Oracle, SECOND_GROUP, is_shared};
@@ -95,6 +96,10 @@ impl Connection {
             && let Some(node) = running(nodes, self.node)
             && node.is_reading(now)
         {
+            if self.is_closing && node.machine.hook.defect == Some(ReplicatedDefect::DisconnectLost)
+            {
+                self.unsent.clear();
+            }
             if !self.unsent.is_empty() {
                 node.machine
                     .send(self.socket, &core::mem::take(&mut self.unsent), now);
@@ -124,6 +129,8 @@ pub(super) struct Client {
     /// Its next or pending CONNECT discards the stored session.
     discards_session: bool,
     has_unanswered_connect: bool,
+    /// A will, and the leader that has read its DISCONNECT. That is committed by the same leader's next CONNACK.
+    withdrawal: Option<(usize, Leader)>,
     in_flight: BTreeMap<PacketId, usize>,
     /// The number of QoS 2 deliveries that await PUBREL.
     unreleased: usize,
@@ -182,6 +189,7 @@ impl Client {
                     connects: 0,
                     discards_session: false,
                     has_unanswered_connect: false,
+                    withdrawal: None,
                     in_flight: BTreeMap::new(),
                     unreleased: 0,
                     probes: 0,
@@ -227,6 +235,10 @@ impl Client {
     pub(super) fn flush(&mut self, nodes: &mut [Option<Node>], now: Instant) {
         for connection in &mut self.abandoned {
             connection.flush(nodes, now);
+            if !connection.unsent.is_empty() {
+                // The broker may end the connection before it reads on.
+                self.withdrawal = None;
+            }
         }
         if let Some(connection) = &mut self.connection {
             connection.flush(nodes, now);
@@ -253,6 +265,7 @@ impl Client {
         if is_unanswered && self.discards_session {
             // The Clean Start may still take effect at any time, so the client changes its ID.
             self.id.push('x');
+            self.withdrawal = None;
             (self.discards_session, self.has_unanswered_connect) = (false, false);
             for connection in &mut self.abandoned {
                 connection.is_closing = true;

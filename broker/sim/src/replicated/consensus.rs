@@ -9,7 +9,9 @@ use shard_replication::{
 };
 use wire_message::Instant;
 
-use super::context::{Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, label};
+use super::context::{
+    Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, VOTERS_MAX, label, machine_index,
+};
 use super::moves::random_move;
 use super::network::{Network, Process};
 
@@ -20,6 +22,7 @@ pub(super) struct Consensus {
     pub(super) cut_until: Vec<Instant>,
     /// Nodes whose disk is lost, and when the operator starts to remove each.
     pub(super) lost: BTreeMap<NodeId, Instant>,
+    cores: usize,
     leader: Option<(Process, Controller)>,
     balancer: Balancer,
     /// The chance of a random move per heartbeat interval, during faults.
@@ -27,11 +30,12 @@ pub(super) struct Consensus {
     proposals: Vec<(Instant, Command)>,
 }
 
-fn registration(member: Member) -> Registration {
+/// A replicant has no weight.
+fn registration(member: Member, cores: usize) -> Registration {
     Registration {
         member,
         rack: String::new(),
-        weight: 1,
+        weight: u16::from(machine_index(member.node) < cores),
         lost_data: false,
         min_version: shard_replication::Version(0),
     }
@@ -42,7 +46,9 @@ impl Consensus {
         let map = PartitionMap::new(
             PARTITIONS,
             REPLICAS,
-            initial_members.iter().copied().map(registration),
+            initial_members
+                .iter()
+                .map(|it| registration(*it, context.cores)),
         );
         let map = map.expect("the sizes are valid");
         log_map(&map, None, context);
@@ -50,6 +56,7 @@ impl Consensus {
             maps: vec![Arc::new(map)],
             cut_until: vec![Instant::ZERO; machines],
             lost: BTreeMap::new(),
+            cores: context.cores,
             leader: None,
             balancer: Balancer::new(FAILOVER_TIMEOUT),
             moves_per_mille: context.rng.pick(&[0, 60, 250]),
@@ -75,12 +82,17 @@ impl Consensus {
             && network.reaches(from, to)
     }
 
+    /// The voters that run.
+    fn voters(&self, network: &Network) -> impl Iterator<Item = Process> {
+        let responsive = network.responsive.iter().copied();
+        responsive.filter(|it| it.machine_index() < self.cores.min(VOTERS_MAX))
+    }
+
     fn has_majority(&self, leader: Process, network: &Network, now: Instant) -> bool {
-        let voters = network
-            .responsive
-            .iter()
-            .filter(|it| self.can_reach(**it, leader, network, now));
-        voters.count() * 2 > self.cut_until.len()
+        let voters = self
+            .voters(network)
+            .filter(|it| self.can_reach(*it, leader, network, now));
+        voters.count() * 2 > self.cores.min(VOTERS_MAX)
     }
 
     pub(super) fn is_reachable(&self, from: Process, network: &Network, now: Instant) -> bool {
@@ -109,7 +121,7 @@ impl Consensus {
     ) {
         if let Some((_, controller)) = &mut self.leader {
             let heartbeat = Heartbeat {
-                registration: registration(member),
+                registration: registration(member, self.cores),
                 store_failed: false,
                 stopping: false,
                 release_rate: 0,
@@ -122,8 +134,9 @@ impl Consensus {
     /// Runs elections, the controller and the operator, once per heartbeat interval.
     pub(super) fn tick(&mut self, network: &Network, context: &mut Context) {
         let now = context.now;
-        if !self.can_commit(network, now) && !network.responsive.is_empty() {
-            let candidate = context.rng.pick(&network.responsive);
+        let voters: Vec<_> = self.voters(network).collect();
+        if !self.can_commit(network, now) && !voters.is_empty() {
+            let candidate = context.rng.pick(&voters);
             self.leader = None;
             self.balancer = Balancer::new(FAILOVER_TIMEOUT);
             if self.has_majority(candidate, network, now) {

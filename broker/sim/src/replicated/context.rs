@@ -7,12 +7,16 @@ use cluster_link::NodeId;
 use store_memory::Rng;
 use wire_message::{Instant, Qos};
 
+use super::defect::ReplicatedDefect;
 use crate::trace::Trace;
 
 pub(super) const PARTITIONS: u16 = 8;
 pub(super) const REPLICAS: usize = 3;
 pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const SESSION_WAIT: Duration = Duration::from_millis(1500);
+
+/// The largest number of core nodes that vote.
+pub(super) const VOTERS_MAX: usize = 5;
 
 /// The largest difference between two wall clocks.
 pub(super) const CLOCK_SKEW_MS: u32 = 100;
@@ -28,6 +32,14 @@ pub struct ReplicatedStats {
     pub cleared: u64,
     /// Machines that were not in the first map.
     pub joins: u64,
+    /// Machines that neither vote nor store partitions.
+    pub replicants: u64,
+    /// Deliveries between clean sessions that had to arrive in time.
+    pub deadlines: u64,
+    /// Those with QoS 1 or 2 that were sent while a leader was down.
+    pub failover_deadlines: u64,
+    /// Wills that a DISCONNECT is known to have withdrawn.
+    pub withdrawn_wills: u64,
     /// Disks lost.
     pub disk_losses: u64,
     /// Nodes that gossip forgot.
@@ -81,6 +93,10 @@ pub(super) struct Context {
     pub(super) rng: Rng,
     pub(super) trace: Trace,
     pub(super) stats: ReplicatedStats,
+    pub(super) defect: Option<ReplicatedDefect>,
+    pub(super) machines: usize,
+    /// The number of machines with a core node. They come before the replicants.
+    pub(super) cores: usize,
     /// Whether the fault phase is running.
     pub(super) has_faults: bool,
     /// The QoS of all subscriptions. Only runs with QoS 2 have wills.
@@ -91,6 +107,8 @@ pub(super) struct Context {
     /// Whether a rule buffers all messages, which rules out the fast path.
     pub(super) has_rule: bool,
     pub(super) has_streams: bool,
+    /// Whether the delay between clean sessions is measured.
+    pub(super) has_clean_traffic: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
     pub(super) gossip_timeout: Duration,
 }
@@ -106,11 +124,27 @@ impl Context {
         } else {
             1 << 30
         };
+        // The cost of a run grows with the square of its size, so few are large.
+        let is_large = seed % 13 == 12;
+        let (machines, cores) = if is_large {
+            let machines = if (seed / 13).is_multiple_of(3) {
+                9
+            } else {
+                rng.pick(&[6, 7, 8])
+            };
+            (machines, REPLICAS + rng.below(machines - REPLICAS))
+        } else {
+            let machines = rng.pick(&[3, 3, 3, 4, 4, 5]);
+            (machines, machines)
+        };
         Self {
             now: Instant::from_secs(1_000),
             rng,
             trace: Trace::new(with_trace),
             stats: ReplicatedStats::default(),
+            defect: None,
+            machines,
+            cores,
             has_faults: false,
             qos_max: if seed.is_multiple_of(3) {
                 Qos::AtLeastOnce
@@ -121,12 +155,17 @@ impl Context {
             has_backlog: variant == 0,
             has_rule: seed % 5 < 2,
             has_streams: seed % 7 < 2,
+            has_clean_traffic: is_large || variant % 2 == 1,
             gossip_timeout,
         }
     }
 
     pub(super) fn has_qos2(&self) -> bool {
         self.qos_max == Qos::ExactlyOnce
+    }
+
+    pub(super) fn injects(&self, defect: ReplicatedDefect) -> bool {
+        self.defect == Some(defect)
     }
 
     pub(super) fn log(&mut self, text: Arguments<'_>) {

@@ -12,6 +12,8 @@ use store_memory::{Disk, Image, Rng};
 use store_model::{Event, Operation, Sequence};
 use wire_message::{Instant, ShardId};
 
+use super::defect::ReplicatedDefect;
+
 /// Slots of a ring.
 const RING_SLOTS: usize = 4096;
 
@@ -25,13 +27,17 @@ pub(crate) struct Machine {
 /// What the simulator needs of the engines' outputs.
 #[derive(Debug, Default)]
 pub(crate) struct Tap {
+    pub(crate) defect: Option<ReplicatedDefect>,
     pub(crate) buffer_events: Vec<BufferEvent>,
     /// Submitted operations that are not synced yet.
     unsynced: Vec<(ShardId, Sequence, Vec<Operation>)>,
 }
 
 impl Hook for Tap {
-    fn output(&mut self, shard: ShardId, output: Output) -> Option<Output> {
+    fn output(&mut self, shard: ShardId, mut output: Output) -> Option<Output> {
+        if let Some(defect) = self.defect {
+            output = defect.corrupt_output(output)?;
+        }
         if let Output::Control(report) = output {
             if let ControlOutput::Rule(RuleReport::Buffers(event)) = *report {
                 self.buffer_events.push(event);
@@ -119,7 +125,10 @@ impl Machine {
             self.store_mut().step();
         }
         for shard in self.shards() {
-            while let Some(event) = self.store_mut().poll(shard) {
+            while let Some(mut event) = self.store_mut().poll(shard) {
+                if let (Some(defect), Event::Answer(_, answer)) = (self.hook.defect, &mut event) {
+                    defect.corrupt_answer(answer);
+                }
                 if let Event::Durable { through } = &event {
                     let unsynced = &mut self.hook.unsynced;
                     let batches =

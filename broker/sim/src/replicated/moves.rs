@@ -11,7 +11,7 @@ pub(super) fn random_move(map: &PartitionMap, context: &mut Context) -> Option<C
     let count = context.rng.pick(&[1, PARTITIONS]);
     let partition = PartitionId(u16::try_from(context.rng.below(count.into())).ok()?);
     let (revision, mut valid) = (map.partition(partition)?.revision, Vec::new());
-    for node in map.live_nodes().map(|it| it.member.node) {
+    for node in cores(map) {
         for step in [MoveStep::AddReplica, MoveStep::DropReplica, MoveStep::Lead] {
             let planned = Move {
                 partition,
@@ -27,7 +27,13 @@ pub(super) fn random_move(map: &PartitionMap, context: &mut Context) -> Option<C
     (!valid.is_empty()).then(|| Command::Move(context.rng.pick(&valid)))
 }
 
-/// Replica counts differ by at most one, and no leader leads two partitions more than one of its followers.
+/// The live core nodes.
+fn cores(map: &PartitionMap) -> impl Iterator<Item = NodeId> {
+    let weighted = map.live_nodes().filter(|it| it.weight > 0);
+    weighted.map(|it| it.member.node)
+}
+
+/// The replica counts of core nodes differ by at most one, and no leader leads two partitions more than one of its followers.
 pub(super) fn check_balanced(map: &PartitionMap) -> Checked {
     let held = |node: NodeId| {
         map.partitions()
@@ -38,11 +44,7 @@ pub(super) fn check_balanced(map: &PartitionMap) -> Checked {
         let leaders = map.partitions().filter_map(|(_, it)| it.leader);
         leaders.filter(|it| it.member.node == node).count()
     };
-    let fewest = map
-        .live_nodes()
-        .map(|it| held(it.member.node))
-        .min()
-        .unwrap_or(0);
+    let fewest = cores(map).map(held).min().unwrap_or(0);
     map.partitions().try_for_each(|(id, partition)| {
         let most = partition
             .leader

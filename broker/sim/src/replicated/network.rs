@@ -7,6 +7,9 @@ use wire_message::{Instant, ShardId};
 
 use super::context::{Context, machine_index};
 
+/// The longest delay of a segment, unless a fault hits its connection.
+pub(super) const LATE_MS: u32 = 300;
+
 /// A running node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
@@ -129,7 +132,7 @@ impl Network {
     }
 
     pub(super) fn send(&mut self, socket: &mut Socket, segment: Segment, context: &mut Context) {
-        socket.busy_until = socket.busy_until.max(context.arrival(4, 300));
+        socket.busy_until = socket.busy_until.max(context.arrival(4, LATE_MS));
         let due = self.in_transit.entry(socket.busy_until).or_default();
         due.push((socket.other_end(), segment));
     }

@@ -19,6 +19,7 @@ use self::gossip::KnownPeer;
 use super::action::{self, Action};
 use super::consensus::Consensus;
 use super::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label};
+use super::defect::ReplicatedDefect;
 use super::network::{Arrival, Network, Process, Socket};
 use crate::replicated::inbound::InboundLink;
 use crate::replicated::machine::{Machine, Start};
@@ -109,6 +110,9 @@ impl Node {
             map_due: None,
             action: Action::default(),
         };
+        node.machine.hook.defect = context
+            .defect
+            .filter(|it| *it != ReplicatedDefect::RetainedCopyLost || process.machine_index() > 0);
         node.restore_peers(&persisted.peers, context.now);
         if let Some(map) = persisted.map
             && context.rng.chance(500)
@@ -138,6 +142,11 @@ impl Node {
         self.shards[partition.shard(self.shards.len()).index()]
             .map
             .as_deref()
+    }
+
+    /// The map of each shard.
+    pub(super) fn maps(&self) -> impl Iterator<Item = Option<&PartitionMap>> {
+        self.shards.iter().map(|it| it.map.as_deref())
     }
 
     /// The oldest map among its shards, if it is live in all their maps.

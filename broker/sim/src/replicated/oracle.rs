@@ -90,6 +90,7 @@ pub(super) struct Oracle {
     pub(super) live_versions: BTreeMap<NodeId, Version>,
     group: Group,
     messages: Vec<Message>,
+    withdrawn_wills: BTreeSet<usize>,
     /// Per message: the position of its first arrival at the action's target.
     at_target: BTreeMap<usize, usize>,
     subscriptions: Vec<Subscription>,

@@ -9,9 +9,11 @@ use wire_message::Instant;
 
 use super::client::{Client, Environment};
 use super::consensus::Consensus;
-use super::context::{Context, REPLICAS, label, machine_index};
+use super::context::{Context, REPLICAS, SESSION_WAIT, label, machine_index};
 use super::faults::{Schedule, Trigger};
+use super::latency::CleanTraffic;
 use super::logs::{check_store, records, replicated_state};
+use super::machine::ConnectionId;
 use super::moves::check_balanced;
 use super::network::{Network, Process, Segment};
 use super::node::{Node, Persisted};
@@ -28,6 +30,12 @@ const RECOVERY: Duration = Duration::from_secs(12);
 
 /// The further time within which the map must be balanced.
 const BALANCING: Duration = Duration::from_secs(12);
+
+/// MQTT 3.1.1 packets of a clean client without an ID, which subscribes to all retained topics.
+const READ_RETAINED: &[u8] = b"\x10\x0c\0\x04MQTT\x04\x02\0\0\0\0\x82\x10\0\x01\0\x0b$retained/#\0";
+
+/// No other client uses it.
+const RETAINED_READER: ConnectionId = ConnectionId(1);
 
 /// A machine, with the process that it runs or will start next.
 pub(super) struct Host {
@@ -49,6 +57,7 @@ pub(super) struct World {
     pub(super) may_lose_disk: bool,
     oracle: Oracle,
     streams: Streams,
+    clean_traffic: CleanTraffic,
 }
 
 /// A node, unless that incarnation has ended.
@@ -59,9 +68,14 @@ pub(super) fn running(nodes: &mut [Option<Node>], member: Member) -> Option<&mut
 }
 
 impl World {
-    pub(super) fn new(seed: u64, with_trace: bool) -> Self {
-        let mut context = Context::new(seed, with_trace);
-        let numbers = 1..=context.rng.pick(&[3_u8, 3, 3, 4, 4, 5]);
+    pub(super) fn new(mut context: Context) -> Self {
+        context.stats.replicants = (context.machines - context.cores) as u64;
+        let shards = if context.machines > context.cores {
+            [1, 1, 1, 1, 2]
+        } else {
+            [1, 1, 2, 2, 3]
+        };
+        let numbers = (1..=9).take(context.machines);
         let members: Vec<_> = numbers
             .map(|number| Member {
                 node: NodeId([number; 16]),
@@ -71,7 +85,7 @@ impl World {
         let hosts = members.iter().map(|member| Host {
             process: Process {
                 member: *member,
-                shards: context.rng.pick(&[1, 1, 2, 2, 3]),
+                shards: context.rng.pick(&shards),
             },
             persisted: Persisted::default(),
             start_at: Instant::ZERO,
@@ -93,6 +107,7 @@ impl World {
             may_lose_disk: true,
             oracle: Oracle::default(),
             streams: Streams::new(&mut context),
+            clean_traffic: CleanTraffic::new(members.len(), &context),
             context,
         }
     }
@@ -106,6 +121,7 @@ impl World {
         self.context.has_faults = true;
         self.advance(FAULTS_MS)?;
         self.end_faults();
+        self.clean_traffic.stop();
         let deadline = self.context.now + RECOVERY;
         let first_probe = self.oracle.next_message();
         self.wait_for(deadline, Self::check_recovered)?;
@@ -139,7 +155,27 @@ impl World {
                 .reload(node.process.member.node, node.machine.image())?;
             check_store(node.process.member.node, node.machine.image())?;
         }
-        self.oracle.check_order()
+        self.oracle.check_order()?;
+        self.oracle.check_withdrawn()?;
+        self.read_retained()
+    }
+
+    /// A new subscriber on each node must get all retained messages.
+    fn read_retained(&mut self) -> Checked {
+        let now = self.context.now;
+        for node in self.nodes.iter_mut().flatten() {
+            node.machine.open(RETAINED_READER, now);
+            node.machine.send(RETAINED_READER, READ_RETAINED, now);
+        }
+        self.wait_for(now + 2 * SESSION_WAIT, |world| {
+            world.nodes.iter().flatten().try_for_each(|it| {
+                let bytes = &it.machine.connections[&RETAINED_READER].sent;
+                world
+                    .oracle
+                    .retained
+                    .check_delivered(it.process.member.node, bytes)
+            })
+        })
     }
 
     /// Runs the periodic anti-entropy once, after which all nodes must have all retained messages.
@@ -178,6 +214,12 @@ impl World {
             self.run_nodes()?;
             self.run_clients()?;
             self.streams.step(&mut self.nodes, &mut self.context)?;
+            self.clean_traffic.step(
+                &mut self.nodes,
+                &self.network,
+                self.consensus.map(),
+                &mut self.context,
+            )?;
             if self.context.has_faults {
                 self.inject_fault();
             }
@@ -319,6 +361,13 @@ impl World {
             node.action.check_drained(&node.machine)?;
         }
         for (id, partition) in self.consensus.map().partitions() {
+            let is_on_cores = partition
+                .replicas
+                .iter()
+                .all(|it| machine_index(*it) < self.context.cores);
+            ensure(is_on_cores, "replicas", || {
+                format!("p{} has a replica on a replicant", id.0)
+            })?;
             let nodes = partition
                 .isr
                 .iter()

@@ -323,8 +323,9 @@ impl Client {
 
     fn go_offline(&mut self, must_discard: bool, environment: &mut Environment<'_>) {
         if let Some(connection) = &mut self.connection {
-            // The will is still published if a fault loses the DISCONNECT.
-            connection.will = None;
+            // The will is still published if a fault loses the DISCONNECT, as it can on a proxied connection.
+            let leader = connection.leader.filter(|it| it.member == connection.node);
+            self.withdrawal = connection.will.take().zip(leader);
             let sent = self
                 .protocol
                 .disconnect(&Disconnect::default(), &mut connection.unsent);

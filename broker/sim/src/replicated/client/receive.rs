@@ -220,6 +220,11 @@ impl Client {
             connection.leader = running(environment.nodes, connection.node)
                 .and_then(|it| it.map_of(partition)?.partition(partition)?.leader);
         }
+        if let Some((will, leader)) = self.withdrawal.take()
+            && connection.leader == Some(leader)
+        {
+            environment.oracle.withdraw_will(will, context);
+        }
         let host = connection.host();
         context.stats.proxied += u64::from(host != connection.node.node);
         context.log(format_args!(

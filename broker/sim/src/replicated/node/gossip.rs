@@ -50,6 +50,11 @@ impl Node {
         peers.map(|it| it.process).collect()
     }
 
+    pub(in crate::replicated) fn forgotten_peers(&self) -> impl Iterator<Item = NodeId> {
+        let peers = self.peers.iter().filter(|it| it.state == State::Forgotten);
+        peers.map(|it| it.process.member.node)
+    }
+
     /// A process as the engines know it. Its peer number is allocated on first use.
     pub(super) fn identify(&mut self, process: Process, now: Instant) -> PeerIncarnation {
         let known = self

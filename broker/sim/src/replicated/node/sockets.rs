@@ -5,6 +5,7 @@ use wire_message::{Instant, ShardId};
 
 use super::Node;
 use crate::replicated::context::{Context, label};
+use crate::replicated::defect::ReplicatedDefect;
 use crate::replicated::network::{Arrival, Network, Process, Role, Segment, Socket};
 
 /// Bytes that are written to a socket at once.
@@ -178,7 +179,12 @@ impl Node {
             WRITE_BYTES
         };
         let mut sockets = core::mem::take(&mut self.shards[id.index()].sockets);
+        let are_links_blocked = context.injects(ReplicatedDefect::LinksBlocked)
+            && network.responsive.len() < context.machines;
         for socket in &mut sockets {
+            if are_links_blocked && socket.role == Role::Outbound {
+                continue;
+            }
             let bytes = self.output(socket, limit, context.now);
             if !bytes.is_empty() {
                 network.send(socket, Segment::Data(bytes), context);

@@ -59,6 +59,16 @@ impl Retained {
         })
     }
 
+    /// Checks the same for the bytes that a new subscriber has received.
+    pub(in crate::replicated) fn check_delivered(&self, node: NodeId, bytes: &[u8]) -> Checked {
+        let received = messages_in(bytes).collect();
+        self.acknowledged.iter().try_for_each(|message| {
+            ensure(self.covers(&received, *message), "retained", || {
+                format!("a new subscriber on n{} misses m{message}", label(node))
+            })
+        })
+    }
+
     /// Whether `held` has a message, or a later one of its topic.
     fn covers(&self, held: &BTreeSet<usize>, message: usize) -> bool {
         held.range(message..)

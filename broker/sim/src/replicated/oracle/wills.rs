@@ -8,6 +8,7 @@ use wire_message::Instant;
 
 use super::{Kind, Message, Oracle, State, is_match};
 use crate::replicated::context::Context;
+use crate::violation::{Checked, ensure};
 
 impl Oracle {
     /// Returns the message number of a new will.
@@ -41,6 +42,21 @@ impl Oracle {
                 self.messages[will].subscriptions.push(index);
             }
         }
+    }
+
+    /// The will's DISCONNECT is committed.
+    pub(in crate::replicated) fn withdraw_will(&mut self, will: usize, context: &mut Context) {
+        context.log(format_args!("will m{will} is withdrawn"));
+        context.stats.withdrawn_wills += 1;
+        self.withdrawn_wills.insert(will);
+    }
+
+    pub(in crate::replicated) fn check_withdrawn(&self) -> Checked {
+        self.deliveries.keys().try_for_each(|(client, message)| {
+            ensure(!self.withdrawn_wills.contains(message), "wills", || {
+                format!("c{client} got the withdrawn will m{message}")
+            })
+        })
     }
 
     /// The client has left the will's connection without DISCONNECT.

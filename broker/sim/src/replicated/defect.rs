@@ -1,0 +1,143 @@
+//! Defects in the simulated store and runtime of a cluster, which test its oracle.
+
+use shard_engine::{Output, RingMessage};
+use store_model::{Answer, Operation, StoredSession, UnixMillis, stream_name};
+
+use super::context::Context;
+
+/// An outbox record with an earlier time is not a delayed message.
+const FIRST_DUE: UnixMillis = UnixMillis(1_000_000);
+
+/// An injected defect that the cluster's oracle must detect. It takes effect at every opportunity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicatedDefect {
+    /// An action overlooks the buffer entries that a new leader has inherited.
+    BufferEntriesLost,
+    /// A new leader loads delayed messages with an earlier time.
+    DelayedEarly,
+    /// A new leader does not load delayed messages.
+    DelayedLost,
+    /// The last bytes before a client closes its connection are not read.
+    DisconnectLost,
+    /// Reads of a session's queue skip the messages of shared subscriptions.
+    GroupEntriesLost,
+    /// No link is written to while any node is down.
+    LinksBlocked,
+    /// A new leader does not load the sequence numbers of producers.
+    ProducersLost,
+    /// A new leader takes all messages of a queue for settled.
+    QueueBacklogLost,
+    /// Only the first machine stores retained messages.
+    RetainedCopyLost,
+    /// A query for retained messages under `$` does not reach the other shards.
+    RetainedQueryLost,
+    /// Reads of a session's queue skip the messages of its own subscriptions.
+    SessionEntriesLost,
+    /// A new leader does not load the sessions of publishers.
+    SessionLost,
+    /// Reads of a stream skip a message.
+    StreamRecordLost,
+    /// A new leader does not load subscriptions.
+    SubscriptionsLost,
+    /// A new leader does not load wills.
+    WillLost,
+}
+
+impl ReplicatedDefect {
+    /// Every defect.
+    pub const ALL: [Self; 15] = [
+        Self::BufferEntriesLost,
+        Self::DelayedEarly,
+        Self::DelayedLost,
+        Self::DisconnectLost,
+        Self::GroupEntriesLost,
+        Self::LinksBlocked,
+        Self::ProducersLost,
+        Self::QueueBacklogLost,
+        Self::RetainedCopyLost,
+        Self::RetainedQueryLost,
+        Self::SessionEntriesLost,
+        Self::SessionLost,
+        Self::StreamRecordLost,
+        Self::SubscriptionsLost,
+        Self::WillLost,
+    ];
+
+    /// Whether a run has the workload that the defect harms.
+    pub(super) fn affects(self, context: &Context) -> bool {
+        match self {
+            Self::BufferEntriesLost => context.has_rule,
+            Self::DisconnectLost | Self::ProducersLost | Self::WillLost => context.has_qos2(),
+            Self::LinksBlocked => context.has_clean_traffic,
+            Self::QueueBacklogLost | Self::StreamRecordLost => context.has_streams,
+            Self::DelayedEarly
+            | Self::DelayedLost
+            | Self::GroupEntriesLost
+            | Self::RetainedCopyLost
+            | Self::RetainedQueryLost
+            | Self::SessionEntriesLost
+            | Self::SessionLost
+            | Self::SubscriptionsLost => true,
+        }
+    }
+
+    /// Applies the defect to an engine's output, and returns what is left of it.
+    pub(super) fn corrupt_output(self, mut output: Output) -> Option<Output> {
+        match (self, &mut output) {
+            (Self::RetainedCopyLost, Output::Store(batch)) => {
+                let operations = &mut batch.operations;
+                operations.retain(|it| !matches!(it, Operation::PutReplica { .. }));
+            }
+            (Self::RetainedQueryLost, Output::Push { entry, .. }) => {
+                if let RingMessage::RetainedQuery(_, query) = entry
+                    && query.filter.as_str().starts_with('$')
+                {
+                    return None;
+                }
+            }
+            _ => {}
+        }
+        Some(output)
+    }
+
+    /// Applies the defect to the store's answer to a read.
+    pub(super) fn corrupt_answer(self, answer: &mut Answer) {
+        match (self, answer) {
+            (Self::DelayedEarly, Answer::Delayed(page)) => {
+                for message in &mut page.messages {
+                    message.key.due = message.key.due.min(FIRST_DUE);
+                }
+            }
+            (Self::DelayedLost, Answer::Delayed(page)) => {
+                page.messages.retain(|it| it.key.due < FIRST_DUE);
+            }
+            (Self::GroupEntriesLost, Answer::Queue(page)) => {
+                page.entries.retain(|it| it.queued.group.is_none());
+            }
+            (Self::ProducersLost, Answer::Sequences(page)) => page.clear(),
+            (Self::SessionEntriesLost, Answer::Queue(page)) => {
+                page.entries.retain(|it| it.queued.group.is_some());
+            }
+            (Self::SessionLost, Answer::Sessions(page)) => {
+                page.sessions.retain(|it| !it.subscriptions.is_empty());
+            }
+            (Self::StreamRecordLost, Answer::Stream(page)) => _ = page.records.pop(),
+            (_, Answer::Sessions(page)) => {
+                for session in &mut page.sessions {
+                    self.corrupt_session(session);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn corrupt_session(self, session: &mut StoredSession) {
+        let is_queue = stream_name(session.client.as_str()) == Some("jobs");
+        match (self, &mut session.stream) {
+            (Self::QueueBacklogLost, Some(head)) if is_queue => head.first = head.next,
+            (Self::SubscriptionsLost, None) => session.subscriptions.clear(),
+            (Self::WillLost, _) => session.will = None,
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Traffic between clean sessions, which must not wait for a fault on another node.
+//!
+//! Each machine has a subscriber, which also publishes with QoS 0, and a publisher with QoS 1 and 2. No stored
+//! session wants their topic. A path is *healthy* while both nodes run and the links between them work, whatever
+//! the state of their disks, the consensus and all other nodes.
+//!
+//! QoS 1 and 2 have one exception. A node that cannot rely on a leader's filters takes every message for one that
+//! must be stored, until its next status exchange; see [`can_rely_on`]. The publisher learns that the exchange is
+//! complete from the acknowledgement of a delayed message, which always waits for it.
+
+mod client;
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shard_replication::PartitionMap;
+use wire_message::{Instant, Qos};
+
+use self::client::CleanClient;
+use super::context::Context;
+use super::network::{LATE_MS, Network, Role};
+use super::node::Node;
+use crate::violation::{Checked, ensure};
+
+/// One late segment and a few turns, which is well below the failover timeout.
+const DELAY_MAX: Duration = Duration::from_millis(LATE_MS as u64 + 100);
+
+/// The time for a new link to complete its handshake, and for a new filter to spread.
+const SETTLING: Duration = Duration::from_millis(500);
+
+/// The interval of publishes and checks. No fault is shorter, unless it closes sockets.
+const TICK_MS: u64 = 20;
+
+#[derive(Default)]
+pub(super) struct CleanTraffic {
+    /// By machine.
+    subscribers: Vec<CleanClient>,
+    publishers: Vec<CleanClient>,
+    /// The healthy paths, by the publisher's and the subscriber's machine.
+    paths: BTreeMap<(usize, usize), Path>,
+    messages: usize,
+    is_stopped: bool,
+}
+
+struct Path {
+    since: Instant,
+    /// It changes when a link is replaced.
+    last_socket: u64,
+    /// The messages that must arrive, and when they were sent.
+    owed: BTreeMap<usize, (Qos, Instant)>,
+}
+
+impl CleanTraffic {
+    pub(super) fn new(machines: usize, context: &Context) -> Self {
+        let machines = (0..machines).filter(|_| context.has_clean_traffic);
+        let all = |subscribes| machines.clone().map(move |_| CleanClient::new(subscribes));
+        Self {
+            subscribers: all(true).collect(),
+            publishers: all(false).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Stops publishing. What is owed must still arrive.
+    pub(super) const fn stop(&mut self) {
+        self.is_stopped = true;
+    }
+
+    pub(super) fn step(
+        &mut self,
+        nodes: &mut [Option<Node>],
+        network: &Network,
+        map: &Arc<PartitionMap>,
+        context: &mut Context,
+    ) -> Checked {
+        for (publisher, node) in self.publishers.iter_mut().zip(nodes.iter()) {
+            let is_reliable =
+                |map: &PartitionMap| node.as_ref().is_some_and(|it| can_rely_on(map, it, nodes));
+            publisher.exchange.take_if(|it| !is_reliable(&it.map));
+        }
+        if !context.now.as_millis().is_multiple_of(TICK_MS) {
+            return Ok(());
+        }
+        let machines = self.publishers.len();
+        for (to, node) in nodes.iter_mut().enumerate().take(machines) {
+            self.publishers[to].poll(node.as_mut(), context)?;
+            for message in self.subscribers[to].poll(node.as_mut(), context)? {
+                for (_, path) in self.paths.iter_mut().filter(|(ends, _)| ends.1 == to) {
+                    path.owed.remove(&message);
+                }
+            }
+        }
+        for from in 0..machines {
+            for to in 0..machines {
+                self.check_path((from, to), nodes, network, context.now)?;
+            }
+        }
+        let is_running = |member| network.responsive.iter().any(|it| it.member == member);
+        let mut leaders = map.partitions().filter_map(|(_, it)| it.leader);
+        let is_failover = leaders.any(|it| !is_running(it.member));
+        for node in nodes.iter_mut().take(machines).flatten() {
+            if !self.is_stopped && node.is_reading(context.now) {
+                let from = node.process.machine_index();
+                self.publishers[from].probe_exchange(node, map, context);
+                if context.rng.below(2 * machines) == 0 {
+                    self.publish(node, is_failover, context);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, node: &mut Node, is_failover: bool, context: &mut Context) {
+        let (from, message, now) = (node.process.machine_index(), self.messages, context.now);
+        let levels = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
+        let qos = context.rng.pick(&levels);
+        let client = if qos == Qos::AtMostOnce {
+            &mut self.subscribers[from]
+        } else {
+            &mut self.publishers[from]
+        };
+        self.messages += 1;
+        if !client.publish(node, message, qos, context) || !client.is_bounded(qos) {
+            return;
+        }
+        for (_, path) in self.paths.range_mut((from, 0)..(from + 1, 0)) {
+            if now.since(path.since) >= SETTLING {
+                path.owed.insert(message, (qos, now));
+                context.stats.deadlines += 1;
+                context.stats.failover_deadlines +=
+                    u64::from(is_failover && qos != Qos::AtMostOnce);
+            }
+        }
+    }
+
+    fn check_path(
+        &mut self,
+        ends @ (from, to): (usize, usize),
+        nodes: &[Option<Node>],
+        network: &Network,
+        now: Instant,
+    ) -> Checked {
+        let is_open = network.is_open(from, to)
+            && self.subscribers[from].is_ready()
+            && self.subscribers[to].is_ready();
+        let pair = nodes[from].as_ref().zip(nodes[to].as_ref());
+        let last_socket = pair.filter(|_| is_open).and_then(|(one, other)| {
+            Some(last_link(one, other, now)?.max(last_link(other, one, now)?))
+        });
+        if self.paths.get(&ends).map(|it| it.last_socket) != last_socket {
+            self.paths.remove(&ends);
+        }
+        let Some(last_socket) = last_socket else {
+            return Ok(());
+        };
+        let path = self.paths.entry(ends).or_insert(Path {
+            since: now,
+            last_socket,
+            owed: BTreeMap::new(),
+        });
+        let publisher = &self.publishers[from];
+        path.owed.retain(|_, (qos, _)| publisher.is_bounded(*qos));
+        path.owed.iter().try_for_each(|(message, (qos, sent_at))| {
+            ensure(now.since(*sent_at) <= DELAY_MAX, "latency", || {
+                let (from, to) = (from + 1, to + 1);
+                format!("l{message} with {qos:?} is late from machine {from} to {to}")
+            })
+        })
+    }
+}
+
+/// The highest socket ID among the links between two nodes, if the sender runs and all of them work.
+fn last_link(sender: &Node, receiver: &Node, now: Instant) -> Option<u64> {
+    if !sender.is_reading(now) {
+        return None;
+    }
+    if sender.process == receiver.process {
+        return Some(0);
+    }
+    sender.shards.iter().try_fold(0, |last: u64, shard| {
+        let mut sockets = shard.sockets.iter();
+        let link =
+            sockets.find(|it| it.role == Role::Outbound && it.remote.0 == receiver.process)?;
+        let mut accepted = receiver.shards[link.remote.1.index()].sockets.iter();
+        let is_slow = link.busy_until > now + Duration::from_millis(LATE_MS.into());
+        (!is_slow && accepted.any(|it| it.id == link.id)).then_some(last.max(link.id))
+    })
+}
+
+/// Whether `node` can still rely on the filters that were exchanged under `map`. It cannot once it has forgotten a
+/// live node, or once itself or a core node has restarted or has learned that its generation has changed. The
+/// silence of a node changes nothing.
+fn can_rely_on(map: &PartitionMap, node: &Node, nodes: &[Option<Node>]) -> bool {
+    let is_unchanged = |other: &Node| {
+        let member = other.process.member;
+        let registered = map.live_node(member.node);
+        if other.process != node.process && registered.is_some_and(|it| it.weight == 0) {
+            return true;
+        }
+        let mut later = other.maps().flatten().filter(|it| it.epoch() > map.epoch());
+        registered.is_none_or(|it| it.member == member)
+            && later.all(|it| it.generation(member.node) == map.generation(member.node))
+    };
+    node.forgotten_peers().all(|it| map.live_node(it).is_none())
+        && nodes.iter().flatten().all(is_unchanged)
+}

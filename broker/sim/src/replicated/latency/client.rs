@@ -1,0 +1,201 @@
+//! A clean client that stays connected to one machine.
+
+use std::sync::Arc;
+
+use shard_replication::{Member, PartitionMap};
+use wire_client::{Client, Event, Settings, State};
+use wire_message::{Qos, TopicRef};
+use wire_mqtt::{Connect, FilterRequest, PacketId, Publish, SubscribeProperties, Version};
+
+use crate::replicated::context::{Context, label};
+use crate::replicated::machine::ConnectionId;
+use crate::replicated::node::Node;
+use crate::violation::{Checked, Violation, ensure};
+
+/// No wildcard of the other clients matches it.
+const TOPIC: &str = "$clean/t";
+
+/// A delayed message without subscribers.
+const PROBE_TOPIC: &str = "$delayed/0/$clean/probe";
+
+pub(super) struct CleanClient {
+    subscribes: bool,
+    is_subscribed: bool,
+    protocol: Client,
+    node: Option<Member>,
+    pub(super) exchange: Option<Exchange>,
+}
+
+/// The status exchange of the client's node in one epoch.
+pub(super) struct Exchange {
+    pub(super) map: Arc<PartitionMap>,
+    /// The message whose acknowledgement will show that it is complete.
+    probe: Option<PacketId>,
+}
+
+impl CleanClient {
+    pub(super) fn new(subscribes: bool) -> Self {
+        Self {
+            subscribes,
+            is_subscribed: false,
+            protocol: Client::new(Settings {
+                inflight_max: 32,
+                ..Settings::default()
+            }),
+            node: None,
+            exchange: None,
+        }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.protocol.state() == State::Connected && self.is_subscribed == self.subscribes
+    }
+
+    /// Whether the bound applies to its messages.
+    pub(super) fn is_bounded(&self, qos: Qos) -> bool {
+        qos == Qos::AtMostOnce || self.exchange.as_ref().is_some_and(|it| it.probe.is_none())
+    }
+
+    /// Connects and subscribes if necessary, and returns the messages that have arrived.
+    pub(super) fn poll(
+        &mut self,
+        node: Option<&mut Node>,
+        context: &Context,
+    ) -> Result<Vec<usize>, Violation> {
+        if self.node.is_some() && self.node != node.as_ref().map(|it| it.process.member) {
+            *self = Self::new(self.subscribes);
+        }
+        let mut messages = Vec::new();
+        match node.filter(|it| it.is_reading(context.now)) {
+            Some(node) if self.node.is_none() => self.connect(node, context),
+            Some(node) => self.receive(node, &mut messages, context)?,
+            None => {}
+        }
+        Ok(messages)
+    }
+
+    /// Returns whether the message was sent.
+    pub(super) fn publish(
+        &mut self,
+        node: &mut Node,
+        message: usize,
+        qos: Qos,
+        context: &mut Context,
+    ) -> bool {
+        let (payload, mut bytes) = (message.to_be_bytes(), Vec::new());
+        let publish = packet(TOPIC, qos, &payload);
+        if !self.is_ready()
+            || self
+                .protocol
+                .publish(&publish, context.now, &mut bytes)
+                .is_err()
+        {
+            return false;
+        }
+        let name = label(node.process.member.node);
+        context.log(format_args!("n{name} PUBLISH l{message} {qos:?}"));
+        node.machine.send(self.socket(), &bytes, context.now);
+        true
+    }
+
+    /// Sends a probe, if it knows of no exchange and all shards of its node are in the epoch of `map`.
+    pub(super) fn probe_exchange(
+        &mut self,
+        node: &mut Node,
+        map: &Arc<PartitionMap>,
+        context: &mut Context,
+    ) {
+        let (probe, mut bytes) = (packet(PROBE_TOPIC, Qos::AtLeastOnce, b"probe"), Vec::new());
+        if self.exchange.is_none()
+            && self.is_ready()
+            && self.protocol.unfinished() == 0
+            && node
+                .maps()
+                .all(|it| it.is_some_and(|it| it.epoch() == map.epoch()))
+            && let Ok(probe) = self.protocol.publish(&probe, context.now, &mut bytes)
+        {
+            let (name, map) = (label(node.process.member.node), Arc::clone(map));
+            context.log(format_args!("n{name} probes v{}", map.version().0));
+            self.exchange = Some(Exchange { map, probe });
+            node.machine.send(self.socket(), &bytes, context.now);
+        }
+    }
+
+    /// It connects once to each process, and no other client uses these IDs.
+    fn socket(&self) -> ConnectionId {
+        ConnectionId(2 + usize::from(self.subscribes))
+    }
+
+    fn connect(&mut self, node: &mut Node, context: &Context) {
+        let (member, socket, mut bytes) = (node.process.member, self.socket(), Vec::new());
+        let id = format!(
+            "l{}-{}-{}",
+            label(member.node),
+            member.incarnation.0,
+            socket.0
+        );
+        let connect = Connect {
+            clean_start: true,
+            keep_alive_s: 0,
+            ..Connect::new(Version::V5, &id)
+        };
+        let sent = self.protocol.connect(&connect, context.now, &mut bytes);
+        sent.expect("the packet is valid");
+        self.node = Some(member);
+        node.machine.open(socket, context.now);
+        node.machine.send(socket, &bytes, context.now);
+    }
+
+    fn receive(
+        &mut self,
+        node: &mut Node,
+        messages: &mut Vec<usize>,
+        context: &Context,
+    ) -> Checked {
+        let (bytes, has_ended) = node.machine.take(self.socket());
+        ensure(!has_ended, "liveness", || {
+            let name = label(node.process.member.node);
+            format!("n{name} closes a clean connection after {bytes:02x?}")
+        })?;
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        let (now, mut unsent, mut must_subscribe) = (context.now, Vec::new(), false);
+        let result = self
+            .protocol
+            .handle_input(&bytes, now, &mut unsent, |event| {
+                must_subscribe |= self.subscribes && matches!(event, Event::Connected(_));
+                self.is_subscribed |= matches!(event, Event::Subscribed(_));
+                if let Event::Delivered(delivery) = event {
+                    let number = delivery.publish.payload.try_into();
+                    messages.push(usize::from_be_bytes(number.expect("a payload is a number")));
+                } else if let Event::Published(id, reason) = event
+                    && let Some(Exchange { map, .. }) =
+                        self.exchange.take_if(|it| it.probe == Some(id))
+                    && !reason.is_error()
+                {
+                    self.exchange = Some(Exchange { map, probe: None });
+                }
+            });
+        result.map_err(|error| Violation::new("well_formed", error.to_string()))?;
+        if must_subscribe {
+            let filters = [FilterRequest::new(TOPIC, Qos::ExactlyOnce)];
+            let properties = SubscribeProperties::default();
+            let sent = self
+                .protocol
+                .subscribe(&filters, properties, now, &mut unsent);
+            sent.expect("the client is connected");
+        }
+        if !unsent.is_empty() {
+            node.machine.send(self.socket(), &unsent, now);
+        }
+        Ok(())
+    }
+}
+
+fn packet<'a>(topic: &'a str, qos: Qos, payload: &'a [u8]) -> Publish<'a> {
+    Publish {
+        qos,
+        ..Publish::new(TopicRef::new(topic).expect("the topic is valid"), payload)
+    }
+}
