@@ -219,7 +219,7 @@ impl Draft {
         let tree = self.tree();
         let mut text = format!("# Translated from {broker} by `skein config migrate`.\n");
         text.push_str(&print(&tree));
-        for line in print(&self.suggested.into()).lines() {
+        for line in print(&self.suggested.clone().into()).lines() {
             let comment = if line.is_empty() { "" } else { "# " };
             text.extend([comment, line, "\n"]);
         }
