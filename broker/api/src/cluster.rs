@@ -4,6 +4,8 @@
 //! fails is named in the reply. Between nodes the caller travels in a header, which counts only on their authenticated connections.
 
 mod call;
+#[cfg(test)]
+mod golden_tests;
 mod merge;
 mod pages;
 mod routing;

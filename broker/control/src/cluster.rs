@@ -10,6 +10,8 @@ mod acceptor;
 mod departure;
 mod dial;
 mod evacuation;
+#[cfg(test)]
+mod golden_tests;
 mod gossip;
 mod handshake;
 mod imports;

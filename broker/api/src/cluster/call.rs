@@ -5,7 +5,7 @@ use core::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{FromRequest as _, Request};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, extract};
@@ -51,6 +51,25 @@ pub(crate) fn caller(request: &Request) -> Option<Caller> {
         .collect::<Option<_>>()?;
     caller.is_user = is_user;
     Some(caller)
+}
+
+/// Adds the headers that [`caller`] reads.
+pub(super) fn write_caller(caller: Option<&Caller>, headers: &mut HeaderMap) -> Result<(), String> {
+    let fields = caller.map(|caller| {
+        let scopes = caller
+            .scopes
+            .iter()
+            .filter(|_| !caller.scopes.is_unrestricted());
+        let scopes: Vec<_> = scopes.map(Scope::name).collect();
+        json!([caller.name, caller.role.name(), scopes, caller.is_user])
+    });
+    let fields = HeaderValue::try_from(escape_non_ascii(&json!(fields).to_string()));
+    headers.insert(CALLER, fields.map_err(|error| error.to_string())?);
+    let replicated = caller.filter(|it| it.is_replicated);
+    if let Some(Ok(hash)) = replicated.map(|it| HeaderValue::try_from(hex::encode(it.hash))) {
+        headers.insert(CREDENTIAL, hash);
+    }
+    Ok(())
 }
 
 /// The parameters of a request, still percent-encoded.
@@ -171,16 +190,6 @@ impl Target {
             return Err("it is down".to_owned());
         }
         let (mut parts, body) = request.into_parts();
-        let caller = parts.extensions.get::<Caller>().map(|caller| {
-            let scopes = caller
-                .scopes
-                .iter()
-                .filter(|_| !caller.scopes.is_unrestricted());
-            let scopes: Vec<_> = scopes.map(Scope::name).collect();
-            json!([caller.name, caller.role.name(), scopes, caller.is_user])
-        });
-        let caller = HeaderValue::try_from(escape_non_ascii(&json!(caller).to_string()))
-            .map_err(|error| error.to_string())?;
         let headers = core::mem::take(&mut parts.headers);
         for name in [header::ACCEPT, header::CONTENT_TYPE] {
             parts.headers.extend(
@@ -189,14 +198,7 @@ impl Target {
                     .map(|value| (name.clone(), value.clone())),
             );
         }
-        parts.headers.insert(CALLER, caller);
-        let replicated = parts
-            .extensions
-            .get::<Caller>()
-            .filter(|it| it.is_replicated);
-        if let Some(Ok(hash)) = replicated.map(|it| HeaderValue::try_from(hex::encode(it.hash))) {
-            parts.headers.insert(CREDENTIAL, hash);
-        }
+        write_caller(parts.extensions.get(), &mut parts.headers)?;
         parts.version = axum::http::Version::HTTP_11;
         let response = timeout(
             time,

@@ -1,6 +1,8 @@
 //! The built-in database: users, bans and ACL rules that change at run time, stored in the data directory.
 
 mod bans;
+#[cfg(test)]
+mod golden_tests;
 mod join_gate;
 mod legacy;
 mod lww_map;

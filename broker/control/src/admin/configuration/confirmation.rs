@@ -145,3 +145,17 @@ async fn check_overrides(shared: &Shared, keys: &[String], is_origin: bool) -> R
         Err(format!("it keeps a value of its own for `{key}`"))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_matches_its_sample() {
+        let sample = r#"{"lineage":1,"version":2,"keys":["mqtt.max_inflight"]}"#;
+        let request: ConfirmRequest = serde_json::from_str(sample).unwrap();
+        assert_eq!((request.lineage, request.version), (1, 2));
+        assert_eq!(serde_json::to_string(&request).unwrap(), sample);
+        assert_eq!(APPLIED, "/node/applied");
+    }
+}

@@ -151,7 +151,7 @@ impl Transfer {
     }
 
     async fn send(&self, map: MapId, partition: PartitionId, chunk: Vec<u8>) -> io::Result<()> {
-        let request = Bytes::from([serde_json::to_vec(&(map, partition))?, chunk].join(&b'\n'));
+        let request = encode_request(map, partition, chunk)?;
         loop {
             let leader = self.map(map)?.partition(partition).and_then(|it| it.leader);
             if let Some(leader) = leader
@@ -178,13 +178,40 @@ impl Transfer {
 
     /// Passes a request to this node's shard; `None` unless it is committed.
     async fn commit(&self, request: &[u8]) -> Option<()> {
-        let end = request.iter().position(|byte| *byte == b'\n')?;
-        let (map, partition): (MapId, PartitionId) =
-            serde_json::from_slice(&request[..end]).ok()?;
+        let (map, partition, chunk) = decode_request(request)?;
         self.map(map).ok()?;
         let shard = partition.shard(self.rpc.nodes.shards().count());
-        let query = AdminQuery::Import(partition.0, request[end + 1..].into());
+        let query = AdminQuery::Import(partition.0, chunk.into());
         let reply = self.dispatcher.query_shard(shard, query).await?;
         matches!(reply, AdminReply::Done(true)).then_some(())
+    }
+}
+
+fn encode_request(map: MapId, partition: PartitionId, chunk: Vec<u8>) -> io::Result<Bytes> {
+    Ok([serde_json::to_vec(&(map, partition))?, chunk]
+        .join(&b'\n')
+        .into())
+}
+
+fn decode_request(request: &[u8]) -> Option<(MapId, PartitionId, &[u8])> {
+    let end = request.iter().position(|byte| *byte == b'\n')?;
+    let (map, partition) = serde_json::from_slice(&request[..end]).ok()?;
+    Some((map, partition, &request[end + 1..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_matches_its_sample() {
+        let sample = "[{\"created_ms\":1,\"random\":2},3]\nsome\nitems";
+        let (map, partition, chunk) = decode_request(sample.as_bytes()).unwrap();
+        assert_eq!((partition, chunk), (PartitionId(3), &b"some\nitems"[..]));
+        assert_eq!(
+            encode_request(map, partition, chunk.into()).unwrap(),
+            sample
+        );
+        assert_eq!(ROUTE, "/node/import");
     }
 }

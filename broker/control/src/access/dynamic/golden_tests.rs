@@ -1,0 +1,101 @@
+//! Golden samples of the keys and values in the change logs of users, bans and ACL rules.
+
+use broker_access::{BannedBy, DynamicRule, RuleList, RuleScope, User, parse_rules};
+use scripts_golden::{Samples, assert_every_variant};
+use store_model::UnixMillis;
+
+use super::*;
+
+const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
+
+const USERS: [(&str, &str); 2] = [
+    ("admin", "$plain$a:b:superuser"),
+    (
+        "gerät",
+        "$2b$04$abcdefghijklmnopqrstuujydOTSfIH/d5oUHpsygqV5X9xJLQc6e",
+    ),
+];
+
+const RULES: &str = "\
+allow client meter-7 publish qos 1 retain true site/${clientid}/+
+deny user alice subscribe $SYS/#, eq #
+allow zone field publish site/#
+";
+
+fn ban(by: BannedBy) -> Ban {
+    let who = match by {
+        BannedBy::ClientId | BannedBy::Username => "mallory",
+        BannedBy::ClientIdPattern | BannedBy::UsernamePattern => "bot-.*",
+        BannedBy::Address => "192.0.2.1",
+        BannedBy::Network => "192.0.2.0/24",
+    };
+    Ban {
+        by,
+        who: who.into(),
+        until: by.is_pattern().then_some(UnixMillis(4_000_000_000_000)),
+        since: NOW,
+        author: "admin".into(),
+        reason: "floods".into(),
+    }
+}
+
+fn rules() -> Vec<RuleList> {
+    let lines = parse_rules(RULES).unwrap();
+    let lists: Vec<_> = lines
+        .iter()
+        .flat_map(|it| DynamicRule::of(it).unwrap())
+        .collect();
+    assert_every_variant!(
+        lists.iter().map(|it| it.0),
+        RuleScope::Client,
+        RuleScope::User,
+        RuleScope::All
+    );
+    lists
+}
+
+#[test]
+fn replicated_records_match_their_samples() {
+    let mut samples = Samples::open(env!("CARGO_MANIFEST_DIR"), "access_records");
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [source, reader] = folders
+        .each_ref()
+        .map(|it| DynamicAccess::open(it.path()).unwrap());
+    let users = USERS.map(|(name, text)| UserChange::Set(name.into(), User::new(text).unwrap()));
+    source.users.change(&users).unwrap();
+    source.bans.add(BannedBy::ALL.map(ban).into(), NOW).unwrap();
+    source
+        .rules
+        .change(RulesChange::Set(rules(), OnExisting::Refuse))
+        .unwrap();
+    for (kind, map) in source.maps().unwrap().into_iter().enumerate() {
+        let (position, changes) = map.changes_since(0, &[]).unwrap();
+        assert!(!changes.is_empty(), "no sample of change log {kind}");
+        for change in &changes {
+            let name = format!("{kind}/{}", change.key.escape_ascii()).replace(' ', "\\x20");
+            samples.pin_text(
+                &name,
+                &change.text.as_ref().unwrap().escape_ascii().to_string(),
+            );
+        }
+        let (log, own) = (map.log(), reader.maps().unwrap()[kind].log());
+        reader
+            .merge(
+                kind,
+                RemoteChanges {
+                    log,
+                    position,
+                    own,
+                    changes,
+                },
+            )
+            .unwrap();
+    }
+    for (name, text) in USERS {
+        assert_eq!(reader.users.find(name).unwrap(), User::new(text).ok());
+    }
+    assert_eq!(reader.bans.list(NOW), source.bans.list(NOW));
+    for (scope, name, list) in rules() {
+        assert_eq!(reader.rules.dynamic_acl().rules(scope, &name), list);
+    }
+}
