@@ -15,12 +15,14 @@
 mod compression;
 mod content;
 mod delivery;
+mod epoch;
 mod frame;
 mod identity;
 mod integers;
 mod introduction;
 pub mod limits;
 mod lww;
+mod numbering;
 mod payload;
 mod receiver;
 mod rpc;
@@ -34,12 +36,16 @@ use crate::NodeId;
 
 pub use self::content::Content;
 pub use self::delivery::{DeliveryTag, Purpose, Status, Target};
+pub use self::epoch::{Epoch, EpochRange};
 pub use self::frame::FRAME_ROOM;
 pub use self::identity::LinkIdentity;
 pub use self::introduction::Introduction;
 pub use self::limits::RECORD_BYTES;
 pub use self::lww::{
     CacheInvalidation, Change, ChangeLogs, Changes, LwwMessage, Positions, Removed,
+};
+pub use self::numbering::{
+    MessageIdentity, ProducerId, ProducerNumber, QueuePosition, Transmission,
 };
 pub use self::payload::{MessagePayload, PacketsPayload, Payload};
 pub use self::receiver::Receiver;

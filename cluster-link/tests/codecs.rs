@@ -4,19 +4,20 @@
 mod links;
 
 use cluster_link::link::limits::COMPRESSION_BYTES_MAX;
-use cluster_link::link::{Content, DeliveryTag, End, Payload, Purpose, Target};
+use cluster_link::link::{
+    Content, DeliveryTag, End, Epoch, EpochRange, MessageIdentity, Payload, Purpose, QueuePosition,
+    Target, Transmission,
+};
 use scripts_golden::{Samples, assert_every_variant, check_decoder};
 use wire_message::ShardId;
 
 use links::{encoded, receive, sealed_stream, sender};
 
-fn tag(first_epoch: u64, producer: u64, number: u64, target: Target) -> DeliveryTag {
+fn tag(epochs: EpochRange, producer: u64, number: u64, target: Target) -> DeliveryTag {
     DeliveryTag {
-        first_epoch,
-        last_epoch: 2,
-        sequence: 3,
-        producer,
-        number,
+        epochs,
+        transmission: Transmission::from_bits(3),
+        identity: MessageIdentity::from_bits(producer, number),
         target,
     }
 }
@@ -25,20 +26,25 @@ fn tag(first_epoch: u64, producer: u64, number: u64, target: Target) -> Delivery
 fn delivery_tags_match_their_samples() {
     let mut samples = Samples::open(env!("CARGO_MANIFEST_DIR"), "payload");
     let offer = Target::Offer {
-        position: 6,
+        position: QueuePosition(6),
         node: None,
         shard: 7,
     };
     let to = |purpose| Target::Partition(0x0102, purpose);
     let (shard, outbox, assignments) = (0x8102_0304_0506_0708, 0x0009_0102, 0x4000_0000_0009_0102);
+    let all = EpochRange::through(Epoch(2));
+    let leaders = EpochRange::after(None, Epoch(2));
     let tags = [
-        ("unnumbered", tag(0, 0, 0, Target::Subscribers)),
-        ("first-outbox", tag(0, 0, 5, Target::Subscribers)),
-        ("retransmitted", tag(1, outbox, 5, Target::Subscribers)),
-        ("offer", tag(1, shard, 0x0200_0000_0005, offer)),
-        ("delay", tag(0, shard, 5, to(Purpose::Delay(6)))),
-        ("group", tag(0, assignments, 5, to(Purpose::Group))),
-        ("buffer", tag(0, shard, 5, to(Purpose::Buffer(6)))),
+        ("unnumbered", tag(all, 0, 0, Target::Subscribers)),
+        ("first-outbox", tag(all, 0, 5, Target::Subscribers)),
+        (
+            "retransmitted",
+            tag(leaders, outbox, 5, Target::Subscribers),
+        ),
+        ("offer", tag(leaders, shard, 0x0200_0000_0005, offer)),
+        ("delay", tag(all, shard, 5, to(Purpose::Delay(6)))),
+        ("group", tag(all, assignments, 5, to(Purpose::Group))),
+        ("buffer", tag(all, shard, 5, to(Purpose::Buffer(6)))),
     ];
     assert_every_variant!(
         tags.map(|it| it.1.target),

@@ -2,23 +2,18 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{LinkError, integers};
+use super::{Epoch, EpochRange, LinkError, MessageIdentity, QueuePosition, Transmission, integers};
 use crate::Peer;
 
 /// Identifies a message that the publisher's shard keeps until its destinations confirm the commit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryTag {
-    /// The first leader epoch to which the message is addressed.
-    pub first_epoch: u64,
-    /// The last leader epoch to which the message is addressed.
-    pub last_epoch: u64,
-    /// The sequence number that the publisher's shard assigned.
-    pub sequence: u64,
-    /// The producer ID for deduplication: the outbox or shard that numbered a QoS 2 message, or one for a
-    /// [`Target::Partition`].
-    pub producer: u64,
-    /// The producer's sequence number, the same in all transmissions. Zero if duplicates are allowed.
-    pub number: u64,
+    /// The sessions that get the message.
+    pub epochs: EpochRange,
+    /// `None` if the sender wants no confirmation.
+    pub transmission: Option<Transmission>,
+    /// Deduplicates a QoS 2 message, or one for a [`Target::Partition`]. `None` if duplicates are allowed.
+    pub identity: Option<MessageIdentity>,
     /// Where the message goes on the receiving node.
     pub target: Target,
 }
@@ -33,7 +28,7 @@ pub enum Target {
     /// with [`Picked`](super::Picked).
     Offer {
         /// The message's position in the sender's queue.
-        position: u64,
+        position: QueuePosition,
         /// The sender's node. It is not encoded: the receiver sets it.
         node: Option<Peer>,
         /// The sender's shard.
@@ -58,7 +53,7 @@ pub enum Purpose {
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// The epoch of the sender's partition map.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// The stage that the sender has reached in that epoch.
     pub stage: u8,
     /// The position of the sender's interest stream to the receiver.
@@ -77,13 +72,14 @@ impl DeliveryTag {
 
     pub(super) fn write(self, out: &mut Vec<u8>) {
         let target = self.target.encode();
+        let [first, last] = self.epochs.to_bits();
         integers::write(
             [
-                self.first_epoch | target.map_or(0, |_| HAS_TARGET),
-                self.last_epoch,
-                self.sequence,
-                self.producer,
-                self.number,
+                first | target.map_or(0, |_| HAS_TARGET),
+                last,
+                Transmission::to_bits(self.transmission),
+                self.identity.map_or(0, |it| it.producer.to_bits()),
+                self.identity.map_or(0, |it| it.number.to_bits()),
             ],
             out,
         );
@@ -94,7 +90,7 @@ impl DeliveryTag {
 
     /// Decodes the tag at the start of `bytes`, and returns it with the remaining bytes.
     pub(super) fn read(bytes: &[u8]) -> Result<(Self, &[u8]), LinkError> {
-        let [first, last_epoch, sequence, producer, number] =
+        let [first, last, transmission, producer, number] =
             integers::read(bytes).ok_or(LinkError::Malformed)?;
         let (mut rest, mut target) = (&bytes[Self::BYTES..], Target::Subscribers);
         if first & HAS_TARGET != 0 {
@@ -104,11 +100,9 @@ impl DeliveryTag {
             rest = &rest[Target::BYTES..];
         }
         let tag = Self {
-            first_epoch: first & !HAS_TARGET,
-            last_epoch,
-            sequence,
-            producer,
-            number,
+            epochs: EpochRange::from_bits([first & !HAS_TARGET, last]),
+            transmission: Transmission::from_bits(transmission),
+            identity: MessageIdentity::from_bits(producer, number),
             target,
         };
         Ok((tag, rest))
@@ -123,7 +117,7 @@ impl Target {
             Self::Subscribers => return None,
             Self::Offer {
                 position, shard, ..
-            } => [0, shard.into(), position],
+            } => [0, shard.into(), position.0],
             Self::Partition(id, Purpose::Delay(due)) => [1, id.into(), due],
             Self::Partition(id, Purpose::Group) => [2, id.into(), 0],
             Self::Partition(id, Purpose::Buffer(buffer)) => [3, id.into(), buffer],
@@ -134,7 +128,7 @@ impl Target {
         let id = u16::try_from(id).ok()?;
         Some(match kind {
             0 => Self::Offer {
-                position: argument,
+                position: QueuePosition(argument),
                 node: None,
                 shard: id.try_into().ok()?,
             },

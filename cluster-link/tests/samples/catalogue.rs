@@ -6,9 +6,10 @@ use cluster_link::NodeId;
 use cluster_link::interest::{Delta, InterestEntry, Pattern, Repair, RepairRequest};
 use cluster_link::link::{
     Backlog, BarrierAck, BarrierRequest, CacheInvalidation, Change, ChangeLogs, Changes, Content,
-    Count, CountReply, DelayedFull, DeliveryTag, Differing, Digests, Introduction, LinkIdentity,
-    Lookup, LwwMessage, Matches, MessagePayload, Missing, PacketsPayload, Payload, Picked,
-    PickedMember, Positions, Purpose, Removed, Replica, Replicas, Rpc, Status, Target,
+    Count, CountReply, DelayedFull, DeliveryTag, Differing, Digests, Epoch, EpochRange,
+    Introduction, LinkIdentity, Lookup, LwwMessage, Matches, MessageIdentity, MessagePayload,
+    Missing, PacketsPayload, Payload, Picked, PickedMember, Positions, Purpose, QueuePosition,
+    Removed, Replica, Replicas, Rpc, Status, Target, Transmission,
 };
 use wire_message::ShardId;
 
@@ -99,13 +100,13 @@ fn addressing() -> [(&'static str, Payload<'static>); 5] {
     };
     let rpc = |rpc| Payload::Rpc(ShardId(3), Cow::Owned(rpc));
     let offer = Target::Offer {
-        position: 1,
+        position: QueuePosition(1),
         node: None,
         shard: 2,
     };
     let delay = Target::Partition(1, Purpose::Delay(2));
     let picked = Picked {
-        position: 1,
+        position: QueuePosition(1),
         number: 2,
         group: 3,
         is_done: false,
@@ -136,15 +137,13 @@ fn addressing() -> [(&'static str, Payload<'static>); 5] {
 
 fn replication() -> [(&'static str, Payload<'static>); 5] {
     let tag = DeliveryTag {
-        first_epoch: 1,
-        last_epoch: 2,
-        sequence: 3,
-        producer: 4,
-        number: 5,
+        epochs: EpochRange::after(None, Epoch(2)),
+        transmission: Transmission::from_bits(3),
+        identity: MessageIdentity::from_bits(4, 5),
         target: Target::Subscribers,
     };
     let status = Status {
-        epoch: 1,
+        epoch: Epoch(1),
         stage: 2,
         position: 3,
         request: 4,

@@ -2,6 +2,7 @@
 
 use bytes::{Buf, BufMut};
 use cluster_link::ClaimMap;
+use store_model::UnixMillis;
 use wire_message::ClientId;
 
 use crate::channel::{Endpoint, MalformedFrame};
@@ -11,8 +12,24 @@ use crate::channel::{Endpoint, MalformedFrame};
 pub struct Claim {
     /// The hash of the client ID.
     pub client: u64,
-    /// Derived from the wall time of the CONNECT; unique on its shard, never zero, and below 2^50.
-    pub number: u64,
+    /// Orders the claims to that ID.
+    pub number: ClaimNumber,
+}
+
+/// Derived from the wall time of a CONNECT; unique on its shard, and below 2^50. The default precedes all claims.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClaimNumber(pub u64);
+
+impl ClaimNumber {
+    /// The bits that count the claims within a millisecond.
+    const COUNTER_BITS: u32 = 8;
+
+    /// The number of a shard's next claim.
+    #[must_use]
+    #[inline]
+    pub fn next_at(self, wall: UnixMillis) -> Self {
+        Self((self.0 + 1).max(wall.0 << Self::COUNTER_BITS))
+    }
 }
 
 /// A message about a [`Claim`], to or from the leader of its partition.
@@ -47,7 +64,7 @@ impl ClaimMessage {
             Self::GrantedAfterEviction => (6, ""),
         };
         out.put_u64(claim.client);
-        out.put_u64(claim.number);
+        out.put_u64(claim.number.0);
         out.put_u8(kind);
         out.put_slice(client.as_bytes());
     }
@@ -58,7 +75,7 @@ impl ClaimMessage {
     ///
     /// If the frame is truncated or invalid.
     pub fn decode(mut frame: &[u8]) -> Result<(Claim, Self), MalformedFrame> {
-        let (client, number) = (frame.try_get_u64()?, frame.try_get_u64()?);
+        let (client, number) = (frame.try_get_u64()?, ClaimNumber(frame.try_get_u64()?));
         let message = match (frame.try_get_u8()?, str::from_utf8(frame)) {
             (0, Ok(id)) => Self::Request(ClientId::new(id)),
             (1, Ok(id)) => Self::Report(ClientId::new(id)),
@@ -89,8 +106,8 @@ impl ClaimTable {
         }
         let slot = self.slot(Some(to)).or_else(|| self.slot(None))?;
         self.holders[usize::from(slot)] = Some(to);
-        let replaced = self.claims.insert(claim.client, slot, claim.number)?;
-        self.resolve(claim.client, replaced)
+        let (holder, number) = self.claims.insert(claim.client, slot, claim.number.0)?;
+        self.resolve(claim.client, holder, ClaimNumber(number))
             .filter(|before| *before != (to, claim))
     }
 
@@ -98,7 +115,7 @@ impl ClaimTable {
     /// loses.
     pub fn report(&mut self, from: Endpoint, claim: Claim) -> Option<(Endpoint, Claim)> {
         match self.claims.get(claim.client) {
-            Some((_, number)) if number > claim.number => Some((from, claim)),
+            Some((_, number)) if number > claim.number.0 => Some((from, claim)),
             _ => self.grant(from, claim),
         }
     }
@@ -106,15 +123,16 @@ impl ClaimTable {
     /// Removes a claim, unless another has replaced it.
     pub fn release(&mut self, from: Endpoint, claim: Claim) {
         let held = self.claims.get(claim.client);
-        if held.and_then(|it| self.resolve(claim.client, it)) == Some((from, claim)) {
+        let held = held.and_then(|(slot, it)| self.resolve(claim.client, slot, ClaimNumber(it)));
+        if held == Some((from, claim)) {
             self.claims.remove(claim.client);
         }
     }
 
     /// Removes and returns any claim to a client ID.
     pub fn revoke(&mut self, client: u64) -> Option<(Endpoint, Claim)> {
-        let held = self.claims.remove(client)?;
-        self.resolve(client, held)
+        let (slot, number) = self.claims.remove(client)?;
+        self.resolve(client, slot, ClaimNumber(number))
     }
 
     /// Removes the claims of a shard whose channel has closed. It reports them on the next one.
@@ -130,7 +148,7 @@ impl ClaimTable {
         u16::try_from(index).ok()
     }
 
-    fn resolve(&self, client: u64, (slot, number): (u16, u64)) -> Option<(Endpoint, Claim)> {
+    fn resolve(&self, client: u64, slot: u16, number: ClaimNumber) -> Option<(Endpoint, Claim)> {
         Some((self.holders[usize::from(slot)]?, Claim { client, number }))
     }
 }

@@ -6,11 +6,13 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
+use cluster_link::link::Epoch;
 
 use crate::channel::MalformedFrame;
 use crate::log::{Entry, LogId};
-use crate::map::{PartitionId, Version};
-use crate::protocol::{AppendHeader, ChunkHeader, Message, SnapshotMessage};
+use crate::log_index::LogIndex;
+use crate::map::PartitionId;
+use crate::protocol::{AppendHeader, ChunkHeader, Message, SnapshotId, SnapshotMessage};
 
 const APPEND: u8 = 0;
 const ACK: u8 = 1;
@@ -22,15 +24,18 @@ pub(crate) fn encode(partition: PartitionId, message: &Message, out: &mut Vec<u8
     let (kind, fields) = match *message {
         Message::Append(header, _) => {
             let LogId { epoch, index } = header.previous;
-            (APPEND, [header.epoch.0, epoch.0, index, header.committed])
+            (
+                APPEND,
+                [header.epoch.0, epoch.0, index.0, header.committed.0],
+            )
         }
         Message::Ack {
             epoch,
             matched,
             synced,
             committed,
-        } => (ACK, [epoch.0, matched, synced, committed]),
-        Message::Reject { epoch, hint } => (REJECT, [epoch.0, hint, 0, 0]),
+        } => (ACK, [epoch.0, matched.0, synced.0, committed.0]),
+        Message::Reject { epoch, hint } => (REJECT, [epoch.0, hint.0, 0, 0]),
     };
     out.put_u16(partition.0);
     out.put_u8(kind);
@@ -47,11 +52,12 @@ pub(crate) fn encode(partition: PartitionId, message: &Message, out: &mut Vec<u8
 pub(crate) fn decode(mut frame: Bytes) -> Result<(PartitionId, Message), MalformedFrame> {
     let (partition, kind) = (PartitionId(frame.try_get_u16()?), frame.try_get_u8()?);
     let mut field = || frame.try_get_u64();
-    let (epoch, first, second, committed) = (Version(field()?), field()?, field()?, field()?);
+    let (epoch, first) = (Epoch(field()?), field()?);
+    let (second, committed) = (LogIndex(field()?), LogIndex(field()?));
     let message = match kind {
         APPEND => {
             let previous = LogId {
-                epoch: Version(first),
+                epoch: Epoch(first),
                 index: second,
             };
             Message::Append(
@@ -65,11 +71,14 @@ pub(crate) fn decode(mut frame: Bytes) -> Result<(PartitionId, Message), Malform
         }
         ACK => Message::Ack {
             epoch,
-            matched: first,
+            matched: LogIndex(first),
             synced: second,
             committed,
         },
-        REJECT => Message::Reject { epoch, hint: first },
+        REJECT => Message::Reject {
+            epoch,
+            hint: LogIndex(first),
+        },
         _ => return Err(MalformedFrame),
     };
     Ok((partition, message))
@@ -90,12 +99,12 @@ pub(crate) fn encode_snapshot(
     };
     let fields = [
         header.epoch.0,
-        header.snapshot,
+        header.snapshot.0,
         header.chunk,
         header.trimmed.epoch.0,
-        header.trimmed.index,
+        header.trimmed.index.0,
         header.applied.epoch.0,
-        header.applied.index,
+        header.applied.index.0,
         u64::from(header.is_last),
     ];
     out.put_u16(partition.0);
@@ -110,16 +119,16 @@ pub(crate) fn decode_snapshot(
     let (partition, kind) = (PartitionId(frame.try_get_u16()?), frame.try_get_u8()?);
     let mut field = || frame.try_get_u64();
     let header = ChunkHeader {
-        epoch: Version(field()?),
-        snapshot: field()?,
+        epoch: Epoch(field()?),
+        snapshot: SnapshotId(field()?),
         chunk: field()?,
         trimmed: LogId {
-            epoch: Version(field()?),
-            index: field()?,
+            epoch: Epoch(field()?),
+            index: LogIndex(field()?),
         },
         applied: LogId {
-            epoch: Version(field()?),
-            index: field()?,
+            epoch: Epoch(field()?),
+            index: LogIndex(field()?),
         },
         is_last: field()? != 0,
     };
@@ -133,7 +142,7 @@ pub(crate) fn decode_snapshot(
 fn decode_entries(mut frame: Bytes) -> Result<Vec<Entry>, MalformedFrame> {
     let mut entries = Vec::new();
     while !frame.is_empty() {
-        let epoch = Version(frame.try_get_u64()?);
+        let epoch = Epoch(frame.try_get_u64()?);
         let length = usize::try_from(frame.try_get_u64()?).ok();
         let length = length.filter(|length| *length <= frame.len());
         let data = frame.split_to(length.ok_or(MalformedFrame)?);
@@ -148,10 +157,10 @@ mod tests {
 
     #[test]
     fn messages_round_trip_and_truncated_ones_are_malformed() {
-        let (partition, epoch, committed) = (PartitionId(300), Version(9), 3);
+        let (partition, epoch, committed) = (PartitionId(300), Epoch(9), LogIndex(3));
         let previous = LogId {
-            epoch: Version(8),
-            index: 5,
+            epoch: Epoch(8),
+            index: LogIndex(5),
         };
         let entries = vec![Entry {
             epoch,
@@ -168,11 +177,14 @@ mod tests {
             ),
             Message::Ack {
                 epoch,
-                matched: 7,
-                synced: 6,
+                matched: LogIndex(7),
+                synced: LogIndex(6),
                 committed,
             },
-            Message::Reject { epoch, hint: 4 },
+            Message::Reject {
+                epoch,
+                hint: LogIndex(4),
+            },
         ] {
             let mut frame = Vec::new();
             encode(partition, &message, &mut frame);

@@ -9,13 +9,30 @@ use crate::map::{Member, PartitionMap};
 
 /// A fencing token: twice a node's generation while it is live, one more after that, and zero before its first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamp(pub u64);
+pub struct Stamp(u64);
 
 impl Stamp {
     /// The token that a map expects from a node, unless that has failed.
     #[must_use]
     pub fn expected(map: &PartitionMap, node: NodeId) -> Option<Self> {
         map.generation(node).map(|since| Self(2 * since.0))
+    }
+
+    /// Decodes the transmitted form.
+    #[must_use]
+    pub const fn from_bits(bits: u64) -> Self {
+        Self(bits)
+    }
+
+    /// The transmitted form.
+    #[must_use]
+    pub const fn to_bits(self) -> u64 {
+        self.0
+    }
+
+    /// The token after the end of this generation, which no map expects.
+    const fn ended(self) -> Self {
+        Self(self.0 | 1)
     }
 }
 
@@ -24,7 +41,7 @@ impl Stamp {
 pub struct NodeGeneration {
     shared: Arc<AtomicU64>,
     /// The token according to this shard's map.
-    own: u64,
+    own: Stamp,
 }
 
 impl NodeGeneration {
@@ -32,8 +49,8 @@ impl NodeGeneration {
     /// before unloading a partition.
     pub fn update(&mut self, map: &PartitionMap, member: Member) -> bool {
         let live = Stamp::expected(map, member.node).filter(|_| map.is_live(member));
-        let token = live.map_or(self.own | 1, |it| it.0);
-        self.shared.fetch_max(token, Ordering::SeqCst);
+        let token = live.unwrap_or(self.own.ended());
+        self.shared.fetch_max(token.0, Ordering::SeqCst);
         core::mem::replace(&mut self.own, token) != token
     }
 

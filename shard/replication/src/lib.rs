@@ -12,6 +12,7 @@ pub mod fuzz;
 mod generation;
 mod limits;
 mod log;
+mod log_index;
 mod map;
 mod protocol;
 mod replica;
@@ -19,11 +20,13 @@ mod settings;
 mod store;
 
 pub use channel::{Channels, Endpoint, MalformedFrame, Service};
-pub use claims::{Claim, ClaimMessage, ClaimTable};
+pub use claims::{Claim, ClaimMessage, ClaimNumber, ClaimTable};
+pub use cluster_link::link::Epoch;
 pub use controller::{Controller, Heartbeat};
 pub use generation::{NodeGeneration, Stamp};
 pub use limits::{PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
 pub use log::{Entry, Log, LogId};
+pub use log_index::LogIndex;
 pub use map::{
     Balancer, Command, Incarnation, Leader, MapError, Member, Move, MoveStep, Partition,
     PartitionId, PartitionMap, Registration, Version,
@@ -31,4 +34,4 @@ pub use map::{
 pub use protocol::{AppendHeader, Input, Message, Output, WriteId};
 pub use replica::{AppendError, Replica};
 pub use settings::ReplicationSettings;
-pub use store::{ReplicatedStore, StoreEvent, StoreRequest};
+pub use store::{LocalBatch, ReplicatedStore, StoreEvent, StoreRequest};

@@ -3,15 +3,16 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use cluster_link::link::Epoch;
 
-use crate::map::Version;
+use crate::log_index::LogIndex;
 use crate::protocol::{Output, WriteId};
 
 /// A log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The epoch of the leader that appended it.
-    pub epoch: Version,
+    pub epoch: Epoch,
     /// Opaque to replication. Empty in the first entry of each epoch.
     pub data: Bytes,
 }
@@ -20,9 +21,9 @@ pub struct Entry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogId {
     /// The entry's epoch.
-    pub epoch: Version,
-    /// Its position, from one.
-    pub index: u64,
+    pub epoch: Epoch,
+    /// Its position.
+    pub index: LogIndex,
 }
 
 /// The epochs of a log's entries, and how far it is synced and committed. The default is an empty log.
@@ -31,12 +32,12 @@ pub struct Log {
     /// The first entry of each epoch.
     epochs: Vec<LogId>,
     /// The last index that is no longer stored. Its epoch is still known.
-    trimmed: u64,
-    last: u64,
-    synced: u64,
-    committed: u64,
+    trimmed: LogIndex,
+    last: LogIndex,
+    synced: LogIndex,
+    committed: LogIndex,
     /// Unsynced writes, each with the last of its entries that has not been truncated since.
-    writes: VecDeque<(WriteId, u64)>,
+    writes: VecDeque<(WriteId, LogIndex)>,
     next_write: WriteId,
 }
 
@@ -47,7 +48,7 @@ impl Log {
     ///
     /// If more entries are applied than stored.
     #[must_use]
-    pub fn recover(epochs: Vec<LogId>, last: u64, applied: u64) -> Self {
+    pub fn recover(epochs: Vec<LogId>, last: LogIndex, applied: LogIndex) -> Self {
         assert!(applied <= last, "applied entries are in the log");
         Self {
             epochs,
@@ -58,11 +59,11 @@ impl Log {
         }
     }
 
-    pub(crate) const fn trimmed(&self) -> u64 {
+    pub(crate) const fn trimmed(&self) -> LogIndex {
         self.trimmed
     }
 
-    pub(crate) fn trim(&mut self, through: u64) {
+    pub(crate) fn trim(&mut self, through: LogIndex) {
         assert!(
             through <= self.committed,
             "only applied entries are trimmed"
@@ -84,20 +85,20 @@ impl Log {
         };
     }
 
-    pub(crate) const fn last(&self) -> u64 {
+    pub(crate) const fn last(&self) -> LogIndex {
         self.last
     }
 
-    pub(crate) const fn synced(&self) -> u64 {
+    pub(crate) const fn synced(&self) -> LogIndex {
         self.synced
     }
 
-    pub(crate) const fn committed(&self) -> u64 {
+    pub(crate) const fn committed(&self) -> LogIndex {
         self.committed
     }
 
     /// The ID of the entry at `index`, from the last trimmed one to the last.
-    pub(crate) fn id(&self, index: u64) -> LogId {
+    pub(crate) fn id(&self, index: LogIndex) -> LogId {
         let start = self.epochs.iter().rfind(|start| start.index <= index);
         let epoch = start.map(|start| start.epoch).unwrap_or_default();
         LogId { epoch, index }
@@ -109,7 +110,7 @@ impl Log {
     }
 
     /// Replaces everything after the index `after` with `entries`.
-    pub(crate) fn write(&mut self, after: u64, entries: Vec<Entry>, out: &mut Vec<Output>) {
+    pub(crate) fn write(&mut self, after: LogIndex, entries: Vec<Entry>, out: &mut Vec<Output>) {
         assert!(after >= self.committed, "committed entries never change");
         if after < self.last {
             self.truncate(after);
@@ -129,22 +130,26 @@ impl Log {
         }
     }
 
-    pub(crate) fn commit(&mut self, through: u64, out: &mut Vec<Output>) {
+    pub(crate) fn commit(&mut self, through: LogIndex, out: &mut Vec<Output>) {
+        debug_assert!(
+            through <= self.last,
+            "only entries of the log are committed"
+        );
         if through > self.committed {
             out.push(Output::Apply(self.committed + 1..through + 1));
             self.committed = through;
         }
     }
 
-    fn push(&mut self, epoch: Version) {
-        self.last += 1;
+    fn push(&mut self, epoch: Epoch) {
+        self.last = self.last + 1;
         if self.epochs.last().is_none_or(|start| start.epoch != epoch) {
             let index = self.last;
             self.epochs.push(LogId { epoch, index });
         }
     }
 
-    fn truncate(&mut self, after: u64) {
+    fn truncate(&mut self, after: LogIndex) {
         self.epochs.retain(|start| start.index <= after);
         self.last = after;
         self.synced = self.synced.min(after);

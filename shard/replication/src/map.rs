@@ -12,6 +12,7 @@ mod recovery;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::NodeId;
+use cluster_link::link::Epoch;
 use serde::{Deserialize, Serialize};
 
 pub use self::balancer::Balancer;
@@ -24,7 +25,8 @@ use crate::limits::PARTITIONS_MAX;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct PartitionMap {
     version: Version,
-    epoch: Version,
+    #[serde(with = "encoding::epoch")]
+    epoch: Epoch,
     replication_factor: usize,
     #[serde(with = "encoding::nodes")]
     nodes: BTreeMap<NodeId, Node>,
@@ -56,7 +58,7 @@ impl PartitionMap {
         }
         let mut map = Self {
             version: Version(0),
-            epoch: Version(1),
+            epoch: Epoch(1),
             replication_factor,
             nodes: BTreeMap::new(),
             partitions: vec![Partition::default(); partitions.into()],
@@ -66,7 +68,7 @@ impl PartitionMap {
             map.register(founder)?;
         }
         map.version.0 += 1;
-        map.epoch = map.version;
+        map.epoch = map.version.as_epoch();
         map.place_replicas();
         for partition in &mut map.partitions {
             if partition.replicas.is_empty() {
@@ -86,7 +88,7 @@ impl PartitionMap {
 
     /// The version that last changed a node or a leader. Changes of in-sync replicas do not affect routing.
     #[must_use]
-    pub const fn epoch(&self) -> Version {
+    pub const fn epoch(&self) -> Epoch {
         self.epoch
     }
 
@@ -100,7 +102,7 @@ impl PartitionMap {
 
     /// The highest leader epoch among the partitions that a node leads.
     #[must_use]
-    pub fn last_appointment(&self, id: NodeId) -> Option<Version> {
+    pub fn last_appointment(&self, id: NodeId) -> Option<Epoch> {
         let leaders = self.partitions.iter().filter_map(|it| it.leader);
         let own = leaders.filter(|it| it.member.node == id);
         own.map(|it| it.epoch).max()
@@ -181,7 +183,7 @@ impl PartitionMap {
         }?;
         self.version.0 += 1;
         if affects_routing {
-            self.epoch = self.version;
+            self.epoch = self.version.as_epoch();
             self.repair();
         }
         Ok(())

@@ -3,23 +3,29 @@
 use core::ops::Range;
 
 use bytes::Bytes;
+use cluster_link::link::Epoch;
 
 use crate::log::{Entry, LogId};
-use crate::map::{Command, Member, PartitionMap, Version};
+use crate::log_index::LogIndex;
+use crate::map::{Command, Member, PartitionMap};
 
 /// Numbers the writes of one replica in their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WriteId(pub u64);
 
+/// Grows with each snapshot that a leader's shard takes. The default precedes the first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SnapshotId(pub(crate) u64);
+
 /// What a leader sends before its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendHeader {
     /// The leader's epoch.
-    pub epoch: Version,
+    pub epoch: Epoch,
     /// The entry that the sent ones follow.
     pub previous: LogId,
     /// The leader's commit index.
-    pub committed: u64,
+    pub committed: LogIndex,
 }
 
 /// A message between two replicas of a partition. It may be lost, repeated or reordered.
@@ -30,29 +36,28 @@ pub enum Message {
     /// The follower's position.
     Ack {
         /// The epoch that it follows.
-        epoch: Version,
+        epoch: Epoch,
         /// Its log equals the leader's up to this index.
-        matched: u64,
+        matched: LogIndex,
         /// The part of that which is on disk.
-        synced: u64,
+        synced: LogIndex,
         /// Its commit index.
-        committed: u64,
+        committed: LogIndex,
     },
     /// The follower lacks the previous entry of an append.
     Reject {
         /// The epoch that it follows.
-        epoch: Version,
+        epoch: Epoch,
         /// The index to probe next.
-        hint: u64,
+        hint: LogIndex,
     },
 }
 
 /// What a leader sends before each chunk of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkHeader {
-    pub(crate) epoch: Version,
-    /// Grows with each snapshot that the leader's shard takes, from one.
-    pub(crate) snapshot: u64,
+    pub(crate) epoch: Epoch,
+    pub(crate) snapshot: SnapshotId,
     /// The position in the snapshot, from zero.
     pub(crate) chunk: u64,
     /// The last entry that the leader has trimmed.
@@ -89,20 +94,20 @@ pub enum Output {
         /// To be reported.
         id: WriteId,
         /// The index of the last entry that stays.
-        after: u64,
+        after: LogIndex,
         /// The entries that follow it.
         entries: Vec<Entry>,
     },
     /// Read the entries with these indexes, synced or not, and send them as a [`Message::Append`].
-    Replicate(Member, AppendHeader, Range<u64>),
+    Replicate(Member, AppendHeader, Range<LogIndex>),
     /// Send a message.
     Send(Member, Message),
     /// Apply the committed entries with these indexes, atomically with the applied index.
-    Apply(Range<u64>),
+    Apply(Range<LogIndex>),
     /// Propose a command to the consensus group. The replica repeats it until a map has the outcome.
     Propose(Command),
     /// This replica leads in the given epoch, and has applied its whole log. It now takes appends.
-    Leading(Version),
+    Leading(Epoch),
     /// Ends [`Self::Leading`]. Appends that were not applied before may or may not be committed by a later leader.
     Deposed,
 }

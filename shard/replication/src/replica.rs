@@ -7,12 +7,14 @@ mod progress;
 use core::time::Duration;
 
 use bytes::Bytes;
+use cluster_link::link::Epoch;
 use wire_message::Instant;
 
 use self::follower::Follower;
 use self::leader::Leadership;
 use crate::limits::UNCOMMITTED_ENTRIES_MAX;
 use crate::log::{Log, LogId};
+use crate::log_index::LogIndex;
 use crate::map::{Leader, Member, PartitionId, PartitionMap, Version};
 use crate::protocol::{ChunkHeader, Input, Output};
 
@@ -40,8 +42,8 @@ pub struct Replica {
 /// What a leader knows about a follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FollowerStatus {
-    pub(crate) epoch: Version,
-    pub(crate) synced: u64,
+    pub(crate) epoch: Epoch,
+    pub(crate) synced: LogIndex,
     pub(crate) needs_snapshot: bool,
 }
 
@@ -91,7 +93,7 @@ impl Replica {
         data: Bytes,
         now: Instant,
         out: &mut Vec<Output>,
-    ) -> Result<u64, AppendError> {
+    ) -> Result<LogIndex, AppendError> {
         let Role::Leader(leadership) = &mut self.role else {
             return Err(AppendError::NotLeader);
         };
@@ -152,7 +154,7 @@ impl Replica {
     }
 
     /// Stops replicating the entries up to an applied one.
-    pub(crate) fn trim(&mut self, through: u64) {
+    pub(crate) fn trim(&mut self, through: LogIndex) {
         self.log.trim(through);
     }
 

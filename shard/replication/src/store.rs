@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_link::link::{Epoch, MessageIdentity};
 use store_model::{
     Batch, Event, LogEncoder, LogEntry, Number, Operation, Read, RequestId, Sequence, StoreState,
     StoredDelayed, StoredSession, WallClock,
@@ -26,6 +27,7 @@ use store_model::{
 use wire_message::{Instant, ShardId};
 
 use self::commits::Commits;
+use self::compaction::UnsyncedChunk;
 use self::disk::Disk;
 use self::recovery::Purpose;
 use self::snapshots::Snapshots;
@@ -33,11 +35,11 @@ use self::tail::{Tail, send_message};
 use crate::channel::{Channels, Endpoint, MalformedFrame};
 use crate::codec;
 use crate::map::{Command, Member, PartitionId, PartitionMap, Version};
-use crate::protocol::{ChunkHeader, Input, Message, Output, WriteId};
+use crate::protocol::{Input, Message, Output, WriteId};
 use crate::replica::Replica;
 use crate::settings::ReplicationSettings;
 
-pub use self::disk::StoreRequest;
+pub use self::disk::{LocalBatch, StoreRequest};
 
 /// What the engine must act on, in order.
 #[derive(Debug)]
@@ -47,7 +49,7 @@ pub enum StoreEvent {
     /// This shard has become a partition's leader. Call [`ReplicatedStore::load`].
     Leading(PartitionId),
     /// Producers and their highest sequence numbers in a partition that is being loaded. These come first.
-    Sequences(PartitionId, Vec<(u64, u64)>),
+    Sequences(PartitionId, Vec<MessageIdentity>),
     /// The messages in its outbox follow, ordered by ID.
     Outbox(Vec<StoredDelayed>),
     /// Its sessions come last.
@@ -63,7 +65,7 @@ pub struct ReplicatedStore {
     log_bytes_max: u64,
     snapshots: Snapshots,
     /// Received snapshot chunks that await their batches of the local store; at most one per partition.
-    chunks: VecDeque<(u64, PartitionId, Member, ChunkHeader)>,
+    chunks: VecDeque<UnsyncedChunk>,
     map: Option<Arc<PartitionMap>>,
     /// The shard's partitions whose logs have been read.
     slots: BTreeMap<PartitionId, Slot>,
@@ -72,13 +74,13 @@ pub struct ReplicatedStore {
     has_failed: bool,
     commits: Commits,
     /// The last batch of the local store with unreplicated operations.
-    last_local: u64,
+    last_local: LocalBatch,
     /// The last batch of [`Self::discard_partitions`].
-    last_discard: u64,
+    last_discard: LocalBatch,
     /// The partitions whose logs are still being read.
     unread: usize,
     /// Log writes, with their batches of the local store.
-    unsynced: VecDeque<(u64, PartitionId, WriteId)>,
+    unsynced: VecDeque<(LocalBatch, PartitionId, WriteId)>,
     sending: BTreeSet<PartitionId>,
     failed_reads: Vec<Purpose>,
     /// Above all session and message IDs in the entries received by this process.
@@ -103,9 +105,10 @@ struct Slot {
 /// An epoch in which this shard leads.
 #[derive(Clone, Copy, Debug)]
 struct Term {
-    epoch: Version,
+    epoch: Epoch,
     /// The journal's batches up to this one may hold writes from an earlier epoch, which are dropped.
-    after: Sequence,
+    /// `None` until loading begins: all are dropped.
+    after: Option<Sequence>,
     is_loaded: bool,
 }
 
@@ -130,8 +133,8 @@ impl ReplicatedStore {
             disk: Disk::new(),
             has_failed: false,
             commits: Commits::default(),
-            last_local: 0,
-            last_discard: 0,
+            last_local: LocalBatch::default(),
+            last_discard: LocalBatch::default(),
             unread: 0,
             unsynced: VecDeque::new(),
             sending: BTreeSet::new(),
@@ -183,7 +186,8 @@ impl ReplicatedStore {
     pub fn write(
         &mut self,
         batch: Batch,
-        (next, clock): (Number, WallClock),
+        next: Number,
+        clock: WallClock,
         now: Instant,
         channels: &mut Channels,
     ) {
@@ -199,7 +203,8 @@ impl ReplicatedStore {
         for (id, data) in entries {
             let id = PartitionId(id);
             if let Some(slot) = self.slots.get_mut(&id)
-                && slot.term.is_some_and(|term| batch.sequence > term.after)
+                && let Some(after) = slot.term.and_then(|term| term.after)
+                && batch.sequence > after
             {
                 let index = slot.replica.append(data, now, &mut self.outputs);
                 self.commits
@@ -223,7 +228,7 @@ impl ReplicatedStore {
                 self.acknowledge_chunks(channels);
                 let count = self
                     .unsynced
-                    .partition_point(|(batch, ..)| *batch <= through.0);
+                    .partition_point(|(batch, ..)| *batch <= self.disk.durable());
                 let mut synced: Vec<_> = self
                     .unsynced
                     .drain(..count)
@@ -373,7 +378,12 @@ impl ReplicatedStore {
                 }
                 Output::Send(to, message) => send_message(to, id, &message, channels),
                 Output::Apply(indexes) => {
-                    for _ in indexes {
+                    debug_assert_eq!(
+                        indexes.start,
+                        slot.tail.applied() + 1,
+                        "each entry is applied once, in order"
+                    );
+                    for _ in 0..indexes.end - indexes.start {
                         self.disk.write(once(slot.tail.apply()), false);
                     }
                 }
@@ -381,7 +391,7 @@ impl ReplicatedStore {
                 Output::Leading(epoch) => {
                     slot.term = Some(Term {
                         epoch,
-                        after: Sequence(u64::MAX),
+                        after: None,
                         is_loaded: false,
                     });
                     self.events.push_back(StoreEvent::Leading(id));

@@ -127,7 +127,7 @@ fn a_move_fences_the_old_leader_which_keeps_its_other_partitions() {
     let before = new_map(6, 3);
     let mut map = before.clone();
     assert_eq!(move_first(&mut map, MoveStep::Lead, 2), Ok(()));
-    assert_eq!(map.epoch(), map.version());
+    assert_eq!(map.epoch(), map.version().as_epoch());
     assert_eq!(map.generation(id(1)), Some(map.version()));
     assert_eq!(map.generation(id(2)), before.generation(id(2)));
     assert!(map.partitions().skip(1).eq(before.partitions().skip(1)));
@@ -146,7 +146,7 @@ fn a_replica_is_dropped_once_replaced_and_returns_in_a_new_epoch() {
     assert_eq!(map.epoch(), epoch);
     assert_eq!(move_first(&mut map, MoveStep::AddReplica, 2), Ok(()));
     let leader = map.partition(PartitionId(0)).and_then(|it| it.leader);
-    assert_eq!(leader.map(|it| it.epoch), Some(map.version()));
+    assert_eq!(leader.map(|it| it.epoch), Some(map.version().as_epoch()));
 }
 
 /// Applies the moves that node 1 offers at `rate`, and returns their number.

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use shard_replication::{
-    AppendError, Command, Input, Log, Member, Message, Output, PartitionId, Replica,
-    UNCOMMITTED_ENTRIES_MAX, Version, WriteId,
+    AppendError, Command, Epoch, Input, Log, LogIndex, Member, Message, Output, PartitionId,
+    Replica, UNCOMMITTED_ENTRIES_MAX, WriteId,
 };
 use wire_message::Instant;
 
@@ -17,10 +17,10 @@ fn feed(replica: &mut Replica, input: Input<'_>) -> Vec<Output> {
 
 fn ack(from: Member, epoch: u64, index: u64) -> Input<'static> {
     let ack = Message::Ack {
-        epoch: Version(epoch),
-        matched: index,
-        synced: index,
-        committed: 0,
+        epoch: Epoch(epoch),
+        matched: LogIndex(index),
+        synced: LogIndex(index),
+        committed: LogIndex::ORIGIN,
     };
     Input::Message(from, ack)
 }
@@ -46,7 +46,10 @@ fn only_a_possible_acknowledgement_of_the_current_follower_commits() {
     }
     let refused = leader.append(Bytes::new(), Instant::ZERO, &mut Vec::new());
     assert_eq!(refused, Err(AppendError::NotLeader));
-    let expected = [Output::Apply(1..2), Output::Leading(Version(1))];
+    let expected = [
+        Output::Apply(LogIndex(1)..LogIndex(2)),
+        Output::Leading(Epoch(1)),
+    ];
     assert_eq!(feed(&mut leader, ack(member(2), 1, 1)), expected);
 }
 
@@ -83,5 +86,5 @@ fn a_lagging_follower_holds_commits_until_the_map_has_removed_it() {
     assert!(out.contains(&Output::Propose(shrink.clone())));
     assert_eq!(feed(&mut leader, ack(member(2), 1, 1)), []);
     map.apply(shrink).unwrap();
-    assert!(feed(&mut leader, Input::Map(&map)).contains(&Output::Apply(1..2)));
+    assert!(feed(&mut leader, Input::Map(&map)).contains(&Output::Apply(LogIndex(1)..LogIndex(2))));
 }

@@ -175,7 +175,7 @@ impl Consensus {
             }
             log_map(&map, Some(self.map().as_ref()), context);
             for leader in map.partitions().filter_map(|(_, it)| it.leader) {
-                if leader.epoch == map.version() {
+                if leader.epoch == map.version().as_epoch() {
                     context.stats.failovers += u64::from(!is_move);
                     context.stats.moves += u64::from(is_move);
                     appointed = Some(leader.member.node);
@@ -189,7 +189,7 @@ impl Consensus {
 
 fn log_map(map: &PartitionMap, previous: Option<&PartitionMap>, context: &mut Context) {
     let version = map.version().0;
-    if map.epoch() == map.version() {
+    if map.epoch() == map.version().as_epoch() {
         let members = map.live_nodes().map(|it| it.member);
         let live: Vec<_> = members
             .map(|it| (label(it.node), it.incarnation.0))

@@ -2,13 +2,15 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::link::QueuePosition;
+
 /// The member that a node selected in one shared subscription, for a QoS 2 message sent as
 /// [`Target::Offer`](crate::link::Target::Offer).
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Picked {
     /// Copied from the offer.
-    pub position: u64,
-    /// The message's number, which tells the incarnations of a node apart.
+    pub position: QueuePosition,
+    /// The bits of the message's [number](crate::link::ProducerNumber), which tells the incarnations of a node apart.
     pub number: u64,
     /// The hash of the shared subscription.
     pub group: u64,

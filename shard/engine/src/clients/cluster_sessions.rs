@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use shard_replication::ClaimNumber;
+
 use super::delivery_filter::DeliveryFilter;
 use crate::interface::Evacuation;
 use crate::key::SessionKey;
@@ -12,7 +14,7 @@ use crate::key::SessionKey;
 #[derive(Debug, Default)]
 pub(crate) struct ClusterSessions {
     /// The number of each clean session's claim to its client ID, by session index.
-    claim_numbers: BTreeMap<u32, u64>,
+    claim_numbers: BTreeMap<u32, ClaimNumber>,
     /// `Some`: clients are redirected to other nodes.
     evacuation: Option<Arc<Evacuation>>,
     filter: DeliveryFilter,
@@ -21,20 +23,20 @@ pub(crate) struct ClusterSessions {
 }
 
 impl ClusterSessions {
-    /// The number of a clean session's claim, or 0 for a session that runs on its partition's leader.
-    pub(crate) fn claim_number(&self, key: SessionKey) -> u64 {
-        self.claim_numbers.get(&key.index()).copied().unwrap_or(0)
+    /// The number of a clean session's claim, or `None` for a session that runs on its partition's leader.
+    pub(crate) fn claim_number(&self, key: SessionKey) -> Option<ClaimNumber> {
+        self.claim_numbers.get(&key.index()).copied()
     }
 
     pub(crate) fn claim_count(&self) -> usize {
         self.claim_numbers.len()
     }
 
-    pub(crate) fn set_claim_number(&mut self, key: SessionKey, claim_number: u64) {
+    pub(crate) fn set_claim_number(&mut self, key: SessionKey, claim_number: ClaimNumber) {
         self.claim_numbers.insert(key.index(), claim_number);
     }
 
-    pub(crate) fn take_claim_number(&mut self, key: SessionKey) -> Option<u64> {
+    pub(crate) fn take_claim_number(&mut self, key: SessionKey) -> Option<ClaimNumber> {
         self.claim_numbers.remove(&key.index())
     }
 

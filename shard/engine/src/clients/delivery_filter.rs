@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_link::link::DeliveryTag;
+use cluster_link::link::{DeliveryTag, Epoch, MessageIdentity, ProducerId, ProducerNumber};
 use shard_replication::{PartitionId, PartitionMap};
 use store_model::{Number, Operation, PutSequence};
 
-/// Unreplicated sessions count as one more partition, `None`, with leader epoch zero.
+/// Unreplicated sessions count as one more partition, `None`, without a leader epoch.
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryFilter {
-    leader_epochs: Vec<u64>,
+    leader_epochs: Vec<Option<Epoch>>,
     /// The highest sequence number delivered, by partition and producer. A producer is a partition's outbox or a shard of any node.
-    delivered: BTreeMap<(Option<u16>, u64), u64>,
+    delivered: BTreeMap<(Option<u16>, ProducerId), ProducerNumber>,
     /// The tag of the message that is being delivered.
     tag: Option<DeliveryTag>,
     /// The partitions that get it, if it is numbered.
@@ -21,12 +21,12 @@ pub(crate) struct DeliveryFilter {
 impl DeliveryFilter {
     pub(crate) fn set_leader_epochs(&mut self, map: &PartitionMap) {
         let leaders = map.partitions().map(|(_, it)| it.leader);
-        self.leader_epochs = leaders.map(|it| it.map_or(0, |it| it.epoch.0)).collect();
+        self.leader_epochs = leaders.map(|it| it.map(|it| it.epoch)).collect();
     }
 
     /// Restores a partition's highest committed sequence number for each producer.
-    pub(crate) fn load(&mut self, partition: u16, numbers: Vec<(u64, u64)>) {
-        for (producer, number) in numbers {
+    pub(crate) fn load(&mut self, partition: u16, numbers: Vec<MessageIdentity>) {
+        for MessageIdentity { producer, number } in numbers {
             self.delivered.insert((Some(partition), producer), number);
         }
     }
@@ -61,23 +61,24 @@ impl DeliveryFilter {
 
     #[inline(never)]
     /// Raises a producer's number outside a delivery, and returns the previous one.
-    pub(crate) fn raise(&mut self, partition: u16, producer: u64, number: u64) -> u64 {
-        let last = self
-            .delivered
-            .entry((Some(partition), producer))
-            .or_default();
-        core::mem::replace(last, number.max(*last))
+    pub(crate) fn raise(&mut self, partition: u16, to: MessageIdentity) -> Option<ProducerNumber> {
+        let key = (Some(partition), to.producer);
+        let last = self.delivered.get(&key).copied();
+        if last < Some(to.number) {
+            self.delivered.insert(key, to.number);
+        }
+        last
     }
 
     /// Admits the current message to a partition, unless it is for another leader epoch or is a duplicate.
     fn admit(&mut self, partition: Option<u16>) -> bool {
         let tag = self.tag.unwrap_or_default();
-        let epoch = partition.map_or(0, |it| self.leader_epochs[usize::from(it)]);
-        if !(tag.first_epoch..=tag.last_epoch).contains(&epoch) {
+        let epoch = partition.and_then(|it| self.leader_epochs[usize::from(it)]);
+        if !tag.epochs.contains(epoch) {
             return false;
         }
-        if tag.number > 0 {
-            if self.delivered.get(&(partition, tag.producer)) >= Some(&tag.number) {
+        if let Some(MessageIdentity { producer, number }) = tag.identity {
+            if self.delivered.get(&(partition, producer)) >= Some(&number) {
                 return false;
             }
             self.admitted.insert(partition);
@@ -87,17 +88,16 @@ impl DeliveryFilter {
 
     /// Ends a message. Returns what must be written atomically with its queue entries.
     pub(crate) fn end(&mut self) -> Option<Operation> {
-        let DeliveryTag {
-            producer, number, ..
-        } = self.tag.take()?;
+        let MessageIdentity { producer, number } = self.tag.take()?.identity?;
         let mut partitions = Vec::new();
         while let Some(partition) = self.admitted.pop_first() {
-            self.delivered.insert((partition, producer), number);
+            let last = self.delivered.insert((partition, producer), number);
+            debug_assert!(last < Some(number), "a producer's numbers only grow");
             partitions.extend(partition);
         }
         let put = PutSequence {
-            producer,
-            sequence: number,
+            producer: producer.to_bits(),
+            sequence: number.to_bits(),
             partitions,
         };
         (!put.partitions.is_empty()).then(|| Operation::PutSequence(Box::new(put)))

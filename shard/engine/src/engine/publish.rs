@@ -37,7 +37,7 @@ pub(crate) use self::backpressure::{BackpressureHandler, Shedding};
 pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler};
 pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog};
 pub(crate) use self::internal::{InternalPublishes, RetainHandler};
-pub(crate) use self::route::{LocalScope, Routed, Scope};
+pub(crate) use self::route::{DeliveryMode, LocalScope, RoutePlan, Routed, Scope};
 
 /// Why a PUBLISH is rejected.
 enum Fault {

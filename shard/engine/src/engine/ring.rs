@@ -5,6 +5,7 @@ use wire_message::{Instant, ShardId};
 
 use super::Engine;
 use super::cluster::AfterBarrier;
+use super::publish::DeliveryMode;
 use crate::interface::{
     Outputs, Publish, PublishBatch, Recipients, RingMessage, RingReply, simple_message,
 };
@@ -178,11 +179,14 @@ impl Engine {
             let picks =
                 &recipients.picks[next..][..offsets.take_while(|at| **at as usize == done).count()];
             let message = simple_message(&publish, topic, batch.publisher, batch.received_at);
-            let flags = (recipients.plain, recipients.stored);
+            let mode = DeliveryMode {
+                plain: recipients.plain,
+                stored: recipients.stored,
+            };
             self.deliver_here(
                 &mut Envelope::borrowed(message, now),
                 &matches,
-                flags,
+                mode,
                 picks,
                 now,
                 out,

@@ -4,22 +4,24 @@ use scripts_golden::{Samples, assert_every_variant, check_decoder};
 use wire_message::ClientId;
 
 use super::*;
-use crate::protocol::{ChunkHeader, SnapshotMessage};
-use crate::{AppendHeader, Claim, Entry, LogId, Message, PartitionId, Version};
+use crate::protocol::{ChunkHeader, SnapshotId, SnapshotMessage};
+use crate::{
+    AppendHeader, Claim, ClaimNumber, Entry, Epoch, LogId, LogIndex, Message, PartitionId,
+};
 
 const PARTITION: PartitionId = PartitionId(0x0102);
-const EPOCH: Version = Version(0x0304);
+const EPOCH: Epoch = Epoch(0x0304);
 
 fn log_id(epoch: u64, index: u64) -> LogId {
     LogId {
-        epoch: Version(epoch),
-        index,
+        epoch: Epoch(epoch),
+        index: LogIndex(index),
     }
 }
 
 fn entry(epoch: u64, data: &'static str) -> Entry {
     Entry {
-        epoch: Version(epoch),
+        epoch: Epoch(epoch),
         data: data.into(),
     }
 }
@@ -29,7 +31,7 @@ fn append(previous: LogId, committed: u64, entries: Vec<Entry>) -> Message {
         AppendHeader {
             epoch: EPOCH,
             previous,
-            committed,
+            committed: LogIndex(committed),
         },
         entries,
     )
@@ -38,20 +40,23 @@ fn append(previous: LogId, committed: u64, entries: Vec<Entry>) -> Message {
 fn ack(matched: u64, synced: u64, committed: u64) -> Message {
     Message::Ack {
         epoch: EPOCH,
-        matched,
-        synced,
-        committed,
+        matched: LogIndex(matched),
+        synced: LogIndex(synced),
+        committed: LogIndex(committed),
     }
 }
 
 fn reject(hint: u64) -> Message {
-    Message::Reject { epoch: EPOCH, hint }
+    Message::Reject {
+        epoch: EPOCH,
+        hint: LogIndex(hint),
+    }
 }
 
 fn chunk(chunk: u64, is_last: bool) -> ChunkHeader {
     ChunkHeader {
         epoch: EPOCH,
-        snapshot: 2,
+        snapshot: SnapshotId(2),
         chunk,
         trimmed: log_id(4, 5),
         applied: log_id(6, 7),
@@ -118,7 +123,7 @@ fn claims_match_their_samples() {
     let mut samples = Samples::open(env!("CARGO_MANIFEST_DIR"), "claim");
     let claim = Claim {
         client: 0x0102_0304_0506_0708,
-        number: 0x090a,
+        number: ClaimNumber(0x090a),
     };
     let messages = [
         ("request", ClaimMessage::Request(ClientId::new("gerät"))),

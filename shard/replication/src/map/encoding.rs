@@ -1,4 +1,21 @@
-//! Serialization of the fields that hold node IDs, which are written in hexadecimal.
+//! Serialization of epochs, and of the fields that hold node IDs, which are written in hexadecimal.
+
+pub(crate) mod epoch {
+    use cluster_link::link::Epoch;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    #[expect(
+        clippy::trivially_copy_pass_by_ref,
+        reason = "serde passes a reference"
+    )]
+    pub(crate) fn serialize<S: Serializer>(epoch: &Epoch, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_u64(epoch.0)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Epoch, D::Error> {
+        u64::deserialize(from).map(Epoch)
+    }
+}
 
 pub(crate) mod node_id {
     use cluster_link::NodeId;

@@ -97,7 +97,8 @@ impl PartitionMap {
     }
 
     /// Begins a leader epoch. A new generation fences the previous leader.
-    pub(super) fn appoint(&mut self, index: usize, member: Member, epoch: Version) {
+    pub(super) fn appoint(&mut self, index: usize, member: Member, version: Version) {
+        let epoch = version.as_epoch();
         let partition = &mut self.partitions[index];
         partition.dropped.clear();
         self.epoch = epoch;
@@ -105,7 +106,7 @@ impl PartitionMap {
             partition.revision += 1;
             self.nodes
                 .entry(previous.member.node)
-                .and_modify(|node| node.generation = epoch);
+                .and_modify(|node| node.generation = version);
         }
     }
 }

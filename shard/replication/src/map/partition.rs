@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_link::NodeId;
+use cluster_link::link::Epoch;
 use serde::{Deserialize, Serialize};
 use wire_message::{ClientId, ShardId};
 
@@ -42,13 +43,22 @@ impl PartitionId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub struct Version(pub u64);
 
+impl Version {
+    /// The epoch that this version begins, if it changes a node or a leader.
+    #[must_use]
+    pub const fn as_epoch(self) -> Epoch {
+        Epoch(self.0)
+    }
+}
+
 /// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Leader {
     /// A restart ends the leadership, since it loses entries that were sent and not synced.
     pub member: Member,
     /// The leader epoch: the version of the map that appointed it.
-    pub epoch: Version,
+    #[serde(with = "encoding::epoch")]
+    pub epoch: Epoch,
 }
 
 /// Where a partition is stored, and which copy leads.

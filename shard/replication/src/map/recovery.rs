@@ -32,7 +32,7 @@ impl PartitionMap {
     /// have been committed without them.
     pub fn recover(&mut self, survivors: &BTreeSet<NodeId>, is_current: bool) -> bool {
         self.version.0 += SKIPPED_VERSIONS;
-        self.epoch = self.version;
+        self.epoch = self.version.as_epoch();
         self.importing.retain(|id| survivors.contains(id));
         self.nodes.retain(|id, _| survivors.contains(id));
         for node in self.nodes.values_mut() {

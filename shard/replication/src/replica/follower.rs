@@ -1,24 +1,27 @@
 //! A follower: copies the log of one leader epoch.
 
 use crate::log::{Log, LogId};
+use crate::log_index::LogIndex;
 use crate::map::{Leader, Member};
-use crate::protocol::{ChunkHeader, Message, Output};
+use crate::protocol::{ChunkHeader, Message, Output, SnapshotId};
 
 #[derive(Debug)]
 pub(super) struct Follower {
     leader: Leader,
     /// The log is known to equal the leader's up to here. Later entries may be a deposed leader's.
-    matched: u64,
-    /// The latest snapshot that was accepted, and its next chunk.
-    expected: (u64, u64),
+    matched: LogIndex,
+    /// The latest snapshot that was accepted.
+    snapshot: SnapshotId,
+    next_chunk: u64,
 }
 
 impl Follower {
     pub(super) const fn new(leader: Leader) -> Self {
         Self {
             leader,
-            matched: 0,
-            expected: (0, 0),
+            matched: LogIndex::ORIGIN,
+            snapshot: SnapshotId(0),
+            next_chunk: 0,
         }
     }
 
@@ -49,10 +52,13 @@ impl Follower {
         }
         self.matched = self.matched.max(previous + entries.len() as u64);
         // Only a conflict truncates: a repeated append must not remove the acknowledged entries after it.
-        let ids = (previous + 1..).zip(&entries).map(|(index, entry)| LogId {
-            epoch: entry.epoch,
-            index,
-        });
+        let ids = previous
+            .following()
+            .zip(&entries)
+            .map(|(index, entry)| LogId {
+                epoch: entry.epoch,
+                index,
+            });
         let known = ids.take_while(|id| log.contains(*id)).count();
         entries.drain(..known);
         let has_new_entries = !entries.is_empty();
@@ -76,16 +82,17 @@ impl Follower {
         let is_next = if header.chunk == 0 {
             // A replica without the trimmed entry lacks a committed one, so it is in no ISR. Nothing that it has
             // acknowledged is still in the leader's log either.
-            header.snapshot > self.expected.0 && !log.contains(header.trimmed)
+            header.snapshot > self.snapshot && !log.contains(header.trimmed)
         } else {
             // A delayed append may have restarted the log from its first entry.
-            (header.snapshot, header.chunk) == self.expected && log.last() == 0
+            (header.snapshot, header.chunk) == (self.snapshot, self.next_chunk)
+                && log.last() == LogIndex::ORIGIN
         };
         let is_from_leader = (from, header.epoch) == (self.leader.member, self.leader.epoch);
         if !is_from_leader || !is_next || header.applied.index < header.trimmed.index {
             return false;
         }
-        self.expected = (header.snapshot, header.chunk + 1);
+        (self.snapshot, self.next_chunk) = (header.snapshot, header.chunk + 1);
         if header.is_last {
             log.reset(header.applied);
             // The sync of this write acknowledges the snapshot's entries.

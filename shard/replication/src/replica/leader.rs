@@ -4,22 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cluster_link::NodeId;
+use cluster_link::link::Epoch;
 use wire_message::Instant;
 
 use super::progress::Progress;
 use super::{AppendError, FollowerStatus, Settings};
 use crate::limits::{RETRY_INTERVAL, UNCOMMITTED_ENTRIES_MAX};
 use crate::log::{Entry, Log};
-use crate::map::{Command, Member, Partition, PartitionMap, Version};
+use crate::log_index::LogIndex;
+use crate::map::{Command, Member, Partition, PartitionMap};
 use crate::protocol::{AppendHeader, Message, Output};
 
 /// The state of a leader during one epoch.
 #[derive(Debug)]
 pub(super) struct Leadership {
     settings: Settings,
-    epoch: Version,
+    epoch: Epoch,
     /// The index of this epoch's first entry.
-    epoch_start: u64,
+    epoch_start: LogIndex,
     partition: Partition,
     /// The other replicas that are live.
     followers: BTreeMap<NodeId, Progress>,
@@ -32,7 +34,7 @@ impl Leadership {
     /// Appends the epoch's first entry, whose commit also commits everything that earlier leaders left.
     pub(super) fn start(
         settings: Settings,
-        epoch: Version,
+        epoch: Epoch,
         log: &mut Log,
         out: &mut Vec<Output>,
     ) -> Self {
@@ -50,7 +52,7 @@ impl Leadership {
     }
 
     /// Whether the first entry of this epoch is committed, so that appends are allowed.
-    pub(super) const fn is_established(&self, log: &Log) -> bool {
+    pub(super) fn is_established(&self, log: &Log) -> bool {
         log.committed() >= self.epoch_start
     }
 
@@ -80,6 +82,11 @@ impl Leadership {
             return Err(AppendError::Full);
         }
         let epoch = self.epoch;
+        debug_assert_eq!(
+            log.id(log.committed()).epoch,
+            epoch,
+            "a leader serves only after a commit in its own epoch"
+        );
         log.write(log.last(), vec![Entry { epoch, data }], out);
         Ok(())
     }
@@ -136,7 +143,7 @@ impl Leadership {
             while let Some(indexes) = follower.next_batch(log) {
                 let header = AppendHeader {
                     epoch: self.epoch,
-                    previous: log.id(indexes.start - 1),
+                    previous: log.id(indexes.start.previous()),
                     committed: log.committed(),
                 };
                 out.push(Output::Replicate(follower.member, header, indexes));
@@ -163,12 +170,21 @@ impl Leadership {
         let proposed = self.proposal.iter().flatten();
         let synced = (self.partition.isr.iter().chain(proposed))
             .filter(|id| **id != self.settings.member.node)
-            .map(|id| self.followers.get(id).map_or(0, Progress::synced))
-            .fold(log.synced(), u64::min);
+            .map(|id| {
+                self.followers
+                    .get(id)
+                    .map_or(LogIndex::ORIGIN, Progress::synced)
+            })
+            .fold(log.synced(), LogIndex::min);
         if synced >= self.epoch_start && self.partition.isr.len() >= self.partition.min_isr {
             let was_established = self.is_established(log);
             log.commit(synced, out);
             if !was_established {
+                debug_assert_eq!(
+                    log.committed(),
+                    log.last(),
+                    "a leader begins with its whole log committed"
+                );
                 out.push(Output::Leading(self.epoch));
             }
         }

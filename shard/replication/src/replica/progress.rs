@@ -8,6 +8,7 @@ use wire_message::Instant;
 
 use crate::limits::{BATCH_ENTRIES_MAX, IN_FLIGHT_ENTRIES_MAX};
 use crate::log::Log;
+use crate::log_index::LogIndex;
 use crate::map::Member;
 
 #[derive(Debug)]
@@ -17,13 +18,13 @@ pub(super) struct Progress {
     pub(super) needs_snapshot: bool,
     state: State,
     /// The last index sent, or the one being probed.
-    sent: u64,
-    synced: u64,
-    committed: u64,
+    sent: LogIndex,
+    synced: LogIndex,
+    committed: LogIndex,
     /// Whether `synced` has grown since the last retry.
     has_advanced: bool,
     /// An index that the follower has yet to sync, and when it was the leader's last.
-    awaited: Option<(u64, Instant)>,
+    awaited: Option<(LogIndex, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -41,19 +42,19 @@ impl Progress {
             needs_snapshot: false,
             state: State::ProbeDue,
             sent: log.last(),
-            synced: 0,
-            committed: 0,
+            synced: LogIndex::ORIGIN,
+            committed: LogIndex::ORIGIN,
             has_advanced: false,
             awaited: None,
         }
     }
 
-    pub(super) const fn synced(&self) -> u64 {
+    pub(super) const fn synced(&self) -> LogIndex {
         self.synced
     }
 
     /// Whether the follower has all entries and knows the commit index.
-    pub(super) const fn is_current(&self, log: &Log) -> bool {
+    pub(super) fn is_current(&self, log: &Log) -> bool {
         self.synced == log.last() && self.committed >= log.committed()
     }
 
@@ -68,7 +69,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn handle_ack(&mut self, matched: u64, synced: u64, committed: u64) {
+    pub(super) fn handle_ack(&mut self, matched: LogIndex, synced: LogIndex, committed: LogIndex) {
         self.has_advanced |= synced > self.synced;
         self.synced = self.synced.max(synced);
         self.committed = self.committed.max(committed);
@@ -79,7 +80,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn handle_reject(&mut self, hint: u64, log: &Log) {
+    pub(super) fn handle_reject(&mut self, hint: LogIndex, log: &Log) {
         let hint = hint.max(self.synced);
         self.needs_snapshot |= hint < log.trimmed() && self.sent <= log.trimmed();
         let hint = hint.max(log.trimmed());
@@ -97,7 +98,7 @@ impl Progress {
     }
 
     /// The indexes to send next; an empty range for a probe.
-    pub(super) fn next_batch(&mut self, log: &Log) -> Option<Range<u64>> {
+    pub(super) fn next_batch(&mut self, log: &Log) -> Option<Range<LogIndex>> {
         if self.sent < log.trimmed() {
             self.sent = log.trimmed();
             // One probe per retry is enough, however often the log is trimmed.

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 use store_model::{Read, RequestId, Sequence};
 
+use super::disk::LocalBatch;
+use crate::log_index::LogIndex;
 use crate::map::PartitionId;
 
 /// Bounded by the batches and reads that a journal may have outstanding.
@@ -13,20 +15,21 @@ pub(super) struct Commits {
     /// The first batch that must not be reported as durable yet: see `ReplicatedStore::hold`.
     held: Option<Sequence>,
     /// The log entries of the batches, in order, with their indexes.
-    entries: VecDeque<(Sequence, PartitionId, u64)>,
+    entries: VecDeque<(Sequence, PartitionId, LogIndex)>,
     /// Each batch, with the batch of the local store that holds the unreplicated operations up to it.
-    batches: VecDeque<(Sequence, u64)>,
+    batches: VecDeque<(Sequence, LocalBatch)>,
     reads: VecDeque<(Sequence, RequestId, Read)>,
 }
 
 impl Commits {
-    pub(super) fn add_batch(&mut self, sequence: Sequence, local: u64) {
+    pub(super) fn add_batch(&mut self, sequence: Sequence, local: LocalBatch) {
+        debug_assert!(sequence > self.last, "the journal's batches are in order");
         self.last = sequence;
         self.batches.push_back((sequence, local));
     }
 
     /// Adds an entry of the last batch.
-    pub(super) fn add_entry(&mut self, partition: PartitionId, index: u64) {
+    pub(super) fn add_entry(&mut self, partition: PartitionId, index: LogIndex) {
         self.entries.push_back((self.last, partition, index));
     }
 
@@ -46,8 +49,8 @@ impl Commits {
     /// Returns the last batch that has become both committed and durable.
     pub(super) fn advance(
         &mut self,
-        applied: impl Fn(PartitionId) -> u64,
-        durable: u64,
+        applied: impl Fn(PartitionId) -> LogIndex,
+        durable: LocalBatch,
     ) -> Option<Sequence> {
         while self
             .entries
@@ -55,7 +58,7 @@ impl Commits {
             .is_some()
         {}
         let committed = self.committed();
-        let is_done = |(batch, local): &mut (Sequence, u64)| {
+        let is_done = |(batch, local): &mut (Sequence, LocalBatch)| {
             *batch <= committed && *local <= durable && self.held.is_none_or(|held| *batch < held)
         };
         let done = core::iter::from_fn(|| self.batches.pop_front_if(is_done));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use store_model::{LogEntry, Operation};
 use wire_message::Instant;
 
-use super::disk::Disk;
+use super::disk::{Disk, LocalBatch};
 use super::recovery::Purpose;
 use super::snapshots::{Snapshots, send_snapshot};
 use super::{ReplicatedStore, Slot};
@@ -14,6 +14,15 @@ use crate::channel::{Channels, Endpoint, MalformedFrame};
 use crate::codec;
 use crate::map::{Member, PartitionId};
 use crate::protocol::{ChunkHeader, SnapshotMessage};
+
+/// A received chunk, which is acknowledged once its batch is on disk.
+#[derive(Debug)]
+pub(super) struct UnsyncedChunk {
+    batch: LocalBatch,
+    partition: PartitionId,
+    from: Member,
+    header: ChunkHeader,
+}
 
 impl Slot {
     /// Trims the applied entries that exceed the limit.
@@ -31,8 +40,8 @@ impl Slot {
             self.replica.trim(through);
             let trim = Operation::TrimLog {
                 partition: id.0,
-                after,
-                through,
+                after: after.0,
+                through: through.0,
                 epoch: self.replica.trimmed().epoch.0,
             };
             disk.write(once(trim), false);
@@ -67,8 +76,9 @@ impl ReplicatedStore {
 
     pub(super) fn acknowledge_chunks(&mut self, channels: &mut Channels) {
         let durable = self.disk.durable();
-        while let Some((_, id, to, header)) = self.chunks.pop_front_if(|it| it.0 <= durable) {
-            send_snapshot(to, id, &SnapshotMessage::Ack(header), channels);
+        while let Some(chunk) = self.chunks.pop_front_if(|it| it.batch <= durable) {
+            let ack = SnapshotMessage::Ack(chunk.header);
+            send_snapshot(chunk.from, chunk.partition, &ack, channels);
         }
     }
 
@@ -84,7 +94,7 @@ impl ReplicatedStore {
             return;
         };
         // Otherwise restarted transfers would pile up in front of a stalled disk.
-        let is_busy = self.chunks.iter().any(|it| it.1 == id);
+        let is_busy = self.chunks.iter().any(|it| it.partition == id);
         if is_busy || !slot.replica.accept_chunk(from, header, &mut self.outputs) {
             return;
         }
@@ -98,12 +108,17 @@ impl ReplicatedStore {
         if header.is_last {
             operations.push(Operation::FinishSnapshot {
                 partition,
-                index: header.applied.index,
+                index: header.applied.index.0,
                 epoch: header.applied.epoch.0,
             });
         }
         let batch = self.disk.write(operations.into_iter(), true);
-        self.chunks.push_back((batch, id, from, header));
+        self.chunks.push_back(UnsyncedChunk {
+            batch,
+            partition: id,
+            from,
+            header,
+        });
         self.perform(id, channels);
     }
 }
@@ -118,13 +133,14 @@ mod tests {
     use wire_message::ShardId;
 
     use super::*;
+    use crate::protocol::SnapshotId;
     use crate::{
-        AppendHeader, Entry, Incarnation, LogId, Message, NodeGeneration, PartitionMap,
-        Registration, ReplicationSettings, StoreRequest, Version,
+        AppendHeader, Entry, Epoch, Incarnation, LogId, LogIndex, Message, NodeGeneration,
+        PartitionMap, Registration, ReplicationSettings, StoreRequest, Version,
     };
 
     const ID: PartitionId = PartitionId(0);
-    const EPOCH: Version = Version(1);
+    const EPOCH: Epoch = Epoch(1);
     const NOW: Instant = Instant::ZERO;
     const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -213,11 +229,11 @@ mod tests {
         fn chunk(&mut self, snapshot: u64, chunk: u64) -> Vec<Operation> {
             let [trimmed, applied] = [5, 9].map(|index| LogId {
                 epoch: EPOCH,
-                index,
+                index: LogIndex(index),
             });
             let header = ChunkHeader {
                 epoch: EPOCH,
-                snapshot,
+                snapshot: SnapshotId(snapshot),
                 chunk,
                 trimmed,
                 applied,
@@ -270,7 +286,7 @@ mod tests {
         let header = AppendHeader {
             epoch: EPOCH,
             previous: LogId::default(),
-            committed: 1,
+            committed: LogIndex(1),
         };
         let append = Message::Append(
             header,
@@ -305,7 +321,7 @@ mod tests {
         let mut node = Node::new(1, trimmed_log(5));
         let reject = Message::Reject {
             epoch: EPOCH,
-            hint: 0,
+            hint: LogIndex::ORIGIN,
         };
         for reads in [0, 1, 1] {
             node.receive(|out| codec::encode(ID, &reject, out));
@@ -318,7 +334,7 @@ mod tests {
             is_last: false,
         };
         node.answer(Answer::Snapshot(Some(Box::new(chunk))));
-        for (now, limit) in [(NOW, 0), (NOW + TIMEOUT, u64::MAX)] {
+        for (now, limit) in [(NOW, Some(LogIndex::ORIGIN)), (NOW + TIMEOUT, None)] {
             node.store.handle_timeout(now, &mut node.channels);
             assert_eq!(node.store.snapshots.trim_limit(ID), limit);
         }

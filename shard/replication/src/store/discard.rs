@@ -2,19 +2,21 @@
 
 use core::iter::once;
 
+use cluster_link::link::Epoch;
 use store_model::Operation;
 
-use super::disk::Disk;
+use super::disk::{Disk, LocalBatch};
 use super::recovery::Purpose;
 use super::{ReplicatedStore, Slot};
-use crate::{PartitionId, Version};
+use crate::PartitionId;
+use crate::log_index::LogIndex;
 
 impl Slot {
     /// Returns the batch that deletes the partition, unless it is empty.
-    fn clear(&mut self, id: PartitionId, disk: &mut Disk<Purpose>) -> Option<u64> {
-        (self.tail.last() > 0 || self.is_incomplete).then(|| {
+    fn clear(&mut self, id: PartitionId, disk: &mut Disk<Purpose>) -> Option<LocalBatch> {
+        (self.tail.last() > LogIndex::ORIGIN || self.is_incomplete).then(|| {
             self.replica.clear();
-            self.tail.reset(0);
+            self.tail.reset(LogIndex::ORIGIN);
             self.is_incomplete = false;
             disk.write(once(Operation::ClearPartition { partition: id.0 }), true)
         })
@@ -35,7 +37,7 @@ impl ReplicatedStore {
 
     /// After an unclean leader election, deletes this possibly diverged copy at the new leader's
     /// first append.
-    pub(super) fn clear_diverged(&mut self, id: PartitionId, epoch: Version) {
+    pub(super) fn clear_diverged(&mut self, id: PartitionId, epoch: Epoch) {
         let Some(map) = &self.map else { return };
         if let Some((slot, partition)) = self.slots.get_mut(&id).zip(map.partition(id))
             && slot.history != partition.history
@@ -44,7 +46,7 @@ impl ReplicatedStore {
         {
             slot.history = partition.history;
             if !partition.isr.contains(&self.member.node)
-                && slot.replica.last().epoch < partition.history
+                && slot.replica.last().epoch < partition.history.as_epoch()
             {
                 slot.clear(id, &mut self.disk);
             }

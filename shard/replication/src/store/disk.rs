@@ -5,6 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
 use store_model::{Batch, Operation, Read, RequestId, Sequence};
 
+/// The number of a batch of the local store, unrelated to the [`Sequence`] of the journal's batches. The default precedes
+/// the first, and so is always durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LocalBatch(u64);
+
 /// A request for the driver to pass to the local store, in order.
 #[derive(Debug)]
 pub enum StoreRequest {
@@ -18,10 +23,10 @@ pub enum StoreRequest {
 #[derive(Debug)]
 pub(super) struct Disk<T> {
     unsubmitted: VecDeque<Batch>,
-    last: u64,
-    durable: u64,
+    last: LocalBatch,
+    durable: LocalBatch,
     /// Each with the batch that it must follow.
-    reads: VecDeque<(u64, T, Read)>,
+    reads: VecDeque<(LocalBatch, T, Read)>,
     outstanding: BTreeMap<RequestId, T>,
     last_read: u32,
 }
@@ -30,8 +35,8 @@ impl<T> Disk<T> {
     pub(super) const fn new() -> Self {
         Self {
             unsubmitted: VecDeque::new(),
-            last: 0,
-            durable: 0,
+            last: LocalBatch(0),
+            durable: LocalBatch(0),
             reads: VecDeque::new(),
             outstanding: BTreeMap::new(),
             last_read: 0,
@@ -43,7 +48,7 @@ impl<T> Disk<T> {
         &mut self,
         mut operations: impl ExactSizeIterator<Item = Operation>,
         urgent: bool,
-    ) -> u64 {
+    ) -> LocalBatch {
         // An atomic section of the journal can make a batch larger than the local store takes.
         while operations.len() > BATCH_OPERATIONS_MAX {
             let part: Vec<_> = operations.by_ref().take(BATCH_OPERATIONS_MAX).collect();
@@ -55,9 +60,9 @@ impl<T> Disk<T> {
                 open.urgent |= urgent;
             }
             _ => {
-                self.last += 1;
+                self.last.0 += 1;
                 self.unsubmitted.push_back(Batch {
-                    sequence: Sequence(self.last),
+                    sequence: Sequence(self.last.0),
                     operations: operations.collect(),
                     urgent,
                 });
@@ -75,12 +80,12 @@ impl<T> Disk<T> {
         self.outstanding.remove(&id)
     }
 
-    pub(super) const fn durable(&self) -> u64 {
+    pub(super) const fn durable(&self) -> LocalBatch {
         self.durable
     }
 
     pub(super) const fn set_durable(&mut self, through: Sequence) {
-        self.durable = through.0;
+        self.durable = LocalBatch(through.0);
     }
 
     /// Drops the queued writes, which a failed store does not take.
@@ -89,9 +94,9 @@ impl<T> Disk<T> {
     }
 
     pub(super) fn next_request(&mut self) -> Option<StoreRequest> {
-        let submitted = self.last - self.unsubmitted.len() as u64;
+        let submitted = LocalBatch(self.last.0 - self.unsubmitted.len() as u64);
         let (pending, window) = (
-            submitted - self.durable,
+            submitted.0 - self.durable.0,
             (REQUESTS_MAX - PENDING_READS_MAX) as u64,
         );
         if let Some(mut batch) = self.unsubmitted.pop_front_if(|_| pending < window) {

@@ -4,7 +4,7 @@ use core::iter::{empty, once};
 
 use store_model::{Operation, Sequence};
 
-use super::ReplicatedStore;
+use super::{LocalBatch, ReplicatedStore};
 
 impl ReplicatedStore {
     /// Delays reporting the journal's batches from `first` on as durable. Each call replaces the
@@ -14,7 +14,7 @@ impl ReplicatedStore {
     }
 
     /// Writes unreplicated operations and syncs them with all earlier ones. Returns a batch for [`Self::is_synced`].
-    pub fn sync_local(&mut self, operations: Vec<Operation>) -> u64 {
+    pub fn sync_local(&mut self, operations: Vec<Operation>) -> LocalBatch {
         for operation in operations {
             self.last_local = self.disk.write(once(operation), true);
         }
@@ -26,7 +26,8 @@ impl ReplicatedStore {
 
     /// Whether a batch of the local store is on disk, regardless of commits and holds.
     #[must_use]
-    pub const fn is_synced(&self, batch: u64) -> bool {
+    #[inline]
+    pub fn is_synced(&self, batch: LocalBatch) -> bool {
         !self.has_failed && batch <= self.disk.durable()
     }
 }

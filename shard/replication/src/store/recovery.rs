@@ -1,5 +1,6 @@
 //! Reads of the local store: a log's state at startup, a new leader's sessions, and entries for a lagging follower.
 
+use cluster_link::link::{Epoch, MessageIdentity};
 use store_model::limits::CHUNK_ENTRIES_MAX;
 use store_model::{Answer, DelayedKey, Event, LogState, Number, Read, RequestId, Sequence};
 use wire_message::Instant;
@@ -9,8 +10,9 @@ use super::tail::Tail;
 use super::{ReplicatedStore, Slot, StoreEvent};
 use crate::channel::Channels;
 use crate::log::{Log, LogId};
+use crate::log_index::LogIndex;
 use crate::map::{PartitionId, Version};
-use crate::protocol::Input;
+use crate::protocol::{Input, SnapshotId};
 
 use crate::replica::Replica;
 
@@ -18,12 +20,12 @@ use crate::replica::Replica;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     /// Entries from an index on.
-    Entries(PartitionId, u64),
+    Entries(PartitionId, LogIndex),
     Journal(RequestId),
     /// In a leader epoch, a page of the partition.
-    Load(PartitionId, Version, Cursor),
+    Load(PartitionId, Epoch, Cursor),
     /// A chunk of the snapshot with this ID, or its release.
-    Snapshot(u64),
+    Snapshot(SnapshotId),
     State(PartitionId),
 }
 
@@ -40,7 +42,7 @@ impl ReplicatedStore {
     /// session or message ID that those writes may allocate.
     pub fn load(&mut self, id: PartitionId, after: Sequence) -> Number {
         if let Some(term) = self.slots.get_mut(&id).and_then(|it| it.term.as_mut()) {
-            term.after = after;
+            term.after = Some(after);
             let first = Purpose::Load(id, term.epoch, Cursor::Sequences(None));
             self.begin_read(first);
         }
@@ -97,6 +99,10 @@ impl ReplicatedStore {
             (Purpose::Load(id, epoch, _), Answer::Sequences(page)) => {
                 let last = page.get(CHUNK_ENTRIES_MAX - 1);
                 let next = last.map_or(Cursor::Outbox(None), |it| Cursor::Sequences(Some(it.0)));
+                let page = page
+                    .into_iter()
+                    .filter_map(|(producer, number)| MessageIdentity::from_bits(producer, number))
+                    .collect();
                 self.handle_page(id, epoch, StoreEvent::Sequences(id, page), Some(next));
             }
             (Purpose::Load(id, epoch, _), Answer::Delayed(page)) => {
@@ -133,7 +139,7 @@ impl ReplicatedStore {
     fn handle_page(
         &mut self,
         id: PartitionId,
-        epoch: Version,
+        epoch: Epoch,
         page: StoreEvent,
         next: Option<Cursor>,
     ) {
@@ -151,14 +157,15 @@ impl ReplicatedStore {
     fn create_replica(&mut self, id: PartitionId, state: LogState) {
         let stored = state.applied - state.trimmed;
         let retention = Retention::new(self.log_bytes_max, stored, state.entry_bytes);
-        let tail = Tail::new(id, state.applied, state.unapplied, retention);
+        let applied = LogIndex(state.applied);
+        let tail = Tail::new(id, applied, state.unapplied, retention);
         let start = |(epoch, index)| LogId {
-            epoch: Version(epoch),
-            index,
+            epoch: Epoch(epoch),
+            index: LogIndex(index),
         };
         let epochs = state.epochs.into_iter().map(start).collect();
-        let mut log = Log::recover(epochs, tail.last(), state.applied);
-        log.trim(state.trimmed);
+        let mut log = Log::recover(epochs, tail.last(), applied);
+        log.trim(LogIndex(state.trimmed));
         let replica = Replica::new(self.member, id, self.lag_timeout, log);
         self.slots.insert(
             id,

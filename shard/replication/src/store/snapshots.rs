@@ -5,6 +5,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use cluster_link::link::Epoch;
 use store_model::{Read, SnapshotChunk};
 use wire_message::Instant;
 
@@ -15,16 +16,17 @@ use crate::channel::{Channels, Service};
 use crate::codec;
 use crate::limits::SNAPSHOTS_MAX;
 use crate::log::LogId;
-use crate::map::{Member, PartitionId, Version};
-use crate::protocol::{ChunkHeader, SnapshotMessage};
+use crate::log_index::LogIndex;
+use crate::map::{Member, PartitionId};
+use crate::protocol::{ChunkHeader, SnapshotId, SnapshotMessage};
 use crate::replica::Replica;
 
 #[derive(Debug)]
 pub(super) struct Snapshots {
     timeout: Duration,
-    last: u64,
+    last: SnapshotId,
     /// By snapshot ID; at most one per partition and follower.
-    transfers: BTreeMap<u64, Transfer>,
+    transfers: BTreeMap<SnapshotId, Transfer>,
 }
 
 #[derive(Debug)]
@@ -35,7 +37,7 @@ struct Transfer {
     header: ChunkHeader,
     stage: Stage,
     /// The entries after this index are not trimmed.
-    synced: u64,
+    synced: LogIndex,
     progressed_at: Instant,
 }
 
@@ -51,18 +53,18 @@ impl Snapshots {
     pub(super) const fn new(timeout: Duration) -> Self {
         Self {
             timeout,
-            last: 0,
+            last: SnapshotId(0),
             transfers: BTreeMap::new(),
         }
     }
 
-    /// The last index of a log that no transfer needs.
-    pub(super) fn trim_limit(&self, partition: PartitionId) -> u64 {
+    /// The last index of a log that no transfer needs; `None` without a transfer.
+    pub(super) fn trim_limit(&self, partition: PartitionId) -> Option<LogIndex> {
         let own = self
             .transfers
             .values()
             .filter(|it| it.partition == partition);
-        own.map(|it| it.synced).min().unwrap_or(u64::MAX)
+        own.map(|it| it.synced).min()
     }
 
     /// Starts a transfer if the follower needs one, and there is room.
@@ -89,7 +91,7 @@ impl Snapshots {
         if exists || active >= SNAPSHOTS_MAX {
             return;
         }
-        self.last += 1;
+        self.last.0 += 1;
         let header = ChunkHeader {
             epoch: follower.epoch,
             snapshot: self.last,
@@ -113,7 +115,7 @@ impl Snapshots {
     /// Sends a chunk that was read. Without one, the transfer ends.
     pub(super) fn handle_read(
         &mut self,
-        id: u64,
+        id: SnapshotId,
         chunk: Option<SnapshotChunk>,
         now: Instant,
         disk: &mut Disk<Purpose>,
@@ -132,8 +134,8 @@ impl Snapshots {
             return;
         };
         transfer.header.applied = LogId {
-            epoch: Version(chunk.epoch),
-            index: chunk.index,
+            epoch: Epoch(chunk.epoch),
+            index: LogIndex(chunk.index),
         };
         transfer.header.is_last = chunk.is_last;
         (transfer.stage, transfer.progressed_at) = (Stage::AwaitingAck, now);
@@ -197,7 +199,7 @@ impl Transfer {
             Purpose::Snapshot(id),
             Read::Snapshot {
                 partition,
-                id,
+                id: id.0,
                 is_first: self.header.chunk == 0,
             },
         );
@@ -208,7 +210,13 @@ impl Transfer {
         if self.stage != Stage::CatchingUp {
             self.stage = Stage::CatchingUp;
             let (partition, id) = (self.partition.0, self.header.snapshot);
-            disk.read(Purpose::Snapshot(id), Read::CloseSnapshot { partition, id });
+            disk.read(
+                Purpose::Snapshot(id),
+                Read::CloseSnapshot {
+                    partition,
+                    id: id.0,
+                },
+            );
         }
     }
 }

@@ -3,6 +3,7 @@
 use core::ops::Range;
 use std::collections::VecDeque;
 
+use cluster_link::link::Epoch;
 use store_model::{LogEntry, Operation, Read, WriteLog};
 
 use super::retention::Retention;
@@ -10,13 +11,14 @@ use crate::channel::{Channels, Service};
 use crate::codec;
 use crate::limits::APPEND_BYTES_MAX;
 use crate::log::{Entry, LogId};
-use crate::map::{Member, PartitionId, Version};
+use crate::log_index::LogIndex;
+use crate::map::{Member, PartitionId};
 use crate::protocol::{AppendHeader, Message};
 
 #[derive(Debug)]
 pub(super) struct Tail {
     partition: PartitionId,
-    applied: u64,
+    applied: LogIndex,
     entries: VecDeque<LogEntry>,
     /// At most one per follower.
     transfers: Vec<Transfer>,
@@ -29,13 +31,13 @@ pub(super) struct Tail {
 struct Transfer {
     to: Member,
     header: AppendHeader,
-    end: u64,
+    end: LogIndex,
 }
 
 impl Tail {
     pub(super) fn new(
         partition: PartitionId,
-        applied: u64,
+        applied: LogIndex,
         entries: Vec<LogEntry>,
         retention: Retention,
     ) -> Self {
@@ -49,16 +51,16 @@ impl Tail {
         }
     }
 
-    pub(super) const fn applied(&self) -> u64 {
+    pub(super) const fn applied(&self) -> LogIndex {
         self.applied
     }
 
-    pub(super) fn last(&self) -> u64 {
+    pub(super) fn last(&self) -> LogIndex {
         self.applied + self.entries.len() as u64
     }
 
     /// Replaces the entries after an index, and returns the operation that does the same on the disk.
-    pub(super) fn write(&mut self, after: u64, entries: Vec<Entry>) -> Operation {
+    pub(super) fn write(&mut self, after: LogIndex, entries: Vec<Entry>) -> Operation {
         let previous_last = self.last();
         let stored = |Entry { epoch, data }| LogEntry {
             epoch: epoch.0,
@@ -69,8 +71,8 @@ impl Tail {
         self.entries.extend(entries.iter().cloned());
         Operation::WriteLog(Box::new(WriteLog {
             partition: self.partition.0,
-            after,
-            previous_last,
+            after: after.0,
+            previous_last: previous_last.0,
             entries,
         }))
     }
@@ -81,17 +83,17 @@ impl Tail {
             .entries
             .pop_front()
             .expect("committed entries are in the log");
-        self.applied += 1;
+        self.applied = self.applied + 1;
         self.retention.push(entry.data.len() as u64);
         Operation::ApplyLog {
             partition: self.partition.0,
-            index: self.applied,
+            index: self.applied.0,
             data: entry.data,
         }
     }
 
     /// Forgets all entries. The log continues after `applied`.
-    pub(super) fn reset(&mut self, applied: u64) {
+    pub(super) fn reset(&mut self, applied: LogIndex) {
         self.applied = applied;
         self.entries.clear();
         self.transfers.clear();
@@ -112,15 +114,16 @@ impl Tail {
     }
 
     /// The index through which to trim, at most `limit`. Cancels the transfers of those entries.
-    pub(super) fn trim(&mut self, after: u64, limit: u64) -> Option<u64> {
-        let through = after + self.retention.trim(limit.saturating_sub(after));
+    pub(super) fn trim(&mut self, after: LogIndex, limit: Option<LogIndex>) -> Option<LogIndex> {
+        let most = limit.map_or(u64::MAX, |it| it.saturating_sub(after));
+        let through = after + self.retention.trim(most);
         self.transfers
             .retain(|it| it.first() > through || it.first() == it.end);
         (through > after).then_some(through)
     }
 
     /// Schedules entries for a follower; an empty range is a probe.
-    pub(super) fn schedule(&mut self, to: Member, header: AppendHeader, indexes: Range<u64>) {
+    pub(super) fn schedule(&mut self, to: Member, header: AppendHeader, indexes: Range<LogIndex>) {
         let end = indexes.end;
         match self.transfers.iter_mut().find(|it| it.to == to) {
             Some(open) if open.end == indexes.start => {
@@ -132,7 +135,7 @@ impl Tail {
     }
 
     /// Cancels the transfers of other leader epochs, whose entries may be truncated.
-    pub(super) fn keep_epoch(&mut self, epoch: Option<Version>) {
+    pub(super) fn keep_epoch(&mut self, epoch: Option<Epoch>) {
         self.transfers.retain(|it| Some(it.header.epoch) == epoch);
     }
 
@@ -141,7 +144,7 @@ impl Tail {
     }
 
     /// Sends what the channels take. Returns a read, with its first index, if a follower needs applied entries.
-    pub(super) fn send(&mut self, channels: &mut Channels) -> Option<(u64, Read)> {
+    pub(super) fn send(&mut self, channels: &mut Channels) -> Option<(LogIndex, Read)> {
         let (partition, applied, mut needed) = (self.partition, self.applied, None);
         self.transfers.retain_mut(|transfer| {
             // The replica probes again once there is a channel.
@@ -169,14 +172,19 @@ impl Tail {
             first,
             Read::Log {
                 partition: partition.0,
-                first,
-                end,
+                first: first.0,
+                end: end.0,
             },
         ))
     }
 
     /// Sends entries that were read from index `first` on. After a failed read there are none, and the replica tries again.
-    pub(super) fn send_read(&mut self, first: u64, entries: &[LogEntry], channels: &mut Channels) {
+    pub(super) fn send_read(
+        &mut self,
+        first: LogIndex,
+        entries: &[LogEntry],
+        channels: &mut Channels,
+    ) {
         self.is_reading = false;
         self.transfers.retain_mut(|it| {
             it.first() != first
@@ -186,7 +194,7 @@ impl Tail {
 }
 
 impl Transfer {
-    const fn first(&self) -> u64 {
+    fn first(&self) -> LogIndex {
         self.header.previous.index + 1
     }
 
@@ -198,8 +206,8 @@ impl Transfer {
         channels: &mut Channels,
     ) -> bool {
         let (header, mut entries, mut bytes) = (self.header, Vec::new(), 0);
-        for (index, entry) in (self.first()..self.end).zip(available) {
-            let (epoch, data) = (Version(entry.epoch), entry.data.clone());
+        for (index, entry) in (self.first().0..self.end.0).map(LogIndex).zip(available) {
+            let (epoch, data) = (Epoch(entry.epoch), entry.data.clone());
             bytes += data.len();
             entries.push(Entry { epoch, data });
             self.header.previous = LogId { epoch, index };

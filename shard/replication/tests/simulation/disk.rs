@@ -3,7 +3,7 @@
 use core::ops::Range;
 use std::collections::VecDeque;
 
-use shard_replication::{Entry, Log, LogId, WriteId};
+use shard_replication::{Entry, Log, LogId, LogIndex, WriteId};
 
 #[derive(Clone, Default)]
 pub(super) struct Contents {
@@ -17,10 +17,18 @@ impl Contents {
     }
 
     pub(super) fn recover(&self) -> Log {
-        let ids = self.log.iter().map(|entry| entry.epoch).zip(1..);
+        let ids = self
+            .log
+            .iter()
+            .map(|entry| entry.epoch)
+            .zip((1..).map(LogIndex));
         let mut epochs: Vec<_> = ids.map(|(epoch, index)| LogId { epoch, index }).collect();
         epochs.dedup_by_key(|id| id.epoch);
-        Log::recover(epochs, self.log.len() as u64, self.applied)
+        Log::recover(
+            epochs,
+            LogIndex(self.log.len() as u64),
+            LogIndex(self.applied),
+        )
     }
 
     fn execute(&mut self, operation: &Operation) {

@@ -45,7 +45,7 @@ impl Driver {
 
     pub(super) fn append(&mut self, data: Bytes, now: Instant) {
         if let Ok(index) = self.replica.append(data.clone(), now, &mut self.out) {
-            self.unacknowledged.push_back((index, data));
+            self.unacknowledged.push_back((index.0, data));
         }
     }
 }
@@ -117,15 +117,17 @@ impl Node {
             for output in driver.out.drain(..) {
                 match output {
                     Output::Write { id, after, entries } => {
-                        disk.submit(Operation::Write(id, after, entries));
+                        disk.submit(Operation::Write(id, after.0, entries));
                     }
                     Output::Replicate(to, header, indexes) => {
+                        let indexes = indexes.start.0..indexes.end.0;
                         let entries = disk.current.read(&indexes).to_vec();
                         events.push(send(to, Message::Append(header, entries)));
                     }
                     Output::Send(to, message) => events.push(send(to, message)),
                     Output::Propose(command) => events.push(Event::Command(command)),
                     Output::Apply(indexes) => {
+                        let indexes = indexes.start.0..indexes.end.0;
                         oracle.applied(indexes.start, disk.current.read(&indexes));
                         let waiting = &mut driver.unacknowledged;
                         while let Some((index, data)) =

@@ -345,7 +345,8 @@ impl Client {
         };
         let version = connection.leader.map(|leader| {
             let map = running(environment.nodes, leader.member).and_then(|it| it.map_of(partition));
-            map.map_or(leader.epoch, PartitionMap::version)
+            let appointed = shard_replication::Version(leader.epoch.0);
+            map.map_or(appointed, PartitionMap::version)
         });
         let qos = if self.leaving_member.is_some() {
             Qos::AtLeastOnce

@@ -108,7 +108,7 @@ impl Engine {
             return;
         }
         let (stamp, content) = if let Content::Stamped(stamp, content) = content {
-            (Stamp(stamp), *content)
+            (Stamp::from_bits(stamp), *content)
         } else {
             (Stamp::default(), content)
         };

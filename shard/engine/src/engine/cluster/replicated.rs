@@ -251,7 +251,8 @@ impl Engine {
                         .handle_frame(from, frame, now, &mut state.channels)?;
                 }
                 Some((Service::Claim, frame)) => {
-                    self.handle_claim_message(from, ClaimMessage::decode(&frame)?, out);
+                    let (claim, message) = ClaimMessage::decode(&frame)?;
+                    self.handle_claim_message(from, claim, &message, out);
                 }
                 Some((Service::Stream, frame)) => self.stream_frame(from, &frame, out)?,
                 Some((Service::Proxy, frame)) => self.proxy_frame(from, frame, now, out)?,

@@ -7,6 +7,7 @@ use super::deliver::FanOut;
 use super::run::{RunLimits, may_continue, measure_run};
 use crate::clients::is_within_limits;
 use crate::engine::Engine;
+use crate::engine::publish::DeliveryMode;
 use crate::interface::{Outputs, PublishBatchRef, SampledDrop};
 use crate::routing::{Envelope, Receivers};
 
@@ -151,7 +152,11 @@ impl Engine {
             return;
         };
         let mut envelope = Envelope::borrowed(message, now).arrived(packets.arrived_at(now));
-        self.deliver_forwarded(&mut envelope, (true, false), &[], now, out);
+        let mode = DeliveryMode {
+            plain: true,
+            stored: false,
+        };
+        self.deliver_forwarded(&mut envelope, mode, &[], now, out);
     }
 }
 

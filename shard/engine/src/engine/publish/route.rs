@@ -29,6 +29,23 @@ pub(crate) enum Scope {
     Group(u64),
 }
 
+/// A route, with a shard or node picked for each shared subscription in scope.
+#[derive(Clone, Copy)]
+pub(crate) struct RoutePlan<'a> {
+    pub(crate) route: &'a Route,
+    pub(crate) picks: &'a [(ShardId, GroupPick)],
+    pub(crate) scope: Scope,
+}
+
+/// What a shard does with a message, besides delivering it to the groups that it was picked for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DeliveryMode {
+    /// It delivers to non-shared subscriptions.
+    pub(crate) plain: bool,
+    /// The sender waits until its writes are durable.
+    pub(crate) stored: bool,
+}
+
 /// The result of routing a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Routed {
@@ -101,7 +118,12 @@ impl Engine {
     ) -> Routed {
         self.pick_shards(envelope, &route.groups, scope);
         let picks = core::mem::take(&mut self.picks);
-        let routed = self.send_to_targets(envelope, (route, &picks, scope), matches, now, out);
+        let plan = RoutePlan {
+            route,
+            picks: &picks,
+            scope,
+        };
+        let routed = self.send_to_targets(envelope, plan, matches, now, out);
         self.picks = picks;
         routed
     }
@@ -110,13 +132,14 @@ impl Engine {
     fn send_to_targets(
         &mut self,
         envelope: &mut Envelope<'_>,
-        (route, picks, scope): (&Route, &[(ShardId, GroupPick)], Scope),
+        plan: RoutePlan<'_>,
         matches: &[shard_topics::FilterId],
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
         let here = self.info.shard;
-        let plain = scope == Scope::All;
+        let RoutePlan { route, picks, .. } = plan;
+        let plain = plan.scope == Scope::All;
         let (mut targets, mut storing) = if plain {
             (route.shards, route.persistent)
         } else {
@@ -135,7 +158,7 @@ impl Engine {
         } else if self.cluster.is_replicated()
             && (!storing.is_empty() || envelope.outbox_record.is_some() || !plain)
         {
-            return self.send_replicated(envelope, (route, picks, scope), now, out);
+            return self.send_replicated(envelope, plan, now, out);
         } else if !storing.is_empty()
             && (self.clients.store.journal().is_congested()
                 || storing.iter().any(|shard| self.rings.is_behind(shard)))
@@ -157,17 +180,18 @@ impl Engine {
             let picked = picks.iter().filter(|(to, _)| *to == shard);
             let picked = picked.map(|(_, pick)| *pick);
             let plain = plain && route.shards.contains(shard);
+            let mode = DeliveryMode { plain, stored };
             if shard == here {
                 let before = self.clients.store.journal().operations();
                 let picked = match picks {
                     [(to, only)] if *to == here => Cow::Borrowed(core::slice::from_ref(only)),
                     _ => picked.collect(),
                 };
-                self.deliver_here(envelope, matches, (plain, stored), &picked, now, out);
+                self.deliver_here(envelope, matches, mode, &picked, now, out);
                 waits.join(&self.clients.waits_since(before));
                 continue;
             }
-            let number = self.forward_packet(shard, envelope, (plain, stored), picked, out);
+            let number = self.forward_packet(shard, envelope, mode, picked, out);
             if stored {
                 waits.add(shard, number);
             }
@@ -182,17 +206,17 @@ impl Engine {
         &mut self,
         to: ShardId,
         envelope: &mut Envelope<'_>,
-        (plain, stored): (bool, bool),
+        mode: DeliveryMode,
         picked: impl Iterator<Item = GroupPick>,
         out: &mut Outputs,
     ) -> u64 {
         let Some((packet, version)) = envelope.packet.filter(|_| !self.is_node(to)) else {
-            return self.forward(to, envelope, (plain, stored), picked.collect(), out);
+            return self.forward(to, envelope, mode, picked.collect(), out);
         };
         self.clients.counters.messages_forward += 1;
         let message = envelope.message();
         let origin = BatchOrigin::new(message.publisher, version, message.received_at);
-        let flags = (plain, stored, envelope.is_urgent);
+        let flags = (mode.plain, mode.stored, envelope.is_urgent);
         self.rings
             .collect_for(to, (origin, packet), flags, picked, out)
     }
@@ -203,11 +227,12 @@ impl Engine {
         &mut self,
         to: ShardId,
         envelope: &mut Envelope<'_>,
-        (plain, stored): (bool, bool),
+        mode: DeliveryMode,
         picked: Vec<GroupPick>,
         out: &mut Outputs,
     ) -> u64 {
         self.clients.counters.messages_forward += 1;
+        let DeliveryMode { plain, stored } = mode;
         let dedup = envelope.dedup.clone();
         let publish = Publish {
             message: Arc::clone(envelope.owned()),
@@ -229,14 +254,15 @@ impl Engine {
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[shard_topics::FilterId],
-        (plain, stored): (bool, bool),
+        mode: DeliveryMode,
         picked: &[GroupPick],
         now: Instant,
         out: &mut Outputs,
     ) {
         if envelope.tag.is_some() {
-            return self.deliver_tagged(envelope, matches, (plain, stored), picked, now, out);
+            return self.deliver_tagged(envelope, matches, mode, picked, now, out);
         }
+        let DeliveryMode { plain, stored } = mode;
         let dedup_tag = envelope.dedup.take();
         if let Some(dedup_tag) = &dedup_tag {
             self.clients.begin_skipping(&dedup_tag.earlier_records);
@@ -318,7 +344,8 @@ impl Engine {
         envelope.dedup = dedup;
         envelope.tag = picks.as_ref().and_then(|picks| picks.tag);
         let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
-        self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);
+        let mode = DeliveryMode { plain, stored };
+        self.deliver_forwarded(&mut envelope, mode, picks, now, out);
     }
 
     /// Delivers a message from another shard to plain subscriptions and to one member of each
@@ -326,7 +353,7 @@ impl Engine {
     pub(crate) fn deliver_forwarded(
         &mut self,
         envelope: &mut Envelope<'_>,
-        how: (bool, bool),
+        mode: DeliveryMode,
         picks: &[GroupPick],
         now: Instant,
         out: &mut Outputs,
@@ -334,7 +361,7 @@ impl Engine {
         let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
         matches.extend_from_slice(self.router.local_matches(key));
-        self.deliver_here(envelope, &matches, how, picks, now, out);
+        self.deliver_here(envelope, &matches, mode, picks, now, out);
         self.router.return_matches(matches);
     }
 

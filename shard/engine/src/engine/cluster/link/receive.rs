@@ -1,6 +1,6 @@
 //! Delivery of frames from other nodes to the sessions of this one.
 
-use cluster_link::link::{DeliveryTag, Hello, LinkError, Payload, Target};
+use cluster_link::link::{DeliveryTag, EpochRange, Hello, LinkError, Payload, Target};
 use shard_topics::Pending;
 use wire_message::{Instant, Qos, ShardId};
 
@@ -278,7 +278,7 @@ impl Engine {
         if envelope.is_urgent {
             // The sender knows of no stored subscription, and wants no confirmation.
             envelope.tag.get_or_insert(DeliveryTag {
-                last_epoch: u64::MAX,
+                epochs: EpochRange::ALL,
                 ..DeliveryTag::default()
             });
         }

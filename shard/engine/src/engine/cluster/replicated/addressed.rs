@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::{DeliveryTag, Picked, Purpose, Rpc, Target};
+use cluster_link::link::{
+    DeliveryTag, MessageIdentity, Picked, Purpose, QueuePosition, Rpc, Target,
+};
 use shard_replication::PartitionId;
 use store_model::{Append, DelayedKey, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Instant, Message, Qos, ShardId};
@@ -20,6 +22,14 @@ use crate::key::{InboundLinkKey, SessionKey};
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
 use crate::rules::partition_of_key;
+
+/// A QoS 2 message for which its sender wants members of shared subscriptions named.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Offer {
+    pub(super) from: Address,
+    pub(super) position: QueuePosition,
+    pub(super) identity: Option<MessageIdentity>,
+}
 
 impl Cluster {
     /// Whether a message for a partition can be accepted now. If not, its source is resumed with those that wait for the store.
@@ -71,7 +81,7 @@ impl Engine {
         &mut self,
         message: Arc<Message>,
         target: Target,
-        identity: Option<(u64, u64)>,
+        identity: Option<MessageIdentity>,
         now: Instant,
         out: &mut Outputs,
     ) -> Watermarks {
@@ -157,7 +167,7 @@ impl Engine {
         &mut self,
         envelope: &mut Envelope<'_>,
         picks: &[GroupPick],
-        (from, position, number): (Address, u64, u64),
+        offer: Offer,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -165,8 +175,8 @@ impl Engine {
         self.budget.charge(picks.len());
         for pick in picks {
             let mut answer = Picked {
-                position,
-                number,
+                position: offer.position,
+                number: offer.identity.map_or(0, |it| it.number.to_bits()),
                 group: pick.hash,
                 is_done: is_expired,
                 member: None,
@@ -176,7 +186,7 @@ impl Engine {
                 answer.is_done = answer.member.is_none()
                     && self.deliver_to_member(envelope, pick.hash, (id, member), now, out);
             }
-            self.send_rpc(from, Rpc::Picked(answer), now, out);
+            self.send_rpc(offer.from, Rpc::Picked(answer), now, out);
         }
     }
 

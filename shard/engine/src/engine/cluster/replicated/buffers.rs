@@ -8,7 +8,7 @@ mod terms;
 use std::sync::Arc;
 
 use shard_replication::PartitionId;
-use store_model::{Append, Number, Operation, Release, UnixMillis};
+use store_model::{Append, Number, Operation, Release, Sequence, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
 
 use crate::clients::Clients;
@@ -82,7 +82,7 @@ impl ActionBuffers<'_> {
 
     /// Reports newly committed entries to the control plane.
     pub(super) fn report_entries(&mut self, out: &mut Outputs) {
-        let committed = self.clients.store.journal().durable_through();
+        let committed = Sequence(self.clients.store.journal().durable_through());
         self.cluster
             .replication()
             .buffer_terms

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use shard_replication::Claim;
+use shard_replication::{Claim, ClaimNumber};
 use store_model::UnixMillis;
 use wire_message::{ClientId, Instant};
 
@@ -13,7 +13,7 @@ use crate::key::ConnectionKey;
 pub(super) struct Claimant {
     /// By the hash of the client ID.
     requests: BTreeMap<u64, ClaimRequest>,
-    last_number: u64,
+    last_number: ClaimNumber,
     /// The grants of the last [`EVICTED_WILL_WAIT`] that have evicted a remote connection, by due time.
     deferred: VecDeque<(Instant, Claim)>,
     /// The index of the next session to report to its leader.
@@ -33,7 +33,7 @@ pub(super) struct ClaimRequest {
 
 impl Claimant {
     pub(super) fn new_claim(&mut self, client: u64, wall: UnixMillis) -> Claim {
-        self.last_number = (self.last_number + 1).max(wall.0 << 8);
+        self.last_number = self.last_number.next_at(wall);
         Claim {
             client,
             number: self.last_number,

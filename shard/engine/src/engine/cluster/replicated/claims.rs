@@ -10,7 +10,17 @@ use crate::clients::Clients;
 use crate::key::SessionKey;
 
 /// A claim message with its destination.
-type Outgoing = (Endpoint, (Claim, ClaimMessage));
+pub(super) struct Outgoing {
+    pub(super) to: Endpoint,
+    pub(super) claim: Claim,
+    pub(super) message: ClaimMessage,
+}
+
+impl Outgoing {
+    pub(super) const fn new(to: Endpoint, claim: Claim, message: ClaimMessage) -> Self {
+        Self { to, claim, message }
+    }
+}
 
 impl Replicated {
     /// Transfers the claim of an accepted CONNECT to its session.
@@ -50,10 +60,10 @@ impl Replicated {
             return ControlFlow::Break(());
         }
         let number = clients.cluster.claim_number(key);
-        ControlFlow::Continue(leader.filter(|_| number != 0).map(|leader| {
+        ControlFlow::Continue(leader.zip(number).map(|(leader, number)| {
             let client = clients.hash_of(session.client.as_str());
             let report = ClaimMessage::Report(session.client.clone());
-            (leader, (Claim { client, number }, report))
+            Outgoing::new(leader, Claim { client, number }, report)
         }))
     }
 
@@ -71,8 +81,8 @@ impl Replicated {
         }
         let session = clients.find(client.as_str());
         let is_ending = is_request && clients.store.ending(client) > 0;
-        if is_ending || session.is_some_and(|key| clients.cluster.claim_number(key) == 0) {
-            return [None, Some((from, (claim, ClaimMessage::Hosted)))];
+        if is_ending || session.is_some_and(|key| clients.cluster.claim_number(key).is_none()) {
+            return [None, Some(Outgoing::new(from, claim, ClaimMessage::Hosted))];
         }
         let loser = if is_request {
             self.claims.grant(from, claim)
@@ -85,8 +95,8 @@ impl Replicated {
             ClaimMessage::Granted
         };
         [
-            loser.map(|(holder, lost)| (holder, (lost, ClaimMessage::Evicted))),
-            is_request.then_some((from, (claim, answer))),
+            loser.map(|(holder, lost)| Outgoing::new(holder, lost, ClaimMessage::Evicted)),
+            is_request.then_some(Outgoing::new(from, claim, answer)),
         ]
     }
 }

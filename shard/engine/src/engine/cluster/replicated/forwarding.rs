@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_link::link::{MessageIdentity, ProducerId, ProducerNumber};
 use shard_replication::PartitionId;
 use store_model::{
-    DelayedKey, Home, Number, Operation, Origin, Receipt, StoredDelayed, UnixMillis,
+    DelayedKey, Home, Number, Operation, Origin, Receipt, Sequence, StoredDelayed, UnixMillis,
 };
 use wire_message::{Message, MessageRef, Qos};
 use wire_mqtt::PacketId;
 
 use super::Replicated;
 use super::assignment::split_header;
-use super::producer::outbox_id;
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
 use crate::engine::publish::{InternalPublishes, Scope};
@@ -53,13 +53,16 @@ impl OutboxRecord {
 
 impl Replicated {
     /// The producer ID and number of an outbox record.
-    pub(super) fn identity_of(&self, record: Number) -> (u64, u64) {
+    pub(super) fn identity_of(&self, record: Number) -> MessageIdentity {
         let id = partition_of(record);
         let history = self
             .store
             .map()
             .and_then(|map| Some(map.partition(id)?.history));
-        (outbox_id(id.0, history.unwrap_or_default()), record.0)
+        MessageIdentity {
+            producer: ProducerId::of_outbox(id.0, history.unwrap_or_default().as_epoch()),
+            number: ProducerNumber::from_bits(record.0).expect("it includes the partition"),
+        }
     }
 }
 
@@ -172,13 +175,13 @@ impl OutboxWriter<'_> {
             message: Arc::clone(message),
         });
         journal.request_sync();
-        self.queue_record(DelayedKey { due, number }, message, batch.0)
+        self.queue_record(DelayedKey { due, number }, message, Some(batch))
     }
 
     pub(super) fn load_outbox(&mut self, records: &[StoredDelayed]) {
         for record in records {
             if record.key.due < FIRST_DUE {
-                self.queue_record(record.key, &record.message, 0);
+                self.queue_record(record.key, &record.message, None);
             } else {
                 self.cluster
                     .replication()
@@ -194,7 +197,12 @@ impl OutboxWriter<'_> {
         }
     }
 
-    fn queue_record(&mut self, key: DelayedKey, message: &Arc<Message>, batch: u64) -> InternalKey {
+    fn queue_record(
+        &mut self,
+        key: DelayedKey,
+        message: &Arc<Message>,
+        batch: Option<Sequence>,
+    ) -> InternalKey {
         let (mut scope, mut target, mut sent) = (Scope::All, None, Arc::clone(message));
         if key.due == GROUP_DUE {
             // A malformed header leaves a message for no group.
@@ -228,7 +236,8 @@ impl OutboxWriter<'_> {
     pub(crate) fn advance_outbox(&mut self) {
         let outbox = &mut self.cluster.replication().outbox;
         outbox.finish(|item| !self.internal.contains(item));
-        if let Some(item) = outbox.release(self.clients.store.journal().durable_through()) {
+        let committed = Sequence(self.clients.store.journal().durable_through());
+        if let Some(item) = outbox.release(committed) {
             self.internal.make_ready(item);
         }
         if self.clients.cluster.has_outbox() == outbox.is_empty() {

@@ -5,12 +5,13 @@ mod spool;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_link::link::MessageIdentity;
 use shard_replication::PartitionId;
 use shard_session::SessionExpiry;
 use shard_topics::SubscriptionId;
 use store_model::{
     ImportItem, ImportRecord, ImportedSession, Number, Operation, PutSequence, PutSession,
-    PutSubscription, StoredSession, stream_name,
+    PutSubscription, Sequence, StoredSession, stream_name,
 };
 use wire_message::{FilterTarget, Instant, PublisherId};
 use wire_mqtt::UserProperties;
@@ -25,7 +26,7 @@ use crate::key::SessionKey;
 
 /// The chunks that await the commit of a journal batch.
 #[derive(Debug, Default)]
-pub(super) struct PendingImports(Vec<(u64, PartitionId, ControlRequestId)>);
+pub(super) struct PendingImports(Vec<(Sequence, PartitionId, ControlRequestId)>);
 
 impl PendingImports {
     /// Refuses the chunks of lost partitions, whose batches will count as durable without a commit.
@@ -67,13 +68,12 @@ impl Engine {
             record,
         } in items
         {
-            let last = self
-                .clients
-                .cluster
-                .filter_mut()
-                .raise(partition, producer, sequence);
-            if sequence > last {
-                if last > 0
+            let Some(identity) = MessageIdentity::from_bits(producer, sequence) else {
+                continue;
+            };
+            let last = self.clients.cluster.filter_mut().raise(partition, identity);
+            if Some(identity.number) > last {
+                if last.is_some()
                     && let ImportRecord::Session(imported) = &record
                 {
                     self.import_later_copy(&imported.session, now, out);
@@ -93,17 +93,17 @@ impl Engine {
         journal.end_atomic();
         journal.request_sync();
         // A repeated chunk waits too, since its original may be uncommitted.
-        self.cluster.replication().imports.0.push((
-            journal.written().0,
-            PartitionId(partition),
-            id,
-        ));
+        self.cluster
+            .replication()
+            .imports
+            .0
+            .push((journal.written(), PartitionId(partition), id));
         self.answer_imports(out);
         None
     }
 
     pub(super) fn answer_imports(&mut self, out: &mut Outputs) {
-        let committed = self.clients.store.journal().durable_through();
+        let committed = Sequence(self.clients.store.journal().durable_through());
         for (.., id) in self
             .cluster
             .replication()

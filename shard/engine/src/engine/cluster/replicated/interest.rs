@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use cluster_link::Peer;
 use cluster_link::link::{Content, Rpc, Status};
 use shard_replication::{PartitionId, Stamp};
+use store_model::Sequence;
 use wire_message::ShardId;
 
 use super::view::View;
@@ -19,7 +20,7 @@ use crate::routing::Router;
 #[derive(Debug, Default)]
 pub(super) struct Withdrawals {
     of_turn: Vec<(PartitionId, Interested)>,
-    by_batch: VecDeque<(u64, (PartitionId, Interested))>,
+    by_batch: VecDeque<(Sequence, (PartitionId, Interested))>,
 }
 
 impl Withdrawals {
@@ -48,8 +49,9 @@ impl Withdrawals {
     /// Assigns this turn's withdrawals to the last batch, and takes those that are committed.
     pub(super) fn take_committed(&mut self, journal: &Journal) -> Vec<Interested> {
         let Self { of_turn, by_batch } = self;
-        by_batch.extend(of_turn.drain(..).map(|it| (journal.written().0, it)));
-        let count = by_batch.partition_point(|(batch, _)| *batch <= journal.durable_through());
+        by_batch.extend(of_turn.drain(..).map(|it| (journal.written(), it)));
+        let committed = Sequence(journal.durable_through());
+        let count = by_batch.partition_point(|(batch, _)| *batch <= committed);
         by_batch.drain(..count).map(|(_, (_, it))| it).collect()
     }
 }
@@ -73,12 +75,12 @@ impl Cluster {
             return matches!(rpc.rpc, Rpc::Picked(_));
         }
         let RingMessage::NodeInterest(update) = entry else {
-            return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some_and(|it| it.sequence > 0));
+            return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some_and(|it| it.transmission.is_some()));
         };
         let stamp = self.replication().settings.generation.stamp();
         let content = core::mem::replace(&mut update.content, Content::Status(Status::default()));
         let is_confirmation = matches!(content, Content::Confirm(_));
-        update.content = Content::Stamped(stamp.0, Box::new(content));
+        update.content = Content::Stamped(stamp.to_bits(), Box::new(content));
         is_confirmation
     }
 

@@ -45,7 +45,7 @@ impl Engine {
             self.clients.cluster.filter_mut().forget_unreplicated();
         }
         let has_new_stamp = state.settings.generation.update(&map, own);
-        state.readiness.set_epoch(map.epoch().0);
+        state.readiness.set_epoch(map.epoch());
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
         state.store.set_map(map, now, &mut state.channels);
         if has_new_stamp {
@@ -148,7 +148,7 @@ impl Engine {
         let is_request = |it: &mut Output| matches!(it, Output::Store(_) | Output::Ask(..));
         for request in out.actions.extract_if(first.., is_request) {
             if let Output::Store(batch) = request {
-                store.write(batch, (next, self.info.clock), now, channels);
+                store.write(batch, next, self.info.clock, now, channels);
             } else if let Output::Ask(id, read) = request {
                 store.read(id, read);
             }
@@ -178,7 +178,7 @@ impl Engine {
     /// The sessions that run here because this shard leads their partitions. All others have a claim.
     fn hosted_sessions(&self) -> Vec<SessionKey> {
         let keys = self.clients.sessions.iter().map(|(key, _)| key);
-        keys.filter(|key| self.clients.cluster.claim_number(*key) == 0)
+        keys.filter(|key| self.clients.cluster.claim_number(*key).is_none())
             .collect()
     }
 

@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use shard_replication::PartitionId;
+use store_model::Sequence;
 use wire_message::{Message, PublisherId};
 
 use super::limits::{OUTBOX_BYTES_MAX, OUTBOX_RECORDS_MAX};
@@ -26,8 +27,8 @@ pub(super) struct Outbox {
 struct Record {
     item: InternalKey,
     partition: PartitionId,
-    /// The journal's batch that holds it.
-    batch: u64,
+    /// The journal's batch that holds it; `None` if it was loaded, and so is committed.
+    batch: Option<Sequence>,
     publisher: PublisherId,
     bytes: usize,
 }
@@ -58,7 +59,7 @@ impl Outbox {
         item: InternalKey,
         partition: PartitionId,
         message: &Message,
-        batch: u64,
+        batch: Option<Sequence>,
     ) {
         let (publisher, bytes) = (message.publisher(), message.cost_bytes());
         self.bytes += bytes;
@@ -73,11 +74,11 @@ impl Outbox {
     }
 
     /// The next record to route, given the last committed batch.
-    pub(super) fn release(&mut self, committed: u64) -> Option<InternalKey> {
+    pub(super) fn release(&mut self, committed: Sequence) -> Option<InternalKey> {
         let first = self
             .records
             .front()
-            .filter(|it| !self.is_released && it.batch <= committed)?;
+            .filter(|it| !self.is_released && it.batch <= Some(committed))?;
         self.is_released = true;
         Some(first.item)
     }

@@ -4,13 +4,14 @@
 
 use core::ops::ControlFlow;
 
-use shard_replication::{Claim, ClaimMessage, Endpoint, PartitionId, Service};
+use shard_replication::{Claim, ClaimMessage, ClaimNumber, Endpoint, PartitionId, Service};
 use store_model::{Number, Operation};
 use wire_message::{ClientId, Instant, ShardId};
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
 use super::claimant::ClaimRequest;
+use super::claims::Outgoing;
 use super::limits::CLAIM_REPORTS_PER_TICK_MAX;
 use super::readiness::Stage;
 use crate::clients::Wait;
@@ -175,23 +176,28 @@ impl Engine {
             self.close_claimant(earlier.connection, out);
         }
         self.clients.park(key, Wait::Claimed);
-        self.send_to_leader(client, (claim, ClaimMessage::Request(client.clone())), out);
+        self.send_to_leader(client, claim, ClaimMessage::Request(client.clone()), out);
         false
     }
 
-    pub(crate) fn release_client_id(&mut self, client: &ClientId, number: u64, out: &mut Outputs) {
+    pub(crate) fn release_client_id(
+        &mut self,
+        client: &ClientId,
+        number: ClaimNumber,
+        out: &mut Outputs,
+    ) {
         let claim = Claim {
             client: self.clients.hash_of(client.as_str()),
             number,
         };
-        self.send_to_leader(client, (claim, ClaimMessage::Release), out);
+        self.send_to_leader(client, claim, ClaimMessage::Release, out);
     }
 
     /// Evicts a clean connection whose client connects to the leader.
     pub(super) fn revoke_claim(&mut self, client: &ClientId, out: &mut Outputs) {
         let hash = self.clients.hash_of(client.as_str());
         if let Some((holder, claim)) = self.cluster.replication().claims.revoke(hash) {
-            self.send_claim_message(holder, (claim, ClaimMessage::Evicted), out);
+            self.send_claim_message(Outgoing::new(holder, claim, ClaimMessage::Evicted), out);
         }
     }
 
@@ -215,7 +221,7 @@ impl Engine {
             } else if now >= request.deadline {
                 self.clients.resume(connection, Wait::Claimed, out);
             } else if !request.is_granted {
-                self.send_to_leader(&client, (claim, ClaimMessage::Request(client.clone())), out);
+                self.send_to_leader(&client, claim, ClaimMessage::Request(client.clone()), out);
             }
         }
     }
@@ -226,9 +232,7 @@ impl Engine {
             match self.cluster.replication().next_claim_report(&self.clients) {
                 ControlFlow::Break(()) => return,
                 ControlFlow::Continue(None) => {}
-                ControlFlow::Continue(Some((to, report))) => {
-                    self.send_claim_message(to, report, out);
-                }
+                ControlFlow::Continue(Some(report)) => self.send_claim_message(report, out),
             }
         }
     }
@@ -236,24 +240,21 @@ impl Engine {
     fn send_to_leader(
         &mut self,
         client: &ClientId,
-        message: (Claim, ClaimMessage),
+        claim: Claim,
+        message: ClaimMessage,
         out: &mut Outputs,
     ) {
         let state = self.cluster.replication();
         if let Some(leader) = state.leader(state.partition_of(client.as_str()), self.info.shard) {
-            self.send_claim_message(leader, message, out);
+            self.send_claim_message(Outgoing::new(leader, claim, message), out);
         }
     }
 
-    fn send_claim_message(
-        &mut self,
-        to: Endpoint,
-        (claim, message): (Claim, ClaimMessage),
-        out: &mut Outputs,
-    ) {
+    fn send_claim_message(&mut self, outgoing: Outgoing, out: &mut Outputs) {
+        let Outgoing { to, claim, message } = outgoing;
         let state = self.cluster.replication();
         if to == state.endpoint(self.info.shard) {
-            self.handle_claim_message(to, (claim, message), out);
+            self.handle_claim_message(to, claim, &message, out);
         } else {
             state
                 .channels
@@ -264,11 +265,12 @@ impl Engine {
     pub(super) fn handle_claim_message(
         &mut self,
         from: Endpoint,
-        (claim, message): (Claim, ClaimMessage),
+        claim: Claim,
+        message: &ClaimMessage,
         out: &mut Outputs,
     ) {
         let state = self.cluster.replication();
-        let (client, is_request) = match &message {
+        let (client, is_request) = match message {
             ClaimMessage::Request(client) => (client, true),
             ClaimMessage::Report(client) => (client, false),
             ClaimMessage::Release => return state.claims.release(from, claim),
@@ -276,12 +278,12 @@ impl Engine {
             | ClaimMessage::GrantedAfterEviction
             | ClaimMessage::Hosted
             | ClaimMessage::Evicted => {
-                return self.handle_claim_answer(from, claim, &message, out);
+                return self.handle_claim_answer(from, claim, message, out);
             }
         };
         let messages = state.decide_claim(from, claim, client, is_request, &self.clients);
-        for (to, message) in messages.into_iter().flatten() {
-            self.send_claim_message(to, message, out);
+        for outgoing in messages.into_iter().flatten() {
+            self.send_claim_message(outgoing, out);
         }
     }
 
@@ -301,8 +303,8 @@ impl Engine {
             .filter(|it| it.claim == claim)
         else {
             let session = self.clients.find_hashed(claim.client);
-            let session = session
-                .filter(|key| self.clients.cluster.claim_number(*key) == claim.number.max(1));
+            let session =
+                session.filter(|key| self.clients.cluster.claim_number(*key) == Some(claim.number));
             if !is_granted
                 && let Some(session) = session.and_then(|key| self.clients.sessions.get(key))
             {

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use cluster_link::NodeId;
-use cluster_link::link::{DeliveryTag, Picked, Purpose, Target};
-use shard_replication::{Stamp, Version};
-use wire_message::{Message, Seed, ShardId, ShardSet};
+use cluster_link::link::{
+    DeliveryTag, Epoch, EpochRange, MessageIdentity, Picked, ProducerId, ProducerNumber, Purpose,
+    QueuePosition, Target, Transmission,
+};
+use shard_replication::Stamp;
+use wire_message::{Message, ShardId, ShardSet};
 
 use super::assignment::add_header;
 use super::limits::UNCONFIRMED_BYTES_MAX;
@@ -20,15 +23,12 @@ use crate::routing::PinnedRoute;
 /// The pseudo shard whose watermark counts the confirmed messages. Acknowledgements wait for it.
 pub(super) const CONFIRMED: ShardId = ShardId(u8::MAX);
 
-/// Marks the producer ID of a shard. Any other is that of an outbox.
-const OF_SHARD: u64 = 1 << 63;
-
-/// Marks the producer ID under which an outbox sends assignments to its own partition.
-const OF_ASSIGNMENTS: u64 = 1 << 62;
-
-/// The producer ID of an outbox. It changes with the partition's history, because sequence numbers can repeat after data loss.
-pub(super) fn outbox_id(partition: u16, history: Version) -> u64 {
-    history.0 << 16 | u64::from(partition)
+/// The subscriptions that get a message.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Audience {
+    /// Whether non-shared subscriptions get it too.
+    pub(super) is_plain: bool,
+    pub(super) scope: Scope,
 }
 
 /// The unconfirmed messages of a shard, in order.
@@ -36,25 +36,24 @@ pub(super) fn outbox_id(partition: u16, history: Version) -> u64 {
 pub(super) struct Producer {
     shard: ShardId,
     /// The producer ID of the messages that come from no outbox.
-    id: u64,
+    id: ProducerId,
     view: View,
     /// The first epoch of this node's current generation in which it has sent.
-    since: u64,
+    since: Option<Epoch>,
     messages: VecDeque<Unconfirmed>,
     bytes: usize,
     /// How many of the messages have been sent to the leaders of `view`.
     sent: usize,
-    confirmed: u64,
-    /// The positions of confirmed messages, each with the position of its unconfirmed assignments.
-    assigning: VecDeque<(u64, u64)>,
+    /// The position of the first of `messages`. All before it are confirmed.
+    front: QueuePosition,
+    assigning: VecDeque<Assigning>,
     /// This turn's answers to offers. A local one precedes [`Self::push`].
     answers: Vec<Picked>,
-    /// Counts transmissions.
-    sequence: u64,
+    last_transmission: Option<Transmission>,
     /// The last number that was used with `id`.
-    last_number: u64,
+    last_number: Option<ProducerNumber>,
     /// The last transmission that each node has confirmed.
-    reached: BTreeMap<ShardId, u64>,
+    reached: BTreeMap<ShardId, Transmission>,
     /// Whether a publish has been turned away.
     has_blocked: bool,
     /// Whether the route of the next retransmission is being queried.
@@ -63,18 +62,24 @@ pub(super) struct Producer {
     route: Option<PinnedRoute>,
 }
 
+/// A confirmed message whose assignments are not confirmed yet.
+#[derive(Debug)]
+struct Assigning {
+    message: QueuePosition,
+    assignments: QueuePosition,
+}
+
 #[derive(Debug)]
 struct Unconfirmed {
     message: Arc<Message>,
-    /// Whether non-shared subscriptions get it too.
-    is_plain: bool,
-    scope: Scope,
+    audience: Audience,
     /// The picks at destinations whose fencing tokens (stamps) have not changed since.
     picks: Picks,
-    /// Its first transmission.
-    tag: DeliveryTag,
-    /// It has been sent to the leaders up to this epoch.
-    epoch: u64,
+    /// The target of its first transmission.
+    target: Target,
+    identity: Option<MessageIdentity>,
+    /// It has been sent to the leaders up to this epoch. `None` if it is due to all.
+    sent_through: Option<Epoch>,
     /// Watermarks of local shards, and transmissions to other nodes.
     waits: Watermarks,
 }
@@ -83,7 +88,7 @@ impl Producer {
     pub(super) fn new(node: NodeId, shard: ShardId) -> Self {
         Self {
             shard,
-            id: Seed(shard.0.into()).hash(&node.0) | OF_SHARD,
+            id: ProducerId::of_shard(node, shard),
             ..Self::default()
         }
     }
@@ -94,6 +99,7 @@ impl Producer {
 
     /// Stops waiting for deposed leaders, and schedules the retransmission to their successors.
     pub(super) fn set_view(&mut self, view: View) {
+        debug_assert!(view.epoch > self.view.epoch, "epochs only grow");
         // Others may have discarded their confirmations to a failed node, and local watermarks pass abandoned entries.
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
@@ -103,21 +109,21 @@ impl Producer {
                 !has_rejoined && stamp.is_some() && stamp == self.view.stamp(id)
             });
             if has_rejoined {
-                one.epoch = 0;
+                one.sent_through = None;
                 continue;
             }
             for (id, mark) in waits.marks() {
                 let first = view.destination(id).and_then(|it| it.first_leader_epoch);
                 if view.stamp(id) == self.view.stamp(id) {
                     one.waits.add(id, mark);
-                } else if first.is_some_and(|it| it <= one.epoch) {
+                } else if first.is_some() && first <= one.sent_through {
                     // The node has kept partitions, for which its confirmation no longer counts either.
-                    one.epoch = 0;
+                    one.sent_through = None;
                 }
             }
         }
         if has_rejoined {
-            self.since = view.epoch;
+            self.since = Some(view.epoch);
         }
         (self.view, self.sent) = (view, 0);
     }
@@ -147,17 +153,25 @@ impl Producer {
         self.messages.len() - self.sent
     }
 
-    /// The tag of a transmission to the leader epochs from `first_epoch` on. Zero includes the clean sessions.
-    pub(super) const fn tag(
+    /// The tag of a transmission to all current leaders, and to the clean sessions.
+    pub(super) fn first_tag(
         &mut self,
-        first_epoch: u64,
-        (producer, number): (u64, u64),
+        identity: Option<MessageIdentity>,
         has_picks: bool,
     ) -> DeliveryTag {
-        self.sequence += 1;
-        let target = if number > 0 && has_picks {
+        self.tag(EpochRange::through(self.view.epoch), identity, has_picks)
+    }
+
+    fn tag(
+        &mut self,
+        epochs: EpochRange,
+        identity: Option<MessageIdentity>,
+        has_picks: bool,
+    ) -> DeliveryTag {
+        self.last_transmission = Some(Transmission::after(self.last_transmission));
+        let target = if identity.is_some() && has_picks {
             Target::Offer {
-                position: self.confirmed + self.sent as u64,
+                position: self.front.advanced_by(self.sent),
                 node: None,
                 shard: self.shard.0,
             }
@@ -165,30 +179,34 @@ impl Producer {
             Target::Subscribers
         };
         DeliveryTag {
-            first_epoch,
-            last_epoch: self.view.epoch,
-            sequence: self.sequence,
-            producer,
-            number,
+            epochs,
+            transmission: self.last_transmission,
+            identity,
             target,
         }
     }
 
-    /// This shard's producer ID and next number. The epoch keeps the numbers growing across restarts.
-    pub(super) fn take_number(&mut self) -> (u64, u64) {
-        self.last_number = (self.last_number + 1).max(self.view.epoch << 40);
-        (self.id, self.last_number)
+    /// This shard's producer ID and next number.
+    pub(super) fn take_identity(&mut self) -> MessageIdentity {
+        let number = ProducerNumber::after(self.last_number, self.view.epoch);
+        self.last_number = Some(number);
+        MessageIdentity {
+            producer: self.id,
+            number,
+        }
     }
 
     /// Keeps a message that has been sent, and returns what its acknowledgement waits for.
     pub(super) fn push(
         &mut self,
         message: Arc<Message>,
-        (is_plain, picks, scope): (bool, &[(ShardId, GroupPick)], Scope),
+        audience: Audience,
+        picks: &[(ShardId, GroupPick)],
         tag: DeliveryTag,
         waits: &Watermarks,
     ) -> Watermarks {
-        self.append(message, (is_plain, scope), tag);
+        debug_assert_eq!(self.unsent(), 0, "no message overtakes a retransmission");
+        self.append(message, audience, tag.target, tag.identity);
         self.mark_sent(picks, waits);
         self.watermark()
     }
@@ -198,49 +216,45 @@ impl Producer {
         &mut self,
         message: Arc<Message>,
         target: Target,
-        identity: Option<(u64, u64)>,
+        identity: Option<MessageIdentity>,
     ) {
-        let (producer, number) = identity.unwrap_or_default();
-        let tag = DeliveryTag {
-            producer,
-            number,
-            target,
-            ..DeliveryTag::default()
+        let audience = Audience {
+            is_plain: false,
+            scope: Scope::All,
         };
-        self.append(message, (false, Scope::All), tag);
+        self.append(message, audience, target, identity);
     }
 
     fn append(
         &mut self,
         message: Arc<Message>,
-        (is_plain, scope): (bool, Scope),
-        tag: DeliveryTag,
+        audience: Audience,
+        target: Target,
+        identity: Option<MessageIdentity>,
     ) {
         self.bytes += message.cost_bytes();
         self.messages.push_back(Unconfirmed {
             message,
-            is_plain,
-            scope,
+            audience,
             picks: Picks::default(),
-            tag,
-            epoch: 0,
+            target,
+            identity,
+            sent_through: None,
             waits: Watermarks::NONE,
         });
     }
 
     /// The tag of the next transmission, if its message is addressed to a partition.
     pub(super) fn addressed_tag(&mut self) -> Option<DeliveryTag> {
-        let mut first = self.messages.get(self.sent)?.tag;
-        let Target::Partition(..) = first.target else {
+        let target @ Target::Partition(..) = self.messages.get(self.sent)?.target else {
             return None;
         };
-        if first.number == 0 {
-            (first.producer, first.number) = self.take_number();
-            self.messages[self.sent].tag = first;
+        if self.messages[self.sent].identity.is_none() {
+            self.messages[self.sent].identity = Some(self.take_identity());
         }
         Some(DeliveryTag {
-            target: first.target,
-            ..self.tag(0, (first.producer, first.number), false)
+            target,
+            ..self.first_tag(self.messages[self.sent].identity, false)
         })
     }
 
@@ -250,7 +264,12 @@ impl Producer {
 
     /// The watermark that is reached when all messages so far are confirmed.
     pub(super) fn watermark(&self) -> Watermarks {
-        Watermarks::on(CONFIRMED, self.confirmed + self.messages.len() as u64)
+        Watermarks::on(CONFIRMED, self.end().0)
+    }
+
+    /// The position that the next message gets.
+    fn end(&self) -> QueuePosition {
+        self.front.advanced_by(self.messages.len())
     }
 
     /// The next message to retransmit, unless it waits for its route.
@@ -259,7 +278,7 @@ impl Producer {
             .messages
             .get(self.sent)
             .filter(|_| !self.is_resolving)?;
-        Some((Arc::clone(&one.message), one.scope))
+        Some((Arc::clone(&one.message), one.audience.scope))
     }
 
     /// Sets the route of the next retransmission. `None` pauses retransmission until the route is known.
@@ -283,44 +302,46 @@ impl Producer {
             .view
             .destinations
             .iter()
-            .filter(|it| one.is_plain && it.last_leader_epoch > one.epoch);
+            .filter(|it| one.audience.is_plain && it.last_leader_epoch > one.sent_through);
+        let epochs = EpochRange::after(one.sent_through, self.view.epoch);
         (
             new.map(|it| it.id).collect(),
-            self.tag(
-                one.epoch + 1,
-                (one.tag.producer, one.tag.number),
-                !picks.is_empty(),
-            ),
+            self.tag(epochs, one.identity, !picks.is_empty()),
         )
     }
 
     pub(super) fn mark_sent(&mut self, picks: &[(ShardId, GroupPick)], waits: &Watermarks) {
         let one = &mut self.messages[self.sent];
-        let is_offer = one.tag.number > 0;
+        let is_offer = one.identity.is_some();
         one.picks
             .add(picks, |to| is_offer && self.view.destination(to).is_some());
         one.waits.join(waits);
-        one.epoch = self.view.epoch;
+        one.sent_through = Some(self.view.epoch);
         self.sent += 1;
     }
 
     /// Handles a node's confirmation. A deposed or restarted leader confirms without storing, and has another stamp.
     pub(super) fn handle_confirmation(&mut self, node: ShardId, stamp: Stamp, tag: DeliveryTag) {
-        if self.view.stamp(node) == Some(stamp) && tag.last_epoch >= self.since {
-            let reached = self.reached.entry(node).or_default();
-            *reached = tag.sequence.max(*reached);
+        if self.view.stamp(node) == Some(stamp)
+            && tag.epochs.last() >= self.since
+            && let Some(transmission) = tag.transmission
+        {
+            let reached = self.reached.entry(node).or_insert(transmission);
+            *reached = transmission.max(*reached);
         }
     }
 
     /// Drops the confirmed messages, and returns the watermark of [`CONFIRMED`]. `stamp` is this node's.
-    pub(super) fn advance(&mut self, stamp: Stamp, store: &Persistence, shards: usize) -> u64 {
+    pub(super) fn advance(
+        &mut self,
+        stamp: Stamp,
+        store: &Persistence,
+        shards: usize,
+    ) -> QueuePosition {
         for answer in self.answers.drain(..) {
-            let index = answer
-                .position
-                .checked_sub(self.confirmed)
-                .and_then(|it| usize::try_from(it).ok());
+            let index = answer.position.offset_from(self.front);
             if let Some(one) = index.and_then(|it| self.messages.get_mut(it))
-                && one.tag.number == answer.number
+                && one.identity.map(|it| it.number) == ProducerNumber::from_bits(answer.number)
             {
                 one.picks.record(answer);
             }
@@ -332,14 +353,12 @@ impl Producer {
         {
             self.bytes -= one.message.cost_bytes();
             self.sent -= 1;
-            self.confirmed += 1;
-            self.assigning
-                .pop_front_if(|(_, last)| *last < self.confirmed);
-            self.enqueue_assignments(&one);
+            let position = self.front;
+            self.front = position.advanced_by(1);
+            self.assigning.pop_front_if(|it| it.assignments <= position);
+            self.enqueue_assignments(&one, position);
         }
-        self.assigning
-            .front()
-            .map_or(self.confirmed, |(first, _)| *first)
+        self.assigning.front().map_or(self.front, |it| it.message)
     }
 
     fn pop_confirmed(&mut self, store: &Persistence, shards: usize) -> Option<Unconfirmed> {
@@ -347,7 +366,9 @@ impl Producer {
             if id.index() < shards {
                 store.unmet(&Watermarks::on(id, mark)).is_none()
             } else {
-                self.reached.get(&id).is_some_and(|it| *it >= mark)
+                self.reached
+                    .get(&id)
+                    .is_some_and(|it| Some(*it) >= Transmission::from_bits(mark))
             }
         };
         self.messages
@@ -357,26 +378,23 @@ impl Producer {
     /// Sends a message that has just been confirmed on to the replicated members that were picked for it. Only now are all its groups known.
     ///
     /// Those of an outbox record go to its own partition first, which keeps the first picks that any leader has made.
-    fn enqueue_assignments(&mut self, one: &Unconfirmed) {
+    fn enqueue_assignments(&mut self, one: &Unconfirmed, position: QueuePosition) {
         let assignments = one.picks.assignments();
         let Some(first) = assignments.first() else {
             return;
         };
-        let DeliveryTag {
-            producer, number, ..
-        } = one.tag;
-        let (partition, identity) = if producer & OF_SHARD == 0 {
-            (
-                (producer & 0xffff) as u16,
-                Some((producer | OF_ASSIGNMENTS, number)),
-            )
+        let (partition, identity) = if let Some(MessageIdentity { producer, number }) = one.identity
+            && let Some(partition) = producer.outbox_partition()
+        {
+            let producer = producer.for_assignments();
+            (partition, Some(MessageIdentity { producer, number }))
         } else {
             (first.member.map_or(0, |it| it.partition), None)
         };
-        self.assigning.push_back((
-            self.confirmed - 1,
-            self.confirmed + self.messages.len() as u64,
-        ));
+        self.assigning.push_back(Assigning {
+            message: position,
+            assignments: self.end(),
+        });
         let target = Target::Partition(partition, Purpose::Group);
         self.enqueue(add_header(&assignments, &one.message), target, identity);
     }

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cluster_link::link::Status;
+use cluster_link::link::{Epoch, Status};
 use shard_replication::Stamp;
 use wire_message::{ShardId, ShardSet};
 
-use super::view::View;
+use super::view::{LiveShard, View};
 use crate::interface::{Address, RequestId};
 
 /// A shard's progress in one epoch.
@@ -27,9 +27,19 @@ pub(super) enum Stage {
     Routing,
 }
 
+/// Numbers a shard's status requests, from one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct BarrierNumber(u64);
+
+impl BarrierNumber {
+    const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
-    epoch: u64,
+    epoch: Epoch,
     stage: Stage,
     /// The last epoch in which this shard was complete. Its leaders' filters stay in force during a failover.
     complete: View,
@@ -37,9 +47,9 @@ pub(super) struct Readiness {
     fallback: ShardSet,
     peers: BTreeMap<Address, Report>,
     /// The number of the last barrier that has begun.
-    barrier: u64,
+    barrier: BarrierNumber,
     /// Subscriptions that wait for the barrier with a number. At most one per connection.
-    waiters: VecDeque<(u64, ShardId, RequestId)>,
+    waiters: VecDeque<(BarrierNumber, ShardId, RequestId)>,
     is_retry_due: bool,
     is_broadcast_due: bool,
 }
@@ -57,7 +67,7 @@ impl Readiness {
     pub(super) fn new(own: ShardId) -> Self {
         Self {
             fallback: ShardSet::one(own),
-            barrier: 1,
+            barrier: BarrierNumber(1),
             ..Self::default()
         }
     }
@@ -74,7 +84,7 @@ impl Readiness {
         self.stage != Stage::Routing || !self.waiters.is_empty()
     }
 
-    pub(super) const fn set_epoch(&mut self, epoch: u64) {
+    pub(super) fn set_epoch(&mut self, epoch: Epoch) {
         if epoch > self.epoch {
             (self.epoch, self.stage) = (epoch, Stage::Loading);
         }
@@ -102,7 +112,7 @@ impl Readiness {
             self.peers.remove(&from);
         }
         let expected = self.complete.destination(node);
-        if expected.is_some_and(|it| it.last_leader_epoch > 0 && it.stamp != stamp) {
+        if expected.is_some_and(|it| it.last_leader_epoch.is_some() && it.stamp != stamp) {
             self.fallback.insert(node);
         }
     }
@@ -127,13 +137,14 @@ impl Readiness {
             epoch: self.epoch,
             stage: self.stage as u8,
             position,
-            request: if is_request { self.barrier } else { 0 },
+            request: if is_request { self.barrier.0 } else { 0 },
             reply: known.map_or(0, |it| it.status.request),
         }
     }
 
     /// Enters the stages that have become possible, once this shard has loaded its partitions.
     pub(super) fn advance(&mut self, view: &View) {
+        debug_assert_eq!(view.epoch, self.epoch, "the view is of the latest map");
         loop {
             let (next, is_local) = match self.stage {
                 Stage::Loading => (Stage::Loaded, true),
@@ -145,8 +156,8 @@ impl Readiness {
             let mut awaited = view
                 .shards
                 .iter()
-                .filter(|(it, _)| it.node.is_none() == is_local);
-            if next != Stage::Loaded && !awaited.all(|it| self.has_reached(*it, self.stage, 0)) {
+                .filter(|it| it.address.node.is_none() == is_local);
+            if next != Stage::Loaded && !awaited.all(|it| self.has_reached(*it, self.stage, None)) {
                 return;
             }
             (self.stage, self.is_broadcast_due) = (next, true);
@@ -158,7 +169,7 @@ impl Readiness {
 
     /// Makes a request of a local shard wait until all live nodes have what this shard has announced.
     pub(super) fn enqueue(&mut self, from: ShardId, id: RequestId) {
-        self.waiters.push_back((self.barrier + 1, from, id));
+        self.waiters.push_back((self.barrier.next(), from, id));
     }
 
     /// Takes the requests whose barrier has completed.
@@ -182,12 +193,12 @@ impl Readiness {
             .front()
             .is_some_and(|(number, ..)| *number > self.barrier)
         {
-            self.barrier += 1;
+            self.barrier = self.barrier.next();
             self.is_retry_due = true;
         }
         let is_retry_due = core::mem::take(&mut self.is_retry_due);
         if core::mem::take(&mut self.is_broadcast_due) {
-            return view.shards.iter().map(|(it, _)| *it).collect();
+            return view.shards.iter().map(|it| it.address).collect();
         }
         self.missing(view).take_while(|_| is_retry_due).collect()
     }
@@ -195,20 +206,20 @@ impl Readiness {
     /// The remote shards that have not passed the barrier. They must be complete too, or they would not miss this node's filters
     /// if it is deposed.
     fn missing(&self, view: &View) -> impl Iterator<Item = Address> {
-        let remote = view.shards.iter().filter(|(it, _)| it.node.is_some());
+        let remote = view.shards.iter().filter(|it| it.address.node.is_some());
         remote
-            .filter(|it| !self.has_reached(**it, Stage::Complete, self.barrier))
-            .map(|(it, _)| *it)
+            .filter(|it| !self.has_reached(**it, Stage::Complete, Some(self.barrier)))
+            .map(|it| it.address)
     }
 
-    fn has_reached(&self, (shard, expected): (Address, Stamp), stage: Stage, barrier: u64) -> bool {
+    fn has_reached(&self, shard: LiveShard, stage: Stage, barrier: Option<BarrierNumber>) -> bool {
         self.peers
-            .get(&shard)
+            .get(&shard.address)
             .is_some_and(|Report { status, stamp }| {
                 status.epoch == self.epoch
                     && status.stage >= stage as u8
-                    && status.reply >= barrier
-                    && stamp.is_none_or(|it| it == expected)
+                    && barrier.is_none_or(|it| BarrierNumber(status.reply) >= it)
+                    && stamp.is_none_or(|it| it == shard.stamp)
             })
     }
 }

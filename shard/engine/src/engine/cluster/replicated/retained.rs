@@ -8,7 +8,8 @@ use std::sync::Arc;
 use cluster_link::link;
 use cluster_link::link::{BarrierAck, Rpc};
 use shard_replication::{
-    Channels, Endpoint, MalformedFrame, Member, PartitionId, PartitionMap, ReplicatedStore, Service,
+    Channels, Endpoint, LocalBatch, MalformedFrame, Member, PartitionId, PartitionMap,
+    ReplicatedStore, Service,
 };
 use store_model::Sequence;
 use wire_message::{Instant, Message, Qos};
@@ -18,15 +19,25 @@ use crate::engine::cluster::Cluster;
 use crate::engine::cluster::retained::Replicas;
 use crate::persistence::Journal;
 
+/// Numbers a shard's requests. The default precedes the first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct CopyNumber(u64);
+
+impl CopyNumber {
+    const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
 /// This shard's writes without a second copy. Bounded by the journal, whose batches they hold.
 #[derive(Debug, Default)]
 pub(super) struct CopyRequests {
-    by_number: BTreeMap<u64, (Sequence, Arc<Message>)>,
-    last: u64,
-    /// The last request that was sent to the current node.
-    sent: u64,
+    by_number: BTreeMap<CopyNumber, (Sequence, Arc<Message>)>,
+    last: CopyNumber,
+    /// The requests from this one on have not been sent to the current node.
+    unsent: CopyNumber,
     /// The oldest request at the last retry.
-    oldest: Option<u64>,
+    oldest: Option<CopyNumber>,
     /// Selects the current node.
     attempt: usize,
 }
@@ -36,7 +47,7 @@ impl CopyRequests {
     pub(super) fn retry(&mut self) {
         let oldest = self.by_number.keys().next().copied();
         if oldest.is_some() && oldest == self.oldest {
-            (self.sent, self.attempt) = (0, self.attempt + 1);
+            (self.unsent, self.attempt) = (CopyNumber::default(), self.attempt + 1);
         }
         self.oldest = oldest;
     }
@@ -44,7 +55,8 @@ impl CopyRequests {
     /// Sends the latest write of each topic, as far as the channels have room.
     fn send(
         &mut self,
-        (map, own): (&PartitionMap, Member),
+        map: &PartitionMap,
+        own: Member,
         replicas: &Replicas,
         now: Instant,
         channels: &mut Channels,
@@ -52,7 +64,7 @@ impl CopyRequests {
         if !self.by_number.is_empty() && map.is_live(own) && map.is_unreplicated() {
             self.by_number.clear();
         }
-        while let Some((&number, (_, message))) = self.by_number.range(self.sent + 1..).next() {
+        while let Some((&number, (_, message))) = self.by_number.range(self.unsent..).next() {
             // A write that has been superseded and dropped needs no copy.
             let Some((slice, replica)) = replicas.export(message.topic(), now) else {
                 self.by_number.remove(&number);
@@ -68,12 +80,12 @@ impl CopyRequests {
                 return;
             };
             let request = Rpc::Replicas(link::Replicas {
-                number,
+                number: number.0,
                 replicas: vec![replica],
                 after: None,
             });
             channels.send(to, Service::Retained, |frame| request.write(frame));
-            self.sent = number;
+            self.unsent = number.next();
         }
     }
 
@@ -97,10 +109,10 @@ pub(super) struct CopyAnswers {
 struct Answer {
     /// `None` once the channel has closed.
     to: Option<Endpoint>,
-    number: u64,
+    number: CopyNumber,
     bytes: usize,
     /// The batch of the local store, from the end of the turn on.
-    batch: Option<u64>,
+    batch: Option<LocalBatch>,
 }
 
 impl CopyAnswers {
@@ -133,7 +145,7 @@ impl CopyAnswers {
         {
             self.bytes -= bytes;
             if let Some(to) = to {
-                let answer = Rpc::BarrierAck(BarrierAck { number });
+                let answer = Rpc::BarrierAck(BarrierAck { number: number.0 });
                 channels.send(to, Service::Retained, |frame| answer.write(frame));
             }
         }
@@ -152,7 +164,7 @@ impl Cluster {
             && message.qos() != Qos::AtMostOnce
         {
             let requests = &mut state.copy_requests;
-            requests.last += 1;
+            requests.last = requests.last.next();
             requests
                 .by_number
                 .insert(requests.last, (journal.written(), Arc::clone(message)));
@@ -168,7 +180,10 @@ impl Cluster {
         let state = self.replication();
         match Rpc::read(frame) {
             Ok(Some(Rpc::BarrierAck(answer))) => {
-                state.copy_requests.by_number.remove(&answer.number);
+                state
+                    .copy_requests
+                    .by_number
+                    .remove(&CopyNumber(answer.number));
                 state.store.hold(state.copy_requests.first_batch());
             }
             Ok(Some(Rpc::Replicas(request))) => {
@@ -177,7 +192,7 @@ impl Cluster {
                     *bytes += frame.len();
                     queue.push_back(Answer {
                         to: Some(from),
-                        number: request.number,
+                        number: CopyNumber(request.number),
                         bytes: frame.len(),
                         batch: None,
                     });
@@ -196,7 +211,8 @@ impl Cluster {
         };
         if let Some((map, replicas)) = state.store.map().zip(self.replicas.as_deref()) {
             state.copy_requests.send(
-                (map, state.settings.member),
+                map,
+                state.settings.member,
                 replicas,
                 now,
                 &mut state.channels,

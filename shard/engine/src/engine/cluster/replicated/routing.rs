@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use cluster_link::Peer;
-use cluster_link::link::{Content, DeliveryTag, Target};
+use cluster_link::link::{Content, DeliveryTag, Target, Transmission};
 use shard_replication::{PartitionId, Stamp};
 use shard_topics::{FilterId, Lookup, Route, TopicKey};
 use wire_message::{Instant, Qos, ShardId, ShardSet, TopicRef};
 
+use super::addressed::Offer;
 use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
-use super::producer::CONFIRMED;
+use super::producer::{Audience, CONFIRMED};
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
 use crate::engine::cluster::rpc::Outbox;
-use crate::engine::publish::{Routed, Scope};
+use crate::engine::publish::{DeliveryMode, RoutePlan, Routed, Scope};
 use crate::interface::{Address, GroupPick, Outputs};
 use crate::key::InboundLinkKey;
 use crate::persistence::Watermarks;
@@ -61,7 +62,7 @@ impl Cluster {
         waits: Watermarks,
     ) {
         if let Some(state) = &mut self.replicated
-            && tag.sequence > 0
+            && tag.transmission.is_some()
         {
             state.confirmations.push(link, tag, waits);
         }
@@ -81,10 +82,15 @@ impl Engine {
     pub(crate) fn send_replicated(
         &mut self,
         envelope: &mut Envelope<'_>,
-        (route, picks, scope): (&Route, &[(ShardId, GroupPick)], Scope),
+        plan: RoutePlan<'_>,
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
+        let RoutePlan {
+            route,
+            picks,
+            scope,
+        } = plan;
         let plain = if scope == Scope::All {
             route.shards
         } else {
@@ -109,18 +115,20 @@ impl Engine {
         }
         targets.storing = state.producer.view().live(targets.storing);
         let identity = match envelope.outbox_record {
-            Some(record) => state.identity_of(record),
-            None if envelope.message().qos == Qos::ExactlyOnce => state.producer.take_number(),
-            None => (0, 0),
+            Some(record) => Some(state.identity_of(record)),
+            None if envelope.message().qos == Qos::ExactlyOnce => {
+                Some(state.producer.take_identity())
+            }
+            None => None,
         };
-        let tag = state.producer.tag(0, identity, !picks.is_empty());
+        let tag = state.producer.first_tag(identity, !picks.is_empty());
         envelope.dedup = None;
         let waits = self.transmit(envelope, &targets, tag, now, out);
         let (message, is_plain) = (Arc::clone(envelope.owned()), !targets.plain.is_empty());
         let producer = &mut self.cluster.replication().producer;
         Routed::Sent(
             is_plain || !picks.is_empty(),
-            producer.push(message, (is_plain, picks, scope), tag, &waits),
+            producer.push(message, Audience { is_plain, scope }, picks, tag, &waits),
         )
     }
 
@@ -146,7 +154,7 @@ impl Engine {
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[FilterId],
-        (plain, stored): (bool, bool),
+        mode: DeliveryMode,
         picks: &[GroupPick],
         now: Instant,
         out: &mut Outputs,
@@ -167,8 +175,8 @@ impl Engine {
                 self.apply_addressed(partition, purpose, envelope.owned(), now, out);
             }
         } else {
-            if plain {
-                self.deliver_plain(envelope, matches, stored, now, out);
+            if mode.plain {
+                self.deliver_plain(envelope, matches, mode.stored, now, out);
             }
             self.write_sequences();
         }
@@ -183,7 +191,12 @@ impl Engine {
                 node,
                 shard: ShardId(shard),
             };
-            self.answer_offer(envelope, picks, (from, position, tag.number), now, out);
+            let offer = Offer {
+                from,
+                position,
+                identity: tag.identity,
+            };
+            self.answer_offer(envelope, picks, offer, now, out);
         } else {
             self.deliver_to_groups(envelope, picks, now, out);
         }
@@ -213,35 +226,38 @@ impl Engine {
     ) -> Watermarks {
         let mut waits = Watermarks::NONE;
         for to in targets.all.iter() {
-            let how @ (_, is_stored) = (targets.plain.contains(to), targets.storing.contains(to));
+            let mode = DeliveryMode {
+                plain: targets.plain.contains(to),
+                stored: targets.storing.contains(to),
+            };
             let picks = targets.picks.iter().filter(|(shard, _)| *shard == to);
             let picks: Vec<_> = picks.map(|(_, pick)| *pick).collect();
             // What is only for the clean sessions of a node is not confirmed.
-            let is_clean = !is_stored && self.is_node(to);
+            let is_clean = !mode.stored && self.is_node(to);
             envelope.tag = Some(if is_clean {
                 DeliveryTag {
-                    last_epoch: 0,
-                    sequence: 0,
+                    epochs: tag.epochs.without_leaders(),
+                    transmission: None,
                     ..tag
                 }
             } else {
                 tag
             });
             let mark = if to == self.info.shard {
-                self.deliver_forwarded(envelope, how, &picks, now, out);
+                self.deliver_forwarded(envelope, mode, &picks, now, out);
                 // Even if nothing was written: the removal of a subscription may be uncommitted.
                 let journal = self.clients.store.journal_mut();
                 journal.request_sync();
                 journal.written().0
             } else {
-                let entry = self.forward(to, envelope, how, picks, out);
+                let entry = self.forward(to, envelope, mode, picks, out);
                 if self.is_node(to) {
-                    tag.sequence
+                    Transmission::to_bits(tag.transmission)
                 } else {
                     entry
                 }
             };
-            if is_stored {
+            if mode.stored {
                 waits.add(to, mark);
             }
         }
@@ -323,6 +339,6 @@ impl Engine {
         if has_reopened {
             self.resume_store_waiters(out);
         }
-        self.handle_durable(CONFIRMED, confirmed, now, out);
+        self.handle_durable(CONFIRMED, confirmed.0, now, out);
     }
 }

@@ -1,6 +1,6 @@
 //! What routing needs of one epoch of the partition map.
 
-use shard_replication::{Member, PartitionMap, Stamp};
+use shard_replication::{Epoch, Member, PartitionMap, Stamp};
 use shard_topics::node_shard;
 use wire_message::{ShardId, ShardSet};
 
@@ -10,11 +10,19 @@ use crate::interface::Address;
 /// The live nodes of an epoch, as destinations of messages.
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
-    pub(super) epoch: u64,
+    pub(super) epoch: Epoch,
     /// The local shards, then the other nodes.
     pub(super) destinations: Vec<Destination>,
-    /// Every other shard of the live nodes, with its node's stamp.
-    pub(super) shards: Vec<(Address, Stamp)>,
+    /// Every other shard of the live nodes.
+    pub(super) shards: Vec<LiveShard>,
+}
+
+/// A shard of a live node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LiveShard {
+    pub(super) address: Address,
+    /// The fencing token of its node.
+    pub(super) stamp: Stamp,
 }
 
 /// A local shard, or another node.
@@ -23,10 +31,10 @@ pub(super) struct Destination {
     pub(super) id: ShardId,
     /// The fencing token of its node.
     pub(super) stamp: Stamp,
-    /// The highest leader epoch of its node; zero if that leads nothing.
-    pub(super) last_leader_epoch: u64,
+    /// The highest leader epoch of its node; `None` if that leads nothing.
+    pub(super) last_leader_epoch: Option<Epoch>,
     /// The lowest leader epoch of its node.
-    pub(super) first_leader_epoch: Option<u64>,
+    pub(super) first_leader_epoch: Option<Epoch>,
 }
 
 impl View {
@@ -39,16 +47,16 @@ impl View {
             return None;
         }
         let mut view = Self {
-            epoch: map.epoch().0,
+            epoch: map.epoch(),
             ..Self::default()
         };
         for node in map.live_nodes().map(|it| it.member.node) {
             let stamp = Stamp::expected(map, node)?;
-            let last_leader_epoch = map.last_appointment(node).unwrap_or_default().0;
+            let last_leader_epoch = map.last_appointment(node);
             let leaders = map.partitions().filter_map(|(_, it)| it.leader);
             let first_leader_epoch = leaders
                 .filter(|it| it.member.node == node)
-                .map(|it| it.epoch.0)
+                .map(|it| it.epoch)
                 .min();
             let destination = |id| Destination {
                 id,
@@ -59,17 +67,21 @@ impl View {
             if node == own.node {
                 for shard in (0..=u8::MAX).map(ShardId).take(members.own_shards()) {
                     view.destinations.push(destination(shard));
-                    view.shards.push((Address { node: None, shard }, stamp));
+                    let address = Address { node: None, shard };
+                    view.shards.push(LiveShard { address, stamp });
                 }
             } else {
                 let peer = members.incarnation(members.peer(node)?)?.peer;
                 view.destinations
                     .push(destination(node_shard(peer, members.own_shards())));
-                view.shards
-                    .extend(members.shards_of(peer).map(|it| (it, stamp)));
+                view.shards.extend(
+                    members
+                        .shards_of(peer)
+                        .map(|address| LiveShard { address, stamp }),
+                );
             }
         }
-        view.shards.retain(|(it, _)| *it != members.own_address());
+        view.shards.retain(|it| it.address != members.own_address());
         view.destinations.sort_unstable_by_key(|it| it.id);
         Some(view)
     }

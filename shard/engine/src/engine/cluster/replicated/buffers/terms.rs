@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shard_replication::PartitionId;
-use store_model::{Append, Number, Operation};
+use store_model::{Append, Number, Operation, Sequence};
 
 use crate::interface::{ControlOutput, Outputs};
 use crate::persistence::Journal;
@@ -16,7 +16,7 @@ use crate::rules::{BufferEvent, BufferLevel, RuleReport};
 pub(crate) struct Terms {
     current: BTreeMap<PartitionId, Number>,
     /// The batch, buffer, term and cost of each new entry. Bounded by the journal.
-    uncommitted: VecDeque<(u64, Arc<str>, Number, u64)>,
+    uncommitted: VecDeque<(Sequence, Arc<str>, Number, u64)>,
 }
 
 impl Terms {
@@ -53,12 +53,12 @@ impl Terms {
         let position = journal.take_number().in_partition(partition.0);
         let batch = journal.push(Operation::AppendAt(position, Box::new(append)));
         if !journal.has_failed() {
-            self.uncommitted.push_back((batch.0, action, term, cost));
+            self.uncommitted.push_back((batch, action, term, cost));
         }
     }
 
     /// Reports the entries of the batches up to `committed`.
-    pub(super) fn report_committed(&mut self, committed: u64, out: &mut Outputs) {
+    pub(super) fn report_committed(&mut self, committed: Sequence, out: &mut Outputs) {
         let mut entries = Vec::new();
         while let Some((_, action, term, cost)) =
             self.uncommitted.pop_front_if(|it| it.0 <= committed)
