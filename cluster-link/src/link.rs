@@ -51,7 +51,7 @@ pub use self::payload::{MessagePayload, PacketsPayload, Payload};
 pub use self::receiver::Receiver;
 pub use self::rpc::{
     Backlog, BarrierAck, BarrierRequest, Count, CountReply, DelayedFull, Differing, Digests,
-    Lookup, Matches, Missing, Picked, PickedMember, Replica, Replicas, Rpc,
+    Lookup, Matches, Missing, Picked, PickedMember, Replicas, RetainedReplica, Rpc,
 };
 pub use self::sealed_stream::{DecryptError, End, Exchange, SealedStream};
 pub use self::sender::{Full, Sender};

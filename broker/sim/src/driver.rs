@@ -22,7 +22,7 @@ use shard_engine::{
     RingMessage, ShardInfo,
 };
 use shard_testkit::{ReadState, shard_id};
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use store_memory::Opened;
 use wire_message::{Instant, Seed, ShardId};
 
@@ -76,7 +76,7 @@ impl Driver {
     /// A shard without connections.
     pub(crate) fn new(
         shard: ShardId,
-        epochs: Arc<Epochs>,
+        versions: Arc<RouteVersions>,
         opened: Option<Opened>,
         context: &mut SimContext,
     ) -> Self {
@@ -87,7 +87,7 @@ impl Driver {
             shard,
             shards,
             seed,
-            epochs,
+            versions,
             rng_seed: context.rng.number(),
             clock: context.process.clock(),
             store: opened.map(|opened| opened.first),

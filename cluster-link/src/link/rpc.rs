@@ -14,7 +14,7 @@ use super::{LinkError, Status};
 
 pub use self::evacuation::{Count, CountReply};
 pub use self::messages::{Backlog, DelayedFull, Picked, PickedMember};
-pub use self::replicas::{Differing, Digests, Lookup, Matches, Missing, Replica, Replicas};
+pub use self::replicas::{Differing, Digests, Lookup, Matches, Missing, Replicas, RetainedReplica};
 
 macro_rules! rpcs {
     ($($(#[doc = $what:literal])+ $name:ident = $kind:literal,)+) => {
@@ -100,8 +100,8 @@ pub struct BarrierAck {
 mod tests {
     use super::*;
 
-    fn replica() -> Replica {
-        Replica {
+    fn replica() -> RetainedReplica {
+        RetainedReplica {
             topic: "t".into(),
             properties: vec![1],
             payload: vec![2, 3],

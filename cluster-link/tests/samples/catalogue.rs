@@ -9,7 +9,7 @@ use cluster_link::link::{
     Count, CountReply, DelayedFull, DeliveryTag, Differing, Digests, Epoch, EpochRange,
     Introduction, LinkIdentity, Lookup, LwwMessage, Matches, MessageIdentity, MessagePayload,
     Missing, PacketsPayload, Payload, Picked, PickedMember, Positions, Purpose, QueuePosition,
-    Removed, Replica, Replicas, Rpc, Status, Target, Transmission,
+    Removed, Replicas, RetainedReplica, Rpc, Status, Target, Transmission,
 };
 use wire_message::ShardId;
 
@@ -256,7 +256,7 @@ fn interest() -> [(&'static str, Payload<'static>); 3] {
 }
 
 fn retained() -> Vec<(&'static str, Rpc)> {
-    let replica = Replica {
+    let replica = RetainedReplica {
         topic: "site/7".into(),
         properties: vec![1, 1],
         payload: b"on".to_vec(),

@@ -136,8 +136,10 @@ impl IdleClients {
             return Ok(true);
         };
         client.expected = response;
-        let outbox = self.driver.outbox(client.socket, packet.len());
-        outbox.context("a client has an outbox")?.push(&packet);
+        let output = self.driver.output(client.socket, packet.len());
+        output
+            .context("a client has an output buffer")?
+            .push(&packet);
         Ok(false)
     }
 }

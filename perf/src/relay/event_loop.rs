@@ -175,8 +175,8 @@ impl EventLoop {
                 })
             }
         };
-        if let Some(outbox) = self.driver.outbox(socket, 1) {
-            outbox.push(&[REGISTERED]);
+        if let Some(output) = self.driver.output(socket, 1) {
+            output.push(&[REGISTERED]);
         }
         Outcome::Again
     }

@@ -42,8 +42,8 @@ pub(super) fn receive(
 /// Queues bytes for every sink: a copy for one, the same bytes for many.
 pub(super) fn push(driver: &mut Driver, channel: &Channel, bytes: &[u8]) {
     if let [sink] = channel.sinks[..] {
-        if let Some(outbox) = driver.outbox(sink.socket, bytes.len()) {
-            outbox.push(bytes);
+        if let Some(output) = driver.output(sink.socket, bytes.len()) {
+            output.push(bytes);
         }
         return;
     }
@@ -52,8 +52,8 @@ pub(super) fn push(driver: &mut Driver, channel: &Channel, bytes: &[u8]) {
     }
     let shared = SharedBytes::new(Arc::new(bytes.to_vec()), |bytes| bytes);
     for sink in &channel.sinks {
-        if let Some(outbox) = driver.outbox(sink.socket, 0) {
-            outbox.push_shared(shared.clone());
+        if let Some(output) = driver.output(sink.socket, 0) {
+            output.push_shared(shared.clone());
         }
     }
 }
@@ -91,10 +91,10 @@ impl Source {
         self.unacknowledged %= self.acknowledge_every;
         let size = messages * ACKNOWLEDGEMENT.len();
         if messages > 0
-            && let Some(outbox) = driver.outbox(socket, size)
+            && let Some(output) = driver.output(socket, size)
         {
             for _ in 0..messages {
-                outbox.push(&ACKNOWLEDGEMENT);
+                output.push(&ACKNOWLEDGEMENT);
             }
         }
         self.full = driver.queued_bytes(socket) > ACK_BYTES_MAX;

@@ -71,7 +71,7 @@ pub(crate) use self::deliver::Delivered;
 pub(crate) use self::diagnostics::{Refusal, topic_of, waited};
 pub(crate) use self::listeners::{Drain, Listeners};
 pub(crate) use self::pending::{
-    Authorization, Authorized, EnhancedAuth, Pending, Prefetching, ResumeCheck, Wait,
+    Authorization, Authorized, EnhancedAuth, PendingPacket, Prefetching, ResumeCheck, Wait,
 };
 pub(crate) use self::persistent::{from_record, order, to_record};
 pub(crate) use self::retained_replay::{
@@ -235,7 +235,7 @@ impl Clients {
     }
 
     /// The state of a connection's parked packet, if it has any.
-    pub(crate) fn pending(&self, key: ConnectionKey) -> Option<&Pending> {
+    pub(crate) fn pending(&self, key: ConnectionKey) -> Option<&PendingPacket> {
         self.connections.get(key)?.pending.as_deref()
     }
 

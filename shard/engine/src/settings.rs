@@ -8,7 +8,7 @@ mod topics;
 use core::time::Duration;
 use std::sync::Arc;
 
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use store_model::{Number, WallClock};
 use wire_message::{Placement, Seed, ShardId};
 
@@ -144,8 +144,8 @@ pub struct ShardInfo {
     pub shards: usize,
     /// The secret hash seed, identical on all shards.
     pub seed: Seed,
-    /// The process's epochs; the same on every shard.
-    pub epochs: Arc<Epochs>,
+    /// The process's route versions; the same on every shard.
+    pub versions: Arc<RouteVersions>,
     /// The mapping from monotonic to wall time, updated by [`crate::Engine::set_clock`].
     pub clock: WallClock,
     /// The store's first sequence number, or `None` without a store. With a store, `seed` comes

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use shard_engine::{Engine, Settings, ShardInfo};
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use shard_uring::{DriverSettings, IoBackend, OpenFiles, ProbeError, Waker, raise_open_files};
 use store_model::StoreState;
 use store_rocks::{Store, Wake};
@@ -281,9 +281,9 @@ fn engines(
         )?;
     }
     let count = settings.cores.len();
-    let epochs = Arc::new(match shared {
-        Some(_) => Epochs::in_cluster(count),
-        None => Epochs::new(count),
+    let versions = Arc::new(match shared {
+        Some(_) => RouteVersions::in_cluster(count),
+        None => RouteVersions::new(count),
     });
     let mut engines = Vec::new();
     for shard in ids(count) {
@@ -291,7 +291,7 @@ fn engines(
             shard,
             shards: count,
             seed,
-            epochs: Arc::clone(&epochs),
+            versions: Arc::clone(&versions),
             clock: clock.wall(),
             rng_seed: entropy()?,
             store: store.as_ref().map(OpenStore::first),

@@ -9,7 +9,7 @@ use shard_engine::{
     ConnectionKey, ControlOutput, Engine, Handover, Input, ListenerId, Next, Output, Outputs,
     Refused, RingMessage, Settings, ShardInfo,
 };
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use store_memory::{Disk, FaultPlan, MemoryStore};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Seed, ShardId};
@@ -126,18 +126,18 @@ impl<H: Hook + Default> Node<H> {
         let opened = start.disk.map(open).transpose();
         let (store, opened) = opened.expect("the disk is sound").unzip();
         let seed = opened.map_or(Start::SEED, |opened| opened.seed);
-        let epochs = if start.is_in_cluster {
-            Epochs::in_cluster(shards)
+        let versions = if start.is_in_cluster {
+            RouteVersions::in_cluster(shards)
         } else {
-            Epochs::new(shards)
+            RouteVersions::new(shards)
         };
-        let (settings, epochs) = (Arc::new(settings), Arc::new(epochs));
+        let (settings, versions) = (Arc::new(settings), Arc::new(versions));
         let engine = |index: usize| {
             let info = ShardInfo {
                 shard: shard_id(index),
                 shards,
                 seed,
-                epochs: Arc::clone(&epochs),
+                versions: Arc::clone(&versions),
                 clock,
                 store: opened.map(|opened| opened.first),
                 rng_seed: start.rng_seed.wrapping_add(index as u64),

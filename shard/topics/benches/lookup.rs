@@ -16,7 +16,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use filters::{SEED, index, key, topic, wildcards};
-use shard_topics::{Epochs, FilterId, Interest, Lookup, Route, RouteCache, RouteCacheLimits};
+use shard_topics::{
+    FilterId, Interest, Lookup, Route, RouteCache, RouteCacheLimits, RouteVersions,
+};
 use wire_message::{Map, ShardId, TopicRef};
 
 /// Concatenated strings, laid out like packets in a read buffer.
@@ -97,8 +99,8 @@ fn index_case<'a>(
 /// Publishes that hit the route cache.
 fn cache_case(count: usize, topics: &Topics) -> Case<'_> {
     let index = index((0..count).map(topic));
-    let epochs = Arc::new(Epochs::new(2));
-    let interest = Interest::new(ShardId(0), SEED, Arc::clone(&epochs));
+    let versions = Arc::new(RouteVersions::new(2));
+    let interest = Interest::new(ShardId(0), SEED, Arc::clone(&versions));
     let limits = RouteCacheLimits {
         entries_max: 1_000,
         bytes_max: usize::MAX,
@@ -106,7 +108,7 @@ fn cache_case(count: usize, topics: &Topics) -> Case<'_> {
     let mut cache = RouteCache::new(SEED, limits);
     let round = move || {
         pass(topics, 1, |topic| {
-            match cache.lookup(key(topic), &epochs, &interest, &index) {
+            match cache.lookup(key(topic), &versions, &interest, &index) {
                 Lookup::Known { local, .. } => black_box(local).len(),
                 Lookup::Ask(mut pending) => {
                     pending.merge(ShardId(1), Route::default());

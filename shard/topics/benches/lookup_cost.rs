@@ -21,7 +21,9 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use filters::{SEED, index, key, topic, wildcards};
-use shard_topics::{Epochs, FilterId, Interest, Lookup, Mark, Route, RouteCache, RouteCacheLimits};
+use shard_topics::{
+    FilterId, Interest, Lookup, Mark, Route, RouteCache, RouteCacheLimits, RouteVersions,
+};
 use wire_message::{FilterRef, ShardId};
 
 /// Topics that are subscribed to.
@@ -72,23 +74,24 @@ fn in_index<'a>(
 /// Lookups that hit the route cache, except for the first of each topic.
 fn in_cache<'a>(topics: impl Iterator<Item = &'a str>) -> usize {
     let index = index((0..TOPICS).map(topic));
-    let epochs = Arc::new(Epochs::new(2));
-    let interest = Interest::new(ShardId(0), SEED, Arc::clone(&epochs));
+    let versions = Arc::new(RouteVersions::new(2));
+    let interest = Interest::new(ShardId(0), SEED, Arc::clone(&versions));
     let limits = RouteCacheLimits {
         entries_max: 2 * LOOKED_UP,
         bytes_max: usize::MAX,
     };
     let mut cache = RouteCache::new(SEED, limits);
-    let found = topics.filter(
-        |topic| match cache.lookup(key(topic), &epochs, &interest, &index) {
-            Lookup::Known { local, .. } => black_box(local).len() == 1,
-            Lookup::Ask(mut pending) => {
-                pending.merge(ShardId(1), Route::default());
-                cache.store(key(topic), pending, &index);
-                false
-            }
-        },
-    );
+    let found =
+        topics.filter(
+            |topic| match cache.lookup(key(topic), &versions, &interest, &index) {
+                Lookup::Known { local, .. } => black_box(local).len() == 1,
+                Lookup::Ask(mut pending) => {
+                    pending.merge(ShardId(1), Route::default());
+                    cache.store(key(topic), pending, &index);
+                    false
+                }
+            },
+        );
     found.count()
 }
 
@@ -97,8 +100,8 @@ fn in_cache<'a>(topics: impl Iterator<Item = &'a str>) -> usize {
 fn in_cluster<'a>(topics: impl Iterator<Item = &'a str>, nodes: u8, entries_max: usize) -> usize {
     let filters = || (0..TOPICS).map(topic).chain([nodes::alarms(nodes::NODES)]);
     let index = index(filters());
-    let epochs = Arc::new(Epochs::in_cluster(1));
-    let mut interest = Interest::new(ShardId(0), SEED, Arc::clone(&epochs));
+    let versions = Arc::new(RouteVersions::in_cluster(1));
+    let mut interest = Interest::new(ShardId(0), SEED, Arc::clone(&versions));
     for filter in filters() {
         let filter = FilterRef::new(&filter).expect("made as a filter");
         interest.add(filter, ShardId(0), Mark::Transient);
@@ -110,13 +113,14 @@ fn in_cluster<'a>(topics: impl Iterator<Item = &'a str>, nodes: u8, entries_max:
     };
     let mut cache = RouteCache::new(SEED, limits);
     let subscribed_peers = 1 + usize::from(nodes > 0);
-    let found = topics.filter(
-        |topic| match cache.lookup(key(topic), &epochs, &interest, &index) {
-            Lookup::Known { route, local } => {
-                black_box(local).len() == 1 && black_box(route).shards.len() == subscribed_peers
-            }
-            Lookup::Ask(_) => false,
-        },
-    );
+    let found =
+        topics.filter(
+            |topic| match cache.lookup(key(topic), &versions, &interest, &index) {
+                Lookup::Known { route, local } => {
+                    black_box(local).len() == 1 && black_box(route).shards.len() == subscribed_peers
+                }
+                Lookup::Ask(_) => false,
+            },
+        );
     found.count()
 }

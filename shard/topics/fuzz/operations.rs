@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arbitrary::{Arbitrary, Result, Unstructured};
 use shard_topics::{
-    Epochs, FilterId, Index, Interest, Lookup, RouteCache, RouteCacheLimits, SessionIndex,
+    FilterId, Index, Interest, Lookup, RouteCache, RouteCacheLimits, RouteVersions, SessionIndex,
     Subscription, SubscriptionId, TopicKey,
 };
 use wire_message::{FilterTarget, Seed, ShardId, TopicRef};
@@ -102,7 +102,7 @@ struct World {
     index: Index,
     model: Model,
     cache: RouteCache,
-    epochs: Arc<Epochs>,
+    versions: Arc<RouteVersions>,
     interest: Interest,
 }
 
@@ -112,7 +112,7 @@ struct World {
 ///
 /// If the index disagrees with the list.
 pub(crate) fn run(data: &[u8]) {
-    let epochs = Arc::new(Epochs::new(1));
+    let versions = Arc::new(RouteVersions::new(1));
     let limits = RouteCacheLimits {
         entries_max: 4,
         bytes_max: 1 << 16,
@@ -121,8 +121,8 @@ pub(crate) fn run(data: &[u8]) {
         index: Index::new(SEED),
         model: Model::new(),
         cache: RouteCache::new(SEED, limits),
-        interest: Interest::new(ShardId(0), SEED, Arc::clone(&epochs)),
-        epochs,
+        interest: Interest::new(ShardId(0), SEED, Arc::clone(&versions)),
+        versions,
     };
     let mut bytes = Unstructured::new(data);
     while !bytes.is_empty()
@@ -203,11 +203,11 @@ impl World {
         let Self {
             index,
             cache,
-            epochs,
+            versions,
             interest,
             ..
         } = self;
-        let Lookup::Known { route, local } = cache.lookup(key(topic), epochs, interest, index)
+        let Lookup::Known { route, local } = cache.lookup(key(topic), versions, interest, index)
         else {
             unreachable!("one shard asks nobody");
         };

@@ -1,8 +1,8 @@
-//! The bucket of a key, which selects its epoch counter and its owner shard.
+//! The bucket of a key, which selects its version counter and its owner shard.
 
 use wire_message::ShardId;
 
-/// Epoch counters of a process.
+/// Version counters of a process.
 pub const BUCKETS: usize = 1 << 16;
 
 /// The maximum number of literal prefix levels in a filter's key.
@@ -11,7 +11,7 @@ pub const BUCKETS: usize = 1 << 16;
 /// match is missed. Such filters only share an owner.
 pub const DEPTH_MAX: usize = 127;
 
-/// The number of an epoch counter: the low 16 bits of a key's hash.
+/// The number of a version counter: the low 16 bits of a key's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bucket(pub u16);
 

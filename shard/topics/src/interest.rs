@@ -21,7 +21,7 @@ use self::wanted::ShardCounts;
 use crate::index::group_hash;
 use crate::summary::{BucketCounts, Summary};
 use crate::versions::DepthCounts;
-use crate::{DepthSet, Epochs, FilterId, FilterKey, Holder, Route, TopicKey, filter_key};
+use crate::{DepthSet, FilterId, FilterKey, Holder, Route, RouteVersions, TopicKey, filter_key};
 
 pub use self::nodes::InterestChange;
 pub use self::remote::node_shard;
@@ -47,14 +47,14 @@ pub enum Presence {
 
 /// The filters that a shard owns, and those with a leading wildcard, which every shard holds.
 ///
-/// Every change bumps the filter's epoch immediately, so the caller only has to notify the
+/// Every change bumps the filter's version immediately, so the caller only has to notify the
 /// subscriber *after* the call. A standalone process with one shard stores only exclusive claims
 /// here, because [`crate::RouteCache`] uses the local index instead.
 #[derive(Debug)]
 pub struct Interest {
     shard: ShardId,
     seed: Seed,
-    epochs: Arc<Epochs>,
+    versions: Arc<RouteVersions>,
     owned: Slice,
     /// The filters with a leading wildcard, which every shard holds.
     everywhere: Slice,
@@ -71,16 +71,16 @@ pub struct Interest {
 impl Interest {
     /// Creates the empty interest table of `shard`.
     #[must_use]
-    pub fn new(shard: ShardId, seed: Seed, epochs: Arc<Epochs>) -> Self {
-        let remote = epochs
+    pub fn new(shard: ShardId, seed: Seed, versions: Arc<RouteVersions>) -> Self {
+        let remote = versions
             .is_in_cluster()
-            .then(|| Box::new(RemoteNodes::new(shard, seed, epochs.shards())));
+            .then(|| Box::new(RemoteNodes::new(shard, seed, versions.shards())));
         Self {
             remote,
-            subscriptions: BucketCounts::new(epochs.shards()),
+            subscriptions: BucketCounts::new(versions.shards()),
             shard,
             seed,
-            epochs,
+            versions,
             owned: Slice::new(seed),
             everywhere: Slice::new(seed),
             everywhere_version: 0,
@@ -242,11 +242,11 @@ impl Interest {
         self.everywhere_version
     }
 
-    /// The depth counter and [`Epochs::depths`], which reads two words of every shard and is therefore cached.
+    /// The depth counter and [`RouteVersions::depths`], which reads two words of every shard and is therefore cached.
     pub(crate) fn all_depths(&self) -> (u32, DepthSet) {
-        let counter = self.epochs.load_depth_counter();
+        let counter = self.versions.load_depth_counter();
         if self.all_depths.get().0 != counter {
-            self.all_depths.set((counter, self.epochs.depths()));
+            self.all_depths.set((counter, self.versions.depths()));
         }
         self.all_depths.get()
     }
@@ -256,7 +256,7 @@ impl Interest {
         let (FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _)) = key else {
             return;
         };
-        let (count, before) = (self.subscriptions.of(bucket), self.epochs.summary(bucket));
+        let (count, before) = (self.subscriptions.of(bucket), self.versions.summary(bucket));
         *count = if added.is_some() {
             *count + 1
         } else {
@@ -268,7 +268,7 @@ impl Interest {
             before.join(added.unwrap_or_default())
         };
         if after != before {
-            self.epochs.set_summary(bucket, after);
+            self.versions.set_summary(bucket, after);
         }
     }
 
@@ -280,7 +280,7 @@ impl Interest {
         exact: impl FnOnce(&mut exact::ExactInterest, u64) -> bool,
         wildcard: impl FnOnce(&mut ShardCounts) -> bool,
     ) -> bool {
-        if self.epochs.is_alone() {
+        if self.versions.is_alone() {
             return false;
         }
         let key = filter_key(filter, self.seed);
@@ -315,7 +315,7 @@ impl Interest {
         group: &str,
         act: impl FnOnce(&mut SharedSet) -> bool,
     ) -> (bool, FilterId) {
-        if self.epochs.is_alone() {
+        if self.versions.is_alone() {
             return (false, FilterId(0));
         }
         let key = filter_key(filter, self.seed);
@@ -358,7 +358,7 @@ impl Interest {
     fn publish_depths(&self) {
         let remote = self.remote.as_ref().map(|remote| remote.depths);
         let depths = self.depths.set().union(remote.unwrap_or_default());
-        self.epochs.set_depths(self.shard, depths);
+        self.versions.set_depths(self.shard, depths);
     }
 
     /// Invalidates the cached routes that depend on `key`, if `changed`.
@@ -368,7 +368,7 @@ impl Interest {
             FilterKey::Everywhere => {
                 self.everywhere_version = self.everywhere_version.wrapping_add(1);
             }
-            FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _) => self.epochs.bump(bucket),
+            FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _) => self.versions.bump(bucket),
         }
     }
 }

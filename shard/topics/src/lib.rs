@@ -2,8 +2,8 @@
 //!
 //! - [`Index`]: the subscriptions of this shard's own sessions, from a topic to subscribers.
 //! - [`Interest`]: the slice of all filters that this shard owns, from a topic to shards.
-//! - [`Epochs`]: the shared counters that invalidate cached routes, and a summary of each bucket.
-//! - [`RouteCache`]: this shard's resolved routes, valid while their epochs are unchanged.
+//! - [`RouteVersions`]: the shared counters that invalidate cached routes, and a summary of each bucket.
+//! - [`RouteCache`]: this shard's resolved routes, valid while their versions are unchanged.
 //! - [`Retained`]: the retained messages of the topics that this shard owns.
 //! - [`Strategy`]: how one member of a shared subscription is picked.
 //!
@@ -14,7 +14,6 @@
 mod bits;
 mod bucket;
 mod buckets;
-mod epochs;
 mod exclusive;
 mod filter_set;
 mod filters;
@@ -27,6 +26,7 @@ mod query;
 mod retained;
 mod route;
 mod route_cache;
+mod route_versions;
 mod strategy;
 mod subscribers;
 mod subscription;
@@ -36,18 +36,18 @@ mod topic_key;
 mod versions;
 
 pub use bucket::{BUCKETS, Bucket, DEPTH_MAX};
-pub use epochs::{DepthSet, Epochs};
 pub use exclusive::Holder;
 pub use filter_set::FilterSet;
 pub use filters::FilterId;
 pub use group::{Group, GroupId, Member};
 pub use index::{Entry, Index, Subscribed, SubscriptionId, Unsubscribed};
 pub use interest::{Interest, InterestChange, Mark, Presence, ScanPosition, node_shard};
-pub use pending::Pending;
+pub use pending::PendingRoute;
 pub use query::RouteQuery;
 pub use retained::{Retained, RetainedCursor, RetainedFull, RetainedLimits};
 pub use route::{GroupRoute, GroupRoutes, GroupShard, Route};
 pub use route_cache::{Current, Local, Lookup, Prefetch, RouteCache, RouteCacheLimits};
+pub use route_versions::{DepthSet, RouteVersions};
 pub use strategy::{Cursors, Pick, Strategy};
 pub use subscription::{RetainHandling, SessionIndex, Subscriber, Subscription};
 pub use topic_key::{FilterKey, TopicKey, filter_key};

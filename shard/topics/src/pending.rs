@@ -4,13 +4,13 @@ use wire_message::{Seed, ShardId, ShardSet};
 
 use crate::buckets::Buckets;
 use crate::summary::Summary;
-use crate::{Epochs, Interest, Route, TopicKey};
+use crate::{Interest, Route, RouteVersions, TopicKey};
 
 /// A partial route that awaits replies from the owner shards.
 ///
-/// The epochs are read before any query is sent, so a reply is never older than they are.
+/// The versions are read before any query is sent, so a reply is never older than they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingRoute {
     owners: ShardSet,
     route: Route,
     stamp: Stamp,
@@ -25,25 +25,30 @@ pub(crate) struct Stamp {
 
 impl Stamp {
     /// Reads the counters that the topic's route depends on.
-    pub(crate) fn new(key: TopicKey<'_>, seed: Seed, epochs: &Epochs, interest: &Interest) -> Self {
+    pub(crate) fn new(
+        key: TopicKey<'_>,
+        seed: Seed,
+        versions: &RouteVersions,
+        interest: &Interest,
+    ) -> Self {
         let (depth_counter, depths) = interest.all_depths();
         let buckets = Buckets::new(key, depths, seed);
-        let sum = epochs.sum(buckets.as_slice(), depth_counter);
+        let sum = versions.sum(buckets.as_slice(), depth_counter);
         let sum = sum + u64::from(interest.everywhere_version());
         Self { buckets, sum }
     }
 
     /// The shards that may own a filter that matches the topic.
-    pub(crate) fn owners(&self, epochs: &Epochs) -> impl Iterator<Item = ShardId> {
+    pub(crate) fn owners(&self, versions: &RouteVersions) -> impl Iterator<Item = ShardId> {
         let buckets = self.buckets.as_slice().iter();
-        let used = buckets.filter(|bucket| epochs.summary(**bucket) != Summary::Empty);
-        used.map(|bucket| bucket.owner(epochs.shards()))
+        let used = buckets.filter(|bucket| versions.summary(**bucket) != Summary::Empty);
+        used.map(|bucket| bucket.owner(versions.shards()))
     }
 
-    /// Whether all epochs are unchanged.
+    /// Whether all versions are unchanged.
     #[inline]
-    pub(crate) fn is_valid(&self, epochs: &Epochs, everywhere_version: u32) -> bool {
-        let sum = epochs.sum(self.buckets.as_slice(), epochs.load_depth_counter());
+    pub(crate) fn is_valid(&self, versions: &RouteVersions, everywhere_version: u32) -> bool {
+        let sum = versions.sum(self.buckets.as_slice(), versions.load_depth_counter());
         sum + u64::from(everywhere_version) == self.sum
     }
 
@@ -53,23 +58,28 @@ impl Stamp {
     }
 }
 
-impl Pending {
-    /// Starts resolving a topic: reads the epochs, adds the local shard's part, and determines the
+impl PendingRoute {
+    /// Starts resolving a topic: reads the versions, adds the local shard's part, and determines the
     /// other owners to query.
     ///
     /// # Panics
     ///
     /// In a standalone process with one shard, whose [`Interest`] is empty.
     #[must_use]
-    pub fn new(key: TopicKey<'_>, seed: Seed, epochs: &Epochs, interest: &Interest) -> Self {
+    pub fn new(
+        key: TopicKey<'_>,
+        seed: Seed,
+        versions: &RouteVersions,
+        interest: &Interest,
+    ) -> Self {
         assert!(
-            !epochs.is_alone(),
+            !versions.is_alone(),
             "one shard asks its index, see `RouteCache::lookup`"
         );
         Self::begin(
             key,
-            Stamp::new(key, seed, epochs, interest),
-            epochs,
+            Stamp::new(key, seed, versions, interest),
+            versions,
             interest,
         )
     }
@@ -78,10 +88,10 @@ impl Pending {
     pub(crate) fn begin(
         key: TopicKey<'_>,
         stamp: Stamp,
-        epochs: &Epochs,
+        versions: &RouteVersions,
         interest: &Interest,
     ) -> Self {
-        let mut owners: ShardSet = stamp.owners(epochs).collect();
+        let mut owners: ShardSet = stamp.owners(versions).collect();
         let mut route = Route::default();
         if owners.remove(interest.shard()) {
             interest.add_owned(key, &mut route);
@@ -115,9 +125,9 @@ impl Pending {
         self.owners.is_empty()
     }
 
-    /// Whether the route is complete and its epochs are unchanged.
-    pub(crate) fn is_current(&self, epochs: &Epochs, interest: &Interest) -> bool {
-        self.owners.is_empty() && self.stamp.is_valid(epochs, interest.everywhere_version())
+    /// Whether the route is complete and its versions are unchanged.
+    pub(crate) fn is_current(&self, versions: &RouteVersions, interest: &Interest) -> bool {
+        self.owners.is_empty() && self.stamp.is_valid(versions, interest.everywhere_version())
     }
 
     pub(crate) fn into_parts(self) -> (Route, Stamp) {

@@ -12,7 +12,7 @@ use wire_message::{Qos, Seed, TopicRef};
 
 use self::clock::{Admission, Clock};
 use self::miss::admission;
-use crate::{Epochs, FilterId, FilterSet, Index, Interest, Pending, Route, TopicKey};
+use crate::{FilterId, FilterSet, Index, Interest, PendingRoute, Route, RouteVersions, TopicKey};
 
 pub use self::prefetch::Prefetch;
 
@@ -29,7 +29,7 @@ pub struct RouteCacheLimits {
 #[derive(Debug)]
 pub enum Lookup<'a> {
     /// Other shards must be asked first; then call [`RouteCache::store`].
-    Ask(Pending),
+    Ask(PendingRoute),
     /// The route, and the filters of this shard's own sessions that match.
     Known {
         /// Where the messages go.
@@ -56,7 +56,7 @@ pub struct Current<'a> {
 }
 
 /// The tables that routes are built from.
-type Tables<'a> = (&'a Epochs, &'a Interest, &'a Index);
+type Tables<'a> = (&'a RouteVersions, &'a Interest, &'a Index);
 
 /// A topic's valid local matches.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +69,7 @@ pub struct Local<'a> {
     pub matches: &'a [FilterId],
 }
 
-/// Routes and local matches by topic, valid while their epochs are unchanged.
+/// Routes and local matches by topic, valid while their versions are unchanged.
 ///
 /// A publisher's shard uses an entry's route, and a subscriber's shard its local matches. An active
 /// topic is thus matched once, not per message.
@@ -118,22 +118,29 @@ impl RouteCache {
     pub fn lookup(
         &mut self,
         key: TopicKey<'_>,
-        epochs: &Epochs,
+        versions: &RouteVersions,
         interest: &Interest,
         index: &Index,
     ) -> Lookup<'_> {
         let position = match self.entries.find(key) {
-            Some(position) if self.entries.get(position).is_valid(epochs, interest, index) => {
+            Some(position)
+                if self
+                    .entries
+                    .get(position)
+                    .is_valid(versions, interest, index) =>
+            {
                 Some(position)
             }
             found => {
-                match self.refresh(key, (found, Admission::Eager), (epochs, interest, index)) {
+                match self.refresh(key, (found, Admission::Eager), (versions, interest, index)) {
                     Ok(position) => position,
-                    Err(stamp) => return Lookup::Ask(Pending::begin(key, stamp, epochs, interest)),
+                    Err(stamp) => {
+                        return Lookup::Ask(PendingRoute::begin(key, stamp, versions, interest));
+                    }
                 }
             }
         };
-        if position.is_none() && !epochs.is_alone() {
+        if position.is_none() && !versions.is_alone() {
             self.match_uncached(key, index);
         }
         let (route, local) = self.known(position);
@@ -146,7 +153,7 @@ impl RouteCache {
     pub fn current<'a>(
         &'a mut self,
         topic: &'a [u8],
-        tables @ (epochs, interest, index): Tables<'_>,
+        tables @ (versions, interest, index): Tables<'_>,
         (qos, is_allowed): (Qos, impl FnOnce(TopicRef<'_>) -> bool),
     ) -> Option<Current<'a>> {
         let hash = self.seed.hash(topic);
@@ -154,7 +161,7 @@ impl RouteCache {
         let is_valid = |position: &usize| {
             self.entries
                 .get(*position)
-                .is_valid(epochs, interest, index)
+                .is_valid(versions, interest, index)
         };
         let Some(position) = found.filter(is_valid) else {
             let key = checked(topic, hash).filter(|key| is_allowed(key.topic()))?;
@@ -204,12 +211,17 @@ impl RouteCache {
     }
 
     /// Whether the topic's route is cached and valid.
-    pub fn has_route(&mut self, key: TopicKey<'_>, epochs: &Epochs, interest: &Interest) -> bool {
+    pub fn has_route(
+        &mut self,
+        key: TopicKey<'_>,
+        versions: &RouteVersions,
+        interest: &Interest,
+    ) -> bool {
         let cached = self
             .entries
             .find(key)
             .map(|position| self.entries.get(position));
-        cached.is_some_and(|it| it.is_route_valid(epochs, interest.everywhere_version()))
+        cached.is_some_and(|it| it.is_route_valid(versions, interest.everywhere_version()))
     }
 
     /// Serves the next misses from `prefetch`. Unused routes of the previous one are still needed,
@@ -230,7 +242,7 @@ impl RouteCache {
 
     /// Caches a complete route, and returns it with the local matches.
     ///
-    /// If an epoch changed during the query, the route serves only the publishes that waited for
+    /// If a version changed during the query, the route serves only the publishes that waited for
     /// it, and the next lookup queries again.
     ///
     /// # Panics
@@ -239,7 +251,7 @@ impl RouteCache {
     pub fn store(
         &mut self,
         key: TopicKey<'_>,
-        pending: Pending,
+        pending: PendingRoute,
         index: &Index,
     ) -> (&Route, &[FilterId]) {
         assert!(

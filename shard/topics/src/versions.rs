@@ -41,7 +41,7 @@ impl DepthCounts {
     }
 }
 
-/// The shard-local counterpart of [`crate::Epochs`], with non-atomic counters.
+/// The shard-local counterpart of [`crate::RouteVersions`], with non-atomic counters.
 #[derive(Debug)]
 pub(crate) struct Versions {
     seed: Seed,

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use allocation_counter::{AllocationInfo, measure};
 use shard_topics::{
-    Epochs, FilterId, Index, Interest, Lookup, Mark, Retained, RetainedLimits, RouteCache,
-    RouteCacheLimits, SessionIndex, Subscription, SubscriptionId, TopicKey,
+    FilterId, Index, Interest, Lookup, Mark, Retained, RetainedLimits, RouteCache,
+    RouteCacheLimits, RouteVersions, SessionIndex, Subscription, SubscriptionId, TopicKey,
 };
 use wire_message::{
     Expiry, FilterTarget, Instant, MessageRef, PublisherId, Qos, Seed, ShardId, TopicRef,
@@ -59,7 +59,7 @@ fn hold(filter: impl Fn(u32) -> String) -> Held {
             );
         }
     });
-    let mut interest = Interest::new(ShardId(0), SEED, Arc::new(Epochs::new(2)));
+    let mut interest = Interest::new(ShardId(0), SEED, Arc::new(RouteVersions::new(2)));
     let owner_bytes = held(|| {
         for filter in &filters {
             interest.add(target(filter).filter(), ShardId(1), Mark::Persistent);
@@ -133,8 +133,8 @@ fn the_cache_counts_its_memory_and_a_hit_allocates_nothing() {
     for filter in filters {
         index.subscribe(target(filter), session, Subscription::default());
     }
-    let epochs = Arc::new(Epochs::new(1));
-    let interest = Interest::new(ShardId(0), SEED, Arc::clone(&epochs));
+    let versions = Arc::new(RouteVersions::new(1));
+    let interest = Interest::new(ShardId(0), SEED, Arc::clone(&versions));
     let limits = RouteCacheLimits {
         entries_max: 10_000,
         bytes_max: usize::MAX,
@@ -143,7 +143,7 @@ fn the_cache_counts_its_memory_and_a_hit_allocates_nothing() {
     let topics: Vec<String> = (0..10_000).map(|n| format!("t/{n}")).collect();
     let bytes = held(|| {
         for topic in &topics {
-            cache.lookup(key(topic), &epochs, &interest, &index);
+            cache.lookup(key(topic), &versions, &interest, &index);
         }
     });
     println!(
@@ -159,7 +159,7 @@ fn the_cache_counts_its_memory_and_a_hit_allocates_nothing() {
     let hits = measure(|| {
         for topic in &topics {
             let Lookup::Known { route, local } =
-                cache.lookup(key(topic), &epochs, &interest, &index)
+                cache.lookup(key(topic), &versions, &interest, &index)
             else {
                 unreachable!("one shard asks nobody");
             };

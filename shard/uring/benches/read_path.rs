@@ -114,8 +114,8 @@ fn drive(
 }
 
 fn send_batch(driver: &mut Driver, socket: SocketKey, batch: usize) {
-    if let Some(outbox) = driver.outbox(socket, batch * MESSAGE) {
-        outbox.push(&[0; 16 * MESSAGE][..batch * MESSAGE]);
+    if let Some(output) = driver.output(socket, batch * MESSAGE) {
+        output.push(&[0; 16 * MESSAGE][..batch * MESSAGE]);
     }
 }
 

@@ -45,8 +45,8 @@ fn echo(driver: &mut Driver, socket: SocketKey, buffer: &mut [u8]) {
     loop {
         match driver.receive(socket, buffer) {
             Ok(bytes) => {
-                if let Some(outbox) = driver.outbox(socket, bytes) {
-                    outbox.push(&buffer[..bytes]);
+                if let Some(output) = driver.output(socket, bytes) {
+                    output.push(&buffer[..bytes]);
                 }
             }
             Err(ReceiveError::Empty) => return,

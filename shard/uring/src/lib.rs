@@ -1,7 +1,7 @@
 //! Sockets on a private `io_uring` or epoll instance, for a thread that owns many of them.
 //!
 //! A [`Driver`] belongs to one thread. It accepts and connects sockets, reports readability, sends
-//! each socket's [`Outbox`] with at most one send in flight, and blocks until an event or a
+//! each socket's [`OutputBuffer`] with at most one send in flight, and blocks until an event or a
 //! timeout. Everything that the thread waits for is an [`Event`], including wake-ups from other
 //! threads ([`Waker`]).
 //!
@@ -28,7 +28,7 @@ mod event;
 mod idle;
 mod limits;
 mod listener;
-mod outbox;
+mod output_buffer;
 mod poller;
 mod pool;
 mod probe;
@@ -51,7 +51,7 @@ pub use event::{Event, SendFailure};
 pub use idle::run_when_idle;
 pub use limits::datagrams_per_send;
 pub use listener::{KeepAlive, ListenerKey, ListenerSettings};
-pub use outbox::Outbox;
+pub use output_buffer::OutputBuffer;
 pub use probe::{OpenFiles, ProbeError, probe, raise_memory_lock, raise_open_files};
 pub use settings::{DriverSettings, SendPath, WakePath};
 pub use shared_bytes::SharedBytes;

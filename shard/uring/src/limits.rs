@@ -4,20 +4,20 @@
 pub(crate) const SOCKETS_MAX: u32 = 1 << 24;
 
 /// Initial capacity of a send buffer. Full: it grows.
-pub(crate) const OUTBOX_START_BYTES: usize = 512;
+pub(crate) const OUTPUT_START_BYTES: usize = 512;
 
 /// Upper bound of the pool's small size class, which keeps small writes out of large buffers.
 /// Full: the buffer counts as large.
-pub(crate) const OUTBOX_SMALL_BYTES: usize = 4 * 1024;
+pub(crate) const OUTPUT_SMALL_BYTES: usize = 4 * 1024;
 
 /// Upper bound of the large size class. Bigger buffers are reserved for bulk writes. Full: the
 /// buffer counts as huge.
-pub(crate) const OUTBOX_HUGE_BYTES: usize = 64 * 1024;
+pub(crate) const OUTPUT_HUGE_BYTES: usize = 64 * 1024;
 
 /// Largest send buffer that the pool keeps. Full: a larger one is freed once it is sent.
-pub(crate) const OUTBOX_KEPT_BYTES: usize = 1024 * 1024;
+pub(crate) const OUTPUT_KEPT_BYTES: usize = 1024 * 1024;
 
-/// Capacity for shared slices that a pooled outbox retains. Full: the excess is freed.
+/// Capacity for shared slices that a pooled output buffer retains. Full: the excess is freed.
 pub(crate) const SPLICES_KEPT: usize = 16;
 
 /// Number of iovecs in one send. Full: the rest follows in the next send.
@@ -65,9 +65,9 @@ pub(crate) const CLOSE_ROUNDS_MAX: u32 = 100;
 /// assumed to be available.
 pub(crate) const LOCK_TRIAL_BYTES_MAX: usize = 1 << 30;
 
-const _: () = assert!(OUTBOX_START_BYTES <= OUTBOX_SMALL_BYTES);
-const _: () = assert!(OUTBOX_SMALL_BYTES <= OUTBOX_HUGE_BYTES);
-const _: () = assert!(OUTBOX_HUGE_BYTES <= OUTBOX_KEPT_BYTES);
+const _: () = assert!(OUTPUT_START_BYTES <= OUTPUT_SMALL_BYTES);
+const _: () = assert!(OUTPUT_SMALL_BYTES <= OUTPUT_HUGE_BYTES);
+const _: () = assert!(OUTPUT_HUGE_BYTES <= OUTPUT_KEPT_BYTES);
 const _: () = assert!(DATAGRAM_BUFFERS.is_power_of_two());
 const _: () = assert!(
     DATAGRAM_BUFFER_BYTES > u16::MAX as usize + 256 && DATAGRAM_BUFFER_BYTES.is_multiple_of(4096)

@@ -5,16 +5,16 @@
     reason = "reusing a box avoids an allocation"
 )]
 
-use crate::Outbox;
-use crate::limits::{OUTBOX_HUGE_BYTES, OUTBOX_KEPT_BYTES, OUTBOX_SMALL_BYTES};
+use crate::OutputBuffer;
+use crate::limits::{OUTPUT_HUGE_BYTES, OUTPUT_KEPT_BYTES, OUTPUT_SMALL_BYTES};
 
-/// Free outboxes in three size classes, reused in LIFO order for cache locality.
+/// Free output buffers in three size classes, reused in LIFO order for cache locality.
 ///
-/// Slots hold outboxes in boxes, so the pool keeps the boxes too.
+/// Slots hold output buffers in boxes, so the pool keeps the boxes too.
 pub(crate) struct Pool {
-    small: Vec<Box<Outbox>>,
-    large: Vec<Box<Outbox>>,
-    huge: Vec<Box<Outbox>>,
+    small: Vec<Box<OutputBuffer>>,
+    large: Vec<Box<OutputBuffer>>,
+    huge: Vec<Box<OutputBuffer>>,
     bytes: usize,
     bytes_max: usize,
 }
@@ -30,43 +30,43 @@ impl Pool {
         }
     }
 
-    /// Returns an empty outbox, preferably of the size class of `bytes`. Huge ones are reserved for
+    /// Returns an empty output buffer, preferably of the size class of `bytes`. Huge ones are reserved for
     /// huge writes, which would otherwise grow a buffer into cold memory each time.
-    pub(crate) fn take(&mut self, bytes: usize) -> Box<Outbox> {
-        let pooled = if bytes > OUTBOX_HUGE_BYTES {
+    pub(crate) fn take(&mut self, bytes: usize) -> Box<OutputBuffer> {
+        let pooled = if bytes > OUTPUT_HUGE_BYTES {
             self.huge.pop()
-        } else if bytes > OUTBOX_SMALL_BYTES {
+        } else if bytes > OUTPUT_SMALL_BYTES {
             self.large.pop().or_else(|| self.small.pop())
         } else {
             self.small.pop().or_else(|| self.large.pop())
         };
-        let Some(outbox) = pooled else {
-            return Box::new(Outbox::new());
+        let Some(output) = pooled else {
+            return Box::new(OutputBuffer::new());
         };
-        self.bytes -= memory_bytes(&outbox);
-        outbox
+        self.bytes -= memory_bytes(&output);
+        output
     }
 
-    /// Returns an outbox to the pool, or frees it if it is oversized or the pool is full.
-    pub(crate) fn recycle(&mut self, mut outbox: Box<Outbox>) {
-        let cost = memory_bytes(&outbox);
-        if outbox.capacity() > OUTBOX_KEPT_BYTES || !self.make_room(cost) {
+    /// Returns an output buffer to the pool, or frees it if it is oversized or the pool is full.
+    pub(crate) fn recycle(&mut self, mut output: Box<OutputBuffer>) {
+        let cost = memory_bytes(&output);
+        if output.capacity() > OUTPUT_KEPT_BYTES || !self.make_room(cost) {
             return;
         }
         self.bytes += cost;
-        outbox.clear();
-        let list = if outbox.capacity() > OUTBOX_HUGE_BYTES {
+        output.clear();
+        let list = if output.capacity() > OUTPUT_HUGE_BYTES {
             &mut self.huge
-        } else if outbox.capacity() > OUTBOX_SMALL_BYTES {
+        } else if output.capacity() > OUTPUT_SMALL_BYTES {
             &mut self.large
         } else {
             &mut self.small
         };
-        list.push(outbox);
+        list.push(output);
     }
 
-    /// Returns whether `bytes` more fit, evicting a bigger huge outbox if necessary. Ordinary
-    /// writes never take huge outboxes, so those left by one burst could otherwise fill the pool
+    /// Returns whether `bytes` more fit, evicting a bigger huge output buffer if necessary. Ordinary
+    /// writes never take huge output buffers, so those left by one burst could otherwise fill the pool
     /// permanently.
     fn make_room(&mut self, bytes: usize) -> bool {
         if self.bytes + bytes > self.bytes_max
@@ -78,8 +78,8 @@ impl Pool {
     }
 }
 
-fn memory_bytes(outbox: &Outbox) -> usize {
-    size_of::<Outbox>() + outbox.capacity()
+fn memory_bytes(output: &OutputBuffer) -> usize {
+    size_of::<OutputBuffer>() + output.capacity()
 }
 
 #[cfg(test)]
@@ -90,20 +90,20 @@ mod tests {
     fn the_pool_respects_its_byte_limit() {
         let mut pool = Pool::new(3000);
         let mut boxes: Vec<_> = (0..10).map(|_| pool.take(0)).collect();
-        for outbox in &mut boxes {
-            outbox.push(&[0; 900]);
+        for output in &mut boxes {
+            output.push(&[0; 900]);
         }
-        for outbox in boxes {
-            pool.recycle(outbox);
+        for output in boxes {
+            pool.recycle(output);
         }
         assert!(
             pool.bytes <= 3000 && pool.small.len() == 2,
             "{} bytes",
             pool.bytes
         );
-        let outbox = pool.take(0);
-        assert!(outbox.is_empty());
-        drop((outbox, pool.take(0), pool.take(0)));
+        let output = pool.take(0);
+        assert!(output.is_empty());
+        drop((output, pool.take(0), pool.take(0)));
         assert_eq!(pool.bytes, 0);
     }
 
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn huge_buffers_do_not_keep_ordinary_ones_out() {
-        let mut huge = Box::new(Outbox::new());
+        let mut huge = Box::new(OutputBuffer::new());
         huge.push(&vec![0; 100_000]);
         let mut pool = Pool::new(memory_bytes(&huge));
         pool.recycle(huge);

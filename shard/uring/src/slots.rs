@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
-use crate::Outbox;
+use crate::OutputBuffer;
 use crate::limits::SOCKETS_MAX;
 use crate::token::GENERATION_MASK;
 
@@ -29,7 +29,7 @@ pub(crate) enum InFlight {
     Connecting(Box<socket2::SockAddr>),
     #[default]
     Idle,
-    Sending(Box<Outbox>),
+    Sending(Box<OutputBuffer>),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(crate) struct Slot {
     /// The caller's tag or, in a free slot, the index of the next free slot.
     pub(crate) tag: u64,
     /// Data queued for the next send.
-    pub(crate) queued: Option<Box<Outbox>>,
+    pub(crate) queued: Option<Box<OutputBuffer>>,
     pub(crate) in_flight: InFlight,
     pub(crate) descriptor: Option<OwnedFd>,
     pub(crate) generation: u32,

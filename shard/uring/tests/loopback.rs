@@ -47,7 +47,7 @@ fn echo_thousand(settings: DriverSettings) {
             match event {
                 Event::Connected { socket, tag } => {
                     let bytes = message(tag);
-                    driver.outbox(socket, bytes.len()).unwrap().push(&bytes);
+                    driver.output(socket, bytes.len()).unwrap().push(&bytes);
                 }
                 Event::Readable { socket, tag, .. } => {
                     let received = &mut received[usize::try_from(tag).unwrap()];
@@ -137,13 +137,13 @@ fn short_writes(send_path: SendPath) {
             match event {
                 Event::Accepted { socket, .. } => {
                     let key = driver.attach(socket, 1).unwrap();
-                    let outbox = driver.outbox(key, 100).unwrap();
+                    let output = driver.output(key, 100).unwrap();
                     for round in 0..100_u8 {
                         let copied = vec![round; usize::from(round) * 31];
-                        outbox.push(&copied);
+                        output.push(&copied);
                         expected.extend_from_slice(&copied);
                         if round % 33 == 0 {
-                            outbox.push_shared(SharedBytes::new(Arc::clone(&shared), |vec| vec));
+                            output.push_shared(SharedBytes::new(Arc::clone(&shared), |vec| vec));
                             expected.extend_from_slice(&shared);
                         }
                     }
@@ -203,11 +203,11 @@ fn bytes_queued_during_a_send_follow_it() {
     }
     let mut driver = driver();
     let (mut client, key) = pair(&mut driver);
-    driver.outbox(key, 0).unwrap().push(b"one ");
+    driver.output(key, 0).unwrap().push(b"one ");
     driver.flush();
-    driver.outbox(key, 0).unwrap().push(b"two ");
+    driver.output(key, 0).unwrap().push(b"two ");
     driver.flush();
-    driver.outbox(key, 0).unwrap().push(b"three");
+    driver.output(key, 0).unwrap().push(b"three");
     let mut sends = 0;
     turn_until(&mut driver, |_, events| {
         sends += events
@@ -231,10 +231,10 @@ fn a_socket_that_is_flushed_alone_sends_and_keeps_the_order() {
     let (mut client, key) = pair(&mut driver);
     let (mut other, other_key) = pair(&mut driver);
     other.set_nonblocking(true).unwrap();
-    driver.outbox(other_key, 0).unwrap().push(b"later");
+    driver.output(other_key, 0).unwrap().push(b"later");
     let mut bytes = [0; 8];
     for piece in [b"one ", b"two "] {
-        driver.outbox(key, 0).unwrap().push(piece);
+        driver.output(key, 0).unwrap().push(piece);
         driver.flush_socket(key);
         assert_eq!(driver.queued_bytes(key), 0, "the kernel has it");
     }
@@ -242,7 +242,7 @@ fn a_socket_that_is_flushed_alone_sends_and_keeps_the_order() {
     assert_eq!(&bytes, b"one two ");
     let early = other.read(&mut bytes).map_err(|error| error.kind());
     assert_eq!(early, Err(ErrorKind::WouldBlock));
-    driver.outbox(key, 0).unwrap().push(b"three");
+    driver.output(key, 0).unwrap().push(b"three");
     driver.flush();
     client.read_exact(&mut bytes[..5]).unwrap();
     other.set_nonblocking(false).unwrap();
@@ -259,7 +259,7 @@ fn a_socket_closed_during_a_send_is_freed_once_and_its_bytes_first() {
     let (mut client, key) = pair(&mut driver);
     let shared = Arc::new(vec![1_u8; 32 << 20]);
     driver
-        .outbox(key, 0)
+        .output(key, 0)
         .unwrap()
         .push_shared(SharedBytes::new(Arc::clone(&shared), |vec| vec));
     // The peer does not read, so the send can't complete.
@@ -271,7 +271,7 @@ fn a_socket_closed_during_a_send_is_freed_once_and_its_bytes_first() {
     driver.close(key);
     driver.close(key);
     assert!(
-        driver.outbox(key, 0).is_none(),
+        driver.output(key, 0).is_none(),
         "the key is stale immediately"
     );
     let mut closed = 0;
@@ -298,7 +298,7 @@ fn a_dropped_driver_releases_its_buffers_and_sockets() {
     let (mut client, key) = pair(&mut driver);
     let shared = Arc::new(vec![1_u8; 32 << 20]);
     driver
-        .outbox(key, 0)
+        .output(key, 0)
         .unwrap()
         .push_shared(SharedBytes::new(Arc::clone(&shared), |vec| vec));
     driver.flush();
@@ -323,7 +323,7 @@ fn events_of_closed_sockets_never_reach_their_successors() {
         if round % 3 != 0 {
             // Closed with its poll unsubmitted, armed, or fired, and a send behind it.
             let (_client, key, _) = alive.swap_remove(round % alive.len());
-            driver.outbox(key, 0).unwrap().push(b"last words");
+            driver.output(key, 0).unwrap().push(b"last words");
             driver.flush();
             driver.close(key);
         }
@@ -340,7 +340,7 @@ fn events_of_closed_sockets_never_reach_their_successors() {
             };
             let Some((_, _, expected)) = alive.iter().find(|(_, key, _)| *key == socket) else {
                 // The event came before the close.
-                assert!(driver.outbox(socket, 0).is_none());
+                assert!(driver.output(socket, 0).is_none());
                 continue;
             };
             assert_eq!(tag, *expected);
@@ -422,7 +422,7 @@ fn a_detached_socket_takes_its_unread_bytes_to_another_driver() {
 }
 
 fn driver_is_busy_while_bytes_wait(driver: &mut Driver, key: SocketKey, client: &mut TcpStream) {
-    driver.outbox(key, 0).unwrap().push(b"x");
+    driver.output(key, 0).unwrap().push(b"x");
     assert_eq!(driver.detach(key).unwrap_err(), DetachError::Busy);
     turn_until(driver, |_, events| {
         events
@@ -439,13 +439,13 @@ fn after_a_failed_send_nothing_is_queued() {
     }
     let mut driver = driver();
     let (client, key) = pair(&mut driver);
-    driver.outbox(key, 0).unwrap().push(&vec![1; 32 << 20]);
+    driver.output(key, 0).unwrap().push(&vec![1; 32 << 20]);
     turn_until(&mut driver, |_, events| {
         events
             .iter()
             .any(|event| matches!(event, Event::Sent { left: 1.., .. }))
     });
-    driver.outbox(key, 0).unwrap().push(b"behind");
+    driver.output(key, 0).unwrap().push(b"behind");
     // Closing with unread data sends a reset.
     drop(client);
     turn_until(&mut driver, |_, events| {

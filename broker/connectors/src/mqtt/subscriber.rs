@@ -108,7 +108,7 @@ pub(crate) struct Subscriber {
 
 /// What has arrived and is not yet acknowledged.
 #[derive(Default)]
-struct Pending {
+struct PendingMessages {
     messages: Vec<SourceMessage>,
     packet_ids: Vec<PacketId>,
     bytes: usize,
@@ -152,7 +152,7 @@ impl Source for Subscriber {
             .await?;
         let sent = self.subscription.send(&mut link);
         sent.map_err(|error| error.to_string())?;
-        let (mut pending, mut state) = (Pending::default(), Ok(()));
+        let (mut pending, mut state) = (PendingMessages::default(), Ok(()));
         loop {
             if pending.bytes == 0 {
                 state?;
@@ -222,7 +222,7 @@ impl Subscriber {
     async fn receive(
         &self,
         link: &mut Link,
-        pending: &mut Pending,
+        pending: &mut PendingMessages,
         inlet: &dyn Inlet,
     ) -> Result<(), String> {
         let mut result = link.turn().await;

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use shard_testkit::shard_id;
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use store_memory::Disk;
 use store_model::{Family, StoreState};
 
@@ -146,16 +146,16 @@ impl World {
 fn drivers(context: &mut SimContext) -> Vec<Driver> {
     let opened = context.storage.as_ref().map(Storage::opened);
     let shards = context.plan.shards;
-    let common = Arc::new(Epochs::new(shards));
+    let common = Arc::new(RouteVersions::new(shards));
     let driver = |index| {
         let shard = shard_id(index);
         let is_stale = context.plan.defect == Some(Defect::RoutesStale);
-        let epochs = if is_stale {
-            Arc::new(Epochs::new(shards))
+        let versions = if is_stale {
+            Arc::new(RouteVersions::new(shards))
         } else {
             common.clone()
         };
-        Driver::new(shard, epochs, opened, context)
+        Driver::new(shard, versions, opened, context)
     };
     (0..shards).map(driver).collect()
 }

@@ -62,7 +62,7 @@ pub struct Replicas {
     /// The request ID, or 0 for a push.
     pub number: u64,
     /// The entries, ordered by position.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<RetainedReplica>,
     /// The last position covered; `None` if the reply is complete.
     pub after: Option<u64>,
 }
@@ -84,7 +84,7 @@ pub struct Matches {
     /// Copied from the request.
     pub number: u64,
     /// The entries, ordered by topic. May be empty even if more follow.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<RetainedReplica>,
     /// The cursor for the next request; `None` on the last page.
     pub next: Option<Box<str>>,
     /// Whether the sender has caught up since its own start.
@@ -93,7 +93,7 @@ pub struct Matches {
 
 /// A topic's retained message or tombstone.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
-pub struct Replica {
+pub struct RetainedReplica {
     /// The topic.
     pub topic: Box<str>,
     /// Encoded properties.

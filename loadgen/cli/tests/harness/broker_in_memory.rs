@@ -109,8 +109,8 @@ impl EventLoop {
                 Ok(bytes) => {
                     let mut reply = Vec::new();
                     let packets = peer.transport.receive(&self.buffer[..bytes], &mut reply);
-                    if let Some(outbox) = self.driver.outbox(peer.socket, reply.len()) {
-                        outbox.push(&reply);
+                    if let Some(output) = self.driver.output(peer.socket, reply.len()) {
+                        output.push(&reply);
                     }
                     let Ok(packets) = packets else {
                         self.driver.flush();
@@ -143,8 +143,8 @@ impl EventLoop {
             if let Some(peer) = self.sockets.get_mut(&client) {
                 let mut wire = Vec::new();
                 peer.transport.send(&bytes, &mut wire);
-                if let Some(outbox) = self.driver.outbox(peer.socket, wire.len()) {
-                    outbox.push(&wire);
+                if let Some(output) = self.driver.output(peer.socket, wire.len()) {
+                    output.push(&wire);
                 }
             }
         }

@@ -64,9 +64,9 @@ impl Worker {
             return;
         }
         if let Some(socket) = self.state.sockets.slot(client).socket
-            && let Some(outbox) = self.driver.outbox(socket, wire.len())
+            && let Some(output) = self.driver.output(socket, wire.len())
         {
-            outbox.push_vec(wire);
+            output.push_vec(wire);
         }
         wire.clear();
     }

@@ -81,8 +81,8 @@ impl Worker {
         let Some(socket) = self.state.sockets.slot(client).socket else {
             return;
         };
-        if let Some(outbox) = self.driver.outbox(socket, range.len()) {
-            outbox.push(&self.state.out.bytes[range]);
+        if let Some(output) = self.driver.output(socket, range.len()) {
+            output.push(&self.state.out.bytes[range]);
         }
     }
 
@@ -92,9 +92,9 @@ impl Worker {
         if !self.plan.target.transport.is_plain() {
             self.send(client, 0..bytes);
         } else if let Some(socket) = self.state.sockets.slot(client).socket
-            && let Some(outbox) = self.driver.outbox(socket, bytes)
+            && let Some(output) = self.driver.output(socket, bytes)
         {
-            outbox.push_vec(&mut self.state.out.bytes);
+            output.push_vec(&mut self.state.out.bytes);
         }
         self.state.out.bytes.clear();
     }

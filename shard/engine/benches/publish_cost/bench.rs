@@ -15,7 +15,7 @@ use shard_engine::{
     AclTrigger, ConnectionKey, ControlInput, ControlOutput, Engine, EventSettings, ExternalAccess,
     Input, ListenerId, Next, Output, Outputs, Permission, Received, Settings, ShardInfo,
 };
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use store_memory::MemoryStore;
 use store_model::{Event, Number, UnixMillis, WallClock};
 use wire_message::{ClientId, Instant, Qos, Seed, ShardId, ShardSet};
@@ -148,18 +148,18 @@ impl Bench {
             ..defaults
         });
         let shards = settings.shards;
-        let epochs = Arc::new(Epochs::new(shards));
+        let versions = Arc::new(RouteVersions::new(shards));
         let engine = |shard: usize| {
-            let (shard, shards, epochs) = if settings.is_cluster {
-                (0, 1, Arc::new(Epochs::in_cluster(1)))
+            let (shard, shards, versions) = if settings.is_cluster {
+                (0, 1, Arc::new(RouteVersions::in_cluster(1)))
             } else {
-                (shard, shards, Arc::clone(&epochs))
+                (shard, shards, Arc::clone(&versions))
             };
             let info = ShardInfo {
                 shard: shard_id(shard),
                 shards,
                 seed: SEED,
-                epochs,
+                versions,
                 clock: WallClock::new(UnixMillis(0)),
                 store: (settings.stored || settings.is_cluster).then_some(Number(0)),
                 rng_seed: 1,

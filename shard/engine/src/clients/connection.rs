@@ -8,7 +8,7 @@ use wire_message::Instant;
 use wire_mqtt::Version;
 
 use super::delivery_rate::DeliveryLimiter;
-use super::pending::{Pending, Wait};
+use super::pending::{PendingPacket, Wait};
 use crate::access::{PeerAddress, TlsSuite};
 use crate::admission::{Cost, Rates, TenantPermit};
 use crate::key::SessionKey;
@@ -23,7 +23,7 @@ pub(crate) struct Connection {
     /// The session, once CONNECT was accepted.
     pub(crate) session: Option<SessionKey>,
     /// The state of the parked packet at the front of the driver's buffer.
-    pub(crate) pending: Option<Box<Pending>>,
+    pub(crate) pending: Option<Box<PendingPacket>>,
     /// Token buckets, if the listener limits rates.
     pub(crate) throttle: Option<Box<Throttle>>,
     /// Topic aliases, once one is used.

@@ -22,7 +22,7 @@ use crate::routing::PinnedRoute;
 /// Results are kept until the packet is consumed, so that each wait happens once per packet.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-pub(crate) struct Pending {
+pub(crate) struct PendingPacket {
     /// The current wait, or `None` once the driver has been asked to retry.
     pub(crate) waiting: Option<Wait>,
     /// Whether the packet has been charged to the rate limits.
@@ -131,7 +131,7 @@ pub(crate) enum Wait {
     Will(Instant),
 }
 
-impl Pending {
+impl PendingPacket {
     /// Whether the packet holds replies that the next packet would have to request again.
     pub(crate) const fn has_replies(&self) -> bool {
         self.authenticated.is_some()
@@ -178,7 +178,7 @@ impl Connection {
     }
 
     /// The parked state, created on demand.
-    pub(crate) fn pending_mut(&mut self) -> &mut Pending {
+    pub(crate) fn pending_mut(&mut self) -> &mut PendingPacket {
         self.pending.get_or_insert_default()
     }
 }

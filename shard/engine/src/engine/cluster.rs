@@ -41,7 +41,7 @@ use self::link::InboundLinks;
 use self::members::Members;
 use self::replicated::Replicated;
 use self::retained::{Availability, Replicas, Replicator};
-use self::rpc::Outbox;
+use self::rpc::RpcSender;
 use super::Engine;
 use crate::clients::TimerId;
 use crate::interface::{Input, Outputs, RingMessage};
@@ -174,7 +174,7 @@ impl Engine {
             self.clients.schedule(now + TICK, TimerId::Cluster);
         }
         self.cluster.members.update(members, now);
-        let context = BarrierContext::new(&self.cluster.members, &self.info.epochs, now);
+        let context = BarrierContext::new(&self.cluster.members, &self.info.versions, now);
         if self.cluster.barriers.skip_absent(context) {
             self.end_barrier(now, out);
         }
@@ -270,7 +270,7 @@ impl Engine {
             replicas,
             members: &self.cluster.members,
             away: self.cluster.away,
-            outbox: Outbox::new(&self.cluster.members, &mut self.rings),
+            sender: RpcSender::new(&self.cluster.members, &mut self.rings),
             retained: &mut self.retained.messages,
             settings: &self.clients.settings.retained,
             journal: self.clients.store.journal_mut(),

@@ -198,13 +198,13 @@ impl EventHandler<'_> {
     /// Whether `$SYS` has subscribers. Usually it has none, and each event would cost a route
     /// lookup for a unique topic.
     fn has_system_subscribers(&self) -> bool {
-        self.info.epochs.has_system()
+        self.info.versions.has_system()
     }
 
     /// Shares this shard's number of `$SYS` subscriptions with the other shards.
     pub(super) fn notify_system(&self) {
         let count = self.router.counts().system;
-        self.info.epochs.set_system(self.info.shard, count);
+        self.info.versions.set_system(self.info.shard, count);
     }
 
     /// Publishes a `$SYS` event, unless the client ID is invalid in a topic.

@@ -111,7 +111,7 @@ impl Engine {
             .current(first.topic, info, (first.qos, allows))?;
         let (here, route) = (info.shard, current.route);
 
-        let is_local = info.epochs.is_alone() || route.shards.is_only(here);
+        let is_local = info.versions.is_alone() || route.shards.is_only(here);
         let is_stored = first.qos != Qos::AtMostOnce && !route.persistent.is_empty();
         if !is_local && !rings.have_room(&route.shards, here)
             || is_stored && (self.cluster.is_replicated() || !check.can_store(first.qos))

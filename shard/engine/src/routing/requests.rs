@@ -1,7 +1,7 @@
 //! Requests to other shards that await an answer, and what each is for.
 
 use shard_table::{Key, Slab};
-use shard_topics::Pending;
+use shard_topics::PendingRoute;
 use wire_message::{Map, Seed, TopicName};
 
 use crate::interface::RequestId;
@@ -113,7 +113,7 @@ impl Requests {
 /// messages must reach the subscriptions that the barrier confirms.
 #[derive(Clone, Debug)]
 pub(crate) struct PinnedRoute {
-    pub(crate) pending: Pending,
+    pub(crate) pending: PendingRoute,
     /// The shard's barrier count when the query was sent.
     pub(crate) barriers: u64,
 }

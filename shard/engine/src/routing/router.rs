@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_topics::{
-    Current, Cursors, FilterId, GroupId, Index, Interest, Lookup, Pending, RouteCache,
+    Current, Cursors, FilterId, GroupId, Index, Interest, Lookup, PendingRoute, RouteCache,
     RouteCacheLimits, SessionIndex, Subscription, SubscriptionId, TopicKey,
 };
 use wire_message::{Qos, TopicRef};
@@ -42,7 +42,7 @@ impl Router {
         };
         Self {
             index: Index::new(info.seed),
-            interest: Interest::new(info.shard, info.seed, Arc::clone(&info.epochs)),
+            interest: Interest::new(info.shard, info.seed, Arc::clone(&info.versions)),
             routes: RouteCache::new(info.seed, limits),
             cursors: Cursors::new(info.seed),
             matches: Vec::new(),
@@ -89,27 +89,27 @@ impl Router {
         info: &ShardInfo,
         checks: (Qos, impl FnOnce(TopicRef<'_>) -> bool),
     ) -> Option<(Current<'a>, &'a Index)> {
-        let tables = (&*info.epochs, &self.interest, &self.index);
+        let tables = (&*info.versions, &self.interest, &self.index);
         let current = self.routes.current(topic, tables, checks)?;
         Some((current, &self.index))
     }
 
     /// Whether the topic's route is cached and valid.
     pub(crate) fn has_route(&mut self, key: TopicKey<'_>, info: &ShardInfo) -> bool {
-        self.routes.has_route(key, &info.epochs, &self.interest)
+        self.routes.has_route(key, &info.versions, &self.interest)
     }
 
     /// The route of a topic, or the shards to query for it.
     #[inline]
     pub(crate) fn lookup(&mut self, key: TopicKey<'_>, info: &ShardInfo) -> Lookup<'_> {
         let (interest, index) = (&self.interest, &self.index);
-        self.routes.lookup(key, &info.epochs, interest, index)
+        self.routes.lookup(key, &info.versions, interest, index)
     }
 
     /// Starts resolving a route from local interest. The owners of the topic's keys supply the
     /// rest.
-    pub(crate) fn begin_resolving(&self, key: TopicKey<'_>, info: &ShardInfo) -> Pending {
-        Pending::new(key, info.seed, &info.epochs, &self.interest)
+    pub(crate) fn begin_resolving(&self, key: TopicKey<'_>, info: &ShardInfo) -> PendingRoute {
+        PendingRoute::new(key, info.seed, &info.versions, &self.interest)
     }
 
     /// The options of one of a session's subscriptions.

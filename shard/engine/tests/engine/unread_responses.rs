@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shard_engine::{
     ConnectionKey, Engine, Input, ListenerId, Next, Output, Outputs, Settings, ShardInfo,
 };
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, ShardId};
 
@@ -26,7 +26,7 @@ fn connected() -> (Engine, ConnectionKey, Outputs) {
         shard: ShardId(0),
         shards: 1,
         seed: SEED,
-        epochs: Arc::new(Epochs::new(1)),
+        versions: Arc::new(RouteVersions::new(1)),
         clock: WallClock::new(UnixMillis(1_700_000_000_000)),
         store: None,
         rng_seed: 1,

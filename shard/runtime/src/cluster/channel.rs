@@ -67,7 +67,7 @@ impl SecureChannel {
         }
     }
 
-    /// Lets `write` append to the socket's outbox, and encrypts the bytes there. `expected` is a capacity hint that
+    /// Lets `write` append to the socket's output buffer, and encrypts the bytes there. `expected` is a capacity hint that
     /// covers this call and the following ones.
     pub(crate) fn send_with(
         &mut self,
@@ -77,8 +77,8 @@ impl SecureChannel {
     ) {
         // Allow for the overhead of each record, which holds tens of kilobytes.
         let capacity = expected + expected / 256 + 64;
-        if let Some(outbox) = driver.outbox(self.socket, capacity) {
-            outbox.push_with(|out| {
+        if let Some(output) = driver.output(self.socket, capacity) {
+            output.push_with(|out| {
                 out.reserve(capacity);
                 self.stream.seal_with(out, write);
             });

@@ -117,10 +117,10 @@ impl Shard {
             return;
         };
         if !state.scratch.wire.is_empty()
-            && let Some(outbox) = self.driver.outbox(io.socket, 0)
+            && let Some(output) = self.driver.output(io.socket, 0)
         {
             let control_bytes = state.scratch.wire.len();
-            outbox.push_vec(&mut state.scratch.wire);
+            output.push_vec(&mut state.scratch.wire);
             transport.count_control_bytes(control_bytes, self.driver.queued_bytes(io.socket));
         }
         state.scratch.wire.clear();
@@ -352,9 +352,9 @@ impl Shard {
             return false;
         };
         if transport.has_staged()
-            && let Some(outbox) = self.driver.outbox(io.socket, transport.staged_bytes())
+            && let Some(output) = self.driver.output(io.socket, transport.staged_bytes())
         {
-            let buffer = transport.seal(outbox, &mut state.scratch);
+            let buffer = transport.seal(output, &mut state.scratch);
             recycle_buffer(&mut state.spare, buffer);
         }
         transport.gateway.is_some()
@@ -378,8 +378,8 @@ impl Shard {
             CloseCode::NORMAL
         };
         transport.close(close_code, &mut state.scratch);
-        if let Some(outbox) = self.driver.outbox(io.socket, 0) {
-            outbox.push_vec(&mut state.scratch.wire);
+        if let Some(output) = self.driver.output(io.socket, 0) {
+            output.push_vec(&mut state.scratch.wire);
         }
         state.scratch.wire.clear();
     }

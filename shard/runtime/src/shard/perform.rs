@@ -105,18 +105,18 @@ impl Shard {
                 return;
             }
         }
-        let Some(outbox) = self.driver.outbox(io.socket, packets.len()) else {
+        let Some(output) = self.driver.output(io.socket, packets.len()) else {
             return;
         };
-        let index = outbox.push_with(|copied| {
+        let index = output.push_with(|copied| {
             let index = copied.len();
             append(copied, packets);
             index
         });
         if let Some((at, id)) = packet_id {
-            outbox.patch(index + at, id);
+            output.patch(index + at, id);
         }
-        if outbox.bytes() >= EARLY_SEND_BYTES {
+        if output.bytes() >= EARLY_SEND_BYTES {
             self.driver.flush_socket(io.socket);
             self.state.has_sent_early = true;
         }
@@ -129,11 +129,11 @@ impl Shard {
         if io.layered {
             return self.stage_payload(connection, message.payload());
         }
-        let Some(outbox) = self.driver.outbox(io.socket, 0) else {
+        let Some(output) = self.driver.output(io.socket, 0) else {
             return;
         };
-        outbox.push_shared(SharedBytes::new(message, Message::payload));
-        if outbox.bytes() >= LARGE_SEND_BYTES {
+        output.push_shared(SharedBytes::new(message, Message::payload));
+        if output.bytes() >= LARGE_SEND_BYTES {
             self.state.large_sends.push(io.socket);
         }
     }

@@ -1,6 +1,6 @@
 //! Frames and encrypts outgoing MQTT.
 
-use shard_uring::Outbox;
+use shard_uring::OutputBuffer;
 use wire_framing::{CloseCode, MessageHead};
 
 use super::{Scratch, Transport};
@@ -60,9 +60,9 @@ impl Transport {
         }
     }
 
-    /// Moves the staged bytes to `outbox`, as one WebSocket message and as few TLS records as possible. An empty outbox
+    /// Moves the staged bytes to `output`, as one WebSocket message and as few TLS records as possible. An empty output buffer
     /// takes the buffer without a copy, except for WebSocket over TLS. Returns a buffer to recycle.
-    pub(crate) fn seal(&mut self, outbox: &mut Outbox, scratch: &mut Scratch) -> Vec<u8> {
+    pub(crate) fn seal(&mut self, output: &mut OutputBuffer, scratch: &mut Scratch) -> Vec<u8> {
         let mut staged = core::mem::take(&mut self.staged);
         if let Some(tls) = &mut self.tls
             && self.web_socket.is_none()
@@ -73,9 +73,9 @@ impl Transport {
             }
             self.has_sent_mqtt = true;
             if !scratch.wire.is_empty() {
-                outbox.push_vec(&mut scratch.wire);
+                output.push_vec(&mut scratch.wire);
             }
-            outbox.push_from(&mut staged, 0);
+            output.push_from(&mut staged, 0);
             return staged;
         }
         let mut start = 0;
@@ -95,10 +95,10 @@ impl Transport {
         self.has_sent_mqtt = true;
         if self.tls.is_some() {
             self.encrypt(&staged[start..], &mut scratch.wire);
-            outbox.push_vec(&mut scratch.wire);
+            output.push_vec(&mut scratch.wire);
             staged.clear();
         } else {
-            outbox.push_from(&mut staged, start);
+            output.push_from(&mut staged, start);
         }
         staged
     }

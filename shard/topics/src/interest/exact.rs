@@ -12,7 +12,7 @@ use crate::{Bucket, Route};
 /// Maps a filter's hash to the interested shards: about 11 bytes per filter with one shard.
 ///
 /// Only the upper 32 bits and the bucket are stored. Filters that collide in both share their
-/// shards, which costs an unnecessary hop. They also share an epoch, so no message is missed.
+/// shards, which costs an unnecessary hop. They also share a version, so no message is missed.
 #[derive(Debug)]
 pub(super) struct ExactInterest {
     table: Table,

@@ -33,20 +33,20 @@ impl Interest {
         let remote = self.remote_mut();
         remote.is_announcing = true;
         remote.filters.open(peer, shards);
-        self.epochs.bump_all();
+        self.versions.bump_all();
     }
 
     /// Adds an offline node that is known from before a restart. It gets all messages until it has
     /// rejoined and its interest is known.
     pub fn recall_peer(&mut self, peer: Peer) {
         self.remote_mut().filters.recall(peer);
-        self.epochs.bump_all();
+        self.versions.bump_all();
     }
 
     /// Handles the restart of a node with an unchanged shard count.
     pub fn restart_peer(&mut self, peer: Peer) {
         self.remote_mut().filters.restart(peer);
-        self.epochs.bump_all();
+        self.versions.bump_all();
     }
 
     /// Removes a node that has left permanently or returns with a different shard count.
@@ -54,7 +54,7 @@ impl Interest {
         let remote = self.remote_mut();
         remote.filters.close(peer);
         while !remote.filters.sweep(SWEEP) {}
-        self.epochs.bump_all();
+        self.versions.bump_all();
     }
 
     /// The request to fetch or verify a remote shard's interest, or `None` if the node is absent.
@@ -72,7 +72,7 @@ impl Interest {
         for (_, interest_entry) in &delta.changes {
             match self.key_of(interest_entry) {
                 Some(FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _)) => {
-                    self.epochs.bump(bucket);
+                    self.versions.bump(bucket);
                 }
                 Some(FilterKey::Everywhere) => affects_all_topics = true,
                 None => {}
@@ -85,7 +85,7 @@ impl Interest {
                 .map(|(_, interest_entry)| interest_entry),
         );
         if affects_all_topics {
-            self.epochs.bump_all();
+            self.versions.bump_all();
         }
         needs_repair
     }
@@ -99,7 +99,7 @@ impl Interest {
                 .iter()
                 .flat_map(|(_, interest_entries)| interest_entries),
         );
-        self.epochs.bump_all();
+        self.versions.bump_all();
         needs_repair
     }
 

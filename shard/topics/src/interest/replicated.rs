@@ -30,7 +30,7 @@ impl Interest {
     pub fn set_fallback(&mut self, shards: ShardSet) {
         let fallback = (!shards.is_empty()).then_some(shards);
         if core::mem::replace(&mut self.remote_mut().fallback, fallback) != fallback {
-            self.epochs.bump_all();
+            self.versions.bump_all();
         }
     }
 

@@ -4,7 +4,9 @@ use wire_message::{Seed, ShardId, TopicName, TopicRef};
 
 use crate::buckets::Buckets;
 use crate::pending::Stamp;
-use crate::{Epochs, FilterId, GroupRoute, GroupShard, Index, Interest, Pending, Route, TopicKey};
+use crate::{
+    FilterId, GroupRoute, GroupShard, Index, Interest, PendingRoute, Route, RouteVersions, TopicKey,
+};
 
 /// A topic, its route if resolved, and its local matches.
 #[derive(Debug)]
@@ -42,20 +44,25 @@ impl Cached {
         index.versions().sum(self.local_buckets.as_slice()) == self.local_sum
     }
 
-    /// Whether the entry has a route whose epochs are unchanged.
+    /// Whether the entry has a route whose versions are unchanged.
     #[inline]
-    pub(super) fn is_route_valid(&self, epochs: &Epochs, everywhere_version: u32) -> bool {
+    pub(super) fn is_route_valid(&self, versions: &RouteVersions, everywhere_version: u32) -> bool {
         match &self.route {
-            Some((_, Some(stamp))) => stamp.is_valid(epochs, everywhere_version),
+            Some((_, Some(stamp))) => stamp.is_valid(versions, everywhere_version),
             _ => false,
         }
     }
 
     /// Whether the entry has both a valid route and valid local matches.
     #[inline]
-    pub(super) fn is_valid(&self, epochs: &Epochs, interest: &Interest, index: &Index) -> bool {
+    pub(super) fn is_valid(
+        &self,
+        versions: &RouteVersions,
+        interest: &Interest,
+        index: &Index,
+    ) -> bool {
         let route = match &self.route {
-            Some((_, Some(stamp))) => stamp.is_valid(epochs, interest.everywhere_version()),
+            Some((_, Some(stamp))) => stamp.is_valid(versions, interest.everywhere_version()),
             // Derived from the local matches, and valid as long as they are.
             Some((_, None)) => true,
             None => false,
@@ -91,7 +98,7 @@ impl Cached {
         }
     }
 
-    pub(super) fn set_route(&mut self, pending: Pending) {
+    pub(super) fn set_route(&mut self, pending: PendingRoute) {
         let (route, stamp) = pending.into_parts();
         self.route = Some((route, Some(stamp)));
     }

@@ -8,7 +8,7 @@ use super::{Current, RouteCache, Tables};
 use crate::buckets::for_each_bucket;
 use crate::pending::Stamp;
 use crate::summary::Summary;
-use crate::{Epochs, FilterId, Index, Interest, Pending, Route, TopicKey};
+use crate::{FilterId, Index, Interest, PendingRoute, Route, RouteVersions, TopicKey};
 
 impl RouteCache {
     /// [`Self::current`] for a topic without a valid entry.
@@ -17,16 +17,16 @@ impl RouteCache {
         &'a mut self,
         key: TopicKey<'a>,
         (found, qos): (Option<usize>, Qos),
-        tables @ (epochs, interest, index): Tables<'_>,
+        tables @ (versions, interest, index): Tables<'_>,
     ) -> Option<Current<'a>> {
         if self.is_tapped(key.topic()) {
             return None;
         }
         let here = interest.shard();
         let admission = admission(qos);
-        let may_speculate = qos == Qos::AtMostOnce && found.is_none() && !epochs.is_alone();
+        let may_speculate = qos == Qos::AtMostOnce && found.is_none() && !versions.is_alone();
         let only = may_speculate
-            .then(|| self.only_shard(key, epochs, interest))
+            .then(|| self.only_shard(key, versions, interest))
             .flatten();
         let only = only.filter(|_| !self.entries.admits(key.hash(), admission));
         let mut position = None;
@@ -38,7 +38,7 @@ impl RouteCache {
             }
             None => {
                 position = self.refresh(key, (found, admission), tables).ok()?;
-                if position.is_none() && !epochs.is_alone() {
+                if position.is_none() && !versions.is_alone() {
                     self.uncached.1.clear();
                     if self.uncached.0.shards.contains(here) {
                         self.match_uncached(key, index);
@@ -62,14 +62,14 @@ impl RouteCache {
     fn only_shard(
         &self,
         key: TopicKey<'_>,
-        epochs: &Epochs,
+        versions: &RouteVersions,
         interest: &Interest,
     ) -> Option<ShardId> {
         if self.prefetch.contains(key) {
             return None;
         }
         let mut summary = Summary::Empty;
-        let join = |bucket| summary = summary.join(epochs.summary(bucket));
+        let join = |bucket| summary = summary.join(versions.summary(bucket));
         for_each_bucket(key, interest.all_depths().1, self.seed, join);
         let Summary::Only(shard) = summary else {
             return None;
@@ -108,10 +108,10 @@ impl RouteCache {
         &mut self,
         key: TopicKey<'_>,
         (found, admission): (Option<usize>, Admission),
-        (epochs, interest, index): Tables<'_>,
+        (versions, interest, index): Tables<'_>,
     ) -> Result<Option<usize>, Stamp> {
         let here = interest.shard();
-        if epochs.is_alone() {
+        if versions.is_alone() {
             if found.is_some() || self.entries.admits(key.hash(), admission) {
                 let set_route = |it: &mut Cached| it.set_route_from(index, here);
                 return Ok(Some(self.update(key, found, index, set_route)));
@@ -120,21 +120,22 @@ impl RouteCache {
             return Ok(None);
         }
         let version = interest.everywhere_version();
-        if found.is_some_and(|position| self.entries.get(position).is_route_valid(epochs, version))
+        if found
+            .is_some_and(|position| self.entries.get(position).is_route_valid(versions, version))
         {
             return Ok(Some(self.update(key, found, index, |_| {})));
         }
         let own;
         let prefetched = self.prefetch.route(key);
-        let pending = if let Some(it) = prefetched.filter(|it| it.is_current(epochs, interest)) {
+        let pending = if let Some(it) = prefetched.filter(|it| it.is_current(versions, interest)) {
             it
         } else {
-            let stamp = Stamp::new(key, self.seed, epochs, interest);
-            if stamp.owners(epochs).any(|owner| owner != here) {
+            let stamp = Stamp::new(key, self.seed, versions, interest);
+            if stamp.owners(versions).any(|owner| owner != here) {
                 return Err(stamp);
             }
             // If a bucket comes into use meanwhile, the route is as of the stamp, and stale for the next message.
-            own = Pending::begin(key, stamp, epochs, interest);
+            own = PendingRoute::begin(key, stamp, versions, interest);
             &own
         };
         if found.is_some() || self.entries.admits(key.hash(), admission) {

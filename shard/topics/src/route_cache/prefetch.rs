@@ -3,18 +3,18 @@
 use wire_message::ShardId;
 
 use crate::query::{RouteQuery, TopicList};
-use crate::{Pending, TopicKey};
+use crate::{PendingRoute, TopicKey};
 
 /// The size in words of the Bloom filter that avoids most searches for absent topics.
 const FILTER_WORDS: usize = 32;
 
 /// The routes of topics that a client is about to publish on, in the order of its packets.
 ///
-/// Like a cached route, each is used only while its epochs are unchanged.
+/// Like a cached route, each is used only while its versions are unchanged.
 #[derive(Debug, Default)]
 pub struct Prefetch {
     topics: TopicList,
-    routes: Vec<Pending>,
+    routes: Vec<PendingRoute>,
     /// The index after the last route used.
     next: usize,
     filter: [u64; FILTER_WORDS],
@@ -35,7 +35,7 @@ impl Prefetch {
 
     /// Adds a topic and returns its index.
     #[inline]
-    pub fn push(&mut self, key: TopicKey<'_>, pending: Pending) -> usize {
+    pub fn push(&mut self, key: TopicKey<'_>, pending: PendingRoute) -> usize {
         let (word, bit) = filter_bit(key);
         self.filter[word] |= bit;
         self.topics.push(key);
@@ -51,14 +51,14 @@ impl Prefetch {
     }
 
     /// The topic's route, which counts as used, as do those before it.
-    pub(super) fn route(&mut self, key: TopicKey<'_>) -> Option<&Pending> {
+    pub(super) fn route(&mut self, key: TopicKey<'_>) -> Option<&PendingRoute> {
         let index = self.position(key)?;
         self.next = self.next.max(index + 1);
         Some(&self.routes[index])
     }
 
     /// The routes that have not been used.
-    pub(super) fn unused(&self) -> impl Iterator<Item = (TopicKey<'_>, &Pending)> {
+    pub(super) fn unused(&self) -> impl Iterator<Item = (TopicKey<'_>, &PendingRoute)> {
         (self.next..self.routes.len()).map(|index| (self.topics.key(index), &self.routes[index]))
     }
 

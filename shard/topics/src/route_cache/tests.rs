@@ -1,4 +1,4 @@
-//! Model tests of interest, epochs and route caches across several shards.
+//! Model tests of interest, versions and route caches across several shards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ const SEED: Seed = Seed(11);
 type Subscribed = (u8, u32, String);
 
 struct World {
-    epochs: Arc<Epochs>,
+    versions: Arc<RouteVersions>,
     shards: Vec<Shard>,
     model: BTreeMap<Subscribed, (SubscriptionId, Mark)>,
-    asked: Vec<(usize, String, Pending)>,
+    asked: Vec<(usize, String, PendingRoute)>,
 }
 
 struct Shard {
@@ -38,19 +38,19 @@ fn key(topic: &str) -> TopicKey<'_> {
 
 impl World {
     fn new(shards: u8) -> Self {
-        let epochs = Arc::new(Epochs::new(shards.into()));
+        let versions = Arc::new(RouteVersions::new(shards.into()));
         let limits = RouteCacheLimits {
             entries_max: 6,
             bytes_max: 1 << 20,
         };
         let shard = |id| Shard {
             index: Index::new(SEED),
-            interest: Interest::new(ShardId(id), SEED, Arc::clone(&epochs)),
+            interest: Interest::new(ShardId(id), SEED, Arc::clone(&versions)),
             cache: RouteCache::new(SEED, limits),
         };
         let shards = (0..shards).map(shard).collect();
         Self {
-            epochs,
+            versions,
             shards,
             model: BTreeMap::new(),
             asked: Vec::new(),
@@ -177,7 +177,7 @@ impl World {
             interest,
             cache,
         } = &mut self.shards[shard];
-        let pending = match cache.lookup(key(topic), &self.epochs, interest, index) {
+        let pending = match cache.lookup(key(topic), &self.versions, interest, index) {
             Lookup::Ask(pending) => pending,
             Lookup::Known { route, local } => {
                 let (route, local) = (route.clone(), local.to_vec());
@@ -199,7 +199,7 @@ impl World {
             interest,
             cache,
         } = &mut self.shards[shard];
-        let tables = (&*self.epochs, &*interest, &*index);
+        let tables = (&*self.versions, &*interest, &*index);
         let Some(current) = cache.current(
             topic.as_bytes(),
             tables,
@@ -223,10 +223,11 @@ impl World {
     fn prefetch(&mut self, shard: usize, topics: &[String]) {
         let mut prefetch = Prefetch::default();
         for key in topics.iter().map(|topic| key(topic)) {
-            if self.epochs.is_alone() || prefetch.contains(key) {
+            if self.versions.is_alone() || prefetch.contains(key) {
                 continue;
             }
-            let pending = Pending::new(key, SEED, &self.epochs, &self.shards[shard].interest);
+            let pending =
+                PendingRoute::new(key, SEED, &self.versions, &self.shards[shard].interest);
             let owners = *pending.owners();
             let place = prefetch.push(key, pending);
             for owner in owners.iter() {
@@ -434,8 +435,8 @@ fn a_filter_deeper_than_all_counters_is_not_missed() {
 
 #[test]
 fn the_cache_stays_within_its_bounds() {
-    let epochs = Epochs::new(1);
-    let interest = Interest::new(ShardId(0), SEED, Arc::new(Epochs::new(1)));
+    let versions = RouteVersions::new(1);
+    let interest = Interest::new(ShardId(0), SEED, Arc::new(RouteVersions::new(1)));
     let index = Index::new(SEED);
     for limits in [
         RouteCacheLimits {
@@ -454,12 +455,12 @@ fn the_cache_stays_within_its_bounds() {
         let mut cache = RouteCache::new(SEED, limits);
         for number in 0..100 {
             let topic = format!("t/{number}");
-            cache.lookup(key(&topic), &epochs, &interest, &index);
+            cache.lookup(key(&topic), &versions, &interest, &index);
             assert!(cache.len() <= limits.entries_max.max(1));
             assert!(cache.bytes() <= limits.bytes_max || cache.len() == 1);
             // The first topic is in use all the time, and stays.
             let before = cache.len();
-            cache.lookup(key("t/0"), &epochs, &interest, &index);
+            cache.lookup(key("t/0"), &versions, &interest, &index);
             assert!(cache.len() == before || limits.entries_max == 0);
         }
     }
@@ -467,8 +468,8 @@ fn the_cache_stays_within_its_bounds() {
 
 #[test]
 fn what_is_forgotten_takes_no_memory_and_is_found_again() {
-    let epochs = Epochs::new(1);
-    let interest = Interest::new(ShardId(0), SEED, Arc::new(Epochs::new(1)));
+    let versions = RouteVersions::new(1);
+    let interest = Interest::new(ShardId(0), SEED, Arc::new(RouteVersions::new(1)));
     let index = Index::new(SEED);
     let limits = RouteCacheLimits {
         entries_max: 100,
@@ -477,7 +478,7 @@ fn what_is_forgotten_takes_no_memory_and_is_found_again() {
     let mut cache = RouteCache::new(SEED, limits);
     let topics: Vec<_> = (0..20).map(|number| format!("t/{number}")).collect();
     for topic in &topics {
-        cache.lookup(key(topic), &epochs, &interest, &index);
+        cache.lookup(key(topic), &versions, &interest, &index);
     }
     for topic in topics.iter().step_by(3).chain(topics.iter().step_by(2)) {
         cache.forget(key(topic));
@@ -489,7 +490,7 @@ fn what_is_forgotten_takes_no_memory_and_is_found_again() {
     assert_eq!(cache.topic(key("t/0").hash()), None);
     assert_eq!(cache.topic(key("t/1").hash()), Some(key("t/1").topic()));
     for topic in &topics {
-        cache.lookup(key(topic), &epochs, &interest, &index);
+        cache.lookup(key(topic), &versions, &interest, &index);
     }
     assert_eq!(cache.len(), 20);
     for topic in &topics {

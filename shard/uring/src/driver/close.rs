@@ -47,8 +47,8 @@ impl Driver {
                 InFlight::Sending(_) => Some(Operation::Send),
             },
         ];
-        if let Some(outbox) = slot.queued.take() {
-            self.pool.recycle(outbox);
+        if let Some(output) = slot.queued.take() {
+            self.pool.recycle(output);
         }
         let SocketKey { index, generation } = socket;
         if self.backend.is_epoll() {
@@ -117,8 +117,8 @@ impl Driver {
         }
         let descriptor = slot.descriptor.take().ok_or(DetachError::Closed)?;
         let watch = slot.watch;
-        if let Some(outbox) = slot.queued.take() {
-            self.pool.recycle(outbox);
+        if let Some(output) = slot.queued.take() {
+            self.pool.recycle(output);
         }
         let SocketKey { index, generation } = socket;
         if self.backend.is_epoll() {

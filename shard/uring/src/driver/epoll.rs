@@ -148,8 +148,8 @@ impl Driver {
                 self.connect_completed(index, generation, error.map_or(0, |it| -errno(&it)));
             }
             InFlight::Idle => {}
-            InFlight::Sending(outbox) => {
-                let result = match send_nonblocking(descriptor.as_fd(), outbox) {
+            InFlight::Sending(output) => {
+                let result = match send_nonblocking(descriptor.as_fd(), output) {
                     Ok(bytes) => i32::try_from(bytes).expect("Linux sends less than 2 GiB at once"),
                     Err(errno) => -errno,
                 };

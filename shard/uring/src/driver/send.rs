@@ -8,15 +8,15 @@ use nix::sys::socket::{MsgFlags, send};
 
 use super::Driver;
 use crate::limits::CALLS_PER_FLUSH_MAX;
-use crate::outbox::Remaining;
+use crate::output::Remaining;
 use crate::slots::InFlight;
 use crate::token::{Operation, Token};
-use crate::{Event, Outbox, SendFailure, SendPath, SocketKey};
+use crate::{Event, OutputBuffer, SendFailure, SendPath, SocketKey};
 
 impl Driver {
-    /// Returns the socket's outbox, which the next [`Self::flush`] sends, or `None` for a stale
+    /// Returns the socket's output buffer, which the next [`Self::flush`] sends, or `None` for a stale
     /// key. `bytes` is a size hint: the minimum that the caller will write.
-    pub fn outbox(&mut self, socket: SocketKey, bytes: usize) -> Option<&mut Outbox> {
+    pub fn output(&mut self, socket: SocketKey, bytes: usize) -> Option<&mut OutputBuffer> {
         let slot = self.slots.open(socket)?;
         if !slot.dirty {
             slot.dirty = true;
@@ -38,7 +38,7 @@ impl Driver {
         };
         let queued = slot.queued.as_ref().map_or(0, |queued| queued.bytes());
         match &slot.in_flight {
-            InFlight::Sending(outbox) => queued + outbox.bytes(),
+            InFlight::Sending(output) => queued + output.bytes(),
             InFlight::Connecting(_) | InFlight::Idle => queued,
         }
     }
@@ -68,7 +68,7 @@ impl Driver {
     }
 
     /// Sends from the caller's buffer with one system call, unless the socket has earlier output. Returns the number of bytes
-    /// sent. The caller must put the rest into the [outbox](Self::outbox), whose send also reports any error.
+    /// sent. The caller must put the rest into the [output buffer](Self::output), whose send also reports any error.
     pub fn send_now(&mut self, socket: SocketKey, bytes: &[u8]) -> usize {
         let flags = MsgFlags::MSG_NOSIGNAL | MsgFlags::MSG_DONTWAIT;
         if let Some(slot) = self.slots.open(socket)
@@ -98,23 +98,23 @@ impl Driver {
             // The completion marks the socket dirty again.
             return;
         }
-        let Some(outbox) = slot.queued.take() else {
+        let Some(output) = slot.queued.take() else {
             return;
         };
         slot.last_send_kib =
-            u8::try_from(outbox.needed_capacity().div_ceil(1024)).unwrap_or(u8::MAX);
-        let Some(descriptor) = slot.descriptor.as_ref().filter(|_| !outbox.is_empty()) else {
-            self.pool.recycle(outbox);
+            u8::try_from(output.needed_capacity().div_ceil(1024)).unwrap_or(u8::MAX);
+        let Some(descriptor) = slot.descriptor.as_ref().filter(|_| !output.is_empty()) else {
+            self.pool.recycle(output);
             return;
         };
         let key = slot.key(index);
-        let mut outbox = outbox;
+        let mut output = output;
         if by_syscall {
-            match send_nonblocking(descriptor.as_fd(), &mut outbox) {
+            match send_nonblocking(descriptor.as_fd(), &mut output) {
                 Ok(0) | Err(libc::EAGAIN | libc::EINTR | libc::ENOBUFS) => {}
                 Ok(bytes) => {
-                    outbox.advance(bytes);
-                    let (tag, left) = (slot.tag, outbox.bytes());
+                    output.advance(bytes);
+                    let (tag, left) = (slot.tag, output.bytes());
                     self.events.push(Event::Sent {
                         socket: key,
                         tag,
@@ -122,12 +122,12 @@ impl Driver {
                         left,
                     });
                     if left == 0 {
-                        self.pool.recycle(outbox);
+                        self.pool.recycle(output);
                         return;
                     }
                 }
                 Err(errno) => {
-                    self.pool.recycle(outbox);
+                    self.pool.recycle(output);
                     let (tag, failure) = (slot.tag, SendFailure(errno));
                     self.events.push(Event::SendFailed {
                         socket: key,
@@ -138,12 +138,12 @@ impl Driver {
                 }
             }
         }
-        slot.in_flight = InFlight::Sending(outbox);
+        slot.in_flight = InFlight::Sending(output);
         self.in_flight += 1;
         self.push_send(key);
     }
 
-    /// Queues a send for the remainder of the socket's in-flight outbox.
+    /// Queues a send for the remainder of the socket's in-flight output buffer.
     fn push_send(&mut self, key: SocketKey) {
         if self.backend.is_epoll() {
             return self.register(key);
@@ -151,15 +151,15 @@ impl Driver {
         let Some(slot) = self.slots.open(key) else {
             return;
         };
-        let (InFlight::Sending(outbox), Some(descriptor)) = (&mut slot.in_flight, &slot.descriptor)
+        let (InFlight::Sending(output), Some(descriptor)) = (&mut slot.in_flight, &slot.descriptor)
         else {
-            unreachable!("a send needs an open socket and an in-flight outbox");
+            unreachable!("a send needs an open socket and an in-flight output");
         };
-        let entry = entry(Fd(descriptor.as_raw_fd()), outbox);
+        let entry = entry(Fd(descriptor.as_raw_fd()), output);
         let token = Token::new(Operation::Send, key.index, key.generation);
-        // SAFETY: the entry references the boxed outbox (its buffer, shared bytes and iovecs),
+        // SAFETY: the entry references the boxed output buffer (its copied bytes, shared bytes and iovecs),
         // which the slot keeps unchanged until the entry completes. A dropped driver waits for the
-        // completion or leaks the outbox.
+        // completion or leaks the output buffer.
         unsafe { self.backend.push(&entry.user_data(token.encode())) };
     }
 
@@ -167,31 +167,31 @@ impl Driver {
         let Some(slot) = self.slots.current(index, generation) else {
             return;
         };
-        let InFlight::Sending(mut outbox) = core::mem::take(&mut slot.in_flight) else {
-            unreachable!("a completed send has an in-flight outbox");
+        let InFlight::Sending(mut output) = core::mem::take(&mut slot.in_flight) else {
+            unreachable!("a completed send has an in-flight output");
         };
         let (key, tag) = (slot.key(index), slot.tag);
         let taken = match usize::try_from(result) {
             Ok(bytes) => bytes,
             Err(_) if result == -libc::EINTR || result == -libc::EAGAIN => 0,
-            Err(_) => return self.send_failed(key, tag, outbox, -result),
+            Err(_) => return self.send_failed(key, tag, output, -result),
         };
-        outbox.advance(taken);
+        output.advance(taken);
         if self.slots.open(key).is_none() {
             // The socket is closing, so discard the remainder.
-            self.finish_send(index, outbox);
+            self.finish_send(index, output);
             return;
         }
         let slot = self.slots.open(key).expect("the socket is open");
-        let left = outbox.bytes() + slot.queued.as_ref().map_or(0, |queued| queued.bytes());
+        let left = output.bytes() + slot.queued.as_ref().map_or(0, |queued| queued.bytes());
         self.events.push(Event::Sent {
             socket: key,
             tag,
             bytes: taken,
             left,
         });
-        if !outbox.is_empty() {
-            slot.in_flight = InFlight::Sending(outbox);
+        if !output.is_empty() {
+            slot.in_flight = InFlight::Sending(output);
             self.push_send(key);
             return;
         }
@@ -199,10 +199,10 @@ impl Driver {
             slot.dirty = true;
             self.dirty.push(index);
         }
-        self.finish_send(index, outbox);
+        self.finish_send(index, output);
     }
 
-    fn send_failed(&mut self, key: SocketKey, tag: u64, outbox: Box<Outbox>, errno: i32) {
+    fn send_failed(&mut self, key: SocketKey, tag: u64, output: Box<OutputBuffer>, errno: i32) {
         if let Some(slot) = self.slots.open(key) {
             // Data queued after the failed send cannot be sent either.
             if let Some(queued) = slot.queued.take() {
@@ -214,18 +214,18 @@ impl Driver {
                 failure: SendFailure(errno),
             });
         }
-        self.finish_send(key.index, outbox);
+        self.finish_send(key.index, output);
     }
 
-    fn finish_send(&mut self, index: u32, outbox: Box<Outbox>) {
+    fn finish_send(&mut self, index: u32, output: Box<OutputBuffer>) {
         self.in_flight -= 1;
-        self.pool.recycle(outbox);
+        self.pool.recycle(output);
         self.free_if_done(index);
     }
 }
 
-fn entry(descriptor: Fd, outbox: &mut Outbox) -> squeue::Entry {
-    match outbox.remaining() {
+fn entry(descriptor: Fd, output: &mut OutputBuffer) -> squeue::Entry {
+    match output.remaining() {
         Remaining::Contiguous(bytes, length) => {
             // More than 4 GiB in one buffer follows in the next send.
             let length = u32::try_from(length).unwrap_or(u32::MAX);
@@ -245,17 +245,17 @@ fn entry(descriptor: Fd, outbox: &mut Outbox) -> squeue::Entry {
 /// Sends with one non-blocking system call. Returns the byte count or the errno.
 pub(super) fn send_nonblocking(
     descriptor: BorrowedFd<'_>,
-    outbox: &mut Outbox,
+    output: &mut OutputBuffer,
 ) -> Result<usize, i32> {
     let flags = libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
     let descriptor = descriptor.as_raw_fd();
-    let result = match outbox.remaining() {
+    let result = match output.remaining() {
         Remaining::Contiguous(bytes, length) => {
-            // SAFETY: `bytes` and `length` describe the outbox's buffer, borrowed through the call.
+            // SAFETY: `bytes` and `length` describe the output buffer, borrowed through the call.
             unsafe { libc::send(descriptor, bytes.cast(), length, flags) }
         }
         Remaining::Vectored(header) => {
-            // SAFETY: `header` and its iovecs belong to the outbox, which is borrowed for the call.
+            // SAFETY: `header` and its iovecs belong to the output buffer, which is borrowed for the call.
             unsafe { libc::sendmsg(descriptor, header, flags) }
         }
     };
@@ -283,10 +283,10 @@ mod tests {
         let (near, _far) = UnixStream::pair().unwrap();
         let socket = driver.attach_unwatched(near.into(), 0).unwrap();
         for _ in 0..20 {
-            driver.outbox(socket, 4000).unwrap().push(&[0; 4000]);
+            driver.output(socket, 4000).unwrap().push(&[0; 4000]);
         }
         driver.flush_socket(socket);
         assert_eq!(driver.queued_bytes(socket), 0);
-        assert!(driver.outbox(socket, 4000).unwrap().capacity() >= 80_000);
+        assert!(driver.output(socket, 4000).unwrap().capacity() >= 80_000);
     }
 }

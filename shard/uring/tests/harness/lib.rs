@@ -133,7 +133,7 @@ fn echo(driver: &mut Driver, event: Event) {
             let mut bytes = Vec::new();
             let open = receive_all(driver, socket, &mut bytes);
             if !bytes.is_empty() {
-                driver.outbox(socket, bytes.len()).unwrap().push(&bytes);
+                driver.output(socket, bytes.len()).unwrap().push(&bytes);
             }
             if !open {
                 driver.close(socket);

@@ -10,7 +10,7 @@ use wire_mqtt::{Connect, ReasonCode, Subscribe};
 use super::events::EventClient;
 use super::{Tap, describe};
 use crate::clients::rewrite::split_prefix;
-use crate::clients::{Clients, Pending};
+use crate::clients::{Clients, PendingPacket};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::{RuleEffects, RuleOptions, RuleReport, RuleRunner};
 use crate::settings::RewriteAction;
@@ -258,7 +258,7 @@ impl Clients {
         let Some(connection) = self.connections.get(key) else {
             return;
         };
-        if self.pending(key).is_some_and(Pending::has_replies) {
+        if self.pending(key).is_some_and(PendingPacket::has_replies) {
             return;
         }
         let client = Client {

@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 
 use cluster_link::Peer;
 use cluster_link::link::{BarrierRequest, Rpc};
-use shard_topics::Epochs;
+use shard_topics::RouteVersions;
 use store_model::UnixMillis;
 use wire_message::{Instant, ShardId};
 
 use super::members::Members;
-use super::rpc::Outbox;
+use super::rpc::RpcSender;
 use crate::interface::{Address, Outputs, RequestId};
 
 /// How long a barrier waits for a node that is up according to gossip but sends nothing to any
@@ -90,7 +90,7 @@ impl Barriers {
         &mut self,
         context: BarrierContext<'_>,
         wall: UnixMillis,
-        outbox: &mut Outbox<'_>,
+        sender: &mut RpcSender<'_>,
         out: &mut Outputs,
     ) -> bool {
         let now = context.now;
@@ -105,7 +105,7 @@ impl Barriers {
         self.missing = context.participants();
         let has_remote = self.missing.iter().any(|it| it.node.is_some());
         self.begun_at = has_remote.then_some(now);
-        self.send(now, outbox, out);
+        self.send(now, sender, out);
         true
     }
 
@@ -127,10 +127,10 @@ impl Barriers {
     pub(super) fn retry(
         &mut self,
         context: BarrierContext<'_>,
-        outbox: &mut Outbox<'_>,
+        sender: &mut RpcSender<'_>,
         out: &mut Outputs,
     ) -> bool {
-        let BarrierContext { epochs, now, .. } = context;
+        let BarrierContext { versions, now, .. } = context;
         if now.since(self.since) < TIMEOUT {
             return false;
         }
@@ -138,10 +138,11 @@ impl Barriers {
         let participants = context.participants();
         self.missing.retain(|from| {
             let node = from.node;
-            participants.contains(from) && node.is_none_or(|peer| is_peer_active(epochs, peer, now))
+            participants.contains(from)
+                && node.is_none_or(|peer| is_peer_active(versions, peer, now))
         });
         // The request is lost if there was no connection to the node then.
-        self.send(now, outbox, out);
+        self.send(now, sender, out);
         true
     }
 
@@ -154,11 +155,11 @@ impl Barriers {
         })
     }
 
-    fn send(&mut self, now: Instant, outbox: &mut Outbox<'_>, out: &mut Outputs) {
+    fn send(&mut self, now: Instant, sender: &mut RpcSender<'_>, out: &mut Outputs) {
         self.since = now;
         let number = self.number;
         for to in &self.missing {
-            outbox.send(*to, Rpc::BarrierRequest(BarrierRequest { number }), out);
+            sender.send(*to, Rpc::BarrierRequest(BarrierRequest { number }), out);
         }
     }
 }
@@ -167,15 +168,19 @@ impl Barriers {
 #[derive(Clone, Copy)]
 pub(super) struct BarrierContext<'a> {
     members: &'a Members,
-    epochs: &'a Epochs,
+    versions: &'a RouteVersions,
     now: Instant,
 }
 
 impl<'a> BarrierContext<'a> {
-    pub(super) const fn new(members: &'a Members, epochs: &'a Epochs, now: Instant) -> Self {
+    pub(super) const fn new(
+        members: &'a Members,
+        versions: &'a RouteVersions,
+        now: Instant,
+    ) -> Self {
         Self {
             members,
-            epochs,
+            versions,
             now,
         }
     }
@@ -184,13 +189,13 @@ impl<'a> BarrierContext<'a> {
     /// which may be sending their backlog.
     pub(super) fn participants(self) -> BTreeSet<Address> {
         let nodes = self.members.linked().iter();
-        let active = nodes.filter(|peer| is_peer_active(self.epochs, *peer, self.now));
+        let active = nodes.filter(|peer| is_peer_active(self.versions, *peer, self.now));
         let active = active.flat_map(|peer| self.members.shards_of(peer));
         self.members.others().into_iter().chain(active).collect()
     }
 }
 
 /// Whether a node has sent frames recently, or a local shard is still processing them.
-pub(super) fn is_peer_active(epochs: &Epochs, peer: Peer, now: Instant) -> bool {
-    now.since(epochs.heard_at(peer)) < TIMEOUT
+pub(super) fn is_peer_active(versions: &RouteVersions, peer: Peer, now: Instant) -> bool {
+    now.since(versions.heard_at(peer)) < TIMEOUT
 }

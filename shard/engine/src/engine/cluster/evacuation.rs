@@ -13,7 +13,7 @@ use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use self::connection_count::ConnectionCount;
-use super::rpc::Outbox;
+use super::rpc::RpcSender;
 use crate::engine::Engine;
 use crate::interface::{Address, Evacuation, Outputs};
 use crate::key::ConnectionKey;
@@ -120,8 +120,8 @@ impl Engine {
             }
             Stage::Counting(_) | Stage::Paused(_) => {
                 let members = &self.cluster.members;
-                let outbox = &mut Outbox::new(members, &mut self.rings);
-                progress.advance_count(own, members, outbox, now, out);
+                let sender = &mut RpcSender::new(members, &mut self.rings);
+                progress.advance_count(own, members, sender, now, out);
             }
         }
     }

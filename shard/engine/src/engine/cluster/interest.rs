@@ -12,7 +12,7 @@ use shard_replication::Stamp;
 use wire_message::{Instant, ShardId};
 
 use super::barrier::AfterBarrier;
-use super::rpc::Outbox;
+use super::rpc::RpcSender;
 use crate::engine::Engine;
 use crate::interface::{Address, InterestUpdate, Outputs, PeerIncarnation};
 
@@ -60,8 +60,8 @@ impl Engine {
     /// interest updates.
     pub fn reconnected(&mut self, peer: Peer, out: &mut Outputs) {
         self.interest_sync().announce_interest(out);
-        let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
-        self.cluster.scans.send_digests(peer, outbox, out);
+        let sender = &mut RpcSender::new(&self.cluster.members, &mut self.rings);
+        self.cluster.scans.send_digests(peer, sender, out);
         self.interest_sync().request_node_interest(peer, out);
         self.restart_replica_repair(peer);
     }
@@ -160,11 +160,11 @@ impl Engine {
     /// Continues the scans that answer other nodes, for a bounded number of filters.
     pub(crate) fn scan_interest(&mut self, out: &mut Outputs) {
         self.interest_sync().announce_interest(out);
-        let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+        let sender = &mut RpcSender::new(&self.cluster.members, &mut self.rings);
         let now = self.clients.now;
         self.cluster
             .scans
-            .scan(self.router.interest(), outbox, now, out);
+            .scan(self.router.interest(), sender, now, out);
     }
 
     #[inline]

@@ -143,7 +143,7 @@ impl Engine {
     pub fn enable_replication(&mut self, settings: ReplicationSettings) {
         let (info, node) = (&self.info, settings.member.node);
         assert!(
-            info.store.is_some() && info.epochs.is_in_cluster(),
+            info.store.is_some() && info.versions.is_in_cluster(),
             "replication needs a store and a cluster"
         );
         assert!(

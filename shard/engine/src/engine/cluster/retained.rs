@@ -29,7 +29,7 @@ use wire_message::{Instant, Message, Seed, TopicRef};
 use self::anti_entropy::AntiEntropy;
 use self::read_through::ReadThrough;
 use super::members::Members;
-use super::rpc::Outbox;
+use super::rpc::RpcSender;
 use crate::interface::{Address, Outputs};
 use crate::limits::REMOVALS_MAX;
 use crate::metrics::Counters;
@@ -47,7 +47,7 @@ struct Share {
 
 /// The last write to a topic: a message or a tombstone.
 #[derive(Clone, Debug)]
-struct Replica {
+struct TopicReplica {
     stamp: LwwTimestamp,
     /// Without a payload it is a tombstone, and expires when that is dropped.
     message: Arc<Message>,
@@ -61,7 +61,7 @@ pub(super) struct Replicas {
     own: Share,
     seed: Seed,
     /// By position. Of two topics with one hash only the later is known to other nodes.
-    entries: BTreeMap<u64, Replica>,
+    entries: BTreeMap<u64, TopicReplica>,
     /// Positions of tombstones, by expiry.
     tombstones: BTreeSet<(Instant, u64)>,
     /// One digest per owned slice, in order. Allocated on the first write.
@@ -83,7 +83,7 @@ pub(crate) struct Replicator<'a> {
     pub(super) members: &'a Members,
     /// Nodes that this shard does not reach.
     pub(super) away: PeerSet,
-    pub(super) outbox: Outbox<'a>,
+    pub(super) sender: RpcSender<'a>,
     /// The messages that subscribers get.
     pub(super) retained: &'a mut Retained,
     pub(super) settings: &'a RetainedSettings,
@@ -136,7 +136,7 @@ impl Share {
     }
 }
 
-impl Replica {
+impl TopicReplica {
     const fn new(stamp: LwwTimestamp, message: Arc<Message>) -> Self {
         Self {
             stamp,
@@ -159,7 +159,7 @@ impl Replicas {
     /// Creates the empty state, or returns `None` on a standalone broker.
     pub(super) fn new(info: &ShardInfo) -> Option<Box<Self>> {
         let own = Share::new(info.shard.index(), info.shards)?;
-        info.epochs.is_in_cluster().then(|| {
+        info.versions.is_in_cluster().then(|| {
             Box::new(Self {
                 own,
                 seed: info.seed,
@@ -206,7 +206,7 @@ impl Replicas {
         known.is_none_or(|known| known.stamp < stamp)
     }
 
-    fn put(&mut self, position: u64, replica: Replica) {
+    fn put(&mut self, position: u64, replica: TopicReplica) {
         self.remove(position);
         self.latest = self.latest.max(replica.stamp.time);
         self.toggle_digest(position, replica.stamp);
@@ -217,7 +217,7 @@ impl Replicas {
         self.entries.insert(position, replica);
     }
 
-    fn remove(&mut self, position: u64) -> Option<Replica> {
+    fn remove(&mut self, position: u64) -> Option<TopicReplica> {
         let replica = self.entries.remove(&position)?;
         self.toggle_digest(position, replica.stamp);
         if replica.is_tombstone() {
@@ -240,7 +240,7 @@ impl Replicas {
     }
 
     /// Removes the first tombstone if it has expired or the limit is exceeded.
-    fn drop_tombstone(&mut self, now: Instant) -> Option<Replica> {
+    fn drop_tombstone(&mut self, now: Instant) -> Option<TopicReplica> {
         let (end, position) = *self.tombstones.first()?;
         let is_surplus = self.tombstones.len() > self.tombstones_max();
         if end > now && !is_surplus {
@@ -277,7 +277,7 @@ impl Replicas {
     }
 
     /// The replicas in a slice after a position.
-    fn slice(&self, slice: u16, after: Option<u64>) -> impl Iterator<Item = (u64, &Replica)> {
+    fn slice(&self, slice: u16, after: Option<u64>) -> impl Iterator<Item = (u64, &TopicReplica)> {
         let first = u64::from(slice) << 48;
         let last = first | u64::MAX >> 16;
         let from = after.map_or(first, |after| after.clamp(first, last));

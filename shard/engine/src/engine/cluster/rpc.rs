@@ -14,12 +14,12 @@ use crate::key::InboundLinkKey;
 use crate::routing::Rings;
 
 /// Lets a component send to other shards. It never handles an RPC itself, so it is not re-entrant.
-pub(crate) struct Outbox<'a> {
+pub(crate) struct RpcSender<'a> {
     members: &'a Members,
     rings: &'a mut Rings,
 }
 
-impl<'a> Outbox<'a> {
+impl<'a> RpcSender<'a> {
     pub(super) const fn new(members: &'a Members, rings: &'a mut Rings) -> Self {
         Self { members, rings }
     }
@@ -75,7 +75,7 @@ impl Engine {
         if to == self.own_address() {
             self.handle_rpc(to, rpc, now, out);
         } else {
-            Outbox::new(&self.cluster.members, &mut self.rings).send(to, rpc, out);
+            RpcSender::new(&self.cluster.members, &mut self.rings).send(to, rpc, out);
         }
     }
 
@@ -155,12 +155,12 @@ impl Engine {
 
     pub(super) fn tick_barriers(&mut self, now: Instant, out: &mut Outputs) {
         let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
-        let context = BarrierContext::new(members, &self.info.epochs, now);
+        let context = BarrierContext::new(members, &self.info.versions, now);
         if barriers.is_idle() {
             if barriers.has_next() {
                 self.begin_barrier(now, out);
             }
-        } else if barriers.retry(context, &mut Outbox::new(members, &mut self.rings), out) {
+        } else if barriers.retry(context, &mut RpcSender::new(members, &mut self.rings), out) {
             self.end_barrier(now, out);
         }
     }
@@ -188,9 +188,9 @@ impl Engine {
         // Interest changes must precede the barrier.
         self.interest_sync().announce_interest(out);
         let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
-        let context = BarrierContext::new(members, &self.info.epochs, now);
-        let outbox = &mut Outbox::new(members, &mut self.rings);
-        let has_begun = barriers.begin(context, self.info.clock.at(now), outbox, out);
+        let context = BarrierContext::new(members, &self.info.versions, now);
+        let sender = &mut RpcSender::new(members, &mut self.rings);
+        let has_begun = barriers.begin(context, self.info.clock.at(now), sender, out);
         if has_begun {
             self.end_barrier(now, out);
         }

@@ -4,7 +4,7 @@ use wire_message::ClientId;
 use wire_mqtt::{Connect, ReasonCode, UserProperties};
 
 use crate::access::{AuthDecision, CredentialKind, Granted, Principal, TransportInfo};
-use crate::clients::{Authorization, Clients, Pending, Tenancy, Wait, limit};
+use crate::clients::{Authorization, Clients, PendingPacket, Tenancy, Wait, limit};
 use crate::engine::admin::Tracer;
 use crate::engine::authorize::AclHandler;
 use crate::interface::{ControlOutput, Credentials, DeniedAction, DenyReason, Outputs};
@@ -308,7 +308,8 @@ impl AuthHandler<'_> {
     /// is exempt, since most of its cost is paid.
     fn refuses_for_overload(&mut self, key: ConnectionKey) -> bool {
         let pending = self.clients.pending(key);
-        let is_refused = self.clients.is_overloaded() && !pending.is_some_and(Pending::has_replies);
+        let is_refused =
+            self.clients.is_overloaded() && !pending.is_some_and(PendingPacket::has_replies);
         self.clients.counters.client_overload_refused += u64::from(is_refused);
         is_refused
     }

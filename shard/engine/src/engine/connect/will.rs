@@ -119,7 +119,7 @@ impl WillHandler<'_> {
         };
         let Some(will) = session.will() else { return };
         let (message, journal) = (will.message_at(now), self.clients.store.journal());
-        let is_needed = (message.retain || self.info.epochs.is_in_cluster())
+        let is_needed = (message.retain || self.info.versions.is_in_cluster())
             && !session.is_stored()
             && !session.expiry.outlives_connection()
             && session

@@ -197,7 +197,7 @@ impl Engine {
         let id = self.router.index().group_by_hash(pick.hash)?;
         let group = self.router.index().group(id);
         // With a single shard, routes do not track which members are online, and no other shard could take the message.
-        if group.online() == 0 && pick.online && !self.info.epochs.is_alone() {
+        if group.online() == 0 && pick.online && !self.info.versions.is_alone() {
             return None;
         }
         let strategy = self.clients.settings.shared.strategy_of(group.name());

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use cluster_link::link::Rpc;
-use shard_topics::{GroupRoute, Pending};
+use shard_topics::{GroupRoute, PendingRoute};
 use store_model::Answer;
 use wire_message::{Instant, ShardId};
 
@@ -60,7 +60,7 @@ impl Engine {
     ///
     /// Offline members count, since the session may expire before its client returns. Without a
     /// `route`, only this shard is considered.
-    pub(super) fn has_other_member(&self, group: u64, route: Option<&Pending>) -> bool {
+    pub(super) fn has_other_member(&self, group: u64, route: Option<&PendingRoute>) -> bool {
         if let Some(route) = route {
             let mut groups = route.route().groups.iter();
             let found = groups.find(|found| found.hash == group);

@@ -52,7 +52,7 @@ impl StoredPublisher<'_> {
         let key = self.internal.push_deduplicated(message, dedup, cleanup);
         if self.info.store.is_some_and(|first| number < first) {
             self.read_dedup_records(key);
-        } else if !self.info.epochs.is_alone() {
+        } else if !self.info.versions.is_alone() {
             self.publish_when_durable(key);
         } else {
             // On a single shard, the deliveries cannot become durable before the message.

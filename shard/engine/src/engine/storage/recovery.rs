@@ -219,7 +219,7 @@ impl Engine {
 
     /// Restores a retained message. Call it on the owner of its topic.
     pub fn restore_retained(&mut self, stored: StoredRetained, now: Instant) {
-        if self.info.epochs.is_in_cluster() {
+        if self.info.versions.is_in_cluster() {
             self.replicate(now, |it| it.restore(stored));
             return;
         }

@@ -225,7 +225,7 @@ impl Engine {
 
     /// Stores or replicates a retained message. An empty payload deletes it.
     fn write_retained(&mut self, message: &Arc<Message>, now: Instant) {
-        if self.info.epochs.is_in_cluster() {
+        if self.info.versions.is_in_cluster() {
             self.write_replica(message, now);
         } else if self.clients.store.journal().is_on() {
             let operation = if message.payload().is_empty() {
@@ -310,7 +310,7 @@ impl Engine {
             expired.push(Arc::clone(message));
         });
         for message in expired {
-            if self.info.epochs.is_in_cluster() {
+            if self.info.versions.is_in_cluster() {
                 self.replicate(now, |it| it.expire(&message));
             } else if self.clients.store.journal().is_on() {
                 let topic = message.topic().to_owned();

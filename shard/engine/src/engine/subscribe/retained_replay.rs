@@ -56,7 +56,7 @@ impl ReplayHandler<'_> {
             return;
         };
         let is_stored = session.is_stored();
-        let is_ahead = self.info.epochs.is_in_cluster();
+        let is_ahead = self.info.versions.is_in_cluster();
         let replays = session.replays_or_default();
         replays.remove(id);
         replays.push(RetainedReplay {

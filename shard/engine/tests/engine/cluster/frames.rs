@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::interest::Delta;
-use cluster_link::link::{BarrierRequest, Content, Digests, Payload, Replica, Replicas, Rpc};
+use cluster_link::link::{
+    BarrierRequest, Content, Digests, Payload, Replicas, RetainedReplica, Rpc,
+};
 use shard_engine::limits::SCANNED_FILTERS_MAX;
 use shard_engine::{
     Address, ConnectionKey, Engine, InboundLinkKey, Input, InterestUpdate, ListenerId, Next,
     Output, Outputs, PeerIncarnation, RingMessage, RpcEnvelope, Settings, ShardInfo,
 };
-use shard_topics::{Epochs, TopicKey};
+use shard_topics::{RouteVersions, TopicKey};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Qos, ShardId};
 use wire_mqtt::Version;
@@ -56,7 +58,7 @@ impl Node {
             shard: ShardId(0),
             shards: 1,
             seed: SEED,
-            epochs: Arc::new(Epochs::in_cluster(1)),
+            versions: Arc::new(RouteVersions::in_cluster(1)),
             clock: CLOCK,
             store: None,
             rng_seed: 1,
@@ -353,7 +355,7 @@ fn an_expiring_tombstone_is_not_replicated() {
     };
     for (life_ms, is_known) in [(0, false), (1, true)] {
         let mut node = Node::new();
-        let removed = Replica {
+        let removed = RetainedReplica {
             topic: "t".into(),
             properties: Vec::new(),
             payload: Vec::new(),

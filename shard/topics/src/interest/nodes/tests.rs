@@ -6,24 +6,24 @@ use cluster_link::interest::{Announcer, FilterScan};
 use wire_message::{Seed, ShardSet, ShareGroup, TopicRef};
 
 use super::*;
-use crate::{Epochs, Mark, Pending, Presence, Route, TopicKey, node_shard};
+use crate::{Mark, PendingRoute, Presence, Route, RouteVersions, TopicKey, node_shard};
 
 const SEED: Seed = Seed(5);
 const PEER: Peer = Peer(2);
 
-/// The shards of a node, and their epochs.
+/// The shards of a node, and their versions.
 struct Node {
     shards: Vec<Interest>,
-    epochs: Arc<Epochs>,
+    versions: Arc<RouteVersions>,
 }
 
 impl Node {
     fn new(shards: u8) -> Self {
-        let epochs = Arc::new(Epochs::in_cluster(shards.into()));
-        let shard = |shard| Interest::new(ShardId(shard), SEED, Arc::clone(&epochs));
+        let versions = Arc::new(RouteVersions::in_cluster(shards.into()));
+        let shard = |shard| Interest::new(ShardId(shard), SEED, Arc::clone(&versions));
         Self {
             shards: (0..shards).map(shard).collect(),
-            epochs,
+            versions,
         }
     }
 
@@ -58,7 +58,7 @@ impl Node {
     /// The whole route of a topic, as shard 0 learns it.
     fn route(&self, topic: &str) -> Route {
         let key = TopicKey::new(TopicRef::new(topic).expect("valid"), SEED);
-        let mut pending = Pending::new(key, SEED, &self.epochs, &self.shards[0]);
+        let mut pending = PendingRoute::new(key, SEED, &self.versions, &self.shards[0]);
         for owner in pending.owners().iter() {
             pending.merge(owner, self.shards[owner.index()].answer(key));
         }
@@ -196,12 +196,12 @@ fn a_change_on_another_node_makes_routes_stale() {
     }
     let topic = TopicKey::new(TopicRef::new("a/b").expect("valid"), SEED);
     let owner = topic.owner(2).index();
-    let before = node.epochs.load(topic.bucket());
+    let before = node.versions.load(topic.bucket());
     let mut announcer = Announcer::default();
     announcer.change(true, InterestEntry::Exact(truncate_hash(topic.hash())));
     let delta = announcer.flush().expect("something changed");
     assert!(!node.shards[owner].apply_delta(PEER, ShardId(0), &delta));
-    assert_ne!(node.epochs.load(topic.bucket()), before);
+    assert_ne!(node.versions.load(topic.bucket()), before);
     assert!(node.route("a/b").shards.contains(node_shard(PEER, 2)));
 }
 
@@ -325,10 +325,10 @@ fn the_fallback_of_the_publisher_or_the_owner_is_in_the_route() {
     let (some, empty) = (ShardSet::one(node_shard(PEER, 2)), ShardSet::default());
     for shard in 0..2 {
         for (fallback, is_same) in [(some, false), (some, true), (empty, false)] {
-            let mut earlier = Pending::new(key(topic), SEED, &node.epochs, &node.shards[0]);
+            let mut earlier = PendingRoute::new(key(topic), SEED, &node.versions, &node.shards[0]);
             earlier.merge(ShardId(1), node.shards[1].answer(key(topic)));
             node.shards[shard].set_fallback(fallback);
-            assert_eq!(earlier.is_current(&node.epochs, &node.shards[0]), is_same);
+            assert_eq!(earlier.is_current(&node.versions, &node.shards[0]), is_same);
             let route = node.route(topic);
             assert_eq!((route.shards, route.persistent), (fallback, fallback));
             assert!(node.route("$SYS/x").is_empty());

@@ -11,12 +11,12 @@ use super::*;
 const HEADER: &[u8] = b"head";
 
 /// A map in a temporary directory.
-struct Replica {
+struct MapReplica {
     map: LwwMap,
     folder: TempDir,
 }
 
-impl Replica {
+impl MapReplica {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let map = open(&folder);
@@ -100,7 +100,7 @@ fn open(folder: &TempDir) -> LwwMap {
 
 #[test]
 fn a_write_reaches_every_replica_and_is_not_resent() {
-    let [one, two, three] = [Replica::new(), Replica::new(), Replica::new()];
+    let [one, two, three] = [MapReplica::new(), MapReplica::new(), MapReplica::new()];
     one.set("a", Some("1"));
     one.set("b", Some("1"));
     two.set("a", Some("2"));
@@ -135,7 +135,7 @@ fn a_write_reaches_every_replica_and_is_not_resent() {
 #[test]
 fn the_last_writer_wins_in_any_replication_order() {
     for order in [true, false] {
-        let [one, two] = [Replica::new(), Replica::new()];
+        let [one, two] = [MapReplica::new(), MapReplica::new()];
         one.set("a", Some("early"));
         two.pull(&one);
         one.set("a", None);
@@ -153,7 +153,7 @@ fn the_last_writer_wins_in_any_replication_order() {
 
 #[test]
 fn expiry_does_not_override_a_newer_write() {
-    let [one, two] = [Replica::new(), Replica::new()];
+    let [one, two] = [MapReplica::new(), MapReplica::new()];
     one.set("ban", Some("until noon"));
     two.pull(&one);
     two.set("ban", Some("until night"));
@@ -173,11 +173,11 @@ fn legacy_entries_are_replicated_and_lose_conflicts() {
     let entries = entries.map(|(key, text)| (key.as_bytes(), Some(text.as_bytes())));
     table.change(entries).expect("written");
     drop(table);
-    let old = Replica {
+    let old = MapReplica {
         map: open(&folder),
         folder,
     };
-    let new = Replica::new();
+    let new = MapReplica::new();
     new.set("a", Some("new"));
     assert_eq!((new.pull(&old), old.pull(&new)), (2, 1));
     assert_eq!(
@@ -188,7 +188,7 @@ fn legacy_entries_are_replicated_and_lose_conflicts() {
 
 #[test]
 fn large_change_sets_are_sent_in_batches() {
-    let [one, two] = [Replica::new(), Replica::new()];
+    let [one, two] = [MapReplica::new(), MapReplica::new()];
     let keys: Vec<String> = (0..=BATCH_CHANGES_MAX)
         .map(|number| number.to_string())
         .collect();
@@ -208,7 +208,7 @@ fn large_change_sets_are_sent_in_batches() {
 
 #[test]
 fn a_write_notifies_subscribers() {
-    let replica = Replica::new();
+    let replica = MapReplica::new();
     let mut positions = replica.map.positions();
     assert!(!positions.has_changed().expect("open"));
     replica.set("a", Some("1"));
@@ -218,7 +218,7 @@ fn a_write_notifies_subscribers() {
 /// For example, a machine that is restored from yesterday's disk snapshot.
 #[test]
 fn a_rolled_back_replica_resynchronizes_in_both_directions() {
-    let [one, two] = [Replica::new(), Replica::new()];
+    let [one, two] = [MapReplica::new(), MapReplica::new()];
     one.set("a", Some("1"));
     two.set("b", Some("1"));
     assert_eq!((two.pull(&one), one.pull(&two)), (1, 1));
@@ -250,7 +250,7 @@ fn a_rolled_back_replica_resynchronizes_in_both_directions() {
 
 #[test]
 fn invalid_remote_changes_are_dropped() {
-    let replica = Replica::new();
+    let replica = MapReplica::new();
     replica.set("a", Some("1"));
     let change = |key: &[u8], text: Option<&str>, time| Change {
         key: key.to_vec(),

@@ -8,7 +8,7 @@ use wire_message::Instant;
 
 use super::{Evacuator, RETRY_INTERVAL, Stage};
 use crate::engine::cluster::members::Members;
-use crate::engine::cluster::rpc::Outbox;
+use crate::engine::cluster::rpc::RpcSender;
 use crate::interface::{Address, Outputs};
 
 /// How long to wait for replies. Without all of them this node's share is unknown, and rebalancing ends.
@@ -34,7 +34,7 @@ impl Evacuator {
         &mut self,
         own: u64,
         members: &Members,
-        outbox: &mut Outbox<'_>,
+        sender: &mut RpcSender<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -47,7 +47,7 @@ impl Evacuator {
             }
             if now.since(count.requested_at) >= RETRY_INTERVAL {
                 count.requested_at = now;
-                count.send_requests(outbox, out);
+                count.send_requests(sender, out);
             }
         } else {
             let count = ConnectionCount {
@@ -58,7 +58,7 @@ impl Evacuator {
                 local: own,
                 remote: 0,
             };
-            count.send_requests(outbox, out);
+            count.send_requests(sender, out);
             self.stage = Stage::Counting(count);
         }
         self.finish_count(own, members);
@@ -106,10 +106,10 @@ impl Evacuator {
 }
 
 impl ConnectionCount {
-    fn send_requests(&self, outbox: &mut Outbox<'_>, out: &mut Outputs) {
+    fn send_requests(&self, sender: &mut RpcSender<'_>, out: &mut Outputs) {
         let number = self.number;
         for to in &self.missing {
-            outbox.send(*to, Rpc::Count(Count { number }), out);
+            sender.send(*to, Rpc::Count(Count { number }), out);
         }
     }
 }

@@ -14,7 +14,7 @@ use cluster_link::link::Content;
 use shard_topics::{FilterKey, Interest, InterestChange, ScanPosition};
 use wire_message::{Instant, ShardId};
 
-use crate::engine::cluster::rpc::Outbox;
+use crate::engine::cluster::rpc::RpcSender;
 use crate::interface::Outputs;
 use crate::limits::{INTEREST_SCANS_MAX, SCANNED_FILTERS_MAX};
 
@@ -127,7 +127,7 @@ impl InterestScans {
     pub(super) fn announce(
         &mut self,
         changes: &[InterestChange],
-        outbox: &mut Outbox<'_>,
+        sender: &mut RpcSender<'_>,
         out: &mut Outputs,
     ) {
         self.update_scans(changes);
@@ -145,7 +145,7 @@ impl InterestScans {
             for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&mut node.announcers) {
                 // No deltas during the initial scan: the node will request everything.
                 if let Some(delta) = announcer.flush().filter(|_| initial_scan.is_none()) {
-                    outbox.send_interest(*peer, shard, Content::Delta(delta), out);
+                    sender.send_interest(*peer, shard, Content::Delta(delta), out);
                 }
             }
         }
@@ -209,7 +209,7 @@ impl InterestScans {
     pub(super) fn scan(
         &mut self,
         interest: &Interest,
-        outbox: &mut Outbox<'_>,
+        sender: &mut RpcSender<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -218,10 +218,10 @@ impl InterestScans {
             && let Some((step, _)) = self.next_step().filter(|(_, due)| *due <= now)
         {
             visited += match step {
-                Step::InitialScan(peer) => self.advance_initial_scan(peer, interest, outbox, out),
+                Step::InitialScan(peer) => self.advance_initial_scan(peer, interest, sender, out),
                 Step::RepairScan(requester) => self.advance_repair_scan(requester, interest, now),
                 Step::Answer(requester) => {
-                    self.answer(requester, outbox, now, out);
+                    self.answer(requester, sender, now, out);
                     1
                 }
             };
@@ -233,7 +233,7 @@ impl InterestScans {
         &mut self,
         peer: Peer,
         interest: &Interest,
-        outbox: &mut Outbox<'_>,
+        sender: &mut RpcSender<'_>,
         out: &mut Outputs,
     ) -> usize {
         let mut count = 1;
@@ -256,13 +256,18 @@ impl InterestScans {
             }
         }
         if node.initial_scan.is_none() && node.are_digests_pending {
-            self.send_digests(peer, outbox, out);
+            self.send_digests(peer, sender, out);
         }
         count
     }
 
     /// Sends each shard of a node its digests, or defers that until the initial scan is done.
-    pub(super) fn send_digests(&mut self, peer: Peer, outbox: &mut Outbox<'_>, out: &mut Outputs) {
+    pub(super) fn send_digests(
+        &mut self,
+        peer: Peer,
+        sender: &mut RpcSender<'_>,
+        out: &mut Outputs,
+    ) {
         let Some(node) = self.nodes.get_mut(&peer) else {
             return;
         };
@@ -271,7 +276,7 @@ impl InterestScans {
             return;
         }
         for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&node.announcers) {
-            outbox.send_interest(peer, shard, Content::Repair(announcer.summary()), out);
+            sender.send_interest(peer, shard, Content::Repair(announcer.summary()), out);
         }
     }
 
@@ -304,7 +309,7 @@ impl InterestScans {
     fn answer(
         &mut self,
         requester: Requester,
-        outbox: &mut Outbox<'_>,
+        sender: &mut RpcSender<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -356,7 +361,7 @@ impl InterestScans {
             parts,
             ..announcer.summary()
         };
-        outbox.send_interest(peer, shard, Content::Repair(repair), out);
+        sender.send_interest(peer, shard, Content::Repair(repair), out);
     }
 }
 

@@ -5,7 +5,7 @@ use cluster_link::link::Content;
 use wire_message::ShardId;
 
 use crate::engine::cluster::Cluster;
-use crate::engine::cluster::rpc::Outbox;
+use crate::engine::cluster::rpc::RpcSender;
 use crate::interface::Outputs;
 use crate::routing::{Rings, Router};
 
@@ -22,8 +22,8 @@ impl InterestSync<'_> {
     pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
         let changes = self.router.interest_mut().take_changes();
         if !changes.is_empty() {
-            let outbox = &mut Outbox::new(&self.cluster.members, self.rings);
-            self.cluster.scans.announce(&changes, outbox, out);
+            let sender = &mut RpcSender::new(&self.cluster.members, self.rings);
+            self.cluster.scans.announce(&changes, sender, out);
         }
     }
 
@@ -42,8 +42,8 @@ impl InterestSync<'_> {
         // A digest comparison may get no reply, so it is not tracked. Unknown parts are requested
         // once.
         if repair_request.unknown == 0 || self.cluster.interest_requests.insert((peer, shard)) {
-            let mut outbox = Outbox::new(&self.cluster.members, self.rings);
-            outbox.send_interest(peer, shard, Content::RepairRequest(repair_request), out);
+            let mut sender = RpcSender::new(&self.cluster.members, self.rings);
+            sender.send_interest(peer, shard, Content::RepairRequest(repair_request), out);
         }
     }
 }

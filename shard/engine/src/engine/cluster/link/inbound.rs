@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::link::Hello;
-use shard_topics::{Epochs, Pending};
+use shard_topics::{PendingRoute, RouteVersions};
 use wire_message::{Instant, ShardId};
 
 use self::ack::Progress;
@@ -23,7 +23,7 @@ use crate::settings::ShardInfo;
 pub(crate) struct InboundLinks {
     links: BTreeMap<InboundLinkKey, InboundLink>,
     shard: ShardId,
-    epochs: Arc<Epochs>,
+    versions: Arc<RouteVersions>,
 }
 
 /// The receiving end of a link: its frames in order. Bounded by the link's window.
@@ -37,7 +37,7 @@ pub(crate) struct InboundLink {
     pub(crate) settled: u64,
     pub(super) progress: Progress,
     /// The route of the first message, if it was asked for.
-    pub(super) route: Option<Box<Pending>>,
+    pub(super) route: Option<Box<PendingRoute>>,
     /// Whether a call to `Engine::run_inbound_link` is pending.
     pub(super) is_busy: bool,
 }
@@ -55,7 +55,7 @@ impl InboundLinks {
         Self {
             links: BTreeMap::new(),
             shard: info.shard,
-            epochs: Arc::clone(&info.epochs),
+            versions: Arc::clone(&info.versions),
         }
     }
 
@@ -129,7 +129,7 @@ impl InboundLinks {
         });
         let mut inbound_links = self.links.range(first..=last);
         if inbound_links.all(|(_, link)| link.queue.is_empty() && link.unsettled.is_empty()) {
-            self.epochs.set_heard(self.shard, peer, now);
+            self.versions.set_heard(self.shard, peer, now);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Delivery of frames from other nodes to the sessions of this one.
 
 use cluster_link::link::{DeliveryTag, EpochRange, Hello, LinkError, Payload, Target};
-use shard_topics::Pending;
+use shard_topics::PendingRoute;
 use wire_message::{Instant, Qos, ShardId};
 
 use super::codec::DecodedPayload;
@@ -19,7 +19,7 @@ use crate::routing::{Envelope, RouteWaiter};
 struct InboundMessage<'a> {
     key: InboundLinkKey,
     /// The result of its route query, if any.
-    route: &'a mut Option<Box<Pending>>,
+    route: &'a mut Option<Box<PendingRoute>>,
     /// The watermarks that must be durable before the frame is acknowledged.
     waits: &'a mut Watermarks,
 }
@@ -91,7 +91,7 @@ impl Engine {
                 waits: Watermarks::NONE,
             });
             let (shard, end) = (self.info.shard, Instant::from_nanos(u64::MAX));
-            self.info.epochs.set_heard(shard, key.peer, end);
+            self.info.versions.set_heard(shard, key.peer, end);
             if !core::mem::replace(&mut link.is_busy, true) {
                 self.internal.wake(key);
             }
@@ -169,7 +169,7 @@ impl Engine {
     }
 
     /// Completes the route query for a link's first queued message.
-    pub(crate) fn inbound_routed(&mut self, key: InboundLinkKey, route: Box<Pending>) {
+    pub(crate) fn inbound_routed(&mut self, key: InboundLinkKey, route: Box<PendingRoute>) {
         if let Some(link) = self.cluster.inbound_links.get_mut(key) {
             link.route = Some(route);
             self.internal.wake(key);
@@ -182,7 +182,7 @@ impl Engine {
         &mut self,
         key: InboundLinkKey,
         frame: &mut ReceivedFrame,
-        route: &mut Option<Box<Pending>>,
+        route: &mut Option<Box<PendingRoute>>,
         now: Instant,
         out: &mut Outputs,
     ) -> bool {

@@ -11,7 +11,7 @@ use wire_message::ShardId;
 use super::view::View;
 use crate::engine::cluster::Cluster;
 use crate::engine::cluster::interest::InterestSync;
-use crate::engine::cluster::rpc::Outbox;
+use crate::engine::cluster::rpc::RpcSender;
 use crate::interface::{Address, Interested, Outputs, RequestId, RingMessage};
 use crate::persistence::Journal;
 use crate::routing::Router;
@@ -166,10 +166,10 @@ impl InterestSync<'_> {
             .replication()
             .readiness
             .status_for(to, position, is_request);
-        let mut outbox = Outbox::new(&self.cluster.members, self.rings);
+        let mut sender = RpcSender::new(&self.cluster.members, self.rings);
         match to.node {
-            Some(peer) => outbox.send_interest(peer, to.shard, Content::Status(status), out),
-            None => outbox.send(to, Rpc::Status(status), out),
+            Some(peer) => sender.send_interest(peer, to.shard, Content::Status(status), out),
+            None => sender.send(to, Rpc::Status(status), out),
         }
     }
 }

@@ -176,7 +176,7 @@ impl Cluster {
         &mut self,
         from: Endpoint,
         frame: &[u8],
-    ) -> Result<Vec<link::Replica>, MalformedFrame> {
+    ) -> Result<Vec<link::RetainedReplica>, MalformedFrame> {
         let state = self.replication();
         match Rpc::read(frame) {
             Ok(Some(Rpc::BarrierAck(answer))) => {

@@ -14,7 +14,7 @@ use super::producer::{Audience, CONFIRMED};
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
-use crate::engine::cluster::rpc::Outbox;
+use crate::engine::cluster::rpc::RpcSender;
 use crate::engine::publish::{DeliveryMode, RoutePlan, Routed, Scope};
 use crate::interface::{Address, GroupPick, Outputs};
 use crate::key::InboundLinkKey;
@@ -333,8 +333,8 @@ impl Engine {
         let has_reopened =
             state.readiness.stage() == Stage::Routing && state.producer.take_reopened();
         for (link, tag) in state.confirmations.take_committed(store) {
-            let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
-            outbox.send_interest(link.peer, link.shard, Content::Confirm(tag), out);
+            let mut sender = RpcSender::new(&self.cluster.members, &mut self.rings);
+            sender.send_interest(link.peer, link.shard, Content::Confirm(tag), out);
         }
         if has_reopened {
             self.resume_store_waiters(out);

@@ -204,7 +204,7 @@ impl Replicator<'_> {
             group,
             digests: self.replicas.digests(group, share).into_iter().collect(),
         });
-        self.outbox.send(to, rpc, out);
+        self.sender.send(to, rpc, out);
     }
 
     /// Sends the next request of a repair, or begins the next repair.
@@ -227,7 +227,7 @@ impl Replicator<'_> {
             repair.requested_at = self.now;
             self.replicas.anti_entropy.number += 1;
             if let Some(missing) = self.replicas.missing(self.now) {
-                self.outbox.send(from, Rpc::Missing(missing), out);
+                self.sender.send(from, Rpc::Missing(missing), out);
             }
         } else if let Some((group, share)) = repair.groups.pop().zip(share) {
             (repair.group, repair.requested_at) = (Some(group), self.now);
@@ -252,7 +252,7 @@ impl Replicator<'_> {
         let differ = own.iter().filter(|(part, it)| theirs.get(part) != Some(it));
         let parts = differ.map(|(part, _)| *part).collect();
         let rpc = Rpc::Differing(Differing { number, parts });
-        self.outbox.send(from, rpc, out);
+        self.sender.send(from, rpc, out);
     }
 
     /// Handles the reply that lists the differing digests.
@@ -280,7 +280,7 @@ impl Replicator<'_> {
     /// Sends another shard a page of what it has missed.
     pub(crate) fn handle_missing(&mut self, from: Address, missing: &Missing, out: &mut Outputs) {
         let rpc = Rpc::Replicas(self.replicas.later(missing, self.now));
-        self.outbox.send(from, rpc, out);
+        self.sender.send(from, rpc, out);
     }
 
     /// Applies replicas of another shard, and continues the repair if they answer it.

@@ -6,20 +6,20 @@ use cluster_link::link;
 use cluster_link::link::Rpc;
 use wire_message::{Instant, TopicRef};
 
-use super::{Replica, Replicas, Replicator, Share, slice_of};
+use super::{Replicas, Replicator, Share, TopicReplica, slice_of};
 use crate::interface::Outputs;
 use crate::limits::{PUSHES_PER_TICK_MAX, REPLICAS_BYTES_MAX, REPLICAS_PER_RPC_MAX};
 
 /// Replicas for one RPC.
 #[derive(Debug, Default)]
 pub(super) struct Page {
-    replicas: Vec<(u64, link::Replica)>,
+    replicas: Vec<(u64, link::RetainedReplica)>,
     bytes: usize,
 }
 
 impl Page {
     /// Adds a replica. Returns false if the page is full.
-    pub(super) fn add(&mut self, position: u64, replica: &Replica, now: Instant) -> bool {
+    pub(super) fn add(&mut self, position: u64, replica: &TopicReplica, now: Instant) -> bool {
         let bytes = self.bytes + replica.message.cost_bytes();
         let is_full = bytes > REPLICAS_BYTES_MAX || self.replicas.len() == REPLICAS_PER_RPC_MAX;
         if is_full && !self.replicas.is_empty() {
@@ -31,25 +31,25 @@ impl Page {
     }
 
     /// The replicas as an RPC carries them.
-    pub(super) fn into_replicas(self) -> Vec<link::Replica> {
+    pub(super) fn into_replicas(self) -> Vec<link::RetainedReplica> {
         let replicas = self.replicas.into_iter();
         replicas.map(|(_, replica)| replica).collect()
     }
 
     /// The replicas in the slices that another shard owns.
-    fn share(&self, share: Share) -> Vec<link::Replica> {
+    fn share(&self, share: Share) -> Vec<link::RetainedReplica> {
         let replicas = self.replicas.iter();
         let own = replicas.filter(|(position, _)| share.has(slice_of(*position)));
         own.map(|(_, replica)| replica.clone()).collect()
     }
 }
 
-impl Replica {
-    fn to_wire(&self, now: Instant) -> link::Replica {
+impl TopicReplica {
+    fn to_wire(&self, now: Instant) -> link::RetainedReplica {
         let message = &self.message;
         let life = message.expiry().instant().map(|end| end.since(now));
         let life_ms = |life: Duration| u64::try_from(life.as_millis()).unwrap_or(u64::MAX);
-        link::Replica {
+        link::RetainedReplica {
             topic: message.topic().as_str().into(),
             properties: message.properties().into(),
             payload: message.payload().into(),
@@ -64,7 +64,11 @@ impl Replica {
 
 impl Replicas {
     /// The last write to a topic, and the slice that selects its owner.
-    pub(crate) fn export(&self, topic: TopicRef<'_>, now: Instant) -> Option<(u16, link::Replica)> {
+    pub(crate) fn export(
+        &self,
+        topic: TopicRef<'_>,
+        now: Instant,
+    ) -> Option<(u16, link::RetainedReplica)> {
         let position = self.position_of(topic);
         let replica = self.entries.get(&position).filter(|it| !it.is_refused)?;
         Some((slice_of(position), replica.to_wire(now)))
@@ -83,7 +87,7 @@ impl Replicator<'_> {
             // soon as the link opens and would miss the writes in between.
             let nodes = self.members.linked().without(self.away);
             for (to, share) in self.shards_sharing(nodes.iter()) {
-                if !self.outbox.has_room(to) {
+                if !self.sender.has_room(to) {
                     continue;
                 }
                 let replicas = page.share(share);
@@ -93,7 +97,7 @@ impl Replicator<'_> {
                         replicas,
                         after: None,
                     });
-                    self.outbox.send(to, rpc, out);
+                    self.sender.send(to, rpc, out);
                 }
             }
         }

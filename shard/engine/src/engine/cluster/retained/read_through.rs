@@ -158,7 +158,7 @@ impl Replicator<'_> {
             filter: lookup.filter.as_str().into(),
             from: lookup.from.clone(),
         });
-        self.outbox.send(to, rpc, out);
+        self.sender.send(to, rpc, out);
     }
 
     /// Resumes lookups that waited for the store, and skips sources that timed out or are repaired.
@@ -224,7 +224,7 @@ impl Replicator<'_> {
             next,
             is_complete: replicas.read_through.is_none(),
         });
-        self.outbox.send(to, rpc, out);
+        self.sender.send(to, rpc, out);
     }
 
     /// Applies the reply to a lookup, and requests the next page.

@@ -43,7 +43,7 @@ fn put(replicas: &mut Replicas, topic: &str, payload: &[u8], time: u64) -> u64 {
     let position = replicas.position_of(message.topic());
     replicas.put(
         position,
-        Replica::new(LwwTimestamp { time, mark: 1 }, message),
+        TopicReplica::new(LwwTimestamp { time, mark: 1 }, message),
     );
     position
 }

@@ -7,7 +7,7 @@ use cluster_link::link;
 use store_model::{LwwTimestamp, Operation, StoredRetained, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
-use super::{Replica, Replicator, slice_of};
+use super::{Replicator, TopicReplica, slice_of};
 use crate::engine::subscribe::{Excess, hold_retained};
 
 /// How long a tombstone is kept. A node that was away for longer brings back what was
@@ -44,7 +44,7 @@ impl Replicator<'_> {
     }
 
     /// Applies a remote replica if it is newer than the local one.
-    pub(crate) fn apply(&mut self, remote: &link::Replica) {
+    pub(crate) fn apply(&mut self, remote: &link::RetainedReplica) {
         let Ok(topic) = TopicRef::new(&remote.topic) else {
             return;
         };
@@ -107,7 +107,8 @@ impl Replicator<'_> {
             self.refuse(position, &message, stamp, Excess::Full);
             return;
         }
-        self.replicas.put(position, Replica::new(stamp, message));
+        self.replicas
+            .put(position, TopicReplica::new(stamp, message));
     }
 
     /// Drops up to `budget` expired tombstones and returns their number.
@@ -122,7 +123,8 @@ impl Replicator<'_> {
             let operation = Operation::PutReplica { message, stamp };
             self.journal.push(operation);
         }
-        self.replicas.put(position, Replica::new(stamp, message));
+        self.replicas
+            .put(position, TopicReplica::new(stamp, message));
         if self.replicas.tombstones.len() > self.replicas.tombstones_max() {
             self.replicas.anti_entropy.pause_tombstones(self.now);
             self.drop_tombstone();
@@ -138,7 +140,7 @@ impl Replicator<'_> {
         if excess == Excess::Full {
             self.replicas.anti_entropy.pause_messages(self.now);
         }
-        let replica = Replica {
+        let replica = TopicReplica {
             stamp,
             message: tombstone(topic, REFUSAL_LIFE, self.now),
             is_refused: true,

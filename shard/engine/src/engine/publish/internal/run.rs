@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_rules::{Event, EventKind};
-use shard_topics::{Pending, TopicKey};
+use shard_topics::{PendingRoute, TopicKey};
 use wire_message::{Instant, Message, MessageRef};
 
 use super::Ready;
@@ -76,7 +76,7 @@ impl Engine {
         if let Some(record) = record.filter(|it| it.target.is_some()) {
             return self.run_assigned(key, record, message, now, out);
         }
-        if scope != Scope::All && route.is_none() && !self.info.epochs.is_alone() {
+        if scope != Scope::All && route.is_none() && !self.info.versions.is_alone() {
             // The cached route led to members that have left. A lone shard needs no query.
             let topic = message.topic().to_owned();
             self.query_route(&topic, RouteWaiter::Internal(key), true, out);
@@ -184,7 +184,7 @@ impl Engine {
 
     /// Detaches a redispatched message from its previous session. If it must stay there,
     /// drops the publish and returns false.
-    fn detach_for_redispatch(&mut self, key: InternalKey, route: Option<&Pending>) -> bool {
+    fn detach_for_redispatch(&mut self, key: InternalKey, route: Option<&PendingRoute>) -> bool {
         let Some(item) = self.internal.items.get_mut(key) else {
             return false;
         };

@@ -1,6 +1,6 @@
 //! Routing a message from another node to the sessions of this node only.
 
-use shard_topics::{GroupRoute, Lookup, Pending, Route, TopicKey};
+use shard_topics::{GroupRoute, Lookup, PendingRoute, Route, TopicKey};
 use wire_message::{Instant, ShardSet};
 
 use super::{Routed, Scope};
@@ -24,7 +24,7 @@ impl Engine {
     pub(crate) fn route_locally(
         &mut self,
         envelope: &mut Envelope<'_>,
-        pinned: Option<&Pending>,
+        pinned: Option<&PendingRoute>,
         scope: &LocalScope<'_>,
         now: Instant,
         out: &mut Outputs,

@@ -1,6 +1,6 @@
 //! Asking the owners of a topic's keys for its route.
 
-use shard_topics::{Lookup, Pending, Route, RouteQuery, TopicKey};
+use shard_topics::{Lookup, PendingRoute, Route, RouteQuery, TopicKey};
 use wire_message::{ShardId, TopicName};
 
 use crate::clients::Wait;
@@ -35,7 +35,7 @@ impl Engine {
     fn resolve(
         &mut self,
         topic: &TopicName,
-        pending: Pending,
+        pending: PendingRoute,
         first: Vec<RouteWaiter>,
         is_joinable: bool,
         out: &mut Outputs,

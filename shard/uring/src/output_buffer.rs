@@ -1,10 +1,10 @@
 //! The send queue of one socket.
 
 use crate::SharedBytes;
-use crate::limits::{IOVECS_PER_SEND_MAX, OUTBOX_START_BYTES, SPLICES_KEPT};
+use crate::limits::{IOVECS_PER_SEND_MAX, OUTPUT_START_BYTES, SPLICES_KEPT};
 
 /// Data to send: a buffer of copied bytes, interleaved with shared zero-copy slices.
-pub struct Outbox {
+pub struct OutputBuffer {
     copied: Vec<u8>,
     splices: Vec<Splice>,
     spliced_bytes: usize,
@@ -33,10 +33,10 @@ pub(crate) enum Remaining {
     Vectored(*const libc::msghdr),
 }
 
-impl Outbox {
+impl OutputBuffer {
     pub(crate) fn new() -> Self {
         Self {
-            copied: Vec::with_capacity(OUTBOX_START_BYTES),
+            copied: Vec::with_capacity(OUTPUT_START_BYTES),
             splices: Vec::new(),
             spliced_bytes: 0,
             sent: 0,
@@ -51,7 +51,7 @@ impl Outbox {
         offset
     }
 
-    /// Appends `bytes` and leaves the vector empty. An empty outbox swaps buffers instead of
+    /// Appends `bytes` and leaves the vector empty. An empty output buffer swaps buffers instead of
     /// copying.
     pub fn push_vec(&mut self, bytes: &mut Vec<u8>) {
         self.push_from(bytes, 0);
@@ -128,7 +128,7 @@ impl Outbox {
         self.splices.shrink_to(SPLICES_KEPT);
         self.spliced_bytes = 0;
         self.sent = 0;
-        // Rarely needed and comparatively large, so a pooled outbox does not keep it.
+        // Rarely needed and comparatively large, so a pooled output buffer does not keep it.
         self.gather = None;
     }
 
@@ -141,7 +141,7 @@ impl Outbox {
         self.sent += bytes;
     }
 
-    /// Describes the data for the next send. The pointers are valid until the outbox is modified or
+    /// Describes the data for the next send. The pointers are valid until the output buffer is modified or
     /// dropped.
     pub(crate) fn remaining(&mut self) -> Remaining {
         if self.splices.is_empty() {
@@ -195,63 +195,63 @@ mod tests {
     use super::*;
     use std::sync::Arc;
 
-    fn pieces(outbox: &Outbox) -> Vec<Vec<u8>> {
+    fn pieces(output: &OutputBuffer) -> Vec<Vec<u8>> {
         let mut pieces = Vec::new();
-        outbox.for_each_slice(|piece| pieces.push(piece.to_vec()));
+        output.for_each_slice(|piece| pieces.push(piece.to_vec()));
         pieces
     }
 
     #[test]
     fn shared_and_copied_bytes_keep_their_order() {
-        let mut outbox = Outbox::new();
-        outbox.push(b"ab");
-        outbox.push_shared(SharedBytes::new(Arc::new(b"SHARED".to_vec()), |vec| vec));
-        let offset = outbox.push(b"cd");
-        outbox.patch(offset, *b"xy");
-        assert_eq!(outbox.bytes(), 10);
-        assert_eq!(pieces(&outbox), [&b"ab"[..], b"SHARED", b"xy"]);
-        outbox.advance(3);
-        assert_eq!(pieces(&outbox), [&b"HARED"[..], b"xy"]);
-        outbox.advance(5);
-        assert_eq!(pieces(&outbox), [&b"xy"[..]]);
-        outbox.advance(2);
-        assert!(outbox.is_empty() && pieces(&outbox).is_empty());
+        let mut output = OutputBuffer::new();
+        output.push(b"ab");
+        output.push_shared(SharedBytes::new(Arc::new(b"SHARED".to_vec()), |vec| vec));
+        let offset = output.push(b"cd");
+        output.patch(offset, *b"xy");
+        assert_eq!(output.bytes(), 10);
+        assert_eq!(pieces(&output), [&b"ab"[..], b"SHARED", b"xy"]);
+        output.advance(3);
+        assert_eq!(pieces(&output), [&b"HARED"[..], b"xy"]);
+        output.advance(5);
+        assert_eq!(pieces(&output), [&b"xy"[..]]);
+        output.advance(2);
+        assert!(output.is_empty() && pieces(&output).is_empty());
     }
 
     #[test]
     fn a_vector_is_swapped_in_or_appended() {
-        let mut outbox = Outbox::new();
+        let mut output = OutputBuffer::new();
         let mut bytes = b"first".to_vec();
         let memory = bytes.as_ptr();
-        outbox.push_vec(&mut bytes);
+        output.push_vec(&mut bytes);
         assert!(bytes.is_empty() && bytes.capacity() > 0);
-        assert_eq!(pieces(&outbox), [&b"first"[..]]);
-        assert_eq!(outbox.copied.as_ptr(), memory);
+        assert_eq!(pieces(&output), [&b"first"[..]]);
+        assert_eq!(output.copied.as_ptr(), memory);
         bytes.extend_from_slice(b" second");
-        outbox.push_vec(&mut bytes);
+        output.push_vec(&mut bytes);
         assert!(bytes.is_empty());
-        assert_eq!(pieces(&outbox), [&b"first second"[..]]);
+        assert_eq!(pieces(&output), [&b"first second"[..]]);
     }
 
     #[test]
     fn bytes_before_the_start_offset_are_not_sent() {
-        let mut outbox = Outbox::new();
-        outbox.push_from(&mut b"--first".to_vec(), 2);
-        outbox.push_from(&mut b"--- second".to_vec(), 3);
-        assert_eq!(outbox.bytes(), 12);
-        assert_eq!(pieces(&outbox), [&b"first second"[..]]);
-        outbox.advance(6);
-        assert_eq!(pieces(&outbox), [&b"second"[..]]);
+        let mut output = OutputBuffer::new();
+        output.push_from(&mut b"--first".to_vec(), 2);
+        output.push_from(&mut b"--- second".to_vec(), 3);
+        assert_eq!(output.bytes(), 12);
+        assert_eq!(pieces(&output), [&b"first second"[..]]);
+        output.advance(6);
+        assert_eq!(pieces(&output), [&b"second"[..]]);
     }
 
     #[test]
-    fn a_cleared_outbox_keeps_its_buffer_and_nothing_else() {
-        let mut outbox = Outbox::new();
-        outbox.push(&[1; 2000]);
-        outbox.push_shared(SharedBytes::new(Arc::new([0_u8; 8]), |array| array));
-        let capacity = outbox.capacity();
-        outbox.clear();
-        assert!(outbox.is_empty() && outbox.splices.is_empty());
-        assert_eq!(outbox.capacity(), capacity);
+    fn a_cleared_output_keeps_its_buffer_and_nothing_else() {
+        let mut output = OutputBuffer::new();
+        output.push(&[1; 2000]);
+        output.push_shared(SharedBytes::new(Arc::new([0_u8; 8]), |array| array));
+        let capacity = output.capacity();
+        output.clear();
+        assert!(output.is_empty() && output.splices.is_empty());
+        assert_eq!(output.capacity(), capacity);
     }
 }

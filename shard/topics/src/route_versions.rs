@@ -1,4 +1,4 @@
-//! Shared epoch counters that invalidate cached routes.
+//! Shared version counters that invalidate cached routes.
 
 use core::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
 
@@ -59,7 +59,7 @@ impl DepthSet {
     }
 }
 
-/// An epoch counter per bucket, the set of prefix depths in use with its own counter, and the
+/// A version counter per bucket, the set of prefix depths in use with its own counter, and the
 /// `$SYS` subscription counts.
 ///
 /// This is the only routing state that several shards write. Each word has a single writer: the
@@ -79,7 +79,7 @@ impl DepthSet {
 /// that sees the old set therefore has the old count, and fails validation. The same holds for a
 /// bucket's summary and its counter.
 #[derive(Debug)]
-pub struct Epochs {
+pub struct RouteVersions {
     counters: Box<[AtomicU32]>,
     /// By bucket; empty with one shard, and in a cluster.
     summaries: Box<[AtomicU16]>,
@@ -96,7 +96,7 @@ pub struct Epochs {
     in_cluster: bool,
 }
 
-impl Epochs {
+impl RouteVersions {
     /// Counters for a process of `shards` shards, all zero, 392 KiB.
     ///
     /// # Panics
@@ -286,53 +286,53 @@ mod tests {
 
     #[test]
     fn a_bump_moves_the_sum_of_every_list_with_the_bucket() {
-        let epochs = Epochs::new(4);
+        let versions = RouteVersions::new(4);
         let (with, without) = ([Bucket(7), Bucket(9)], [Bucket(8), Bucket(9)]);
-        let before = (epochs.sum(&with, 0), epochs.sum(&without, 0));
-        epochs.bump(Bucket(7));
-        assert_eq!(epochs.load(Bucket(7)), 1);
-        assert_ne!(epochs.sum(&with, 0), before.0);
-        assert_eq!(epochs.sum(&without, 0), before.1);
+        let before = (versions.sum(&with, 0), versions.sum(&without, 0));
+        versions.bump(Bucket(7));
+        assert_eq!(versions.load(Bucket(7)), 1);
+        assert_ne!(versions.sum(&with, 0), before.0);
+        assert_eq!(versions.sum(&without, 0), before.1);
     }
 
     #[test]
     fn somebody_listens_below_sys_while_any_shard_says_so() {
-        let epochs = Epochs::new(2);
-        assert!(!epochs.has_system());
-        epochs.set_system(ShardId(1), 2);
-        epochs.set_system(ShardId(0), 0);
-        assert!(epochs.has_system());
-        epochs.set_system(ShardId(1), 0);
-        assert!(!epochs.has_system());
+        let versions = RouteVersions::new(2);
+        assert!(!versions.has_system());
+        versions.set_system(ShardId(1), 2);
+        versions.set_system(ShardId(0), 0);
+        assert!(versions.has_system());
+        versions.set_system(ShardId(1), 0);
+        assert!(!versions.has_system());
     }
 
     #[test]
     fn a_node_is_heard_when_any_shard_hears_it() {
-        let epochs = Epochs::in_cluster(3);
+        let versions = RouteVersions::in_cluster(3);
         let (node, other, at) = (Peer(0), Peer(126), Instant::from_secs);
-        epochs.set_heard(ShardId(2), node, at(7));
-        epochs.set_heard(ShardId(0), node, at(5));
-        epochs.set_heard(ShardId(1), other, at(9));
+        versions.set_heard(ShardId(2), node, at(7));
+        versions.set_heard(ShardId(0), node, at(5));
+        versions.set_heard(ShardId(1), other, at(9));
         assert_eq!(
-            (epochs.heard_at(node), epochs.heard_at(other)),
+            (versions.heard_at(node), versions.heard_at(other)),
             (at(7), at(9))
         );
     }
 
     #[test]
     fn depths_are_those_of_all_shards() {
-        let epochs = Epochs::new(2);
+        let versions = RouteVersions::new(2);
         let (mut first, mut second) = (DepthSet::default(), DepthSet::default());
         first.insert(1);
         first.insert(crate::DEPTH_MAX);
         second.insert(64);
-        epochs.set_depths(ShardId(0), first);
-        epochs.set_depths(ShardId(1), second);
-        assert!(epochs.depths().iter().eq([1, 64, crate::DEPTH_MAX]));
-        assert_eq!(epochs.load_depth_counter(), 2);
+        versions.set_depths(ShardId(0), first);
+        versions.set_depths(ShardId(1), second);
+        assert!(versions.depths().iter().eq([1, 64, crate::DEPTH_MAX]));
+        assert_eq!(versions.load_depth_counter(), 2);
         first.remove(1);
-        epochs.set_depths(ShardId(0), first);
-        assert_eq!(epochs.depths(), first.union(second));
-        assert!(!epochs.depths().contains(1) && epochs.depths().contains(64));
+        versions.set_depths(ShardId(0), first);
+        assert_eq!(versions.depths(), first.union(second));
+        assert!(!versions.depths().contains(1) && versions.depths().contains(64));
     }
 }
