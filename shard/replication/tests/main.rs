@@ -4,6 +4,7 @@ mod balancer;
 mod controller;
 mod golden_maps;
 mod map;
+mod map_invariants;
 mod nodes;
 mod replica;
 mod simulation;

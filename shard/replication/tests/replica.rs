@@ -1,9 +1,9 @@
-//! Bounds of a replica, and messages that it must ignore.
+//! The rules and bounds of a replica, and messages that it must ignore.
 
 use bytes::Bytes;
 use shard_replication::{
-    AppendError, Command, Epoch, Input, Log, LogIndex, Member, Message, Output, PartitionId,
-    Replica, UNCOMMITTED_ENTRIES_MAX, WriteId,
+    AppendError, AppendHeader, Command, Entry, Epoch, Input, Log, LogId, LogIndex, Member, Message,
+    Move, MoveStep, Output, PartitionId, PartitionMap, Replica, UNCOMMITTED_ENTRIES_MAX, WriteId,
 };
 use wire_message::Instant;
 
@@ -87,4 +87,152 @@ fn a_lagging_follower_holds_commits_until_the_map_has_removed_it() {
     assert_eq!(feed(&mut leader, ack(member(2), 1, 1)), []);
     map.apply(shrink).unwrap();
     assert!(feed(&mut leader, Input::Map(&map)).contains(&Output::Apply(LogIndex(1)..LogIndex(2))));
+}
+
+/// Node 2, with an empty log.
+fn follower(map: &PartitionMap) -> Replica {
+    let mut replica = Replica::new(member(2), PartitionId(0), TIMEOUT, Log::default());
+    feed(&mut replica, Input::Map(map));
+    replica
+}
+
+/// The start of node 1's log, with entries of these epochs.
+fn log_from_leader(epoch: u64, entries: &[u64]) -> Input<'static> {
+    let header = AppendHeader {
+        epoch: Epoch(epoch),
+        previous: LogId::default(),
+        committed: LogIndex::ORIGIN,
+    };
+    let entries = entries.iter().map(|epoch| Entry {
+        epoch: Epoch(*epoch),
+        data: Bytes::new(),
+    });
+    Input::Message(member(1), Message::Append(header, entries.collect()))
+}
+
+/// The index after which the outputs replace the log.
+fn written_after(out: &[Output]) -> Option<LogIndex> {
+    out.iter().find_map(|it| {
+        let Output::Write { after, .. } = it else {
+            return None;
+        };
+        Some(*after)
+    })
+}
+
+fn applies(out: &[Output]) -> bool {
+    out.iter().any(|it| matches!(it, Output::Apply(_)))
+}
+
+fn proposes(out: &[Output]) -> bool {
+    out.iter().any(|it| matches!(it, Output::Propose(_)))
+}
+
+/// Appends an entry, and syncs it on the leader.
+fn append_synced(leader: &mut Replica) -> Vec<Output> {
+    leader
+        .append(Bytes::new(), Instant::ZERO, &mut Vec::new())
+        .expect("it leads");
+    feed(leader, Input::Synced(WriteId(u64::MAX)))
+}
+
+/// A map in which node 1 leads again, in epoch 4. Node 2 is in sync, and node 3 is live but not in sync.
+fn reelected_map() -> PartitionMap {
+    let mut map = new_map(1, 3);
+    map.apply(Command::Register(restarted(3, false)))
+        .expect("it is new");
+    for node in [id(2), id(1)] {
+        let partition = PartitionId(0);
+        let revision = map.partition(partition).expect("it exists").revision;
+        let step = MoveStep::Lead;
+        map.apply(Command::Move(Move {
+            partition,
+            revision,
+            step,
+            node,
+        }))
+        .expect("it is in sync");
+    }
+    map
+}
+
+/// The leader of that map, with two uncommitted entries of epoch 1 before its own first one.
+fn reelected() -> Replica {
+    let first = LogId {
+        epoch: Epoch(1),
+        index: LogIndex(1),
+    };
+    let log = Log::recover(vec![first], LogIndex(2), LogIndex::ORIGIN);
+    let mut leader = Replica::new(member(1), PartitionId(0), TIMEOUT, log);
+    feed(&mut leader, Input::Map(&reelected_map()));
+    feed(&mut leader, Input::Synced(WriteId(0)));
+    leader
+}
+
+#[test]
+fn a_follower_accepts_only_the_epoch_of_a_map_that_names_it() {
+    let map = reelected_map();
+    for epoch in [1, 4, 5] {
+        let out = feed(&mut follower(&map), log_from_leader(epoch, &[1]));
+        assert_eq!(out.is_empty(), epoch != 4);
+    }
+    let unnamed = restarted(2, false).member;
+    let mut replica = Replica::new(unnamed, PartitionId(0), TIMEOUT, Log::default());
+    feed(&mut replica, Input::Map(&map));
+    assert_eq!(feed(&mut replica, log_from_leader(4, &[1])), []);
+}
+
+#[test]
+fn a_follower_truncates_only_at_a_conflict() {
+    let mut replica = follower(&new_map(1, 3));
+    feed(&mut replica, log_from_leader(1, &[1, 1, 1]));
+    let repeated = feed(&mut replica, log_from_leader(1, &[1]));
+    assert_eq!(written_after(&repeated), None);
+    feed(&mut replica, Input::Map(&reelected_map()));
+    let conflict = feed(&mut replica, log_from_leader(4, &[1, 1, 4]));
+    assert_eq!(written_after(&conflict), Some(LogIndex(2)));
+}
+
+#[test]
+fn a_new_leader_serves_after_a_commit_in_its_own_epoch() {
+    let mut leader = reelected();
+    assert!(!applies(&feed(&mut leader, ack(member(2), 4, 2))));
+    let refused = leader.append(Bytes::new(), Instant::ZERO, &mut Vec::new());
+    assert_eq!(refused, Err(AppendError::NotLeader));
+    let expected = [
+        Output::Apply(LogIndex(1)..LogIndex(4)),
+        Output::Leading(Epoch(4)),
+    ];
+    assert_eq!(feed(&mut leader, ack(member(2), 4, 3)), expected);
+}
+
+#[test]
+fn a_follower_joins_with_all_commits_and_the_epochs_first_entry() {
+    let (mut leader, joining) = (reelected(), restarted(3, false).member);
+    assert!(!proposes(&feed(&mut leader, ack(joining, 4, 2))));
+    feed(&mut leader, ack(member(2), 4, 3));
+    append_synced(&mut leader);
+    assert!(applies(&feed(&mut leader, ack(member(2), 4, 4))));
+    assert!(!proposes(&feed(&mut leader, ack(joining, 4, 3))));
+    assert!(proposes(&feed(&mut leader, ack(joining, 4, 4))));
+}
+
+#[test]
+fn a_joining_follower_holds_commits_from_the_proposal_on() {
+    let (mut leader, joining) = (reelected(), restarted(3, false).member);
+    feed(&mut leader, ack(member(2), 4, 3));
+    assert!(proposes(&feed(&mut leader, ack(joining, 4, 3))));
+    append_synced(&mut leader);
+    assert!(!applies(&feed(&mut leader, ack(member(2), 4, 4))));
+    assert!(applies(&feed(&mut leader, ack(joining, 4, 4))));
+}
+
+#[test]
+fn a_leader_that_is_left_alone_commits_nothing() {
+    let (mut map, mut leader) = (new_map(1, 2), elected(2));
+    feed(&mut leader, ack(member(2), 1, 1));
+    map.apply(Command::Register(restarted(2, true))).unwrap();
+    assert_eq!(map.partition(PartitionId(0)).unwrap().isr, [id(1)].into());
+    feed(&mut leader, Input::Map(&map));
+    assert!(!applies(&append_synced(&mut leader)));
 }

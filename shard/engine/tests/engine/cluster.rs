@@ -2,6 +2,7 @@
 
 mod barriers;
 mod evacuation;
+mod failover;
 mod frames;
 mod links;
 mod nodes;

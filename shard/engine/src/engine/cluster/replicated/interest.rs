@@ -173,3 +173,31 @@ impl InterestSync<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use shard_topics::Mark;
+    use store_model::{Number, Operation, WallClock};
+    use wire_message::FilterRef;
+
+    use super::*;
+    use crate::interface::InterestOptions;
+
+    #[test]
+    fn stored_interest_is_withdrawn_only_after_the_commit() {
+        let mut journal = Journal::new(ShardId(0), Some(Number(1)), WallClock::default());
+        let mut withdrawals = Withdrawals::default();
+        let interested = Interested {
+            filter: FilterRef::new("t").unwrap().to_owned(),
+            options: InterestOptions::Plain(Mark::Persistent),
+        };
+        withdrawals.push(PartitionId(0), interested.clone());
+        let session = Number(1).in_partition(0);
+        let removal = journal.push(Operation::DropSession { session });
+        assert_eq!(withdrawals.take_committed(&journal), []);
+        journal.end_turn(&mut Outputs::default());
+        assert_eq!(withdrawals.take_committed(&journal), []);
+        journal.durable(removal);
+        assert_eq!(withdrawals.take_committed(&journal), [interested]);
+    }
+}

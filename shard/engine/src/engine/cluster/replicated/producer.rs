@@ -403,3 +403,6 @@ impl Producer {
         self.messages.is_empty() && self.answers.is_empty() && !self.has_blocked
     }
 }
+
+#[cfg(test)]
+mod tests;

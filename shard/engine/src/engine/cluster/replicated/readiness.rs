@@ -223,3 +223,35 @@ impl Readiness {
             })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use cluster_link::Peer;
+
+    use super::*;
+
+    const OWN: ShardId = ShardId(0);
+    const NODE: ShardId = ShardId(1);
+
+    #[test]
+    fn a_leader_with_an_unexpected_generation_is_routed_everything() {
+        let (mut readiness, expected) = (Readiness::new(OWN), Stamp::from_bits(4));
+        readiness.set_epoch(Epoch(2));
+        readiness.advance(&View::with_remote_leader(Epoch(2), expected));
+        let from = Address {
+            node: Some(Peer(0)),
+            shard: ShardId(0),
+        };
+        readiness.check_stamp(from, NODE, expected);
+        assert!(readiness.fallback().is_empty());
+        readiness.check_stamp(from, NODE, Stamp::from_bits(5));
+        assert_eq!(readiness.fallback(), ShardSet::one(NODE));
+    }
+
+    #[test]
+    fn without_a_map_every_topic_counts_as_stored_and_is_not_routed() {
+        let readiness = Readiness::new(OWN);
+        assert_eq!(readiness.fallback(), ShardSet::one(OWN));
+        assert!(readiness.stage() < Stage::Routing);
+    }
+}

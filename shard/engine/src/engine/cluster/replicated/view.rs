@@ -105,3 +105,24 @@ impl View {
         self.stamp(ShardId(0))
     }
 }
+
+#[cfg(test)]
+impl View {
+    /// A local shard that leads since epoch 1, and the node `ShardId(1)`, whose leaders are all of `epoch`.
+    pub(super) fn with_remote_leader(epoch: Epoch, stamp: Stamp) -> Self {
+        let destination = |id, epoch, stamp| Destination {
+            id: ShardId(id),
+            stamp,
+            last_leader_epoch: Some(epoch),
+            first_leader_epoch: Some(epoch),
+        };
+        Self {
+            epoch,
+            destinations: vec![
+                destination(0, Epoch(1), Stamp::from_bits(2)),
+                destination(1, epoch, stamp),
+            ],
+            shards: Vec::new(),
+        }
+    }
+}

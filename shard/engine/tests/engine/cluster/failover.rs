@@ -1,0 +1,109 @@
+//! What a change of leaders must preserve: the order of queues, and the outcome of imports.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shard_engine::{
+    AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, DelayedId,
+};
+use shard_testkit::Start;
+use store_model::{ImportItem, ImportRecord};
+use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+
+use super::nodes::Nodes;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Offers a node a delayed message for partition 0, which node 0 leads at first.
+fn import(nodes: &mut Nodes, node: usize, sequence: u64) {
+    let message = MessageRef {
+        topic: TopicRef::new("t").expect("it is valid"),
+        payload: b"imported",
+        properties: &[],
+        qos: Qos::AtLeastOnce,
+        retain: false,
+        expiry: Expiry::NEVER,
+        received_at: Instant::ZERO,
+        publisher: PublisherId(1),
+    };
+    let due = Start::CLOCK.at(Instant::from_secs(100_000));
+    let item = ImportItem {
+        producer: u64::MAX,
+        sequence,
+        record: ImportRecord::Outbox(due, Arc::new(message.to_message())),
+    };
+    let mut chunk = Vec::new();
+    item.encode(Start::CLOCK, &mut chunk);
+    let (id, query) = (ControlRequestId(1), AdminQuery::Import(0, chunk.into()));
+    nodes.brokers[node].control_input(0, ControlInput::Query { id, query });
+    nodes.settle();
+}
+
+/// Whether the node has committed the chunk; `None` if it has not answered.
+fn outcome(nodes: &mut Nodes, node: usize) -> Option<bool> {
+    nodes.brokers[node].control.drain(..).find_map(|output| {
+        let ControlOutput::Reply { reply, .. } = output else {
+            return None;
+        };
+        Some(matches!(reply, AdminReply::Done(true)))
+    })
+}
+
+/// Imports through whichever node leads, and returns the number of its delayed messages.
+fn count_after_import(nodes: &mut Nodes, sequence: u64) -> usize {
+    let leader = (0..nodes.brokers.len()).find(|node| {
+        import(nodes, *node, sequence);
+        outcome(nodes, *node) == Some(true)
+    });
+    let leader = &mut nodes.brokers[leader.expect("one node commits it")];
+    let AdminReply::Delayed(page) = leader.query(0, AdminQuery::Delayed(DelayedId::default()))
+    else {
+        unreachable!("the query is answered with a page");
+    };
+    page.len()
+}
+
+#[test]
+fn a_repeated_import_has_no_effect_even_on_the_next_leader() {
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    assert_eq!(
+        [1, 1, 2].map(|it| count_after_import(&mut nodes, it)),
+        [1, 1, 2]
+    );
+    nodes.fail(0);
+    nodes.advance(SECOND);
+    assert_eq!(
+        [1, 2, 3].map(|it| count_after_import(&mut nodes, it)),
+        [2, 2, 3]
+    );
+}
+
+#[test]
+fn a_deposed_leader_refuses_its_pending_chunks() {
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    nodes.cut(0, 1, true);
+    import(&mut nodes, 0, 1);
+    assert_eq!(outcome(&mut nodes, 0), None);
+    nodes.fail(0);
+    assert_eq!(outcome(&mut nodes, 0), Some(false));
+}
+
+#[test]
+fn a_new_leader_queues_behind_the_messages_in_its_log() {
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    let (name, publisher) = (nodes.led_by(0, "s"), nodes.publisher(2));
+    let (client, _) = nodes.resume(0, &name);
+    nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
+    nodes.brokers[0].drop_connection(client);
+    // The first leader uses more numbers than the other nodes do meanwhile.
+    let payloads: Vec<_> = (0..32).map(|number| number.to_string()).collect();
+    for (index, payload) in payloads.iter().enumerate() {
+        if index == 30 {
+            nodes.fail(0);
+            nodes.advance(SECOND);
+        }
+        assert!(nodes.publish(2, publisher, "t", payload));
+    }
+    let (client, _) = nodes.resume(1, &name);
+    assert_eq!(nodes.receive(1, client), payloads);
+}
