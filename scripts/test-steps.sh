@@ -16,7 +16,7 @@ format() {
 
 scripts() {
     shellcheck --external-sources scripts/*.sh scripts/{setup,run,test,test-cluster,tune-host,dev-certs,package} \
-        scripts/{unity-cxx,rustc-wrapper,guest/build} broker/server/package/debian/{postinst,prerm,postrm} \
+        scripts/{unity-cxx,rustc-wrapper,previous-release,guest/build} broker/server/package/debian/{postinst,prerm,postrm} \
         perf/brokers/install .ci/run
     "$PYTHON" -m ruff check --no-cache
     "$PYTHON" -m ruff format --no-cache --check
@@ -239,6 +239,13 @@ cluster() {
     local rounds=1
     [ "$tier" != all ] || rounds=5
     scripts/test-cluster --rounds "$rounds"
+}
+
+# Three nodes of the previous release are upgraded one at a time, under audited load.
+upgrade() {
+    build_programs
+    # The previous release is built with the profile of the tests, so latency is not judged.
+    env --unset SKEIN_TEST_TIMING scripts/test-cluster --upgrade
 }
 
 # Kills the broker under load, then audits what it acknowledged. Later tiers also simulate power failures.

@@ -25,6 +25,8 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
         with:
           persist-credentials: false
+          # The upgrade test builds the previous release.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare
       - uses: ./.github/actions/cache
       - run: sudo prlimit --pid $$ --memlock=unlimited && bash .ci/run --all

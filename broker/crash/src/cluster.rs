@@ -7,6 +7,7 @@ mod half_open;
 mod network;
 mod node;
 mod phase;
+mod upgrade;
 mod workload;
 
 use std::fs;
@@ -21,6 +22,7 @@ use fault::{KINDS, Kind};
 use network::Network;
 use node::{Node, Plan};
 use phase::Phase;
+pub use upgrade::run_upgrade;
 
 use crate::rng::Rng;
 
@@ -58,10 +60,14 @@ pub fn run_cluster(
     seed: u64,
     report_progress: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
+    in_folder(|folder| run(settings, folder, seed, report_progress))
+}
+
+/// Runs a round in a temporary directory, which is kept if it fails.
+fn in_folder(round: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
     let folder = tempfile::Builder::new().prefix("skein-cluster-").tempdir();
     let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
-    let result = run(settings, folder.path(), seed, report_progress);
-    result.map_err(|error| {
+    round(folder.path()).map_err(|error| {
         let kept = folder.keep();
         format!(
             "{error}\nlogs, data and histories are in {}",

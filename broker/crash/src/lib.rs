@@ -34,7 +34,7 @@ mod target;
 mod timing;
 mod workload;
 
-pub use cluster::{ClusterSettings, run_cluster};
+pub use cluster::{ClusterSettings, run_cluster, run_upgrade};
 pub use operations::run_operations;
 pub use round::run;
 pub use settings::{Durability, Ending, Outcome, Settings};

@@ -8,7 +8,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_crash::{ClusterSettings, run_cluster, run_operations};
+use broker_crash::{ClusterSettings, run_cluster, run_operations, run_upgrade};
 
 /// Rounds of operations that run at the same time: one for every two cores, and at most four.
 fn rounds_at_once() -> usize {
@@ -40,6 +40,19 @@ fn a_cluster_keeps_its_guarantees_under_faults() {
         let result = run_cluster(&settings, seed, &mut |line| println!("{line}"));
         result.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
+}
+
+#[test]
+#[ignore = "needs the previous release, which scripts/test-cluster --upgrade builds"]
+fn a_rolling_upgrade_keeps_the_guarantees() {
+    let binary = |name| std::env::var_os(name).map(PathBuf::from).expect(name);
+    let settings = ClusterSettings {
+        binary: binary("SKEIN_PREVIOUS_BIN"),
+        other: binary("SKEIN_BIN"),
+    };
+    let seed = first_seed();
+    let result = run_upgrade(&settings, seed, &mut |line| println!("{line}"));
+    result.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
 }
 
 #[test]

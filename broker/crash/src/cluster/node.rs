@@ -179,6 +179,11 @@ impl Node {
         self.folder.join("log")
     }
 
+    /// What all its processes have logged.
+    pub(super) fn log(&self) -> String {
+        fs::read_to_string(self.log_file()).unwrap_or_default()
+    }
+
     /// Thread states and logged errors, to diagnose an unresponsive node.
     pub(super) fn diagnostics(&self) -> String {
         let threads = self.broker.as_ref().map(|it| Threads::of(it).describe());
@@ -188,7 +193,7 @@ impl Node {
 
     /// The errors and panics in its log.
     pub(super) fn logged_errors(&self) -> String {
-        let log = fs::read_to_string(self.log_file()).unwrap_or_default();
+        let log = self.log();
         let lines = log.lines();
         let logged_errors = lines.filter(|line| is_error_line(line));
         let logged_errors =

@@ -318,6 +318,12 @@ impl<'a> Phase<'a> {
         }
     }
 
+    /// Directs the fault at a given node, instead of a random one.
+    pub(super) const fn aim_at(&mut self, node: usize) {
+        self.fault.node = node;
+        self.fault.other = (node + 1) % self.cluster.nodes.len();
+    }
+
     /// The fault of this phase.
     pub(super) const fn fault(&self) -> Fault {
         self.fault
