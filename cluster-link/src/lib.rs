@@ -6,6 +6,7 @@
 //! Start with [`membership::Membership`].
 
 mod claim_map;
+mod feature_level;
 mod hex;
 pub mod interest;
 mod key_file;
@@ -15,6 +16,7 @@ mod node_id;
 mod peer;
 
 pub use claim_map::ClaimMap;
+pub use feature_level::{FeatureLevel, LevelMismatch, Levels, Release};
 pub use key_file::{KeyFile, KeyFileError};
 pub use node_id::NodeId;
 pub use peer::{PEERS_MAX, Peer, PeerSet};

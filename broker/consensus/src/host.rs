@@ -3,6 +3,7 @@
 use std::io;
 
 use async_trait::async_trait;
+use cluster_link::FeatureLevel;
 
 /// Another node of the cluster that is up, or down and expected back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,9 @@ pub struct Peer {
 pub trait Host: Send + Sync + 'static {
     /// The other nodes; `None` if this node has left the cluster. A member that is not listed is removed from the group.
     fn peers(&self) -> Option<Vec<Peer>>;
+
+    /// The highest feature level that this node or another supports. It is the first level for one that is down or unknown.
+    fn supported_level(&self, node: &str) -> FeatureLevel;
 
     /// Whether this node is being evacuated. It gives up its vote meanwhile.
     fn is_draining(&self) -> bool;

@@ -3,8 +3,9 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use cluster_link::FeatureLevel;
 use serde::{Deserialize, Serialize};
-use shard_replication::{Command, Heartbeat, PartitionMap, Version};
+use shard_replication::{Command, Heartbeat, MapDelta, PartitionMap, Version};
 
 /// How the map is created and maintained.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +68,9 @@ pub struct Report {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) enum MapChange {
     Create(CommittedMap),
+    /// What the controller has decided.
+    Delta(MapDelta),
+    /// Level 1 only: the commands, from which each member derives the next map.
     Update {
         base: Version,
         commands: Vec<Command>,
@@ -84,14 +88,44 @@ impl MapChange {
                 matches!(command, Command::Remove(node) | Command::Abandon(node) if scratch.live_node(*node).is_some());
             !removes_live_node && scratch.apply(command.clone()).is_ok()
         });
-        let base = map.version();
-        (!commands.is_empty()).then_some(Self::Update { base, commands })
+        let next = scratch.filter(|_| !commands.is_empty())?;
+        // Level 1 only.
+        if map.level() < FeatureLevel::MAP_DELTAS {
+            let base = map.version();
+            return Some(Self::Update { base, commands });
+        }
+        Some(Self::Delta(next.delta_since(map)))
+    }
+
+    /// The entry that raises the feature level; `None` if it is that high already.
+    pub(crate) fn raise(map: &PartitionMap, level: FeatureLevel) -> Option<Self> {
+        (level > map.level()).then(|| {
+            let mut next = map.clone();
+            next.raise_level(level);
+            Self::Delta(next.delta_since(map))
+        })
+    }
+
+    /// The level that a member needs to apply this entry.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Create(created) => created.map.level(),
+            Self::Delta(delta) => delta.level(),
+            Self::Update { .. } => FeatureLevel::FIRST,
+        }
     }
 
     pub(crate) fn apply(self, current: &mut Option<CommittedMap>) {
         match self {
             Self::Create(created) => {
                 current.get_or_insert(created);
+            }
+            Self::Delta(delta) => {
+                if let Some(current) = current
+                    && let Ok(next) = current.map.with_delta(delta)
+                {
+                    current.map = Arc::new(next);
+                }
             }
             Self::Update { base, commands } => {
                 if let Some(current) = current.as_mut().filter(|it| it.map.version() == base) {

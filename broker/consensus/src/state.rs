@@ -3,6 +3,7 @@
 use core::fmt;
 use std::collections::{BTreeMap, VecDeque};
 
+use cluster_link::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{HISTORY_BYTES_MAX, REVISIONS_MAX};
@@ -88,6 +89,13 @@ pub struct State {
 }
 
 impl State {
+    /// The cluster's feature level; the first one until there is a partition map.
+    #[must_use]
+    pub fn level(&self) -> FeatureLevel {
+        let map = self.partitions.as_ref();
+        map.map_or(FeatureLevel::FIRST, |it| it.map.level())
+    }
+
     /// Marks this state as restored from a backup of the lineage `origin`. Of two backups with one version, the one with the
     /// later `changed_ms` prevails.
     pub const fn set_restored(&mut self, origin: u64, changed_ms: u64) {

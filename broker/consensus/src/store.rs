@@ -11,15 +11,13 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cluster_link::FeatureLevel;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::log::LogStore;
 pub(crate) use self::machine::{Record, StateMachine};
 use crate::State;
-
-/// The format of the files. Another one is refused.
-const FORMAT: u32 = 1;
 
 /// The vote and the log.
 const LOG: &str = "log.json";
@@ -32,6 +30,7 @@ const FORMER_STATE: &str = "former-state.json";
 
 #[derive(Deserialize, Serialize)]
 struct Stored<T> {
+    /// The feature level that the content needs, so that a version without it refuses the file.
     format: u32,
     /// The Raft ID that the content belongs to.
     id: u64,
@@ -96,8 +95,8 @@ impl Folder {
             }
             *owner = id;
             let log = log::Log::default();
-            stage(path, LOG, &encode(id, &log)?)?;
-            replace(path, STATE, &encode(id, &record)?)?;
+            stage(path, LOG, &encode(id, log.level(), &log)?)?;
+            replace(path, STATE, &encode(id, record.state.level(), &record)?)?;
             commit(path, LOG)?;
             Ok((
                 LogStore::new(folder.clone(), id, log),
@@ -152,8 +151,8 @@ pub fn read_backup(path: &Path) -> io::Result<Option<State>> {
     Ok(state.since_ms.is_some().then_some(state))
 }
 
-fn encode(id: u64, content: &impl Serialize) -> io::Result<Vec<u8>> {
-    let format = FORMAT;
+fn encode(id: u64, level: FeatureLevel, content: &impl Serialize) -> io::Result<Vec<u8>> {
+    let format = level.0.into();
     Ok(serde_json::to_vec(&Stored {
         format,
         id,
@@ -170,7 +169,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<Stored<T>>> {
     };
     let damaged = |error| io::Error::new(ErrorKind::InvalidData, error);
     let head: Stored<serde::de::IgnoredAny> = serde_json::from_slice(&bytes).map_err(damaged)?;
-    if head.format != FORMAT {
+    if !(1..=FeatureLevel::LATEST.0.into()).contains(&head.format) {
         let why = format!("format {} is of a later version", head.format);
         return Err(io::Error::new(ErrorKind::Unsupported, why));
     }

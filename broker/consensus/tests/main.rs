@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use broker_consensus::{
     Consensus, Entry, Host, Peer, ProposeError, Revision, Settings, State, Unavailable, read_backup,
 };
+use cluster_link::FeatureLevel;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -29,6 +30,8 @@ struct Net {
     /// These reach only each other.
     isolated: BTreeSet<String>,
     draining: BTreeSet<String>,
+    /// The others support only the first feature level.
+    upgraded: BTreeSet<String>,
 }
 
 impl Net {
@@ -52,6 +55,15 @@ impl Host for Link {
         net.nodes
             .contains_key(&self.1)
             .then(|| others.map(peer).collect())
+    }
+
+    fn supported_level(&self, node: &str) -> FeatureLevel {
+        let net = self.0.lock().expect("no test has panicked");
+        if net.upgraded.contains(node) && net.reach(&self.1, node).is_some() {
+            FeatureLevel::LATEST
+        } else {
+            FeatureLevel::FIRST
+        }
     }
 
     fn is_draining(&self) -> bool {
@@ -334,6 +346,24 @@ async fn either_of_two_nodes_can_leave_without_taking_the_majority_along() {
         cluster.net().nodes.remove(leaves);
         assert_eq!(add(&cluster.node(stays), "x").await, Ok(1));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_whose_disk_was_rolled_back_is_refilled() {
+    let cluster = Cluster::of(&["a", "b", "c"]).await;
+    let leader = cluster.node("a").overview().leader.unwrap();
+    let name = if leader == "a" { "b" } else { "a" };
+    let files = ["log.json", "state.json"].map(|it| cluster.1.path().join(name).join(it));
+    let image = files.each_ref().map(|it| fs::read(it).unwrap());
+    add(&cluster.node(name), "one").await.unwrap();
+    cluster.settle().await;
+    cluster.stop(name).await;
+    for (file, bytes) in files.iter().zip(image) {
+        fs::write(file, bytes).unwrap();
+    }
+    cluster.start(name).await;
+    assert_eq!(cluster.settle().await, ["one"]);
+    assert_eq!(cluster.node(name).overview().leader, Some(leader));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use broker_consensus::{CommittedMap, MapId, MapSettings, Report};
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{Command, Heartbeat, Incarnation, Member, Registration, Version};
 use tokio::time::sleep;
 
@@ -65,6 +65,16 @@ impl Cluster {
             }
             sleep(Duration::from_millis(200)).await;
         }
+    }
+
+    fn upgrade(&self, names: &[&str]) {
+        self.net()
+            .upgraded
+            .extend(names.iter().map(|it| (*it).to_owned()));
+    }
+
+    fn file(&self, name: &str, file: &str) -> String {
+        std::fs::read_to_string(self.1.path().join(name).join(file)).expect("the node has started")
     }
 
     fn map(&self, name: &str) -> Option<CommittedMap> {
@@ -150,4 +160,74 @@ async fn a_group_with_a_map_takes_the_older_configuration_of_a_newcomer() {
     assert_eq!(cluster.settle().await, ["older"]);
     assert_eq!(cluster.map(C).unwrap().id, before);
     assert_eq!(cluster.node(C).applied().unwrap().state.version, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_map_has_the_level_of_its_oldest_founder() {
+    for (upgraded, level) in [
+        (&[A][..], FeatureLevel::FIRST),
+        (&[A, B], FeatureLevel::LATEST),
+    ] {
+        let cluster = Cluster::of(&[A, B]).await;
+        cluster.upgrade(upgraded);
+        cluster.beat(&[A, B], None).await;
+        assert_eq!(cluster.map(B).unwrap().map.level(), level);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_level_rises_only_when_every_node_is_up_and_supports_it() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    let level_after = async |names: &[&str]| {
+        cluster.beat(names, None).await;
+        cluster.beat(names, None).await;
+        cluster.map(A).unwrap().map.level()
+    };
+    cluster.upgrade(&[A, B]);
+    assert_eq!(level_after(&[A, B, C]).await, FeatureLevel::FIRST);
+    cluster.stop(C).await;
+    assert_eq!(
+        level_after(&[A, B]).await,
+        FeatureLevel::FIRST,
+        "a node is down"
+    );
+    cluster.start(D).await;
+    cluster.upgrade(&[C]);
+    cluster.start(C).await;
+    assert_eq!(
+        level_after(&[A, B, C]).await,
+        FeatureLevel::FIRST,
+        "an old node is joining"
+    );
+    for file in ["log.json", "state.json"].map(|it| cluster.file(A, it)) {
+        assert!(
+            file.starts_with(r#"{"format":1,"#) && !file.contains("level"),
+            "{file}"
+        );
+    }
+    cluster.upgrade(&[D]);
+    assert_eq!(level_after(&[A, B, C]).await, FeatureLevel::LATEST);
+    assert!(cluster.file(A, "state.json").starts_with(r#"{"format":2,"#));
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_the_second_level_the_log_holds_decisions_instead_of_commands() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    cluster.upgrade(&[A, B, C, D]);
+    cluster.beat(&[A, B, C], None).await;
+    cluster.beat(&[A, B], None).await;
+    let log = cluster.file(B, "log.json");
+    assert!(
+        log.contains("Delta") && !log.contains("MarkFailed"),
+        "{log}"
+    );
+    let expected = cluster.map(A).unwrap();
+    assert_eq!(expected.map.failed_nodes().collect::<Vec<_>>(), [id(C)]);
+    cluster.start(D).await;
+    cluster.beat(&[A, B], None).await;
+    cluster.stop(B).await;
+    cluster.start(B).await;
+    for name in [A, B, C, D] {
+        assert_eq!(cluster.map(name).as_ref(), Some(&expected), "{name}");
+    }
 }

@@ -16,6 +16,7 @@ mod gossip;
 mod handshake;
 mod imports;
 mod join;
+mod level;
 mod local_node;
 mod mailbox;
 mod nodes;
@@ -40,8 +41,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use broker_consensus::{Consensus, State};
-use cluster_link::NodeId;
 use cluster_link::membership::{Keyring, Profile, ProfileTooLong, Settings};
+use cluster_link::{FeatureLevel, LevelMismatch, NodeId, Release};
 use hyper::{Request, Response};
 use shard_runtime::{ClusterPort, ClusterPorts, ReplicatedMode, StoreHandle};
 use tokio::net::{TcpListener, UdpSocket};
@@ -50,6 +51,7 @@ use tokio::task::spawn_blocking;
 
 use self::evacuation::Evacuations;
 use self::gossip::{Gossip, GossipCommand};
+use self::level::LevelGate;
 use self::local_node::LocalNode;
 use self::nodes::{Nodes, known_peers};
 use self::partitions::Partitions;
@@ -62,6 +64,7 @@ use crate::shards::LiveAccess;
 
 pub use self::evacuation::{EvacuationError, EvacuationOrder, EvacuationState, EvacuationView};
 pub use self::join::{JoinError, Joined};
+pub use self::level::RefusedNode;
 pub use self::nodes::DepartureError;
 pub(crate) use self::replica::APPLIED;
 pub use self::rpc::FromNode;
@@ -69,7 +72,8 @@ pub use self::seeds::{Discovery, read_seeds};
 pub use self::tls::{ClusterTls, TlsFailure};
 pub use self::upgrade::find_older_node;
 pub use self::view::{
-    ClusterView, ConfigGroup, MemberState, MemberView, NodePartitions, PartitionsView,
+    ClusterView, ConfigGroup, FeaturesView, MemberState, MemberView, NodeFeatures, NodePartitions,
+    PartitionsView,
 };
 
 /// Capacity of the gossip task's command queue. Full: the sender waits, or drops the command.
@@ -118,6 +122,8 @@ pub struct ClusterStart {
     pub recover_after: Option<Duration>,
     /// Whether it must reach one of its seeds before it creates a partition map.
     pub waits_for_seeds: bool,
+    /// The highest feature level that it offers.
+    pub max_level: FeatureLevel,
 }
 
 /// Why the cluster node could not start.
@@ -134,6 +140,9 @@ pub enum ClusterError {
     /// The configuration log can't be opened.
     #[error("`node.data_dir`: open the folder `consensus`")]
     Consensus(#[source] io::Error),
+    /// The stored feature level is above the configured maximum.
+    #[error("`cluster.max_feature_level`")]
+    Level(#[from] LevelMismatch),
     /// The store has partitions of an unknown map.
     #[error("`node.data_dir`: the store holds partitions, but the ID of their map can't be read")]
     MapId(#[source] io::Error),
@@ -180,9 +189,8 @@ impl Cluster {
         let shards = ports.ports.len();
         let metrics = ports.ports.iter().map(ClusterPort::metrics).collect();
         let (sender, shard_commands) = mpsc::unbounded_channel();
-        let mut profile = Profile::new(&start.name, address);
-        profile.weight = scale_weight(start.weight);
-        let own = local_node(&mut start, address);
+        let profile = profile(&start, address);
+        let own = local_node(&mut start, &profile);
         let (replications, replication_receiver) = mpsc::unbounded_channel();
         let nodes = Nodes::new(own, profile.weight, shards, sender, replications, metrics);
         let nodes = Arc::new(nodes);
@@ -194,8 +202,7 @@ impl Cluster {
         tokio::spawn(known_peers::persist(start.known_peers, Arc::clone(&nodes)));
         let rpc = Rpc::new(Arc::clone(&nodes));
         let member = (start.consensus, start.is_core, start.recover_after);
-        let consensus = replica::start(&rpc, member, initial).await;
-        let consensus = consensus.map_err(ClusterError::Consensus)?;
+        let consensus = replica::start(&rpc, member, initial).await?;
         if let Some(partitions) = partitions {
             routes = partitions
                 .imports
@@ -344,14 +351,27 @@ async fn bind(start: &ClusterStart) -> Result<(TcpListener, UdpSocket, SocketAdd
     Ok((listener, socket, advertised))
 }
 
+/// What this node announces by gossip.
+fn profile(start: &ClusterStart, address: SocketAddr) -> Profile {
+    let mut profile = Profile::new(&start.name, address);
+    profile.weight = scale_weight(start.weight);
+    let release = Release {
+        version: env!("CARGO_PKG_VERSION").into(),
+        level: start.max_level.min(FeatureLevel::LATEST),
+    };
+    release.announce(&mut profile);
+    profile
+}
+
 /// Describes this node, and takes the TLS settings out of `start`.
-fn local_node(start: &mut ClusterStart, address: SocketAddr) -> LocalNode {
+fn local_node(start: &mut ClusterStart, profile: &Profile) -> LocalNode {
     LocalNode {
         cluster: start.cluster.clone(),
         name: start.name.clone(),
         node: start.node,
         run: start.run,
-        address,
+        address: profile.address,
+        level: LevelGate::new(Release::of(profile)),
         keys: start.keys.clone(),
         tls: Tls::new(start.tls.take()),
         replication: start.replication,

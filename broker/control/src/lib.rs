@@ -47,9 +47,9 @@ pub use broker_consensus::Values;
 pub use clock::wall_time;
 pub use cluster::{
     Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, ConfigGroup, DepartureError,
-    Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FromNode,
-    JoinError, Joined, MemberState, MemberView, NodePartitions, PartitionsView, TlsFailure,
-    find_older_node, read_seeds,
+    Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FeaturesView,
+    FromNode, JoinError, Joined, MemberState, MemberView, NodeFeatures, NodePartitions,
+    PartitionsView, RefusedNode, TlsFailure, find_older_node, read_seeds,
 };
 pub use cluster_link::NodeId;
 pub use control::{Control, ControlSettings, StartError};

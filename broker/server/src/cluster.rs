@@ -15,7 +15,7 @@ use broker_config::value::{Auto, Limit, NodeRole};
 use broker_control::{
     CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, JoinGate, Secret, random_bytes,
 };
-use cluster_link::{KeyFile, NodeId};
+use cluster_link::{FeatureLevel, KeyFile, NodeId};
 use shard_runtime::{ClusterPorts, ClusterSettings, ReplicatedMode, SharedTls};
 use tracing::info;
 
@@ -207,6 +207,10 @@ impl Membership {
             weight: config.node.weight,
             rack: config.node.rack.clone(),
             recover_after: recover_after(config),
+            max_level: match config.cluster.max_feature_level {
+                Auto::Auto => FeatureLevel::LATEST,
+                Auto::Of(level) => FeatureLevel(level),
+            },
             waits_for_seeds: !config.cluster.join_wait.0.is_zero(),
             keys: self.keys.keys,
             tls: tls(config, self.certificates),

@@ -1,7 +1,7 @@
 //! The first encrypted message from each end of a connection.
 
-use crate::NodeId;
 use crate::membership::Reader;
+use crate::{Levels, NodeId};
 
 /// The identity of one end of a connection, authenticated by its encryption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub struct LinkIdentity {
     pub shard: u8,
     /// The node's shard count.
     pub shards: u16,
+    /// Its feature levels; `None` from 0.3.0.
+    pub levels: Option<Levels>,
 }
 
 impl LinkIdentity {
@@ -23,6 +25,9 @@ impl LinkIdentity {
         out.extend(self.run.to_be_bytes());
         out.push(self.shard);
         out.extend(self.shards.to_be_bytes());
+        if let Some(levels) = self.levels {
+            levels.write(out);
+        }
     }
 
     /// Decodes the message, ignoring fields from later versions; `None` if it is invalid.
@@ -34,6 +39,7 @@ impl LinkIdentity {
             run: u64::from_be_bytes(reader.array()?),
             shard: reader.byte()?,
             shards: u16::from_be_bytes(reader.array()?),
+            levels: Levels::read(&mut reader),
         };
         let is_valid = u16::from(identity.shard) < identity.shards && identity.shards <= 256;
         is_valid.then_some(identity)
@@ -51,6 +57,7 @@ mod tests {
             run: 9,
             shard: 3,
             shards: 4,
+            levels: None,
         };
         let mut bytes = Vec::new();
         identity.write(&mut bytes);

@@ -1,7 +1,7 @@
 //! The handshake message that nodes exchange before they know whether they share a cluster.
 
-use crate::NodeId;
 use crate::membership::Reader;
+use crate::{Levels, NodeId};
 
 /// A node's identity, encrypted with the key alone, which clusters of different names may share.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +16,8 @@ pub struct Introduction {
     pub name: Box<str>,
     /// The latest link version that it speaks; 0 from a node before version 3.
     pub version: u16,
+    /// Its feature levels; `None` from 0.3.0.
+    pub levels: Option<Levels>,
 }
 
 impl Introduction {
@@ -29,6 +31,9 @@ impl Introduction {
             out.extend(&text.as_bytes()[..length.into()]);
         }
         out.extend(self.version.to_be_bytes());
+        if let Some(levels) = self.levels {
+            levels.write(out);
+        }
     }
 
     /// Decodes the message, ignoring fields from later versions; `None` if it is invalid.
@@ -47,6 +52,7 @@ impl Introduction {
             cluster: text()?,
             name: text()?,
             version: reader.array().map_or(0, u16::from_be_bytes),
+            levels: Levels::read(&mut reader),
         })
     }
 }
@@ -59,6 +65,7 @@ mod tests {
     fn an_introduction_round_trips() {
         let introduction = Introduction {
             version: 3,
+            levels: None,
             node: NodeId([7; 16]),
             has_left: true,
             cluster: "skein".into(),

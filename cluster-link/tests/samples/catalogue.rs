@@ -61,12 +61,14 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
                 run: 0x0102_0304,
                 shard: 3,
                 shards: 8,
+                levels: None,
             }),
         ),
         (
             "introduction",
             Sample::Introduction(Introduction {
                 version: 0,
+                levels: None,
                 node: NodeId([1; 16]),
                 has_left: true,
                 cluster: "skein".into(),

@@ -28,7 +28,7 @@ pub use limits::{PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
 pub use log::{Entry, Log, LogId};
 pub use log_index::LogIndex;
 pub use map::{
-    Balancer, Command, Incarnation, Leader, MapError, Member, Move, MoveStep, Partition,
+    Balancer, Command, Incarnation, Leader, MapDelta, MapError, Member, Move, MoveStep, Partition,
     PartitionId, PartitionMap, Registration, Version,
 };
 pub use protocol::{AppendHeader, Input, Message, Output, WriteId};

@@ -2,6 +2,7 @@
 
 mod balancer;
 mod command;
+mod delta;
 pub(crate) mod encoding;
 mod moves;
 mod partition;
@@ -11,22 +12,32 @@ mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_link::NodeId;
 use cluster_link::link::Epoch;
+use cluster_link::{FeatureLevel, NodeId};
 use serde::{Deserialize, Serialize};
 
 pub use self::balancer::Balancer;
 pub use self::command::{Command, Incarnation, MapError, Member, Registration};
+pub use self::delta::MapDelta;
 pub use self::moves::{Move, MoveStep};
 pub use self::partition::{Leader, Partition, PartitionId, Version};
 use crate::limits::PARTITIONS_MAX;
 
-/// The state machine of the consensus group: equal commands in equal order give equal maps.
+/// The state of the consensus group. The controller applies [`Command`]s to it, and replicates the [`MapDelta`].
+///
+/// Level 1 only: every node applies the commands itself, so a changed rule must depend on [`Self::level`].
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct PartitionMap {
     version: Version,
     #[serde(with = "encoding::epoch")]
     epoch: Epoch,
+    /// Level 1 only: 0.3.0 has no such field.
+    #[serde(
+        default,
+        skip_serializing_if = "encoding::level::is_first",
+        with = "encoding::level"
+    )]
+    level: FeatureLevel,
     replication_factor: usize,
     #[serde(with = "encoding::nodes")]
     nodes: BTreeMap<NodeId, Node>,
@@ -59,6 +70,7 @@ impl PartitionMap {
         let mut map = Self {
             version: Version(0),
             epoch: Epoch(1),
+            level: FeatureLevel::FIRST,
             replication_factor,
             nodes: BTreeMap::new(),
             partitions: vec![Partition::default(); partitions.into()],
@@ -90,6 +102,20 @@ impl PartitionMap {
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.epoch
+    }
+
+    /// The cluster's feature level. Frames, records and rules of a higher one must not be used.
+    #[must_use]
+    pub const fn level(&self) -> FeatureLevel {
+        self.level
+    }
+
+    /// Raises the feature level in a new version, unless it is that high already.
+    pub fn raise_level(&mut self, level: FeatureLevel) {
+        if level > self.level {
+            self.level = level;
+            self.version.0 += 1;
+        }
     }
 
     /// A node's generation: the version since which it has been live continuously, and has lost no

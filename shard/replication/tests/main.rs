@@ -2,6 +2,7 @@
 
 mod balancer;
 mod controller;
+mod delta;
 mod golden_maps;
 mod map;
 mod map_invariants;

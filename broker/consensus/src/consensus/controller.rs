@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use openraft::ReadPolicy;
 use shard_replication::{Balancer, Controller, PartitionMap};
 use tokio::time::{Instant as TokioInstant, sleep, timeout};
@@ -107,7 +107,10 @@ pub(super) async fn run(consensus: Consensus) {
                 balancer.balance(&map, now, &mut commands);
             }
             commands.extend(proposals);
-            MapChange::batch(&map, commands)
+            if !running.is_leader() {
+                continue;
+            }
+            MapChange::batch(&map, commands).or_else(|| raise_level(&map, &running, &*shared.host))
         } else {
             founders.update(reports, settings.failover_timeout, now);
             founders.create(&running, settings, &*shared.host)
@@ -121,6 +124,26 @@ pub(super) async fn run(consensus: Consensus) {
             .await;
         }
     }
+}
+
+/// Raises the feature level once all nodes are live and support a higher one.
+fn raise_level(map: &PartitionMap, running: &Running, host: &dyn Host) -> Option<MapChange> {
+    if map.level() >= FeatureLevel::LATEST || map.failed_nodes().next().is_some() {
+        return None;
+    }
+    MapChange::raise(map, common_level(map, running, host))
+}
+
+/// The highest level that is supported by every node of the map, every member of the group, and every peer.
+fn common_level(map: &PartitionMap, running: &Running, host: &dyn Host) -> FeatureLevel {
+    let registered = map.registrations().map(|it| it.member.node.to_string());
+    let members = running.roster().members.into_values().map(|it| it.node);
+    let peers = host.peers().into_iter().flatten().map(|it| it.node);
+    let nodes = registered.chain(members).chain(peers);
+    nodes
+        .map(|node| host.supported_level(&node))
+        .min()
+        .unwrap_or_default()
 }
 
 /// Commits a change of the map. Confirms the majority first, so that an isolated leader does not fill its log
@@ -179,6 +202,7 @@ impl Founders {
                 .flat_map(|it| &it.importing)
                 .filter_map(|it| NodeId::parse(it)),
         );
+        map.raise_level(common_level(&map, running, host));
         Some(MapChange::Create(CommittedMap {
             id: MapId {
                 created_ms: host.now_ms(),

@@ -44,7 +44,8 @@ impl Running {
             election_timeout_max,
             install_snapshot_timeout: 10_000,
             enable_pre_vote: Some(true),
-            // A machine can be started from an older image of its disk.
+            // No Raft ID is reused, so a log goes back only if a disk is rolled back by hand. The leader then refills it
+            // instead of stalling. See "Log reversion" in design/cluster-configuration.md.
             allow_log_reversion: Some(true),
             max_payload_entries: ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_MAX),

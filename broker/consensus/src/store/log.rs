@@ -5,19 +5,34 @@ use core::ops::RangeBounds;
 use std::io;
 use std::sync::{Arc, Mutex};
 
+use cluster_link::FeatureLevel;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
-use openraft::{LogState, RaftLogReader};
+use openraft::{EntryPayload, LogState, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
 use super::{Folder, LOG, encode, lock};
 use crate::Types;
+use crate::raft::Change;
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Log {
     vote: Option<VoteOf<Types>>,
     purged: Option<LogIdOf<Types>>,
     entries: Vec<EntryOf<Types>>,
+}
+
+impl Log {
+    /// The feature level that the entries need.
+    pub(super) fn level(&self) -> FeatureLevel {
+        let levels = self.entries.iter().filter_map(|entry| {
+            let EntryPayload::Normal(Change::Map(change)) = &entry.payload else {
+                return None;
+            };
+            Some(change.level())
+        });
+        levels.max().unwrap_or_default()
+    }
 }
 
 /// Clones are readers of the same log.
@@ -39,7 +54,7 @@ impl LogStore {
         let bytes = {
             let mut log = lock(&self.log);
             change(&mut log);
-            encode(self.id, &*log)?
+            encode(self.id, log.level(), &*log)?
         };
         self.folder.write(LOG, self.id, bytes).await
     }

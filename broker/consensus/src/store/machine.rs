@@ -62,7 +62,7 @@ impl StateMachine {
     }
 
     async fn save(&self, record: Record) -> io::Result<()> {
-        let bytes = encode(self.id, &record)?;
+        let bytes = encode(self.id, record.state.level(), &record)?;
         self.folder.write(STATE, self.id, bytes).await?;
         self.record.send_replace(record);
         Ok(())

@@ -82,6 +82,7 @@ impl Gossip {
             self.membership.set_seeds(seeds);
         }
         let mut burst = 0;
+        let mut level = self.nodes.own.level.subscribe();
         loop {
             let due = self.membership.next_timeout();
             let due = due.map(|due| self.start + due.since(Instant::ZERO));
@@ -104,6 +105,7 @@ impl Gossip {
                     self.membership.handle_timeout(now, &mut self.out);
                 }
                 Some(seeds) = addresses.recv() => self.membership.set_seeds(seeds),
+                Ok(()) = level.changed() => self.nodes.review(self.membership.members()),
                 _ = anti_entropy.tick() => {
                     self.nodes.broadcast(|| ClusterCommand::Compare);
                     self.nodes.forget_absent();
@@ -156,6 +158,8 @@ impl Gossip {
         for event in &self.out.events {
             match event {
                 Event::Changed(member) | Event::Up(member) => self.nodes.up(member),
+                // A refused node is down already, or was never a member.
+                Event::Down(node) if self.nodes.own.level.forget(*node) => {}
                 Event::Down(node) => self.nodes.down(*node),
                 Event::Removed => {
                     error!(

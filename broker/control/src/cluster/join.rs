@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::io;
 
-use cluster_link::NodeId;
+use cluster_link::{LevelMismatch, NodeId};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tracing::info;
@@ -46,6 +46,9 @@ pub enum JoinError {
     /// This node has left the cluster.
     #[error("this node has left the cluster; it rejoins when it is restarted")]
     Left,
+    /// One node does not support the feature level of the other's cluster.
+    #[error(transparent)]
+    Level(#[from] LevelMismatch),
     /// The server does not speak the cluster protocol.
     #[error("the server at {0} is not a cluster node, or runs an earlier version")]
     NoNode(SocketAddr),
@@ -160,6 +163,7 @@ impl Cluster {
         if other.has_left {
             return Err(JoinError::HasLeft(address));
         }
+        own.level.levels().check(other.levels.unwrap_or_default())?;
         self.sources
             .send_modify(|sources| sources.add_manual(address));
         // If the gossip task has ended, the node is shutting down.

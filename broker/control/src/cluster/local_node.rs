@@ -8,6 +8,7 @@ use cluster_link::NodeId;
 use cluster_link::link::Introduction;
 use cluster_link::membership::Keyring;
 
+use super::level::LevelGate;
 use super::tls::Tls;
 
 /// This node.
@@ -19,6 +20,7 @@ pub(super) struct LocalNode {
     /// The incarnation number.
     pub(super) run: u64,
     pub(super) address: SocketAddr,
+    pub(super) level: LevelGate,
     pub(super) keys: Keyring,
     pub(super) tls: Tls,
     pub(super) replication: ReplicatedMode,
@@ -33,6 +35,7 @@ impl LocalNode {
             cluster: self.cluster.clone(),
             name: self.name.clone(),
             version: VERSION_MAX,
+            levels: Some(self.level.levels()),
         }
     }
 }

@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use cluster_link::link::LinkIdentity;
 use cluster_link::membership::Member;
-use cluster_link::{NodeId, PEERS_MAX, Peer};
+use cluster_link::{FeatureLevel, NodeId, PEERS_MAX, Peer, Release};
 use shard_engine::{MemberInfo, MemberSet, PeerIncarnation};
 use shard_runtime::{ClusterCommand, ClusterMetrics};
 use tokio::sync::{Notify, mpsc, watch};
@@ -80,6 +80,8 @@ struct Node {
     run: u64,
     weight: u16,
     name: Box<str>,
+    /// `None` unless it is up.
+    release: Option<Release>,
     state: MemberState,
     since: Instant,
     discovered: Instant,
@@ -138,6 +140,7 @@ impl Nodes {
             run: self.own.run,
             shard: shard.0,
             shards: u16::try_from(self.shards).unwrap_or(u16::MAX),
+            levels: Some(self.own.level.levels()),
         }
     }
 
@@ -244,6 +247,7 @@ impl Nodes {
             run: 0,
             weight: 0,
             name: Box::default(),
+            release: None,
             // Until gossip reports it as up, or it is forgotten.
             state: MemberState::Down,
             since: Instant::now(),
@@ -270,8 +274,17 @@ impl Nodes {
         Some(peer)
     }
 
-    /// Marks a node as up, and updates its address, name and weight.
+    /// Marks a node as up, and updates its address, name and weight. One that is too old for the cluster counts as down.
     pub(super) fn up(self: &Arc<Self>, member: &Member) {
+        if !self.own.level.admit(member) {
+            if self.supported_level(member.node).is_some() {
+                self.down(member.node);
+            }
+            if let Some(channels) = self.table().channels(member.node) {
+                channels.close();
+            }
+            return;
+        }
         let Some(peer) = self.number(member.node, true) else {
             return;
         };
@@ -284,8 +297,32 @@ impl Nodes {
         }
         (node.run, node.weight) = (member.run, member.profile.weight);
         node.name.clone_from(&member.profile.name);
+        node.release = Some(Release::of(&member.profile));
         node.address.send_replace(Some(member.profile.address));
         self.publish_members(&table);
+    }
+
+    /// Refuses or admits the members after a change of the feature level.
+    pub(super) fn review(self: &Arc<Self>, members: impl Iterator<Item = Member>) {
+        let active = self.own.level.levels().active;
+        for member in members.filter(|_| !self.has_left()) {
+            if self
+                .supported_level(member.node)
+                .is_none_or(|it| it < active)
+            {
+                self.up(&member);
+            }
+        }
+    }
+
+    /// The highest feature level of this node, or of another that is up.
+    pub(super) fn supported_level(&self, id: NodeId) -> Option<FeatureLevel> {
+        if id == self.own.node {
+            return Some(self.own.level.release.level);
+        }
+        let table = self.table();
+        let node = table.nodes.get(usize::from(table.numbers.get(&id)?.0))?;
+        node.release.as_ref().map(|it| it.level)
     }
 
     /// Sends the member set to all shards, and publishes the known peers.
@@ -363,6 +400,7 @@ impl Nodes {
         };
         let node = &mut table.nodes[usize::from(peer.0)];
         warn!(code = "node_down", node = %id, name = %node.name, "A node is down");
+        node.release = None;
         (node.state, node.since) = (MemberState::Down, Instant::now());
         self.broadcast(|| ClusterCommand::Down(peer));
         self.publish_members(&table);

@@ -14,11 +14,11 @@ use axum::extract::DefaultBodyLimit;
 use axum::routing::post;
 use broker_consensus::limits::MESSAGE_BYTES_MAX;
 use broker_consensus::{Consensus, Host, MapSettings, Peer, Settings, State};
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use hyper::Request;
 
 use super::rpc::Rpc;
-use super::{Cluster, ClusterView, ConfigGroup, MemberState};
+use super::{Cluster, ClusterError, ClusterView, ConfigGroup, MemberState};
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
 
@@ -28,12 +28,12 @@ const CONSENSUS: &str = "/node/consensus";
 /// The route that replies once a configuration version is applied, or with the reason why it is not.
 pub(crate) const APPLIED: &str = "/node/applied";
 
-/// Starts the member. A new one begins with `initial`.
+/// Starts the member, and follows its feature level. A new one begins with `initial`.
 pub(super) async fn start(
     rpc: &Arc<Rpc>,
     (folder, is_core, recover_after): (PathBuf, bool, Option<Duration>),
     initial: State,
-) -> io::Result<Consensus> {
+) -> Result<Consensus, ClusterError> {
     let node = rpc.nodes.own.node.to_string();
     let mode = rpc.nodes.own.replication;
     let map = Some(MapSettings {
@@ -42,7 +42,7 @@ pub(super) async fn start(
         failover_timeout: mode.failover_timeout,
         recover_after,
     });
-    Consensus::start(
+    let starting = Consensus::start(
         Settings {
             folder,
             node,
@@ -51,8 +51,13 @@ pub(super) async fn start(
         },
         Arc::new(NodeHost(Arc::clone(rpc))),
         initial,
-    )
-    .await
+    );
+    let consensus = starting.await.map_err(ClusterError::Consensus)?;
+    let (nodes, followed) = (Arc::clone(&rpc.nodes), consensus.clone());
+    let stored = consensus.applied().map(|it| it.state.level());
+    nodes.own.level.resume(stored.unwrap_or_default())?;
+    tokio::spawn(async move { nodes.own.level.follow(&followed).await });
+    Ok(consensus)
 }
 
 /// The group, with the names of its nodes.
@@ -92,6 +97,11 @@ impl Host for NodeHost {
             is_up: member.state == MemberState::Up,
         });
         (!view.has_left).then(|| peers.collect())
+    }
+
+    fn supported_level(&self, node: &str) -> FeatureLevel {
+        let level = NodeId::parse(node).and_then(|id| self.0.nodes.supported_level(id));
+        level.unwrap_or_default()
     }
 
     fn is_draining(&self) -> bool {

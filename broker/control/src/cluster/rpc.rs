@@ -139,9 +139,10 @@ pub(super) async fn serve(peer: PeerConnection, nodes: Arc<Nodes>, router: Route
         .await;
 }
 
-/// The decrypted stream of a connection. It ends when this node leaves the cluster.
+/// The decrypted stream of a connection. It ends when this node leaves the cluster, or the other is too old for it.
 fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>) -> DuplexStream {
     let (outer, inner) = tokio::io::duplex(BUFFER_BYTES);
+    let levels = peer.identity.levels;
     let (mut socket, stream) = peer.into_parts();
     // Without it, a slow download is cut off sooner.
     _ = SockRef::from(&socket).set_tcp_user_timeout(Some(UNREAD_TIME));
@@ -175,6 +176,7 @@ fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>) -> DuplexStream {
             _ = receive => {}
             _ = send => {}
             () = nodes.until_left() => {}
+            () = nodes.own.level.until_outdated(levels) => {}
         }
     });
     outer

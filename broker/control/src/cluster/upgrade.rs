@@ -36,6 +36,7 @@ pub async fn find_older_node(
         cluster: cluster.into(),
         name: Box::default(),
         version: VERSION_MAX,
+        levels: None,
     };
     let ask = |address: SocketAddr| {
         timeout(HANDSHAKE_TIMEOUT, async move {

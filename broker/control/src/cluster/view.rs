@@ -1,5 +1,6 @@
 //! A node's view of the cluster, and its rendering as text and JSON.
 
+mod features;
 mod partitions;
 
 use core::net::SocketAddr;
@@ -10,6 +11,7 @@ use serde_json::json;
 
 use super::evacuation::EvacuationView;
 
+pub use self::features::{FeaturesView, NodeFeatures};
 pub(super) use self::partitions::SummaryCache;
 pub use self::partitions::{NodePartitions, PartitionsView};
 
@@ -44,6 +46,8 @@ pub struct ClusterView {
     pub evacuation: Option<EvacuationView>,
     /// The nodes that share the configuration.
     pub configuration: ConfigGroup,
+    /// The feature level, and the versions of the nodes.
+    pub features: FeaturesView,
     /// `None` until this node has a partition map.
     pub partitions: Option<PartitionsView>,
 }
@@ -161,6 +165,7 @@ impl ClusterView {
             Some(partitions) => text += &partitions.text(),
             None => text += "partitions: waiting for the partition map\n",
         }
+        text += &self.features.text();
         if self.has_left {
             text += "this node has left the cluster; it rejoins when it is restarted\n";
         }
@@ -207,6 +212,7 @@ impl ClusterView {
             "disk_bytes": self.disk_bytes,
             "has_left": self.has_left,
             "partitions": self.partitions,
+            "features": self.features,
             "configuration": self.configuration,
             "evacuation": self.evacuation.map(EvacuationView::json),
         });

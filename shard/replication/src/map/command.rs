@@ -47,7 +47,7 @@ impl Registration {
     }
 }
 
-/// An entry of the consensus log. A repeated or late one never endangers committed entries.
+/// A request to change the map. A repeated or late one never endangers committed entries.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Command {
     /// From the controller: a node has joined, restarted or become reachable again.
@@ -95,6 +95,9 @@ pub enum MapError {
     /// The condition of a [`MoveStep`](super::MoveStep) does not hold.
     #[error("the state of the partition's replicas does not allow the move")]
     InvalidMove,
+    /// A [`MapDelta`](super::MapDelta) goes back, or names a node that it does not list.
+    #[error("the change of the map is malformed")]
+    InvalidDelta,
     /// Removing the node could lose committed entries.
     #[error("no other live node has an in-sync copy of partition {}", .0.0)]
     LastCopy(PartitionId),

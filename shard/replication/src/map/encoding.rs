@@ -1,4 +1,4 @@
-//! Serialization of epochs, and of the fields that hold node IDs, which are written in hexadecimal.
+//! Serialization of epochs, feature levels, and the fields that hold node IDs, which are written in hexadecimal.
 
 pub(crate) mod epoch {
     use cluster_link::link::Epoch;
@@ -14,6 +14,26 @@ pub(crate) mod epoch {
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Epoch, D::Error> {
         u64::deserialize(from).map(Epoch)
+    }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+pub(super) mod level {
+    use cluster_link::FeatureLevel;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(crate) fn is_first(level: &FeatureLevel) -> bool {
+        *level == FeatureLevel::FIRST
+    }
+
+    pub(crate) fn serialize<S: Serializer>(level: &FeatureLevel, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_u16(level.0)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<FeatureLevel, D::Error> {
+        u16::deserialize(from).map(FeatureLevel)
     }
 }
 

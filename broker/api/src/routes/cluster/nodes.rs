@@ -185,6 +185,10 @@ pub(crate) struct ClusterSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     partitions: Option<broker_control::PartitionsView>,
+    /// The feature `level`, and the `version` and `max_feature_level` of each of the `nodes` and of those that are `refused`; missing for a standalone broker
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    features: Option<broker_control::FeaturesView>,
 }
 
 /// Another node of the cluster
@@ -240,6 +244,7 @@ pub(crate) async fn show_cluster(broker: BrokerHandle) -> Json<ClusterSummary> {
         members: members.map(Member::from).collect(),
         configuration: view.as_ref().map(|view| view.configuration.clone()),
         partitions: view.as_ref().and_then(|view| view.partitions.clone()),
+        features: view.as_ref().map(|view| view.features.clone()),
         own,
     })
 }

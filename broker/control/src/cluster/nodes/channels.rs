@@ -48,7 +48,7 @@ impl Channels {
 }
 
 impl Table {
-    fn channels(&mut self, node: NodeId) -> Option<&mut Channels> {
+    pub(super) fn channels(&mut self, node: NodeId) -> Option<&mut Channels> {
         let peer = self.numbers.get(&node)?;
         Some(&mut self.nodes.get_mut(usize::from(peer.0))?.channels)
     }

@@ -8,6 +8,7 @@ use store_model::UnixMillis;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;
+use crate::cluster::level::LevelGate;
 use crate::cluster::tls::Tls;
 
 /// The number of local shards.
@@ -16,6 +17,13 @@ pub(in crate::cluster) const SHARDS: usize = 2;
 const OTHER: NodeId = NodeId([2; 16]);
 
 const NOW: UnixMillis = UnixMillis(1000);
+
+fn latest() -> Release {
+    Release {
+        version: "1.2.3".into(),
+        level: FeatureLevel::LATEST,
+    }
+}
 
 /// An empty member table, and the receiver of its commands to the shards.
 pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, ClusterCommand)>) {
@@ -30,6 +38,7 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
             sending: ClusterKey::new(&[7; 32]),
             accepted: None,
         },
+        level: LevelGate::new(latest()),
         tls: Tls::default(),
         replication: shard_runtime::ReplicatedMode {
             partitions: 8,
@@ -81,6 +90,7 @@ pub(in crate::cluster) fn other(run: u64, weight: u16) -> Member {
 /// Whether this incarnation of the other node may connect.
 fn admits(nodes: &Nodes, run: u64) -> bool {
     nodes.admits(&LinkIdentity {
+        levels: None,
         node: OTHER,
         run,
         shard: 0,
@@ -219,6 +229,7 @@ async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
     while commands.try_recv().is_ok() {}
     // The new node keeps connecting, but gossip raises no second event for it.
     let identity = LinkIdentity {
+        levels: None,
         node: new.node,
         run: new.run,
         shard: 0,
@@ -259,4 +270,32 @@ async fn a_node_is_replaced_by_a_live_one_of_its_name_unless_that_is_the_default
         nodes.up(&member(NodeId([3; 16])));
         assert_eq!(replaced(), [is_replaced, false]);
     }
+}
+
+#[tokio::test]
+async fn a_node_below_the_feature_level_is_down_until_it_is_upgraded() {
+    let (nodes, _sent) = nodes();
+    let (old, gate) = (other(1, 100), &nodes.own.level);
+    let counts = || (nodes.view().count(MemberState::Up), gate.refused().len());
+    nodes.up(&old);
+    assert_eq!(counts(), (1, 0));
+    assert_eq!(nodes.supported_level(OTHER), Some(FeatureLevel::FIRST));
+
+    gate.resume(FeatureLevel::LATEST).unwrap();
+    nodes.review(core::iter::once(old));
+    assert_eq!(counts(), (0, 1));
+    assert!(gate.check(None).is_err());
+    assert!(
+        nodes
+            .view()
+            .text()
+            .contains("version 0.3.0, supports level 1: refused")
+    );
+
+    let mut upgraded = other(2, 100);
+    latest().announce(&mut upgraded.profile);
+    nodes.up(&upgraded);
+    assert_eq!(counts(), (1, 0));
+    nodes.down(OTHER);
+    assert_eq!(nodes.supported_level(OTHER), None);
 }

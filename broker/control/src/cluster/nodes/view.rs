@@ -4,7 +4,9 @@ use cluster_link::membership::Profile;
 use shard_runtime::ClusterMetrics;
 
 use super::{Node, Nodes, Table};
-use crate::cluster::view::{ClusterView, ConfigGroup, MemberState, MemberView};
+use crate::cluster::view::{
+    ClusterView, ConfigGroup, FeaturesView, MemberState, MemberView, NodeFeatures,
+};
 
 /// The default of `node.name`. Many nodes may have it, so it identifies none.
 const UNNAMED: &str = "skein@127.0.0.1";
@@ -48,9 +50,27 @@ impl Nodes {
             disk_bytes: self.disk_bytes(),
             has_left: self.has_left(),
             tls_failures: self.own.tls.failures(),
+            features: self.features(&table),
             evacuation: None,
             partitions: None,
             configuration: ConfigGroup::default(),
+        }
+    }
+
+    fn features(&self, table: &Table) -> FeaturesView {
+        let gate = &self.own.level;
+        let is_expected =
+            |it: &&Node| it.state != MemberState::Gone && !self.is_replaced(it, table);
+        let others = table.nodes.iter().filter(is_expected);
+        let mut nodes: Vec<_> = others
+            .map(|it| NodeFeatures::new(&it.name, it.release.as_ref()))
+            .collect();
+        nodes.push(NodeFeatures::new(&self.own.name, Some(&gate.release)));
+        nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        FeaturesView {
+            level: gate.levels().active.0,
+            nodes,
+            refused: gate.refused(),
         }
     }
 

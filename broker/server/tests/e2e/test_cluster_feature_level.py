@@ -1,0 +1,41 @@
+"""The feature level with real nodes. `scripts/test-cluster --upgrade` tests it against the previous release."""
+
+import json
+
+from broker import HOST, free_port, until
+from replicated import PEER_WARNINGS, collect, form, status, store_session, wait_until_replicated
+
+LIMIT = "cluster.max_feature_level"
+
+
+def levels(nodes):
+    return {status(node)["features"]["level"] for node in nodes}
+
+
+def test_the_level_rises_with_the_last_node_and_then_an_older_one_is_refused(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, lambda index: {LIMIT: 1} if index == 2 else {}, shards=(1, 2, 1))
+    first, _, held = nodes
+    store_session(first, "meter", ("a", 1))
+    assert first.client().publish("a", "before", 1).code == 0
+    assert "feature level: 1, and 2 once all nodes" in first.cli("cluster", "status").stdout
+    features = json.loads(first.get("/api/v5/cluster"))["features"]
+    assert [it["max_feature_level"] for it in features["nodes"]] == [2, 2, 1]
+    assert all(it["version"] in idle.cli("--version").stdout for it in features["nodes"])
+
+    held.stop()
+    del held.settings[LIMIT]
+    held.start()
+    until(lambda: levels(nodes) == {2}, "the level has risen")
+    wait_until_replicated(nodes)
+
+    shared = {key: first.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
+    old = start(shared | {"node.name": "old", "cluster.bind": f"{HOST}:{free_port()}", LIMIT: 1}, ready=False)
+    for node in [*nodes, old]:
+        node.expect_log(f"{PEER_WARNINGS}|node_too_old|feature_level_unsupported")
+    until(lambda: "the cluster uses feature level 2" in old.log(), "the node says why it is refused")
+    until(lambda: [it["name"] for it in status(first)["features"]["refused"]] == ["old"], "the refusal is listed")
+    assert len(status(first)["nodes"]) == 2
+    assert not old.ready()
+    assert "supports only level 1" in first.cli("cluster", "join", old.settings["cluster.bind"]).stderr
+    assert first.client().publish("a", "after", 1).code == 0
+    assert collect(held, "meter", 2) == ["before", "after"]
