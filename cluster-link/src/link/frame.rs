@@ -168,7 +168,8 @@ impl Hello {
             return Err(LinkError::Malformed);
         }
         let hello = read::<ArchivedHelloV1>(body)?;
-        if hello.first == 0 {
+        // The receiver counts on from this number, which must not overflow.
+        if !(1..=u64::MAX / 2).contains(&hello.first.to_native()) {
             return Err(LinkError::Malformed);
         }
         let hello = Self {
