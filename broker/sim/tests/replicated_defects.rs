@@ -32,13 +32,13 @@ macro_rules! defects {
 }
 
 defects! {
-    lost_buffer_entries_are_detected: BufferEntriesLost by "buffered" "the target misses",
+    lost_buffer_entries_are_detected: BufferEntriesLost by "buffered" "the target",
     an_early_delayed_message_is_detected: DelayedEarly by "delayed" "is early",
     a_lost_delayed_message_is_detected: DelayedLost by "delayed" "misses",
     a_false_will_is_detected: DisconnectLost by "wills" "withdrawn",
     a_lost_message_of_a_group_is_detected: GroupEntriesLost by "shared" "no member got",
     a_pause_between_clean_sessions_is_detected: LinksBlocked by "latency" "is late",
-    a_repeated_qos2_message_is_detected: ProducersLost by "exactly_once" "twice",
+    a_repeated_qos2_message_is_detected: ProducersLost by "exactly_once" "twice: Qos2",
     a_lost_message_of_a_queue_is_detected: QueueBacklogLost by "queue" "neither settled",
     a_missing_retained_copy_is_detected: RetainedCopyLost by "retained" "without two copies",
     an_undelivered_retained_message_is_detected: RetainedQueryLost by "retained" "subscriber",

@@ -18,6 +18,9 @@ const TOPIC: &str = "$clean/t";
 /// A delayed message without subscribers.
 const PROBE_TOPIC: &str = "$delayed/0/$clean/probe";
 
+/// The DISCONNECT for a publisher whose PUBREC has waited for `store.wait_max`.
+const QUOTA_EXCEEDED: [u8; 3] = [0xE0, 1, 0x97];
+
 pub(super) struct CleanClient {
     subscribes: bool,
     is_subscribed: bool,
@@ -121,7 +124,7 @@ impl CleanClient {
         }
     }
 
-    /// It connects once to each process, and no other client uses these IDs.
+    /// No other client uses these IDs.
     fn socket(&self) -> ConnectionId {
         ConnectionId(2 + usize::from(self.subscribes))
     }
@@ -131,7 +134,7 @@ impl CleanClient {
         let id = format!(
             "l{}-{}-{}",
             label(member.node),
-            member.incarnation.0,
+            context.now.as_millis(),
             socket.0
         );
         let connect = Connect {
@@ -153,6 +156,11 @@ impl CleanClient {
         context: &Context,
     ) -> Checked {
         let (bytes, has_ended) = node.machine.take(self.socket());
+        let may_time_out = !self.subscribes && !self.is_bounded(Qos::ExactlyOnce);
+        if has_ended && may_time_out && bytes.ends_with(&QUOTA_EXCEEDED) {
+            *self = Self::new(self.subscribes);
+            return Ok(());
+        }
         ensure(!has_ended, "liveness", || {
             let name = label(node.process.member.node);
             format!("n{name} closes a clean connection after {bytes:02x?}")
