@@ -8,7 +8,7 @@ use nix::sys::socket::{MsgFlags, send};
 
 use super::Driver;
 use crate::limits::CALLS_PER_FLUSH_MAX;
-use crate::output::Remaining;
+use crate::output_buffer::Remaining;
 use crate::slots::InFlight;
 use crate::token::{Operation, Token};
 use crate::{Event, OutputBuffer, SendFailure, SendPath, SocketKey};
