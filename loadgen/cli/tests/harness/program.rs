@@ -14,8 +14,8 @@ use shard_uring::IoBackend;
 
 use super::{free_address, wait_for_stage};
 
-/// Arguments for a short run with a JSON report.
-pub const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 5s";
+/// Arguments for a short run with a JSON report. The drain ends when all has arrived, so its limit only detects a hang.
+pub const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 60s";
 
 /// A running process, which is killed on drop.
 pub struct Program(Option<Child>);

@@ -200,7 +200,7 @@ fn requests_are_answered() {
 
 fn slow_subscribers_do_not_spoil_the_figures_of_fast_ones() {
     let arguments = "slow --subscribers 3 --slow 2 --read-rate 2000 -r 200 -s 1000";
-    let report = run(arguments);
+    let report = run_verbatim(&format!("{arguments} {}", SHORT.replace("60s", "5s")));
     // Slow readers use the whole drain time, which must not cause a warning.
     let drain = number(&stage(&report, "drain")["seconds"]);
     assert!(drain > 4.9, "{drain}");

@@ -17,9 +17,10 @@ fn multi_stream_clients_receive_every_message(is_timed: bool) {
         "p2p --pairs 5 -q 2 --window 20",
         "head-of-line -q 1 -r 500 --link-loss 2% --link-delay 2ms",
     ] {
+        let drain = if is_timed { "5s" } else { "60s" };
         let arguments = format!(
             "{arguments} --quic --quic-streams 4 --cafile {trust} \
-             --json - --warm-up 200ms --duration 1s --drain 5s"
+             --json - --warm-up 200ms --duration 1s --drain {drain}"
         );
         let report = loadgen(&arguments, server.address()).report(0);
         assert_eq!(

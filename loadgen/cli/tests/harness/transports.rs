@@ -53,7 +53,7 @@ fn messages_pass_through_every_transport(is_timed: bool) {
 /// The options of a short run. Unless it is timed, its drain only detects a hang.
 fn short(is_timed: bool) -> String {
     let drain = if is_timed { "5s" } else { "60s" };
-    SHORT.replace("--drain 5s", &format!("--drain {drain}"))
+    SHORT.replace("--drain 60s", &format!("--drain {drain}"))
 }
 
 fn through_every_transport(io: &str, is_timed: bool) {
