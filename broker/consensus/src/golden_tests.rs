@@ -98,6 +98,18 @@ fn map() -> Value {
     })
 }
 
+/// From feature level 2 on.
+fn delta() -> Value {
+    json!({
+        "base": 9, "version": 11, "epoch": 10, "level": 2, "replication_factor": 3,
+        "nodes": map()["map"]["nodes"], "importing": [node(2)], "ids": [node(1), node(2), node(3)],
+        "partitions": [{
+            "id": 0, "replicas": [0, 1], "isr": [0], "min_isr": 1, "leader": [0, 2, 7],
+            "revision": 4, "dropped": [2], "former_isr": [1], "history": 6,
+        }],
+    })
+}
+
 fn proposal() -> Value {
     json!({
         "revision": {
@@ -161,6 +173,7 @@ fn commands_and_log_entries_match_their_samples() {
             "update-map",
             json!({"Normal": {"Update": {"base": 9, "commands": [step("Lead")]}}}),
         ),
+        ("map-delta", json!({"Normal": {"Delta": delta()}})),
         ("adopt", json!({"Normal": {"base": 2, "state": state()}})),
     ];
     let entries = payloads.map(|(name, it)| {
@@ -173,6 +186,7 @@ fn commands_and_log_entries_match_their_samples() {
         EntryPayload::Normal(Change::Configuration(_)),
         EntryPayload::Normal(Change::Map(MapChange::Create(_))),
         EntryPayload::Normal(Change::Map(MapChange::Update { .. })),
+        EntryPayload::Normal(Change::Map(MapChange::Delta(_))),
         EntryPayload::Normal(Change::Adopt { .. })
     );
 }
