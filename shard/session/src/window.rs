@@ -160,18 +160,21 @@ impl Window {
         sample.last = now;
         sample.count += 1;
         let (count, elapsed) = (sample.count as usize, now.since(sample.first));
+        // A client that has been slow needs half a window of evidence, and at most doubles it.
+        let (needed, ceiling) = if rate.is_slow || self.size < WINDOW_INITIAL {
+            (self.size() / 2, 2 * self.size())
+        } else {
+            (usize::from(WINDOW_INITIAL / 2), usize::MAX)
+        };
         if elapsed >= period {
             if is_behind && count < self.size() {
                 self.resize(count);
                 rate.is_slow = true;
             }
             *sample = Sample::new(now, false);
-        } else if self.size < self.max && count >= self.size() / 2 {
+        } else if self.size < self.max && count >= needed {
             let wanted = (period * sample.count).as_micros() / elapsed.as_micros().max(1);
-            let mut wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
-            if rate.is_slow || self.size < WINDOW_INITIAL {
-                wanted = wanted.min(2 * self.size());
-            }
+            let wanted = usize::try_from(wanted).unwrap_or(usize::MAX).min(ceiling);
             if wanted > self.size() {
                 self.resize(wanted);
                 *sample = Sample::new(now, false);

@@ -219,6 +219,8 @@ fn drop_oldest_keeps_the_newest_of_a_burst_that_outruns_the_disk() {
         let burst: Vec<_> = packets.iter().map(|packet| (publisher, packet)).collect();
         broker.send_at_once(&burst);
         let (client, _) = resume(&mut broker, "s");
+        // The window opens for a client that does not acknowledge.
+        broker.advance(Duration::from_secs(3));
         assert_eq!(broker.payloads(client), numbers(800..900));
         let lost = broker.count(|it| it.delivery_dropped_acknowledged);
         assert_eq!(lost, if qos == Qos::AtMostOnce { 0 } else { 800 });
