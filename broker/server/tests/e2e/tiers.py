@@ -35,6 +35,7 @@ CORE = (
     "test_cluster.py::test_a_node_that_dies_and_comes_back",
     "test_connect.py::test_every_version_connects_and_pings",
     "test_connect.py::test_connack_states_the_limits",
+    "test_edge.py::test_the_last_birth_is_retained_and_outlasts_a_restart[0]",
     "test_emqx_import.py::test_every_page_of_everything_is_copied",
     "test_emqx_scripts.py::test_nodes_listeners_and_settings_have_emqx_routes",
     "test_exhook.py::test_a_server_is_called_at_every_hook_point",
@@ -165,6 +166,7 @@ STABLE_CLUSTERS = (
     "test_cluster_management.py::test_a_change_that_a_node_cannot_apply_is_named_or_undone",
     "test_cluster_operations.py::test_proxied_clients_are_listed_and_counted_once_and_can_be_kicked",
     "test_cluster_tls.py::test_nodes_with_certificates_are_one_broker",
+    "test_edge.py::test_in_a_cluster",
     "test_gateway_coap.py::test_across_a_cluster",
     "test_gateway_mqtt_sn.py::test_across_a_cluster",
     "test_gateway_lwm2m.py::test_across_a_cluster",
@@ -173,6 +175,7 @@ STABLE_CLUSTERS = (
     "test_replication_proxy.py",
     "test_rule_engine.py::test_a_rule_sees_a_message_once_per_cluster",
     "test_secrets.py::test_a_forwarded_request_is_checked_again",
+    "test_slow_devices.py::test_in_a_cluster",
     "test_tenant_isolation.py::test_in_a_cluster",
 )
 
