@@ -4,7 +4,7 @@
 //! session wants their topic. A path is *healthy* while both nodes run and the links between them work, whatever
 //! the state of their disks, the consensus and all other nodes.
 //!
-//! QoS 1 and 2 have one exception. A node that cannot rely on a leader's filters takes every message for one that
+//! QoS 1 and 2 have one exception. A node that cannot rely on another's filters takes every message for one that
 //! must be stored, until its next status exchange; see [`can_rely_on`]. The publisher learns that the exchange is
 //! complete from the acknowledgement of a delayed message, which always waits for it.
 
@@ -99,10 +99,17 @@ impl CleanTraffic {
         let is_running = |member| network.responsive.iter().any(|it| it.member == member);
         let mut leaders = map.partitions().filter_map(|(_, it)| it.leader);
         let is_failover = leaders.any(|it| !is_running(it.member));
-        for node in nodes.iter_mut().take(machines).flatten() {
-            if !self.is_stopped && node.is_reading(context.now) {
-                let from = node.process.machine_index();
-                self.publishers[from].probe_exchange(node, map, context);
+        for from in 0..machines {
+            let is_reliable = nodes[from]
+                .as_ref()
+                .is_some_and(|it| can_rely_on(map, it, nodes));
+            if let Some(node) = &mut nodes[from]
+                && !self.is_stopped
+                && node.is_reading(context.now)
+            {
+                if is_reliable {
+                    self.publishers[from].probe_exchange(node, map, context);
+                }
                 if context.rng.below(2 * machines) == 0 {
                     self.publish(node, is_failover, context);
                 }
@@ -188,20 +195,23 @@ fn last_link(sender: &Node, receiver: &Node, now: Instant) -> Option<u64> {
     })
 }
 
-/// Whether `node` can still rely on the filters that were exchanged under `map`. It cannot once it has forgotten a
-/// live node, or once itself or a core node has restarted or has learned that its generation has changed. The
-/// silence of a node changes nothing.
+/// Whether `node` can still rely on the filters that were exchanged under `map`. The silence of another node
+/// changes nothing, but each of these does:
+///
+/// - It knows a process that took no part in the exchange, or has forgotten one that did.
+/// - It or a core node has learned that its own generation has changed.
 fn can_rely_on(map: &PartitionMap, node: &Node, nodes: &[Option<Node>]) -> bool {
     let is_unchanged = |other: &Node| {
         let member = other.process.member;
-        let registered = map.live_node(member.node);
-        if other.process != node.process && registered.is_some_and(|it| it.weight == 0) {
-            return true;
-        }
+        let Some(registration) = map.live_node(member.node).filter(|it| it.member == member) else {
+            let mut sockets = node.shards.iter().flat_map(|it| &it.sockets);
+            return sockets.all(|it| it.remote.0 != other.process);
+        };
         let mut later = other.maps().flatten().filter(|it| it.epoch() > map.epoch());
-        registered.is_none_or(|it| it.member == member)
-            && later.all(|it| it.generation(member.node) == map.generation(member.node))
+        registration.weight == 0 && other.process != node.process
+            || later.all(|it| it.generation(member.node) == map.generation(member.node))
     };
-    node.forgotten_peers().all(|it| map.live_node(it).is_none())
+    map.is_live(node.process.member)
+        && node.knows_live_nodes_of(map)
         && nodes.iter().flatten().all(is_unchanged)
 }

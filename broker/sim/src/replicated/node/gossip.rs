@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer};
 use shard_engine::{MemberInfo, MemberSet, Origin, OutboundLink, PeerIncarnation};
+use shard_replication::PartitionMap;
 use wire_message::Instant;
 
 use super::Node;
@@ -50,9 +51,10 @@ impl Node {
         peers.map(|it| it.process).collect()
     }
 
-    pub(in crate::replicated) fn forgotten_peers(&self) -> impl Iterator<Item = NodeId> {
-        let peers = self.peers.iter().filter(|it| it.state == State::Forgotten);
-        peers.map(|it| it.process.member.node)
+    /// Whether it has forgotten exactly those of its peers that are not live in `map`.
+    pub(in crate::replicated) fn knows_live_nodes_of(&self, map: &PartitionMap) -> bool {
+        let mut peers = self.peers.iter();
+        peers.all(|it| map.is_live(it.process.member) != (it.state == State::Forgotten))
     }
 
     /// A process as the engines know it. Its peer number is allocated on first use.
