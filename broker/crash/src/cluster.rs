@@ -25,11 +25,15 @@ use phase::Phase;
 pub use upgrade::run_upgrade;
 
 use crate::rng::Rng;
+use crate::timing;
 
 const NODES: usize = 3;
 
 /// Time allowed for the nodes to start and form a cluster.
 const FORM_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Time allowed for the balancer to finish after a fault.
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The settings of a cluster round.
 #[derive(Clone, Debug)]
@@ -103,6 +107,10 @@ fn run(
         let upgrade = kinds.iter().position(|kind| *kind == Kind::Restart);
         let upgrade = upgrade.filter(|_| settings.other != settings.binary);
         let kind = kinds.remove(upgrade.unwrap_or(usize::try_from(at).unwrap_or(0)));
+        if kind == Kind::KillAndRedirect && timing::is_judged() {
+            // So that each round has a failover without moves, where the strictest bound applies.
+            cluster.await_balance()?;
+        }
         let mut phase = Phase::new(&mut cluster, number, kind, rng.draw());
         let fault = phase.fault();
         report_progress(&format!("  {fault}"));
@@ -173,6 +181,17 @@ impl Cluster {
             thread::sleep(Duration::from_millis(50));
         }
         Ok(cluster)
+    }
+
+    fn await_balance(&self) -> Result<(), String> {
+        let end = Instant::now() + BALANCE_TIMEOUT;
+        while !self.nodes.iter().all(Node::is_balanced) {
+            if Instant::now() > end {
+                return Err("the partitions stay unbalanced".to_owned());
+            }
+            thread::sleep(Duration::from_millis(500));
+        }
+        Ok(())
     }
 
     /// Whether all nodes are ready, and any one may fail.

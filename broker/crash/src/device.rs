@@ -221,8 +221,9 @@ impl Device {
             .client
             .publish(&publish, Instant::ZERO, &mut self.mqtt.out);
         // If the window is full, the message is not sent and no event is recorded.
-        if let Ok(Some(packet_id)) = sent {
-            self.publishing.insert(packet_id, (id, false));
+        if let Ok(packet_id) = sent {
+            self.publishing
+                .extend(packet_id.map(|it| (it, (id, false))));
             log.record(Event::Sent(id));
         }
     }

@@ -16,12 +16,11 @@ use super::phase::SETUP_TIMEOUT;
 use crate::device::{Device, MessageSpec, Profile};
 use crate::history::{ClientId, Event, History, Kind};
 use crate::log::Log;
-use crate::mqtt::qos;
 use crate::timing;
 use crate::workload::spec;
 
 /// Maximum time from PUBLISH to delivery. It is below the failover timeout.
-const DELIVERED_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const DELIVERED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Socket polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -37,18 +36,23 @@ pub(super) struct CleanTraffic {
 }
 
 impl CleanTraffic {
-    /// Returns once messages flow between all `addresses`, or the set-up has failed.
-    pub(super) fn start(prefix: &str, addresses: Vec<SocketAddr>) -> Self {
-        let topic = format!("{prefix}/clean");
+    /// Returns once messages flow between all `addresses`, or the set-up has failed. They have the QoS
+    /// `levels` in turn, and must arrive within `bound`.
+    pub(super) fn start(
+        topic: String,
+        addresses: Vec<SocketAddr>,
+        levels: &'static [Qos],
+        bound: Duration,
+    ) -> Self {
         let ((running, stop), (starting, started)) = (mpsc::channel(), mpsc::channel::<()>());
         let thread = thread::spawn(move || {
-            let mut clients = Clients::connect(&topic, &addresses)?;
+            let mut clients = Clients::connect(&topic, &addresses, levels)?;
             drop(starting);
             while stop.try_recv() == Err(TryRecvError::Empty) {
                 clients.publish();
                 clients.poll();
             }
-            let bound = timing::timeout(DELIVERED_WITHIN);
+            let bound = timing::timeout(bound);
             loop {
                 let (history, now) = (&clients.log.history, clients.log.now());
                 if let Some(slowest) = audit(history, now, bound)? {
@@ -78,13 +82,18 @@ struct Clients {
     devices: Vec<Device>,
     log: Log,
     topic: Rc<str>,
-    rounds: u64,
+    levels: &'static [Qos],
+    rounds: usize,
     publish_at: Duration,
 }
 
 impl Clients {
     /// Waits until each client has a message from every one. The history begins then.
-    fn connect(topic: &str, addresses: &[SocketAddr]) -> Result<Self, String> {
+    fn connect(
+        topic: &str,
+        addresses: &[SocketAddr],
+        levels: &'static [Qos],
+    ) -> Result<Self, String> {
         let mut log = Log::new(0);
         let profiles = addresses.iter().enumerate().map(|(node, address)| Profile {
             name: format!("{topic}-{address}"),
@@ -98,6 +107,7 @@ impl Clients {
             devices: profiles.map(|it| Device::new(it, &mut log)).collect(),
             log,
             topic: Rc::from(topic),
+            levels,
             rounds: 0,
             publish_at: Duration::ZERO,
         };
@@ -131,7 +141,7 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Lets each client publish if that is due, with QoS 1 and 2 in turn.
+    /// Lets each client publish if that is due.
     fn publish(&mut self) {
         if self.log.now() < self.publish_at {
             return;
@@ -140,7 +150,7 @@ impl Clients {
         self.rounds += 1;
         let message = MessageSpec {
             topic: Rc::clone(&self.topic),
-            qos: qos(1 + self.rounds % 2),
+            qos: self.levels[self.rounds % self.levels.len()],
             kind: Kind::Plain,
             padding: 0,
         };

@@ -3,8 +3,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use wire_message::Qos;
+
 use super::Cluster;
-use super::clean_traffic::CleanTraffic;
+use super::clean_traffic::{CleanTraffic, DELIVERED_WITHIN};
 use super::fault::{Fault, Kind};
 use super::workload::{WILL_RUN, create_clients};
 use crate::audit::{audit, format_violations, has_seen_all, latencies, missing};
@@ -46,6 +48,8 @@ pub(super) struct Phase<'a> {
     /// The prefix of client ids and topics.
     name: String,
     fault: Fault,
+    /// Whether the balancer had finished when the phase began.
+    is_balanced: bool,
     pub(super) client_set: ClientSet,
     probes: usize,
     /// Time from the drain until retained messages converged.
@@ -76,6 +80,7 @@ impl<'a> Phase<'a> {
             cluster,
             name,
             fault,
+            is_balanced,
             client_set,
             probes: 0,
             converged_after: Duration::ZERO,
@@ -88,9 +93,16 @@ impl<'a> Phase<'a> {
     ///
     /// The violations, or the step that failed.
     pub(super) fn run(&mut self) -> Result<String, String> {
-        let nodes = (0..self.cluster.nodes.len()).filter(|it| self.fault.is_unaffected(*it));
-        let addresses = nodes.map(|it| self.cluster.nodes[it].address()).collect();
-        let clean_traffic = CleanTraffic::start(&self.name, addresses);
+        // A move that meets a silent node pauses all QoS 1 and 2 until the failover. A wipe causes
+        // moves before its second fault.
+        let may_move = !self.is_balanced || self.fault.kind == Kind::Wipe;
+        let bound = if may_move {
+            STALL_MAX
+        } else {
+            DELIVERED_WITHIN
+        };
+        let qos0 = self.start_clean_traffic(&[Qos::AtMostOnce], DELIVERED_WITHIN);
+        let qos1 = self.start_clean_traffic(&[Qos::AtLeastOnce, Qos::ExactlyOnce], bound);
         self.set_up()?;
         self.load(Duration::from_millis(500))?;
         self.inject(self.fault)?;
@@ -112,8 +124,18 @@ impl<'a> Phase<'a> {
         self.drain()?;
         self.probe_retained()?;
         let summary = self.audit_history()?;
-        let delay = clean_traffic.finish()?.as_secs_f64();
-        Ok(format!("clean sessions within {delay:.1} s; {summary}"))
+        let (qos0, qos1) = (qos0.finish()?, qos1.finish()?);
+        Ok(format!(
+            "clean sessions: QoS 0 within {qos0:.1?}, others {qos1:.1?} of {bound:?}; {summary}"
+        ))
+    }
+
+    /// Starts clean clients on the nodes that the fault does not affect.
+    fn start_clean_traffic(&self, levels: &'static [Qos], bound: Duration) -> CleanTraffic {
+        let nodes = (0..self.cluster.nodes.len()).filter(|it| self.fault.is_unaffected(*it));
+        let addresses = nodes.map(|it| self.cluster.nodes[it].address()).collect();
+        let topic = format!("{}/clean/{:?}", self.name, levels[0]);
+        CleanTraffic::start(topic, addresses, levels, bound)
     }
 
     /// Drives the clients until `condition` holds or `limit` passes. Returns whether it held.
