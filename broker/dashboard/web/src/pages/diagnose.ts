@@ -5,3 +5,4 @@ export { TopicMetrics } from "./diagnose/TopicMetrics";
 export { MqttClient } from "./diagnose/MqttClient";
 export { LiveTopics } from "./diagnose/LiveTopics";
 export { Drops } from "./diagnose/Drops";
+export { Refusals } from "./diagnose/Refusals";

@@ -17,6 +17,7 @@ import { QueryTable, Table } from "../../ui/Table";
 import { addBan } from "../access/Bans";
 import { protocolName } from "./ClientLink";
 import { kick, Presence } from "./Clients";
+import { RefusalTable } from "./RefusalTable";
 
 interface Props {
   clientid: string;
@@ -141,7 +142,7 @@ function Why({ clientid }: Props) {
   return (
     <Card flush title={t("Why does a message not arrive?")} actions={<Filter name="topic" label={t("Topic")} />}>
       <Loaded query={why}>
-        {({ state = [], troubles }) => (
+        {({ state = [], troubles, refusals }) => (
           <>
             <div className="body stack">
               {state.map(describeFact).map(([tone, text]) => (
@@ -150,25 +151,28 @@ function Why({ clientid }: Props) {
                 </Banner>
               ))}
             </div>
-            <Table
-              rows={troubles}
-              empty={t("No refusals or drops are recorded for this client.")}
-              columns={[
-                [t("Time"), (row) => time(row.last_at)],
-                [
-                  t("Reason"),
-                  (row) => (
-                    <>
-                      <Explained text={describeTrouble(row)} />
-                      <Details>{row.message}</Details>
-                    </>
-                  ),
-                  "wrap",
-                ],
-                [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
-                [t("Count"), (row) => count(row.times), "number"],
-              ]}
-            />
+            {refusals.length > 0 && <RefusalTable rows={refusals} />}
+            {(troubles.length > 0 || refusals.length === 0) && (
+              <Table
+                rows={troubles}
+                empty={t("No refusals or drops are recorded for this client.")}
+                columns={[
+                  [t("Time"), (row) => time(row.last_at)],
+                  [
+                    t("Reason"),
+                    (row) => (
+                      <>
+                        <Explained text={describeTrouble(row)} />
+                        <Details>{row.message}</Details>
+                      </>
+                    ),
+                    "wrap",
+                  ],
+                  [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
+                  [t("Count"), (row) => count(row.times), "number"],
+                ]}
+              />
+            )}
           </>
         )}
       </Loaded>

@@ -1,1 +1,0 @@
-import "../../assets/index-ur7YG674.js";

@@ -1,0 +1,1 @@
+import "../../assets/index-CX-BzKn6.js";
