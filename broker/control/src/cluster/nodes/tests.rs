@@ -293,7 +293,7 @@ async fn a_node_below_the_feature_level_is_down_until_it_is_upgraded() {
     );
 
     let mut upgraded = other(2, 100);
-    latest().announce(&mut upgraded.profile);
+    latest().announce(Arc::make_mut(&mut upgraded.profile));
     nodes.up(&upgraded);
     assert_eq!(counts(), (1, 0));
     nodes.down(OTHER);
