@@ -58,7 +58,7 @@ def test_by_default_the_topics_are_ordinary(broker):
 
 def test_the_option_needs_the_retainer(idle):
     idle.settings |= {"retainer.sparkplug_aware": True, "retainer.enable": False}
-    checked = idle.cli("config", "check", "--config", str(idle.config_file()))
+    checked = idle.cli("config", "check", str(idle.config_file()))
     assert checked.returncode != 0
     assert "requires `retainer.enable = true`" in checked.stdout + checked.stderr
 
@@ -115,8 +115,9 @@ def test_in_a_cluster_every_node_has_each_certificate(start, tmp_path, idle):
         client.publish(f"{BIRTH}{qos}", b"x", qos)
     expected = {f"{CERTIFICATES}{BIRTH}{qos}": b"x" for qos in range(3)}
     assert {live.message().topic for _ in expected} == expected.keys()
+    listing = "/api/v5/mqtt/retainer/messages?topic=%24sparkplug/%23"
     for node in nodes:
-        until(lambda node=node: node.get("/api/v5/mqtt/retainer/messages").count(BIRTH) == 3, "they are replicated")
+        until(lambda node=node: node.get(listing).count(BIRTH) == 3, "they are replicated")
         assert certificates(node.client(), 3) == expected
     live.quiet()
 
