@@ -5,7 +5,7 @@
 //! the state of their disks, the consensus and all other nodes.
 //!
 //! QoS 1 and 2 have one exception. A node that cannot rely on another's filters takes every message for one that
-//! must be stored, until its next status exchange; see [`can_rely_on`]. The publisher learns that the exchange is
+//! must be stored, until its next status exchange; see [`can_rely_on`]. A third client learns that the exchange is
 //! complete from the acknowledgement of a delayed message, which always waits for it.
 
 mod client;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use shard_replication::PartitionMap;
 use wire_message::{Instant, Qos};
 
-use self::client::CleanClient;
+use self::client::{CleanClient, Job};
 use super::context::Context;
 use super::network::{LATE_MS, Network, Role};
 use super::node::Node;
@@ -37,6 +37,7 @@ pub(super) struct CleanTraffic {
     /// By machine.
     subscribers: Vec<CleanClient>,
     publishers: Vec<CleanClient>,
+    probers: Vec<CleanClient>,
     /// The healthy paths, by the publisher's and the subscriber's machine.
     paths: BTreeMap<(usize, usize), Path>,
     messages: usize,
@@ -54,10 +55,11 @@ struct Path {
 impl CleanTraffic {
     pub(super) fn new(machines: usize, context: &Context) -> Self {
         let machines = (0..machines).filter(|_| context.has_clean_traffic);
-        let all = |subscribes| machines.clone().map(move |_| CleanClient::new(subscribes));
+        let all = |job| machines.clone().map(move |_| CleanClient::new(job));
         Self {
-            subscribers: all(true).collect(),
-            publishers: all(false).collect(),
+            subscribers: all(Job::Subscribe).collect(),
+            publishers: all(Job::Publish).collect(),
+            probers: all(Job::Probe).collect(),
             ..Self::default()
         }
     }
@@ -74,10 +76,12 @@ impl CleanTraffic {
         map: &Arc<PartitionMap>,
         context: &mut Context,
     ) -> Checked {
-        for (publisher, node) in self.publishers.iter_mut().zip(nodes.iter()) {
+        let clients = self.publishers.iter_mut().zip(&mut self.probers);
+        for ((publisher, prober), node) in clients.zip(nodes.iter()) {
             let is_reliable =
                 |map: &PartitionMap| node.as_ref().is_some_and(|it| can_rely_on(map, it, nodes));
             publisher.exchange.take_if(|it| !is_reliable(&it.map));
+            prober.exchange.take_if(|it| !is_reliable(&it.map));
         }
         if !context.now.as_millis().is_multiple_of(TICK_MS) {
             return Ok(());
@@ -85,6 +89,7 @@ impl CleanTraffic {
         let machines = self.publishers.len();
         for (to, node) in nodes.iter_mut().enumerate().take(machines) {
             self.publishers[to].poll(node.as_mut(), context)?;
+            self.probers[to].poll(node.as_mut(), context)?;
             for message in self.subscribers[to].poll(node.as_mut(), context)? {
                 for (_, path) in self.paths.iter_mut().filter(|(ends, _)| ends.1 == to) {
                     path.owed.remove(&message);
@@ -107,8 +112,9 @@ impl CleanTraffic {
                 && !self.is_stopped
                 && node.is_reading(context.now)
             {
-                if is_reliable {
-                    self.publishers[from].probe_exchange(node, map, context);
+                if is_reliable && self.publishers[from].exchange.is_none() {
+                    self.probers[from].probe_exchange(node, map, context);
+                    self.publishers[from].adopt_exchange(&mut self.probers[from]);
                 }
                 if context.rng.below(2 * machines) == 0 {
                     self.publish(node, is_failover, context);

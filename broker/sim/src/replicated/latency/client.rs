@@ -21,8 +21,16 @@ const PROBE_TOPIC: &str = "$delayed/0/$clean/probe";
 /// The DISCONNECT for a publisher whose PUBREC has waited for `store.wait_max`.
 const QUOTA_EXCEEDED: [u8; 3] = [0xE0, 1, 0x97];
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Job {
+    /// It has a connection of its own, because a publisher's messages wait behind its due delayed ones.
+    Probe,
+    Publish,
+    Subscribe,
+}
+
 pub(super) struct CleanClient {
-    subscribes: bool,
+    job: Job,
     is_subscribed: bool,
     protocol: Client,
     node: Option<Member>,
@@ -37,9 +45,9 @@ pub(super) struct Exchange {
 }
 
 impl CleanClient {
-    pub(super) fn new(subscribes: bool) -> Self {
+    pub(super) fn new(job: Job) -> Self {
         Self {
-            subscribes,
+            job,
             is_subscribed: false,
             protocol: Client::new(Settings {
                 inflight_max: 32,
@@ -51,7 +59,8 @@ impl CleanClient {
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        self.protocol.state() == State::Connected && self.is_subscribed == self.subscribes
+        self.protocol.state() == State::Connected
+            && (self.is_subscribed || self.job != Job::Subscribe)
     }
 
     /// Whether the bound applies to its messages.
@@ -66,7 +75,7 @@ impl CleanClient {
         context: &Context,
     ) -> Result<Vec<usize>, Violation> {
         if self.node.is_some() && self.node != node.as_ref().map(|it| it.process.member) {
-            *self = Self::new(self.subscribes);
+            *self = Self::new(self.job);
         }
         let mut messages = Vec::new();
         match node.filter(|it| it.is_reading(context.now)) {
@@ -101,6 +110,13 @@ impl CleanClient {
         true
     }
 
+    /// Takes over a complete exchange, once its own messages from before are acknowledged.
+    pub(super) fn adopt_exchange(&mut self, prober: &mut Self) {
+        if self.is_ready() && self.protocol.unfinished() == 0 {
+            self.exchange = prober.exchange.take_if(|it| it.probe.is_none());
+        }
+    }
+
     /// Sends a probe, if it knows of no exchange and all shards of its node are in the epoch of `map`.
     pub(super) fn probe_exchange(
         &mut self,
@@ -126,7 +142,7 @@ impl CleanClient {
 
     /// No other client uses these IDs.
     fn socket(&self) -> ConnectionId {
-        ConnectionId(2 + usize::from(self.subscribes))
+        ConnectionId(2 + self.job as usize)
     }
 
     fn connect(&mut self, node: &mut Node, context: &Context) {
@@ -156,9 +172,9 @@ impl CleanClient {
         context: &Context,
     ) -> Checked {
         let (bytes, has_ended) = node.machine.take(self.socket());
-        let may_time_out = !self.subscribes && !self.is_bounded(Qos::ExactlyOnce);
+        let may_time_out = self.job != Job::Subscribe && !self.is_bounded(Qos::ExactlyOnce);
         if has_ended && may_time_out && bytes.ends_with(&QUOTA_EXCEEDED) {
-            *self = Self::new(self.subscribes);
+            *self = Self::new(self.job);
             return Ok(());
         }
         ensure(!has_ended, "liveness", || {
@@ -172,7 +188,8 @@ impl CleanClient {
         let result = self
             .protocol
             .handle_input(&bytes, now, &mut unsent, |event| {
-                must_subscribe |= self.subscribes && matches!(event, Event::Connected(_));
+                must_subscribe |=
+                    self.job == Job::Subscribe && matches!(event, Event::Connected(_));
                 self.is_subscribed |= matches!(event, Event::Subscribed(_));
                 if let Event::Delivered(delivery) = event {
                     let number = delivery.publish.payload.try_into();
