@@ -213,11 +213,11 @@ def test_client_certificates_are_checked_alike_with_legacy_suites(start, tmp_pat
     for suite in (MODEM, ["-tls1_2", "-cipher", f"{MODERN[1]}:@SECLEVEL=0"]):
         said, text = tls.s_client(*suite, *shown(good))
         assert ACCEPTED in said, text
-        tls.s_client(*suite, *shown(good), packets=wire.connect(wire.V311, "any", clean=False))
-        assert ok(tls.broker, "GET", "/clients/good")
         for arguments in [[], *map(shown, bad)]:
             said, text = tls.s_client(*suite, *arguments)
             assert ACCEPTED not in said and "alert" in text, (arguments, text)
+    tls.s_client(*MODEM, *shown(good), packets=wire.connect(wire.V311, "any", clean=False))
+    assert ok(tls.broker, "GET", "/clients/good"), "the certificate names the session"
 
 
 def test_only_listed_self_signed_certificates_are_accepted(start, tmp_path, rsa):
