@@ -19,7 +19,7 @@ const USERS: [(&str, &str); 2] = [
 const RULES: &str = "\
 allow client meter-7 publish qos 1 retain true site/${clientid}/+
 deny user alice subscribe $SYS/#, eq #
-allow zone field publish site/#
+allow zone ~\"field\" publish site/#
 ";
 
 fn ban(by: BannedBy) -> Ban {
