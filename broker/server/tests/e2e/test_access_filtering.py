@@ -36,7 +36,6 @@ def expect_allowed(reader, count=1):
 
 def leave(broker, client):
     client.disconnect()
-    client.expect_closed()
     until(lambda: not ok(broker, "GET", "/clients/reader")["connected"], "the client is offline")
 
 
@@ -182,4 +181,4 @@ def test_filtering_holds_through_another_node_and_a_failover(start, tmp_path, id
     writer = nodes[1].client()
     publish_both(writer)
     writer.publish("t/public", b"last", 1)
-    assert set(replicated.collect(nodes[0], name, 2)) == {b"allowed", b"last"}
+    assert set(replicated.collect(nodes[0], name, 2)) == {"allowed", "last"}

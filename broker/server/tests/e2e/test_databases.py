@@ -7,8 +7,9 @@ import time
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.hashes import SHA256
 
 import transports
 import wire
@@ -322,7 +323,7 @@ class SelfCertifiedMySql(MySql):
         for serial, (name, key) in enumerate(keys.items(), 1):
             builder = x509.CertificateBuilder(names["ca"], names[name], key.public_key(), serial, now - day, now + day)
             builder = builder.add_extension(x509.BasicConstraints(name == "ca", None), critical=True)
-            self.write(f"{name}.pem", builder.sign(keys["ca"], hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
+            self.write(f"{name}.pem", builder.sign(keys["ca"], SHA256()).public_bytes(serialization.Encoding.PEM).decode())
         self.write("server.key", keys["server"].private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode())
         super().prepare()
 

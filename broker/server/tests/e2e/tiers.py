@@ -184,6 +184,7 @@ STABLE_CLUSTERS = (
 
 # The other cluster tests. They wait for a failover, or for the balancer, whose pace follows the failover timeout.
 CHANGING_CLUSTERS = (
+    "test_access_filtering.py::test_filtering_holds_through_another_node",
     "test_backup.py::test_an_archive_of_a_single_broker_restores_into_a_node",
     "test_cluster.py",
     "test_cluster_",
