@@ -1,4 +1,4 @@
-import { Upload } from "lucide-react";
+import { KeyRound, Upload } from "lucide-react";
 import { api, readPages, url, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
@@ -11,6 +11,7 @@ import { Banner, Card, Page, Tags } from "../../ui/layout";
 import { approve } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
+import { generateSecrets } from "./secrets";
 import { userNames } from "./userFile";
 
 const ONE = "/authentication/{id}/users/{user_id}";
@@ -115,6 +116,7 @@ export function Users() {
       actions={
         <>
           <Command label={t("Import")} icon={<Upload />} onClick={importUsers} />
+          <Command label={t("Generate secrets")} icon={<KeyRound />} onClick={() => generateSecrets(id)} />
           <Add label={t("Add user")} onClick={add} />
         </>
       }

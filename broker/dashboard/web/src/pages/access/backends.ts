@@ -13,12 +13,22 @@ export interface Backend {
   fields: (inputs: Json) => Field[];
 }
 
+/** Logins per second and core with the default parameters. */
+const SLOW_RATES: Record<string, number> = { argon2id: 30, bcrypt: 15, scrypt: 5, pbkdf2: 500 };
+
+const withRate = (name: string) =>
+  t("{name}: {rate} logins/s per core", { name, rate: name in SLOW_RATES ? `≈ ${SLOW_RATES[name]}` : "> 10,000" });
+
+const hashField = (automatic: string, names: string[]): Field => ({
+  name: "password_hash_algorithm.name",
+  label: t("Password hash"),
+  wide: true,
+  options: [{ value: "auto", label: automatic }, ...names.map((value) => ({ value, label: withRate(value) }))],
+  help: t("The rate applies until a password is cached. A fast hash is safe only for random secrets."),
+});
+
 const hashing = (): Field[] => [
-  {
-    name: "password_hash_algorithm.name",
-    label: t("Password hash"),
-    options: ["auto", "bcrypt", "pbkdf2", "sha256", "sha512", "sha1", "md5", "plain"],
-  },
+  hashField("auto", ["bcrypt", "pbkdf2", "sha256", "sha512", "sha1", "md5", "plain"]),
   {
     name: "password_hash_algorithm.salt_position",
     label: t("Salt position"),
@@ -141,7 +151,10 @@ export const authenticators = (): Backend[] => [
     name: t("Built-in database"),
     about: t("Keep users in the broker."),
     identity: { mechanism: "password_based", backend: "built_in_database" },
-    fields: () => [{ name: "user_id_type", label: t("Identify users by"), options: keywords("username", "clientid") }],
+    fields: () => [
+      { name: "user_id_type", label: t("Identify users by"), options: keywords("username", "clientid") },
+      { ...hashField(`auto (${withRate("argon2id")})`, ["bcrypt", "scrypt", "pbkdf2", "sha256"]), sparse: true },
+    ],
   },
   { name: "JWT", about: t("Verify signed tokens."), identity: { mechanism: "jwt" }, fields: jwtFields },
   ...external(false).map(([backend, name, about, fields]) => ({

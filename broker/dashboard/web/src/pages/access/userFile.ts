@@ -1,4 +1,4 @@
-/** Finds the user names in a file to import, for a preview. The broker parses and validates the file itself. */
+/** Files of users: the names in one to import, for a preview (the broker validates it), and generated secrets. */
 
 /** The broker looks as far for a table's header. */
 const HEADER_LINES = 20;
@@ -42,4 +42,11 @@ export function userNames(file: string): string[] {
   const lines = text.split("\n").filter((line) => !/^\s*(#|$)/.test(line));
   const names = lines.flatMap((line) => /^\s*([^:"]+):"?(\$|SCRAM-)/.exec(line)?.[1] ?? []);
   return names.length === lines.length ? names : [];
+}
+
+/** CSV. A name that a spreadsheet would run as a formula gets a leading apostrophe, which an import removes. */
+export function secretsTable(users: { user_id: string; password: string }[]): string {
+  const cell = (text: string) => (/[\s,;"]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
+  const rows = users.map(({ user_id, password }) => `${cell(user_id.replace(/^(?='*[=+\-@])/, "'"))},${password}\n`);
+  return `user_id,password\n${rows.join("")}`;
 }

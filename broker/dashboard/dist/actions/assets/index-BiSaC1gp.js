@@ -1,0 +1,1 @@
+import "../../assets/index-BiSaC1gp.js";

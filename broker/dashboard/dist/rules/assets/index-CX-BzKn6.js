@@ -1,1 +1,0 @@
-import "../../assets/index-CX-BzKn6.js";
