@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_consensus::MapId;
 use shard_engine::{AdminQuery, AdminReply, StreamPage, StreamQuery, StreamReply};
-use store_model::{ImportRecord, StreamStart, stream_name};
+use store_model::{ImportRecord, StreamRecord, StreamStart, stream_name};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use wire_message::ShardId;
@@ -43,12 +43,16 @@ impl SharedHistory {
             tokio::spawn(async move { _ = reply.send(read.await) });
             page.blocking_recv().ok().flatten().unwrap_or_default()
         });
-        let found = page.records.iter().find(|it| it.offset == record.offset);
-        page.id == *id
-            && found.is_some_and(|it| {
-                it.time == record.time && it.message.payload() == record.message.payload()
-            })
+        has_record(page, *id, record)
     }
+}
+
+fn has_record(page: &StreamPage, stream: u64, record: &StreamRecord) -> bool {
+    let found = page.records.iter().find(|it| it.offset == record.offset);
+    page.id == stream
+        && found.is_some_and(|it| {
+            it.time == record.time && it.message.payload() == record.message.payload()
+        })
 }
 
 /// Reads a page of the current stream from `offset`, retrying while it is unavailable.
@@ -74,4 +78,46 @@ async fn read(transfer: Transfer, map: MapId, name: Arc<str>, offset: u64) -> Op
         sleep(RETRY_DELAY).await;
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use store_model::UnixMillis;
+    use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+
+    use super::*;
+
+    fn record(offset: u64, time: u64, payload: &[u8]) -> StreamRecord {
+        let message = MessageRef {
+            topic: TopicRef::new("t").unwrap(),
+            payload,
+            properties: &[],
+            qos: Qos::AtLeastOnce,
+            retain: false,
+            expiry: Expiry::NEVER,
+            received_at: Instant::ZERO,
+            publisher: PublisherId(1),
+        };
+        StreamRecord {
+            offset,
+            time: UnixMillis(time),
+            key: 0,
+            failures: 0,
+            message: Arc::new(message.to_message()),
+        }
+    }
+
+    #[test]
+    fn only_the_same_message_at_the_same_offset_is_skipped() {
+        let page = StreamPage {
+            id: 7,
+            records: vec![record(1, 1, b"a")],
+            ..StreamPage::default()
+        };
+        assert!(has_record(&page, 7, &record(1, 1, b"a")));
+        assert!(!has_record(&page, 8, &record(1, 1, b"a")));
+        for other in [record(2, 1, b"a"), record(1, 2, b"a"), record(1, 1, b"b")] {
+            assert!(!has_record(&page, 7, &other));
+        }
+    }
 }

@@ -299,3 +299,22 @@ async fn a_node_below_the_feature_level_is_down_until_it_is_upgraded() {
     nodes.down(OTHER);
     assert_eq!(nodes.supported_level(OTHER), None);
 }
+
+#[tokio::test]
+async fn a_node_that_is_live_in_the_map_is_not_forgotten() {
+    use shard_replication::Command;
+
+    let (nodes, mut commands) = nodes();
+    let mut map = Arc::unwrap_or_clone(map_of(&nodes));
+    let mut peer = map.live_nodes().next().unwrap().clone();
+    peer.member.node = OTHER;
+    map.apply(Command::Register(peer.clone())).unwrap();
+    nodes.up(&other(1, 100));
+    nodes.down(OTHER);
+    assert_eq!(nodes.remove("other", NOW), Ok(()));
+    nodes.set_map(Arc::new(map.clone()));
+    assert_eq!(forgotten(&mut commands), 0);
+    map.apply(Command::MarkFailed(peer.member)).unwrap();
+    nodes.set_map(Arc::new(map));
+    assert_eq!(forgotten(&mut commands), SHARDS);
+}
