@@ -131,11 +131,11 @@ fn raise_level(map: &PartitionMap, running: &Running, host: &dyn Host) -> Option
     if map.level() >= FeatureLevel::LATEST || map.failed_nodes().next().is_some() {
         return None;
     }
-    MapChange::raise(map, common_level(map, running, host))
+    MapChange::raise(map, level_of_all_nodes(map, running, host))
 }
 
 /// The highest level that is supported by every node of the map, every member of the group, and every peer.
-fn common_level(map: &PartitionMap, running: &Running, host: &dyn Host) -> FeatureLevel {
+fn level_of_all_nodes(map: &PartitionMap, running: &Running, host: &dyn Host) -> FeatureLevel {
     let registered = map.registrations().map(|it| it.member.node.to_string());
     let members = running.roster().members.into_values().map(|it| it.node);
     let peers = host.peers().into_iter().flatten().map(|it| it.node);
@@ -202,7 +202,7 @@ impl Founders {
                 .flat_map(|it| &it.importing)
                 .filter_map(|it| NodeId::parse(it)),
         );
-        map.raise_level(common_level(&map, running, host));
+        map.raise_level(level_of_all_nodes(&map, running, host));
         Some(MapChange::Create(CommittedMap {
             id: MapId {
                 created_ms: host.now_ms(),
