@@ -271,8 +271,8 @@ fn scenarios_give_the_released_maps() {
 
 #[test]
 fn random_commands_give_the_released_maps() {
-    let mut samples = Samples::open(env!("CARGO_MANIFEST_DIR"), "map_random");
     for seed in 1..=SEEDS {
+        let mut samples = Samples::open(env!("CARGO_MANIFEST_DIR"), &format!("map_random_{seed}"));
         replay(&mut samples, &format!("seed-{seed}"), &random_script(seed));
     }
 }

@@ -69,7 +69,16 @@ async fn format_1_opens() {
 
 #[tokio::test]
 async fn a_log_of_format_1_yields_the_stored_partition_map() {
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/1/with-map");
+    replay("tests/formats/1/with-map", FeatureLevel::FIRST).await;
+}
+
+#[tokio::test]
+async fn a_log_of_format_2_yields_the_stored_partition_map() {
+    replay("tests/formats/2", FeatureLevel::MAP_DELTAS).await;
+}
+
+async fn replay(folder: &str, level: FeatureLevel) {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let (mut log, machine) = Folder::new(sample).open().await.unwrap().unwrap();
     let mut replayed = None;
     for entry in log.try_get_log_entries(..).await.unwrap() {
@@ -79,6 +88,7 @@ async fn a_log_of_format_1_yields_the_stored_partition_map() {
     }
     assert_eq!(replayed, machine.record.borrow().state.partitions);
     let map = replayed.unwrap().map;
+    assert_eq!(map.level(), level);
     assert_eq!(
         (map.partitions().count(), map.live_nodes().count()),
         (12, 2)
