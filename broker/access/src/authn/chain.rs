@@ -237,18 +237,21 @@ matches!(&link.authenticator, Authenticator::Backend(it) if it.template.asks_wit
     }
 
     /// Identifies the accounts for which backends have checked this login. The same user name and
-    /// password are a new guess if these differ.
+    /// password are a new guess if these differ. `None` if a backend judged the login itself.
     #[must_use]
-    pub fn backend_accounts(&self, auth: &AuthRequest<'_>, progress: &Progress) -> Vec<u8> {
+    pub fn backend_accounts(&self, auth: &AuthRequest<'_>, progress: &Progress) -> Option<Vec<u8>> {
         let mut accounts = Vec::new();
         for position in progress.undecided.iter().chain([&progress.position]) {
             let authenticator = self.0.get(*position).map(|link| &link.authenticator);
             if let Some(Authenticator::Backend(query)) = authenticator {
+                if !query.template.compares_locally() {
+                    return None;
+                }
                 accounts.extend(position.to_be_bytes());
                 accounts.extend(query.account(auth));
             }
         }
-        accounts
+        Some(accounts)
     }
 
     /// Which of [`Self::names`] an accepted client has authenticated as, if any.

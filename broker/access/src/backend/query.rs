@@ -127,7 +127,7 @@ impl QueryTemplate {
     }
 
     /// Whether the backend returns a hash that the broker compares the password with.
-    pub(super) fn compares_locally(&self) -> bool {
+    pub(crate) fn compares_locally(&self) -> bool {
         !matches!(self, Self::Http(_)) && !self.sends_password()
     }
 

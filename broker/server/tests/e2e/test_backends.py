@@ -138,14 +138,14 @@ def test_who_guesses_at_many_passwords_at_once_learns_of_few(start, http):
     assert codes.count(BAD_USER_NAME_OR_PASSWORD) == 3 and codes.count(CONNECTION_RATE_EXCEEDED) == 197
 
 
-@pytest.mark.parametrize("more,counted", [({}, False), ({"clientid": "${clientid}"}, True)])
-def test_a_repeated_password_is_a_new_guess_only_if_the_request_differs(start, http, more, counted):
+@pytest.mark.parametrize("more", [{}, {"clientid": "${clientid}"}])
+def test_a_repeated_password_counts_every_time_if_the_backend_judges_it(start, http, more):
     body = {"username": "${username}", "password": "${password}"} | more
     settings = {"authentication": [{"backend": "http", "http": {"url": http(by_password).url(), "body": body}}]}
-    broker = start(settings | {"authentication_settings.wrong_passwords.delay": "1m"})
-    for number in [0] * 20 + list(range(1, 11)):
-        broker.dial().connect(f"c{number}", code=BAD_USER_NAME_OR_PASSWORD, user="alice", password=b"old")
-    broker.dial().connect("c", code=CONNECTION_RATE_EXCEEDED if counted else 0, user="alice", password=b"alice")
+    broker = start(settings | {"authentication_settings.wrong_passwords.delay": "1m", "authentication_settings.wrong_passwords.free": 2})
+    for _ in range(3):
+        broker.dial().connect("c", code=BAD_USER_NAME_OR_PASSWORD, user="alice", password=b"old")
+    broker.dial().connect("c", code=CONNECTION_RATE_EXCEEDED, user="alice", password=b"alice")
 
 
 def test_what_clients_may_do_is_asked_once_for_a_while(start, http, tmp_path, version):

@@ -54,20 +54,17 @@ impl Worker {
         }
     }
 
-    /// Identifies what a failed login has tested. `None` for SCRAM, whose proofs differ each time.
+    /// Identifies what a failed login has tested. `None` if every failure counts: SCRAM proofs differ each time, and a hook
+    /// or a backend that judges the password may accept it later, as with one-time codes.
     fn guess(&self, job: &AuthJob, auth: &AuthRequest<'_>) -> Option<Fingerprint> {
+        if job.hooks.is_answered {
+            return None;
+        }
         let password = auth.password.filter(|_| auth.step.is_none())?;
-        let (name, address) = (auth.name(), auth.peer.ip().to_string());
-        let accounts = job.access.chain.backend_accounts(auth, &job.progress);
+        let name = auth.name();
+        let accounts = job.access.chain.backend_accounts(auth, &job.progress)?;
         let mut fields = vec![name.as_bytes(), password, &accounts[..]];
         fields.extend(job.mismatches.iter().map(|check| &check.0[..]));
-        // A hook may select the account by any of these.
-        if job.hooks.is_answered {
-            fields.extend([auth.client, auth.listener, &address[..]].map(str::as_bytes));
-            for (name, text) in auth.user_properties {
-                fields.extend([name.as_bytes(), text.as_bytes()]);
-            }
-        }
         Some(self.fingerprints.of(&fields))
     }
 }
