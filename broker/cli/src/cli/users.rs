@@ -40,7 +40,7 @@ pub enum UsersCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Add users with random secrets to a running broker, and print them once as CSV; their fast hash allows over 10,000 logins per
+    /// Add users with random secrets to a running broker, and print them once as CSV; their fast hash allows several thousand logins per
     /// second and core
     Generate {
         /// File with one user name per line
@@ -96,11 +96,11 @@ pub enum UsersCommand {
 /// A password hash algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum PasswordHash {
-    /// Password authentication only; about 30 logins per second and core
+    /// Password authentication only; about 20 logins per second and core
     Argon2id,
-    /// Password authentication and SCRAM-SHA-256; about 500 password logins per second and core
+    /// Password authentication and SCRAM-SHA-256; about 130 password logins per second and core
     ScramSha256,
-    /// Password authentication and SCRAM-SHA-512; about 250 password logins per second and core
+    /// Password authentication and SCRAM-SHA-512; on the order of 100 password logins per second and core
     ScramSha512,
 }
 

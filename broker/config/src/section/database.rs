@@ -57,8 +57,8 @@ section! {
         /// Password hash algorithm, for stored hashes that do not name their own, as `argon2id`, `bcrypt` and `scrypt` hashes do. Digests
         /// are hexadecimal. The built-in database also uses it for new passwords. `auto`: detect it from each hash; the built-in database
         /// then uses Argon2id for new passwords (SCRAM-SHA-256 if an authenticator has `mechanism = scram`), and assumes SHA-256 for
-        /// imported bare digests. Logins per second and core: about 30 with Argon2id, 15 with bcrypt, 5 with scrypt,
-        /// 500 with PBKDF2, and over 10,000 with a digest such as SHA-256, which is safe only for random secrets.
+        /// imported bare digests. Logins per second and core: about 20 with Argon2id, 8 with bcrypt, 4 with scrypt,
+        /// 130 with PBKDF2, and several thousand with a digest such as SHA-256, which is safe only for random secrets.
         name: HashFunction = "auto" => AtReload,
         /// HMAC hash function for PBKDF2.
         mac_fun: MacFunction = "sha256" => AtReload,

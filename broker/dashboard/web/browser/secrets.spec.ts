@@ -6,8 +6,8 @@ test("hashes show their login rate, and devices connect with generated secrets",
   await broker.api("POST", "/authentication", { mechanism: "password_based", backend: "built_in_database" });
   await open(page, broker, "/authentication");
   await button(page, "Edit").click();
-  await expect(field(page, "Password hash")).toContainText("argon2id: ≈ 30 logins/s per core");
-  await expect(field(page, "Password hash")).toContainText("sha256: > 10,000 logins/s per core");
+  await expect(field(page, "Password hash")).toContainText("argon2id: ≈ 20 logins/s per core");
+  await expect(field(page, "Password hash")).toContainText("sha256: several thousand logins/s per core");
   await button(page, "Cancel").click();
 
   const generate = async (values: Record<string, string>) => {

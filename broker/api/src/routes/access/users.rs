@@ -39,7 +39,7 @@ pub(crate) struct UserRecord {
     is_superuser: bool,
 }
 
-/// A password hash algorithm. Logins per second and core: about 30 with Argon2id, and 250 to 500 with SCRAM
+/// A password hash algorithm. Logins per second and core: about 20 with Argon2id, and 130 with SCRAM-SHA-256
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Algorithm {

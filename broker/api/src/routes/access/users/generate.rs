@@ -52,8 +52,8 @@ impl Audited for SecretsRequest {
 
 /// Create users with random secrets, atomically
 ///
-/// Only this response contains the secrets. They are stored as salted SHA-256, which allows over 10,000 logins per second and core. A
-/// request may have 10000 users. If the built-in database uses SCRAM, they are stored as SCRAM verifiers, and the limit is 1000.
+/// Only this response contains the secrets. They are stored as salted SHA-256, which allows several thousand logins per second and core.
+/// A request may have 10000 users. If the built-in database uses SCRAM, they are stored as SCRAM verifiers, and the limit is 1000.
 #[utoipa::path(post, path = "/authentication/{id}/generate_users", tag = "Users", params(("id" = String, Path,)), request_body = SecretsRequest, responses((status = 201, body = GeneratedUsers)))]
 pub(crate) async fn generate_users(
     broker: BrokerHandle,

@@ -14,10 +14,12 @@ export interface Backend {
 }
 
 /** Logins per second and core with the default parameters. */
-const SLOW_RATES: Record<string, number> = { argon2id: 30, bcrypt: 15, scrypt: 5, pbkdf2: 500 };
+const SLOW_RATES: Record<string, number> = { argon2id: 20, bcrypt: 8, scrypt: 4, pbkdf2: 130 };
 
 const withRate = (name: string) =>
-  t("{name}: {rate} logins/s per core", { name, rate: name in SLOW_RATES ? `≈ ${SLOW_RATES[name]}` : "> 10,000" });
+  name in SLOW_RATES
+    ? t("{name}: {rate} logins/s per core", { name, rate: `≈ ${SLOW_RATES[name]}` })
+    : t("{name}: several thousand logins/s per core", { name });
 
 const hashField = (automatic: string, names: string[]): Field => ({
   name: "password_hash_algorithm.name",
