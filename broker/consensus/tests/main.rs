@@ -30,6 +30,8 @@ struct Net {
     /// These reach only each other.
     isolated: BTreeSet<String>,
     draining: BTreeSet<String>,
+    /// These have left the cluster, and still run.
+    left: BTreeSet<String>,
     /// The others support only the first feature level.
     upgraded: BTreeSet<String>,
 }
@@ -52,9 +54,8 @@ impl Host for Link {
             node: node.clone(),
             is_up: net.reach(&self.1, node).is_some(),
         };
-        net.nodes
-            .contains_key(&self.1)
-            .then(|| others.map(peer).collect())
+        let is_member = net.nodes.contains_key(&self.1) && !net.left.contains(&self.1);
+        is_member.then(|| others.map(peer).collect())
     }
 
     fn supported_level(&self, node: &str) -> FeatureLevel {

@@ -211,6 +211,19 @@ async fn the_level_rises_only_when_every_node_is_up_and_supports_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_leaves_keeps_the_level_of_its_cluster() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    cluster.upgrade(&[A]);
+    cluster.beat(&[A, B, C], None).await;
+    cluster.isolate(&[A]);
+    cluster.net().left.insert(A.to_owned());
+    Box::pin(cluster.node(A).secede(false)).await.unwrap();
+    cluster.beat(&[A], None).await;
+    assert_eq!(cluster.node(A).overview().leader.as_deref(), Some(A));
+    assert_eq!(cluster.map(A).unwrap().map.level(), FeatureLevel::FIRST);
+}
+
+#[tokio::test(start_paused = true)]
 async fn at_the_second_level_the_log_holds_decisions_instead_of_commands() {
     let cluster = Cluster::of(&[A, B, C]).await;
     cluster.upgrade(&[A, B, C, D]);

@@ -138,7 +138,11 @@ fn raise_level(map: &PartitionMap, running: &Running, host: &dyn Host) -> Option
 fn level_of_all_nodes(map: &PartitionMap, running: &Running, host: &dyn Host) -> FeatureLevel {
     let registered = map.registrations().map(|it| it.member.node.to_string());
     let members = running.roster().members.into_values().map(|it| it.node);
-    let peers = host.peers().into_iter().flatten().map(|it| it.node);
+    // A node that has left rejoins at its next start, and does not know what its cluster supports then.
+    let Some(peers) = host.peers() else {
+        return FeatureLevel::FIRST;
+    };
+    let peers = peers.into_iter().map(|it| it.node);
     let nodes = registered.chain(members).chain(peers);
     nodes
         .map(|node| host.supported_level(&node))
