@@ -152,8 +152,9 @@ impl Chain {
     #[must_use]
     pub fn asks_without_password(&self) -> bool {
         self.0.iter().any(|link| {
-matches!(&link.authenticator, Authenticator::Backend(it) if it.template.asks_without_password())
-})
+            matches!(&link.authenticator, Authenticator::Backend(it)
+                if it.template.asks_without_password())
+        })
     }
 
     /// Whether the client satisfies the entry's listener list and precondition.

@@ -60,8 +60,9 @@ pub fn envelope(input: &[u8]) {
 }
 
 fn message(payload: &[u8]) -> Message {
+    let topic = TopicRef::new("site/7");
     let message = MessageRef {
-        topic: TopicRef::new("site/7").expect("the topic is valid"),
+        topic: topic.expect("the topic is valid"),
         payload,
         properties: &[1, 1],
         qos: Qos::AtLeastOnce,
