@@ -209,11 +209,8 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
             set(draft, "crlfiles", vec![file].into());
         }
     }
-    draft.drop_keys(
-        listener,
-        "cafile capath crlfile",
-        "client certificates are not required",
-    );
+    let unused = "client certificates are not required";
+    draft.drop_keys(listener, "cafile capath crlfile", unused);
     if has_psk {
         match security.take("psk_file") {
             Some(file) => set(draft, "psk_file", file),

@@ -20,7 +20,9 @@ impl Reload {
         control: &Control,
     ) -> Result<String, String> {
         let report = match action {
-            ConfigAction::Apply(config) => return text(self.apply_shared(&config, control).await),
+            ConfigAction::Apply(config) => {
+                return text(Box::pin(self.apply_shared(&config, control)).await);
+            }
             ConfigAction::Change(change) if change.is_dry_run => {
                 return text(self.dry_run(&change).await);
             }

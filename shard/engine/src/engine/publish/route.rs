@@ -139,8 +139,8 @@ impl Engine {
     ) -> Routed {
         let here = self.info.shard;
         let RoutePlan { route, picks, .. } = plan;
-        let plain = plan.scope == Scope::All;
-        let (mut targets, mut storing) = if plain {
+        let is_whole_route = plan.scope == Scope::All;
+        let (mut targets, mut storing) = if is_whole_route {
             (route.shards, route.persistent)
         } else {
             (ShardSet::EMPTY, ShardSet::EMPTY)
@@ -156,7 +156,7 @@ impl Engine {
             storing = ShardSet::EMPTY;
             self.skip_slow_nodes(&mut targets);
         } else if self.cluster.is_replicated()
-            && (!storing.is_empty() || envelope.outbox_record.is_some() || !plain)
+            && (!storing.is_empty() || envelope.outbox_record.is_some() || !is_whole_route)
         {
             return self.send_replicated(envelope, plan, now, out);
         } else if !storing.is_empty()
@@ -179,8 +179,10 @@ impl Engine {
             let stored = storing.contains(shard);
             let picked = picks.iter().filter(|(to, _)| *to == shard);
             let picked = picked.map(|(_, pick)| *pick);
-            let plain = plain && route.shards.contains(shard);
-            let mode = DeliveryMode { plain, stored };
+            let mode = DeliveryMode {
+                plain: is_whole_route && route.shards.contains(shard),
+                stored,
+            };
             if shard == here {
                 let before = self.clients.store.journal().operations();
                 let picked = match picks {

@@ -91,12 +91,12 @@ impl Engine {
             picks,
             scope,
         } = plan;
-        let plain = if scope == Scope::All {
+        let plain_shards = if scope == Scope::All {
             route.shards
         } else {
             ShardSet::EMPTY
         };
-        let mut targets = Targets::new(plain, route.persistent, picks);
+        let mut targets = Targets::new(plain_shards, route.persistent, picks);
         if let Some(full) = self.full_ring(&targets.all) {
             self.clients.counters.ring_full += 1;
             return Routed::NoRoom(full);
