@@ -44,7 +44,9 @@ export const generateSecrets = (id: string) =>
   openForm<Inputs>(t("Generate secrets"), {
     single: true,
     verb: t("Generate"),
-    intro: t("Each user gets a random password, which needs no slow hash: several thousand logins per second and core."),
+    intro: t(
+      "Each user gets a random password, which needs no slow hash: several thousand logins per second and core.",
+    ),
     fields: [
       { name: "prefix", label: t("Prefix"), initial: "device-" },
       { name: "total", label: t("Number of users"), kind: "number" },

@@ -1,1 +1,0 @@
-import "../../assets/index-BiSaC1gp.js";
