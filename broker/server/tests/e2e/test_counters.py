@@ -272,7 +272,8 @@ GONE = "client_disconnected session_terminated "
 
 CLIENTS = {
     connect: CAME + "session_created",
-    connect_with_a_bad_id: "client_connect client_connack packets_connect_received packets_connack_sent packets_connack_error",
+    connect_with_a_bad_id: "client_connect client_connack packets_connect_received packets_connack_sent packets_connack_error"
+    " connection_refused_client_id",
     come_back: CAME + "session_resumed",
     disconnect: GONE + "packets_disconnect_received",
     ping: "packets_pingreq_received packets_pingresp_sent",
@@ -341,7 +342,7 @@ def publish_too_fast(broker):
 
 
 TIMES = {
-    say_nothing: "client_connect client_connect_timeout",
+    say_nothing: "client_connect client_connect_timeout connection_refused_timeout",
     # It was published when it came.
     release_too_late: "messages_dropped_await_pubrel_timeout",
     publish_too_fast: "client_throttled packets_publish_received*2 packets_puback_sent*2 messages_qos1_received*2"
@@ -377,7 +378,7 @@ def want_too_much(broker):
 RIGHTS = {
     prove_a_password: KNOWN + "client_authenticate session_created",
     have_a_wrong_password: "client_authenticate client_connect client_connack packets_connect_received packets_connack_sent"
-    " packets_connack_error packets_connack_auth_error authentication_failure",
+    " packets_connack_error packets_connack_auth_error authentication_failure connection_refused_credentials",
     want_too_much: "authorization_allow authorization_deny*2 packets_subscribe_received*2 packets_subscribe_auth_error packets_suback_sent*2 client_subscribe"
     " packets_publish_received packets_publish_auth_error packets_puback_sent messages_qos1_received messages_dropped",
 }
