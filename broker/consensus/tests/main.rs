@@ -355,7 +355,7 @@ async fn a_follower_whose_disk_was_rolled_back_is_refilled() {
     let leader = cluster.node("a").overview().leader.unwrap();
     let name = if leader == "a" { "b" } else { "a" };
     let files = ["log.json", "state.json"].map(|it| cluster.1.path().join(name).join(it));
-    let image = files.each_ref().map(|it| fs::read(it).unwrap());
+    let image = files.each_ref().map(|it| fs::read_to_string(it).unwrap());
     add(&cluster.node(name), "one").await.unwrap();
     cluster.settle().await;
     cluster.stop(name).await;

@@ -320,24 +320,10 @@ mod tests {
         let either = "${username} OR b = ${clientid}";
         assert!(read(Dialect::MySql, user, either, &[hash]).is_ok());
         assert!(read(Dialect::MySql, rules, either, &rule).is_ok());
-        assert!(
-            read(
-                Dialect::MySql,
-                rules,
-                "${username} OR b LIKE ${clientid}",
-                &rule
-            )
-            .is_err()
-        );
-        assert!(
-            read(
-                Dialect::MySql,
-                user,
-                "${username} OR b = ${peerhost}",
-                &[hash]
-            )
-            .is_err()
-        );
+        let pattern = "${username} OR b LIKE ${clientid}";
+        assert!(read(Dialect::MySql, rules, pattern, &rule).is_err());
+        let or_address = "${username} OR b = ${peerhost}";
+        assert!(read(Dialect::MySql, user, or_address, &[hash]).is_err());
         // The query has no user name, so its cached answer may be used for other users.
         let wrong = [&rule[..], &[("username", "ALICE")]].concat();
         let wrong = read(Dialect::MySql, rules, "${topic}", &wrong);

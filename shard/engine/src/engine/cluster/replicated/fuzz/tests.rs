@@ -160,7 +160,7 @@ fn proxy_frames_match_their_samples() {
         assert_eq!(Frame::decode(&sample), Ok(frame));
     }
     let in_place = sent(Service::Proxy, |channels| {
-        stream.respond_packets(channels, |out| out.push(7))
+        stream.respond_packets(channels, |out| out.push(7));
     });
     assert_eq!(
         in_place,
@@ -331,14 +331,14 @@ fn assignments_and_buffers_match_their_samples() {
     let buffers = BTreeMap::from([("http:sink".into(), Arc::clone(&level))]);
     level.set_own(70_000);
     let encoded = sent(Service::Buffers, |channels| {
-        levels.exchange(&buffers, &map(), channels)
+        levels.exchange(&buffers, &map(), channels);
     });
     levels
         .receive(PEER, &samples.pin("buffer-levels", &encoded))
         .unwrap();
     level.set_own(0);
     sent(Service::Buffers, |channels| {
-        levels.exchange(&buffers, &map(), channels)
+        levels.exchange(&buffers, &map(), channels);
     });
     assert_eq!(level.bytes(), 70_000);
 }
