@@ -1,0 +1,1 @@
+import "../../assets/index-D7O0zPdf.js";
