@@ -244,7 +244,8 @@ impl<'m, 'a> FanOut<'m, 'a> {
 
     /// The packets' range in the output buffer, and whether this call copied them there. The first receiver may write its packet
     /// IDs into the copy; for the others, the driver replaces them.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "runs for every delivery")]
+    #[inline(always)]
     fn copy(&mut self, out: &mut Outputs) -> (Range<u32>, bool) {
         if let Some(range) = &self.copy {
             return (range.clone(), false);
@@ -263,7 +264,8 @@ impl<'m, 'a> FanOut<'m, 'a> {
     }
 
     /// Sends one publish with its packet ID, or any number at QoS 0.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "runs for every delivery")]
+    #[inline(always)]
     fn send(&mut self, connection: ConnectionKey, id: Option<PacketId>, out: &mut Outputs) {
         let mut patch = id.and_then(|id| Some((self.first.packet_id?.0, id)));
         let (range, is_first) = self.copy(out);
