@@ -13,13 +13,15 @@ def levels(nodes):
 
 
 def test_the_level_rises_with_the_last_node_and_then_an_older_one_is_refused(start, tmp_path, idle):
-    nodes = form(start, tmp_path, idle, lambda index: {LIMIT: 1} if index == 2 else {}, shards=(1, 2, 1))
-    first, _, held = nodes
-    store_session(first, "meter", ("a", 1))
-    assert first.client().publish("a", "before", 1).code == 0
-    assert "feature level: 1, and 2 once all nodes" in first.cli("cluster", "status").stdout
-    features = json.loads(first.get("/api/v5/cluster"))["features"]
-    assert [it["max_feature_level"] for it in features["nodes"]] == [2, 2, 1]
+    # The first node founds the cluster, at its own level.
+    nodes = form(start, tmp_path, idle, lambda index: {LIMIT: 1} if index == 0 else {}, shards=(1, 2, 1))
+    held, newer, _ = nodes
+    config = ("--config", str(newer.config_file()))
+    store_session(newer, "meter", ("a", 1))
+    assert newer.client().publish("a", "before", 1).code == 0
+    assert "feature level: 1, and 2 once all nodes" in newer.cli("cluster", "status", *config).stdout
+    features = json.loads(newer.get("/api/v5/cluster"))["features"]
+    assert [it["max_feature_level"] for it in features["nodes"]] == [1, 2, 2]
     assert all(it["version"] in idle.cli("--version").stdout for it in features["nodes"])
 
     held.stop()
@@ -28,14 +30,14 @@ def test_the_level_rises_with_the_last_node_and_then_an_older_one_is_refused(sta
     until(lambda: levels(nodes) == {2}, "the level has risen")
     wait_until_replicated(nodes)
 
-    shared = {key: first.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
+    shared = {key: newer.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
     old = start(shared | {"node.name": "old", "cluster.bind": f"{HOST}:{free_port()}", LIMIT: 1}, ready=False)
     for node in [*nodes, old]:
         node.expect_log(f"{PEER_WARNINGS}|node_too_old|feature_level_unsupported")
     until(lambda: "the cluster uses feature level 2" in old.log(), "the node says why it is refused")
-    until(lambda: [it["name"] for it in status(first)["features"]["refused"]] == ["old"], "the refusal is listed")
-    assert len(status(first)["nodes"]) == 2
+    until(lambda: [it["name"] for it in status(newer)["features"]["refused"]] == ["old"], "the refusal is listed")
+    assert len(status(newer)["nodes"]) == 2
     assert not old.ready()
-    assert "supports only level 1" in first.cli("cluster", "join", old.settings["cluster.bind"]).stderr
-    assert first.client().publish("a", "after", 1).code == 0
+    assert "supports only level 1" in newer.cli("cluster", "join", old.settings["cluster.bind"], *config).stderr
+    assert newer.client().publish("a", "after", 1).code == 0
     assert collect(held, "meter", 2) == ["before", "after"]
