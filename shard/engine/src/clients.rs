@@ -348,7 +348,15 @@ impl Clients {
         let bytes = range.end - range.start;
         out.send(key, range, None);
         self.counters.packets_sent += packets.packets();
-        self.add_unsent(key, bytes, packets);
+        if let Some(connection) = self.connections.get_mut(key)
+            && connection.unsent.saturating_add(bytes) <= connection.unsent_max
+        {
+            connection.unsent = connection.unsent.saturating_add(bytes);
+            connection.sent.add(bytes, packets.messages, packets.others);
+            self.counters.bytes_sent += u64::from(bytes);
+        } else {
+            self.add_unsent(key, bytes, packets);
+        }
     }
 
     /// Flushes the buffered fast-path acknowledgements.

@@ -116,6 +116,8 @@ impl Outputs {
     }
 
     /// Sends bytes to a connection, merging with the previous action if the ranges are adjacent.
+    #[expect(clippy::inline_always, reason = "runs for every delivery")]
+    #[inline(always)]
     pub(crate) fn send(
         &mut self,
         connection: ConnectionKey,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use shard_session::{Delivery, InflightMetadata, Outbound};
 use shard_topics::Subscriber;
-use wire_message::{Instant, Message, MessageRef, Qos, TopicRef, append};
+use wire_message::{COPIED_AT_ONCE, Instant, Message, MessageRef, Qos, TopicRef, append};
 use wire_mqtt::{PacketId, RawPublish, Version};
 
 use super::run::packets;
@@ -251,7 +251,12 @@ impl<'m, 'a> FanOut<'m, 'a> {
             return (range.clone(), false);
         }
         let start = out.bytes.len();
-        append(&mut out.bytes, self.packets);
+        // Saves a call for small packets.
+        if self.packets.len() <= COPIED_AT_ONCE {
+            out.bytes.extend_from_slice(self.packets);
+        } else {
+            append(&mut out.bytes, self.packets);
+        }
         if self.first.retain {
             RawPublish::clear_retain(&mut out.bytes[start..], self.origin.version);
         }
@@ -336,7 +341,8 @@ impl<'m, 'a> FanOut<'m, 'a> {
     }
 }
 
-#[inline]
+#[expect(clippy::inline_always, reason = "runs for every delivery")]
+#[inline(always)]
 fn write_id(out: &mut Outputs, offset: u32, id: PacketId) {
     out.bytes[offset as usize..][..2].copy_from_slice(&id.value().to_be_bytes());
 }
