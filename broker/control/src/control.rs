@@ -124,6 +124,7 @@ impl Control {
         let shared = Arc::new(Shared::from(Components {
             node: RwLock::new(settings.node),
             ready: AtomicBool::new(false),
+            discards: Mutex::default(),
             peaks: Mutex::default(),
             loop_counters,
             auth_counters,

@@ -79,6 +79,7 @@ fn snapshot() -> Snapshot {
             };
             3
         ],
+        discards: shard_engine::Discards::default(),
         auth_stats: AuthStats {
             delayed: 5,
             ..AuthStats::default()

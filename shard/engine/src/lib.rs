@@ -53,7 +53,9 @@ pub use interface::{
     SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
-pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, RefusalCause, Traffic};
+pub use metrics::{
+    Counters, Discard, Discards, Durations, Gauges, Histogram, Latencies, RefusalCause, Traffic,
+};
 pub use rules::{
     BufferEvent, BufferLevel, BufferTarget, Lineage, RuleAction, RuleCount, RuleCounters,
     RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,

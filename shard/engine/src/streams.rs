@@ -19,6 +19,7 @@ use shard_topics::SessionIndex;
 use wire_message::{Instant, ShardId};
 
 use crate::interface::{ControlRequestId, StreamBody, StreamRpc};
+use crate::metrics::Counters;
 
 pub(crate) use self::catalog::{Catalog, is_stream_group};
 pub(crate) use self::leader::Leader;
@@ -97,6 +98,15 @@ impl Leaders {
     pub(crate) fn touch(&mut self, index: SessionIndex) -> Option<&mut Leader> {
         self.due.insert(index);
         self.at(index)
+    }
+
+    /// Counts what a stream has reported with [`Log::discard`].
+    pub(crate) fn count_discards(&mut self, index: SessionIndex, counters: &mut Counters) {
+        if let Some(leader) = self.at(index) {
+            while let Some((reason, count)) = leader.log.discarded.pop_first() {
+                counters.discard(reason, count, &leader.name);
+            }
+        }
     }
 
     pub(crate) fn indices(&self) -> Vec<SessionIndex> {

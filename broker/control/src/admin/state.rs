@@ -54,6 +54,8 @@ pub(crate) struct Components {
     pub(crate) ready: AtomicBool,
     /// The highest value seen of each gauge.
     pub(crate) peaks: Mutex<Gauges>,
+    /// What the control plane has discarded.
+    pub(crate) discards: Mutex<shard_engine::Discards>,
     pub(crate) dispatcher: DispatcherHandle,
     pub(crate) loop_counters: Vec<Arc<Turns>>,
     pub(crate) auth_counters: Arc<AuthCounters>,
@@ -100,6 +102,7 @@ impl Shared {
             backends: self.access.backend_metrics(),
             process: process::metrics(),
             peaks: Gauges::default(),
+            discards: locked(&self.discards).clone(),
             ready: self.takes_clients(),
         };
         let mut peaks = locked(&self.peaks);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use broker_backends::BackendMetrics;
-use shard_engine::{Counters, Gauges, Latencies};
+use shard_engine::{Counters, Discards, Gauges, Latencies};
 use shard_runtime::{
     BoundListener, GatewayMetrics, IoBackend, QuicMetrics, StoreMetrics, TurnTimes, Turns,
 };
@@ -94,6 +94,8 @@ pub struct Snapshot {
     pub late: BTreeMap<usize, ShardMetrics>,
     /// The event loop metrics of each shard, available even if it is unresponsive.
     pub loops: Vec<LoopMetrics>,
+    /// What the control plane has discarded. [`Self::counters`] includes it.
+    pub discards: Discards,
     /// The authentication results.
     pub auth_stats: AuthStats,
     /// The name and metrics of each backend.
@@ -136,6 +138,7 @@ impl Snapshot {
     #[must_use]
     pub fn counters(&self) -> Counters {
         let mut sum = Counters::default();
+        sum.discards.add(&self.discards);
         for (_, shard) in self.latest_reports() {
             sum.add(&shard.counters);
         }

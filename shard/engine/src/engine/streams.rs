@@ -65,6 +65,8 @@ impl Engine {
         self.clients.streams.is_awake = false;
         while let Some(index) = self.clients.streams.leaders.next_due() {
             self.run_leader(index, now, out);
+            let leaders = &mut self.clients.streams.leaders;
+            leaders.count_discards(index, &mut self.clients.counters);
         }
         self.run_readers(now, out);
     }

@@ -4,6 +4,7 @@ use shard_session::DropReason;
 use wire_message::Qos;
 use wire_mqtt::AckKind;
 
+use super::discard::{Discard, Discards};
 use super::refusal::RefusalCause;
 
 /// Released metrics that nothing counts. They are exported as zero, so that queries keep working.
@@ -21,6 +22,8 @@ macro_rules! counters {
             $($(#[doc = $help])+ pub $field: u64,)+
             /// Failed connection attempts, indexed by [`RefusalCause`].
             pub refusals: [u64; RefusalCause::ALL.len()],
+            /// Acknowledged messages that were removed without being delivered.
+            pub discards: Discards,
         }
 
         impl Counters {
@@ -30,12 +33,15 @@ macro_rules! counters {
                 let retired = RETIRED.map(|name| (name, "Always zero; kept for compatibility.", 0));
                 let refusals = RefusalCause::ALL.iter().map(|cause| cause.metric()).zip(self.refusals);
                 let refusals = refusals.map(|((name, help), count)| (name, help, count));
-                live.into_iter().chain(refusals).chain(retired)
+                let discards = Discard::ALL.iter().map(|it| (it.metric(), self.discards.count(*it)));
+                let discards = discards.map(|((name, help), count)| (name, help, count));
+                live.into_iter().chain(refusals).chain(discards).chain(retired)
             }
 
             /// Adds another shard's counters to these.
             pub fn add(&mut self, other: &Self) {
                 $(self.$field += other.$field;)+
+                self.discards.add(&other.discards);
                 for (own, more) in self.refusals.iter_mut().zip(other.refusals) {
                     *own += more;
                 }
@@ -339,6 +345,11 @@ impl Counters {
             Qos::AtLeastOnce => &mut self.messages_qos1_sent,
             Qos::ExactlyOnce => &mut self.messages_qos2_sent,
         } += 1;
+    }
+
+    /// Counts acknowledged messages that `holder` removes without delivering them.
+    pub(crate) fn discard(&mut self, reason: Discard, count: u64, holder: &str) {
+        self.discards.record(reason, count, holder);
     }
 
     /// Counts deliveries dropped because their authorization was revoked.

@@ -11,6 +11,7 @@ use store_model::{
 use wire_message::{ShardId, TopicFilter};
 
 use super::limits::TAIL_BYTES_MAX;
+use crate::metrics::Discard;
 use crate::persistence::{DurableWaiter, Persistence, Reader};
 
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(crate) struct Log {
     tail_bytes: usize,
     /// What the next [`Self::flush`] deletes, by offset.
     removed: BTreeMap<u64, StreamSummary>,
+    /// Discards that the shard has not counted yet.
+    pub(super) discarded: BTreeMap<Discard, u64>,
 }
 
 impl Log {
@@ -55,7 +58,13 @@ impl Log {
             tail_first: head.next,
             tail_bytes: 0,
             removed: BTreeMap::new(),
+            discarded: BTreeMap::new(),
         }
+    }
+
+    /// Reports messages that are removed without having been consumed.
+    pub(crate) fn discard(&mut self, reason: Discard, count: u64) {
+        *self.discarded.entry(reason).or_default() += count;
     }
 
     /// Continues without messages, under a new number.
@@ -68,7 +77,9 @@ impl Log {
             bytes: 0,
             ..self.head
         };
+        let discarded = core::mem::take(&mut self.discarded);
         *self = Self::new(self.shard, self.index, number, head);
+        self.discarded = discarded;
         self.committed = None;
         self.commit_head(store);
     }

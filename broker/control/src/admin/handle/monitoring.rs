@@ -1,12 +1,19 @@
 //! What Prometheus scrapes, and the state of the machine.
 
 use broker_access::Purpose;
+use shard_engine::Discard;
 
 use super::BrokerHandle;
 use crate::monitoring::metrics::{Family, emqx};
 use crate::process;
+use crate::sync::locked;
 
 impl BrokerHandle {
+    /// Counts acknowledged messages that `holder` removes without delivering them.
+    pub fn discard(&self, reason: Discard, count: u64, holder: &str) {
+        locked(&self.0.discards).record(reason, count, holder);
+    }
+
     /// Whether the configuration key `path` is `value`. False before the broker is ready.
     #[must_use]
     pub fn is_set_to(&self, path: &str, value: &str) -> bool {

@@ -216,6 +216,8 @@ impl Engine {
     }
 
     pub(crate) fn unload_stream(&mut self, index: SessionIndex, out: &mut Outputs) {
+        let leaders = &mut self.clients.streams.leaders;
+        leaders.count_discards(index, &mut self.clients.counters);
         if let Some(filter) = self
             .clients
             .streams

@@ -71,6 +71,7 @@ fn snapshot() -> Snapshot {
         shards: vec![Some(ShardMetrics::default())],
         late: BTreeMap::new(),
         loops: Vec::new(),
+        discards: shard_engine::Discards::default(),
         auth_stats: AuthStats::default(),
         backends: vec![(
             "http".into(),
