@@ -121,6 +121,9 @@ pub trait Host: Send + Sync {
     /// Counts the result of one entry for `rule`.
     fn finished(&self, rule: &str, outcome: Outcome);
 
+    /// Counts entries that `action` dropped after its `request_ttl`, and that no fallback action took.
+    fn expired(&self, _action: &str, _count: u64) {}
+
     /// Raises the alarm `name`, or clears it if there is no `message`.
     fn alarm(&self, name: &str, message: Option<String>);
 }

@@ -1,5 +1,6 @@
 //! Periodic tasks that take snapshots of the broker.
 
+mod discard_log;
 pub(crate) mod publisher;
 pub(crate) mod sampler;
 pub(crate) mod warnings;

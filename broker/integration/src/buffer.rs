@@ -218,20 +218,18 @@ impl Queue {
         self.counted.get_or_try_init(count).await.copied()
     }
 
-    /// Discards all entries, because their action or rule is deleted.
-    pub(crate) async fn purge(&self) {
+    /// Discards all entries, because their action or rule is deleted. Returns how many.
+    pub(crate) async fn purge(&self) -> u64 {
+        let mut purged = 0;
         while self.count().await.is_ok() && self.depth().entries > 0 {
             let read =
                 tokio::time::timeout(PURGE_TIMEOUT, self.read(0, RELEASED_MAX, 16 << 20)).await;
-            let Some(last) = read
-                .ok()
-                .and_then(Result::ok)
-                .and_then(|mut entries| entries.pop())
-            else {
-                return;
-            };
+            let entries = read.ok().and_then(Result::ok).unwrap_or_default();
+            let Some(last) = entries.last() else { break };
             self.release(last.position + 1);
+            purged += entries.len() as u64;
         }
+        purged
     }
 
     /// The unfinished entries from `from` on. It does not wait, and they cannot be released.
@@ -424,7 +422,7 @@ mod tests {
         assert_eq!(queue.depth().entries, 2);
         assert_eq!(outputs(&queue.read(0, 10, 0).await.unwrap()), b"2");
         assert_eq!(outputs(&queue.read(0, 10, 100).await.unwrap()), b"23");
-        queue.purge().await;
+        assert_eq!(queue.purge().await, 2);
         assert_eq!((queue.depth().entries, queue.depth().bytes), (0, 0));
     }
 }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use broker_connectors::{Buffer as _, BufferPolicy, Entry, Rejection};
-use shard_engine::{BufferLevel, RuleEffects};
+use shard_engine::{BufferLevel, Discard, RuleEffects};
 use store_model::{Append, UnixMillis};
 use tokio::time::{sleep, timeout};
 
@@ -148,7 +148,8 @@ impl DeadLetters {
     pub async fn purge(&self) -> Result<u64, String> {
         lock(&self.shared.removals.dropped).remove(&self.action);
         let total = self.count();
-        self.remove_while(|_, removed, _| removed < total).await
+        self.remove_while(Discard::Purged, |_, removed, _| removed < total)
+            .await
     }
 
     /// Appends messages, and returns when they are durable.
@@ -181,7 +182,7 @@ impl DeadLetters {
                 || policy.dead_letter_ttl.is_some_and(|it| age > it)
         };
         // The store reports its own failure, and the next check tries again.
-        if let Ok(count @ 1..) = self.remove_while(is_due).await {
+        if let Ok(count @ 1..) = self.remove_while(Discard::DeadLetterLimit, is_due).await {
             (0..count).for_each(|_| self.queue.level.count_dropped());
             let mut dropped = lock(&self.shared.removals.dropped);
             *dropped.entry(self.action.clone()).or_default() += count;
@@ -189,12 +190,17 @@ impl DeadLetters {
     }
 
     /// Removes the oldest message while `is_due`, which also gets how many are removed and the size of the rest.
-    async fn remove_while(&self, is_due: impl Fn(&Entry, u64, u64) -> bool) -> Result<u64, String> {
+    async fn remove_while(
+        &self,
+        reason: Discard,
+        is_due: impl Fn(&Entry, u64, u64) -> bool,
+    ) -> Result<u64, String> {
         let (mut removed, mut count) = (0, 1);
         loop {
             let _guard = self.shared.removals.exclusive.lock().await;
             let entries = self.oldest(count).await?;
             let (mut bytes, mut below) = (self.queue.depth().bytes, None);
+            let removed_before = removed;
             for entry in &entries {
                 if !is_due(entry, removed, bytes) {
                     break;
@@ -206,6 +212,8 @@ impl DeadLetters {
                 return Ok(removed);
             };
             self.queue.release(below);
+            self.shared
+                .discard(reason, removed - removed_before, &self.action);
             count = (count * 2).min(DEAD_LETTER_READ_MAX);
         }
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use async_trait::async_trait;
 use broker_connectors::{Buffer, Depth, Entry, Host, Outcome, Rejection, SourceMessage};
-use shard_engine::{RuleCount, RuleEffects};
+use shard_engine::{Discard, RuleCount, RuleEffects};
 use shard_rules::{Republish, Scratch};
 use store_model::{Append, UnixMillis};
 
@@ -111,6 +111,12 @@ impl Host for BridgeHost {
             && let Some(rule) = shared.catalog().rules.get(rule)
         {
             rule.state.counters.add(usize::MAX, count);
+        }
+    }
+
+    fn expired(&self, action: &str, count: u64) {
+        if let Some(shared) = self.shared.upgrade() {
+            shared.discard(Discard::RequestTtl, count, action);
         }
     }
 

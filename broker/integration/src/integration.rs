@@ -11,7 +11,7 @@ use broker_connectors::{Bridges, BufferFull};
 use broker_control::BrokerHandle;
 use broker_formats::{CompiledSchema, JqPool, SchemaCompiler, SchemaOrigin};
 use broker_plugins::Plugins;
-use shard_engine::{BufferTarget, RuleEffects, RuleSet};
+use shard_engine::{BufferTarget, Discard, RuleEffects, RuleSet};
 use shard_rules::Variables;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -211,7 +211,7 @@ impl Integration {
             if let Some(task) = shared.deferred.lock().await.remove(&buffer) {
                 task.abort();
             }
-            shared.buffers.queue(&buffer).purge().await;
+            shared.delete_buffer(&buffer).await;
             if shared.buffers.is_partitioned() {
                 tokio::spawn(crate::leadership::purge_late_entries(
                     Arc::clone(shared),
@@ -264,6 +264,19 @@ pub(crate) fn deferred_buffer(rule: &str) -> String {
 impl Shared {
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&self.catalog.borrow())
+    }
+
+    /// Counts acknowledged messages that `holder` removes without delivering them.
+    pub(crate) fn discard(&self, reason: Discard, count: u64, holder: &str) {
+        if let Some(broker) = self.broker.get() {
+            broker.discard(reason, count, holder);
+        }
+    }
+
+    /// Empties the buffer of an action or rule that has left the configuration. A node cannot tell a deletion from a rollback.
+    pub(crate) async fn delete_buffer(&self, name: &str) {
+        let count = self.buffers.queue(name).purge().await;
+        self.discard(Discard::Undeclared, count, name);
     }
 
     /// Starts the bridges and rule workers of `catalog`.

@@ -65,6 +65,6 @@ pub(crate) async fn purge_late_entries(shared: Arc<Shared>, name: String) {
         {
             return;
         }
-        shared.buffers.queue(&name).purge().await;
+        shared.delete_buffer(&name).await;
     }
 }

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use broker_control::{Alarm, BrokerHandle};
-use shard_engine::{BufferEvent, RuleReport};
+use shard_engine::{BufferEvent, Discard, RuleReport};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -42,6 +42,7 @@ pub(crate) fn start(shared: &Arc<Shared>, broker: &BrokerHandle) {
 fn handle(shared: &Shared, report: RuleReport, changes: &mpsc::UnboundedSender<BufferEvent>) {
     match report {
         RuleReport::Append(append) => shared.buffers.push(&append),
+        RuleReport::BufferFull(buffer) => shared.discard(Discard::BufferFull, 1, &buffer),
         RuleReport::Buffers(event) => _ = changes.send(event),
         RuleReport::Console { rule, output } => {
             let output = String::from_utf8_lossy(&output);

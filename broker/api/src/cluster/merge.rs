@@ -93,6 +93,16 @@ impl Merge {
                         &["reason"],
                         merge_drops,
                     );
+                    // A node of 0.3.0 has no such field.
+                    let rows =
+                        |it: &Value| json!(it["discarded"].as_array().unwrap_or(&Vec::new()));
+                    first["discarded"] = rows(first);
+                    merge_by_identity(
+                        &mut first["discarded"],
+                        rows(&other),
+                        &["reason"],
+                        merge_discards,
+                    );
                 }
                 Self::Refusals => merge_newest_first(&mut first["data"], other["data"].take()),
                 Self::Errors => {
@@ -206,6 +216,16 @@ fn merge_drops(row: &mut Value, mut other: Value) {
         DROP_EXAMPLES_MAX,
     );
     add(row, other);
+}
+
+fn merge_discards(row: &mut Value, mut other: Value) {
+    add(&mut row["count"], other["count"].take());
+    append_rows(&mut row["holders"], other["holders"].take());
+    if let Value::Array(holders) = &mut row["holders"] {
+        holders.sort_by_cached_key(Value::to_string);
+        holders.dedup();
+        holders.truncate(DROP_EXAMPLES_MAX);
+    }
 }
 
 /// Fills a page with the rows of both that have the highest `field`.

@@ -29,7 +29,9 @@ impl Producer {
     pub(super) async fn expire(&self, entries: &[Entry], retried: u64) {
         self.log_failure("`request_ttl` has passed");
         for chunk in entries.chunks(CHUNK) {
-            join_all(chunk.iter().map(|entry| self.fall_back(entry))).await;
+            let taken = join_all(chunk.iter().map(|entry| self.fall_back(entry))).await;
+            let dropped = taken.into_iter().filter(|is_taken| !is_taken).count();
+            self.host.expired(&self.plan.header.id, dropped as u64);
         }
         self.release(entries, retried, End::Expired);
     }

@@ -145,6 +145,18 @@ impl Snapshot {
         sum
     }
 
+    /// The discards since `before`, or since the start. Shards are compared one by one, so that the holders are recent.
+    pub(crate) fn discards_since(&self, before: Option<&Self>) -> Discards {
+        let (none, mut new) = (Discards::default(), Discards::default());
+        new.add_since(&self.discards, before.map_or(&none, |it| &it.discards));
+        for (number, shard) in self.latest_reports() {
+            let earlier = before.and_then(|it| it.latest_reports().find(|it| it.0 == number));
+            let earlier = earlier.map_or(&none, |(_, it)| &it.counters.discards);
+            new.add_since(&shard.counters.discards, earlier);
+        }
+        new
+    }
+
     /// Latency histograms of all shards, added up.
     #[must_use]
     pub fn latencies(&self) -> Latencies {

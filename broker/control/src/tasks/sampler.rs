@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use super::discard_log::DiscardLog;
 use crate::admin::Shared;
 use crate::cluster::Cluster;
 use crate::monitoring::history::difference;
@@ -19,6 +20,7 @@ async fn run(shared: Arc<Shared>) {
     let mut before: Option<Snapshot> = None;
     let mut since = Instant::now();
     let mut writer = Writer::default();
+    let mut discard_log = DiscardLog::default();
     loop {
         shared.history.next().await;
         // A clock adjustment can trigger two samples in quick succession, which would give meaningless rates.
@@ -31,6 +33,7 @@ async fn run(shared: Arc<Shared>) {
         if !now.is_complete() {
             continue;
         }
+        discard_log.write(&now.discards_since(before.as_ref()), Instant::now());
         let covers = since.elapsed();
         since = Instant::now();
         let sample = difference::sample(before.as_ref(), &now);

@@ -80,7 +80,7 @@ class Broker:
             self.settings = transports.settings(self.kind, self.raw_port) | self.settings
         self.environment = environment or {}
         # Alarms tell what tests do to the broker, and what else keeps the machine busy; test_operating.py looks at them.
-        self.expected = [re.compile("Alarm activated")]
+        self.expected = [re.compile("Alarm activated|Acknowledged messages were lost")]
         if io_uring_obstacle():
             self.expect_log("io_uring_unavailable")
         self.clients = []

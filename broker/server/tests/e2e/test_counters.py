@@ -300,10 +300,11 @@ CLIENTS = {
     retain: "packets_publish_received*2 packets_puback_sent*2 messages_qos1_received*2 messages_publish messages_dropped*2"
     " messages_dropped_no_subscribers messages_retained messages_retained_dropped_too_large",
     publish_later: "packets_publish_received packets_puback_sent messages_qos1_received messages_delayed",
-    publish_expired: "packets_publish_received packets_puback_sent messages_qos1_received messages_publish messages_dropped messages_dropped_expired",
+    publish_expired: "packets_publish_received packets_puback_sent messages_qos1_received messages_publish messages_dropped messages_dropped_expired"
+    " messages_discarded_expired",
     miss_what_is_not_kept: "packets_publish_received messages_qos0_received messages_publish delivery_dropped_qos0_msg",
-    come_back_too_late: CAME + "session_resumed delivery_dropped_expired packets_pingreq_received packets_pingresp_sent",
-    begin_anew: CAME + "session_discarded session_terminated session_created delivery_dropped_session_ended*2",
+    come_back_too_late: CAME + "session_resumed delivery_dropped_expired messages_discarded_expired packets_pingreq_received packets_pingresp_sent",
+    begin_anew: CAME + "session_discarded session_terminated session_created delivery_dropped_session_ended*2 messages_discarded_session_ended*2",
     leave_a_group: GONE + "delivery_redispatched messages_publish messages_qos1_sent messages_delivered messages_acked packets_publish_sent packets_puback_received",
 }
 

@@ -137,6 +137,8 @@ def test_inspection_spans_the_cluster_and_admits_a_dead_node(start, tmp_path, id
 
     until(lambda: drops()["count"] == 3, "the drops are counted")
     assert {(row["node"], row["clientid"]) for row in drops()["examples"]} == {("n1", c1)}
+    (row,) = ok(first, "GET", "/drops")["discarded"]
+    assert (row["reason"], row["count"], row["holders"]) == ("queue_full", 3, [c1])
 
     with stream(first, "/watch/topics?topic=%23&duration=20") as lines:
         assert any(sample["node"] == "n2" for sample in map(json.loads, lines)), "its trace has started"

@@ -11,6 +11,7 @@ use super::Clients;
 use crate::interface::{Cause, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::PUMP_MESSAGES_MAX;
+use crate::metrics::Discard;
 use crate::persistence::Watermarks;
 use crate::routing::{DeliveryOptions, Envelope};
 
@@ -64,7 +65,7 @@ impl Clients {
                 .as_ref()
                 .is_some_and(|acks| acks.has_delivery())
             {
-                if !self.is_too_large(connection_key, options, envelope) {
+                if !self.discard_if_too_large(connection_key, options, envelope) {
                     self.send_qos0_after(connection_key, options, envelope, Watermarks::NONE, out);
                 }
             } else if is_plain {
@@ -82,7 +83,7 @@ impl Clients {
             }
             return Delivered::Done;
         }
-        if !unbounded && self.is_too_large(connection_key, options, envelope) {
+        if !unbounded && self.discard_if_too_large(connection_key, options, envelope) {
             return Delivered::Done;
         }
         if self.stored(key).is_some() {
@@ -184,8 +185,7 @@ impl Clients {
             self.queued = self.queued + session.queue.len() as u64 - before;
             let (number, is_drained) = (session.number, session.is_drained());
             for delivery in expired {
-                self.counters
-                    .count_drop(DropReason::Expired, delivery.qos());
+                self.count_drop(key, DropReason::Expired, delivery.qos());
                 let topic = delivery.message().topic().as_str();
                 self.note(key, Cause::Expired, Some(topic));
                 let message = (**delivery.message()).as_ref();
@@ -234,8 +234,11 @@ impl Clients {
             ..DeliveryOptions::of(&delivery, &ids)
         };
         let stored = self.stored(key).filter(|_| delivery.record().is_some());
-        let is_dropped = self.withhold(key, message.topic())
-            || self.is_too_large(connection, &options, &envelope);
+        let is_withheld = self.withhold(key, message.topic());
+        if is_withheld && options.qos != Qos::AtMostOnce {
+            self.discard(key, Discard::Revoked, 1);
+        }
+        let is_dropped = is_withheld || self.discard_if_too_large(connection, &options, &envelope);
         if options.qos == Qos::AtMostOnce || is_dropped {
             if let Some(number) = stored {
                 self.write_removal(number, &delivery, None);

@@ -9,7 +9,7 @@ mod slow_subscribers;
 
 use shard_session::DropReason;
 use store_model::WallClock;
-use wire_message::{ClientId, Instant, Message, Seed};
+use wire_message::{ClientId, Instant, Message, Qos, Seed};
 use wire_mqtt::ReasonCode;
 
 use self::congestion::Congestion;
@@ -26,6 +26,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{
     DIAGNOSTIC_GROUPS, DIAGNOSTIC_TOPIC_BYTES_MAX, DIAGNOSTICS_PER_GROUP, DROP_EXAMPLES_MAX,
 };
+use crate::metrics::Discard;
 use crate::settings::SlowSettings;
 
 pub(crate) use self::refusals::Refusal;
@@ -278,6 +279,31 @@ impl Clients {
             let (client, recent) = (session.client.as_str(), &mut self.diagnostics.recent);
             recent.note(client, (cause, None), topic, self.now);
         }
+    }
+
+    /// Counts acknowledged messages that a session removes without delivering them.
+    #[cold]
+    pub(crate) fn discard(&mut self, key: SessionKey, reason: Discard, count: u64) {
+        let client = self.sessions.get(key).map_or("", |it| it.client.as_str());
+        self.counters.discard(reason, count, client);
+    }
+
+    /// Counts what an ending session still holds. The QoS of entries on the disk is unknown, so all of them count.
+    pub(crate) fn discard_backlog(&mut self, key: SessionKey, reason: Discard) {
+        if let Some(session) = self.sessions.get(key) {
+            let disk = session.disk.as_ref();
+            let count = session.queue.qos12_totals().0
+                + session.outbound.unacked().count() as u64
+                + disk.map_or(0, |it| it.entries() + it.inflight() as u64);
+            self.counters
+                .discard(reason, count, session.client.as_str());
+        }
+    }
+
+    /// Counts a delivery that left a session's queue, or did not enter it, without being sent.
+    pub(crate) fn count_drop(&mut self, key: SessionKey, reason: DropReason, qos: Qos) {
+        let client = self.sessions.get(key).map_or("", |it| it.client.as_str());
+        self.counters.count_drop(reason, qos, client);
     }
 
     /// Notes that `limit` refused a message or subscription of a session's client.

@@ -46,6 +46,7 @@ use super::Engine;
 use crate::clients::TimerId;
 use crate::interface::{Input, Outputs, RingMessage};
 use crate::key::{ConnectionKey, SessionKey};
+use crate::metrics::Discard;
 use crate::persistence::{DurableWaiter, Watermarks};
 use crate::settings::ShardInfo;
 
@@ -226,6 +227,12 @@ impl Engine {
         now: Instant,
     ) -> Placed {
         let must_keep = self.cluster.stamp_entry(&mut entry);
+        if !must_keep && link.is_overflowing() {
+            let count = entry.acknowledged_messages();
+            self.clients
+                .counters
+                .discard(Discard::NodeUnreachable, count, "");
+        }
         link.push(entry, must_keep, self.info.clock, now)
     }
 

@@ -13,6 +13,7 @@ use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
 use crate::interface::{DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
+use crate::metrics::Discard;
 use crate::metrics::RefusalCause;
 
 impl Engine {
@@ -227,7 +228,7 @@ impl Engine {
             let will_due = session.will();
             let will_due = will_due.map(|will| will.due(session.detached_at, session_end));
             if session_end.is_some_and(|end| end <= now) {
-                self.end_session(key, now, out);
+                self.end_session_for(key, Discard::SessionExpired, now, out);
                 return;
             }
             if will_due.is_some_and(|due| due <= now) {

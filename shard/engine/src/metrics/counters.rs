@@ -350,6 +350,16 @@ impl Counters {
     /// Counts acknowledged messages that `holder` removes without delivering them.
     pub(crate) fn discard(&mut self, reason: Discard, count: u64, holder: &str) {
         self.discards.record(reason, count, holder);
+        if matches!(
+            reason,
+            Discard::DiskBudget
+                | Discard::MemoryLimit
+                | Discard::SessionQueueFull
+                | Discard::SlowConsumer
+                | Discard::TenantQuota
+        ) {
+            self.delivery_dropped_acknowledged += count;
+        }
     }
 
     /// Counts deliveries dropped because their authorization was revoked.
@@ -359,10 +369,14 @@ impl Counters {
     }
 
     /// Counts a delivery that left a queue, or did not enter it, without being sent.
-    pub(crate) const fn count_drop(&mut self, reason: DropReason, qos: Qos) {
+    pub(crate) fn count_drop(&mut self, reason: DropReason, qos: Qos, client: &str) {
         self.delivery_dropped += 1;
-        if matches!(reason, DropReason::Full) && !matches!(qos, Qos::AtMostOnce) {
-            self.delivery_dropped_acknowledged += 1;
+        if qos != Qos::AtMostOnce {
+            let reason = match reason {
+                DropReason::Expired => Discard::Expired,
+                DropReason::Full | DropReason::Qos0 => Discard::SessionQueueFull,
+            };
+            self.discard(reason, 1, client);
         }
         *match reason {
             DropReason::Expired => &mut self.delivery_dropped_expired,

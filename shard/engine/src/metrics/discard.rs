@@ -64,7 +64,7 @@ reasons! {
     SlowConsumer = "slow_consumer", Loss;
     /// A session was ended to free memory
     MemoryLimit = "memory_limit", Loss;
-    /// A client or an operator ended the session
+    /// The session ended with its connection, by a clean start or by an operator
     SessionEnded = "session_ended", Requested;
     /// The session expired while its client was offline
     SessionExpired = "session_expired", Requested;
@@ -73,9 +73,11 @@ reasons! {
     /// The message expired
     Expired = "expired", Requested;
     /// The message exceeded the client's Maximum Packet Size
-    TooLarge = "too_large", Loss;
+    TooLarge = "too_large", Requested;
     /// The ACL no longer allowed the subscription
     Revoked = "revoked", Requested;
+    /// The link to an unreachable node was full
+    NodeUnreachable = "node_unreachable", Loss;
 
     /// A stream's retention removed the message
     StreamRetention = "stream_retention", Requested;
@@ -90,12 +92,16 @@ reasons! {
 
     /// The buffer of an action or a rule was full
     BufferFull = "buffer_full", Loss;
+    /// The action's `request_ttl` passed
+    RequestTtl = "request_ttl", Requested;
+    /// A buffer entry from another node could not be decoded
+    Undecodable = "undecodable", Loss;
     /// A dead-letter queue exceeded its size or age limit
     DeadLetterLimit = "dead_letter_limit", Loss;
 
     /// An operator purged the messages
     Purged = "purged", Requested;
-    /// An operator deleted the stream, queue, action or rule
+    /// An operator deleted the stream, the queue or the delayed message
     Deleted = "deleted", Requested;
     /// The configuration no longer declared what held the messages
     Undeclared = "undeclared", Loss;
@@ -148,5 +154,42 @@ impl Discards {
     /// Adds the counts of `other`.
     pub fn add(&mut self, other: &Self) {
         self.add_since(other, &Self::default());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guarantees_list_every_reason_and_whether_it_raises_the_alarm() {
+        let page = include_str!("../../../../broker/docs/guide/guarantees.md");
+        let section = page
+            .split("\n## ")
+            .find(|it| it.starts_with("Discard reasons"))
+            .unwrap();
+        let rows = section.lines().filter_map(|line| {
+            let (name, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
+            Some((name, rest.starts_with("yes |")))
+        });
+        let declared = Discard::ALL.iter().map(|it| (it.name(), it.is_loss()));
+        assert_eq!(rows.collect::<Vec<_>>(), declared.collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_difference_has_only_new_discards_and_a_bounded_holder() {
+        let mut before = Discards::default();
+        before.record(Discard::Purged, 5, "a");
+        before.record(Discard::QueueLimit, 1, "a");
+        let mut now = before.clone();
+        now.record(Discard::QueueLimit, 2, &"ü".repeat(1000));
+        now.record(Discard::QueueLimit, 0, "b");
+        let mut new = Discards::default();
+        new.add_since(&now, &before);
+        let holder = "ü".repeat(DIAGNOSTIC_TOPIC_BYTES_MAX / 2);
+        assert_eq!(
+            new.iter().collect::<Vec<_>>(),
+            [(Discard::QueueLimit, 2, &*holder)]
+        );
     }
 }

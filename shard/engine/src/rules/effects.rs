@@ -22,6 +22,8 @@ pub(crate) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
 pub enum RuleReport {
     /// An entry for an action's buffer, on a node without a store.
     Append(Append),
+    /// The output of an acknowledged message found this buffer full. The shard counts it, and does not pass it on.
+    BufferFull(Arc<str>),
     /// A change of the action buffers that a cluster node drains.
     Buffers(BufferEvent),
     /// The output of a console action, as JSON.

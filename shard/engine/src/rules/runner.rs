@@ -315,6 +315,10 @@ impl Run<'_> {
         let is_acknowledged = self.lineage.is_acknowledged;
         if !buffer.has_room(is_acknowledged) {
             buffer.level.count_dropped();
+            if is_acknowledged {
+                let report = RuleReport::BufferFull(Arc::clone(&buffer.name));
+                self.effects.reports.push(report);
+            }
             return Err(Failure::Discarded("the action's buffer is full"));
         }
         if (self.state.is_store_behind || self.state.are_leaders_behind) && !is_acknowledged {

@@ -1,12 +1,13 @@
 //! `/drops`: dropped messages by reason, with recent examples.
 
 use core::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use axum::Json;
-use broker_control::BrokerHandle;
+use broker_control::{BrokerHandle, Snapshot};
 use serde::Serialize;
 use shard_engine::limits::DROP_EXAMPLES_MAX;
-use shard_engine::{AdminQuery, AdminReply, Cause, Counters, Diagnostic, SampledDrop};
+use shard_engine::{AdminQuery, AdminReply, Cause, Counters, Diagnostic, Discards, SampledDrop};
 use utoipa::ToSchema;
 use wire_message::ClientId;
 
@@ -66,6 +67,22 @@ impl DropReason {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Drops {
     data: Vec<DropCount>,
+    /// Acknowledged messages only, including those of streams, queues and bridges
+    discarded: Vec<DiscardCount>,
+}
+
+/// The acknowledged messages that were removed without delivery for one reason
+#[derive(Serialize, ToSchema)]
+struct DiscardCount {
+    /// One of the discard reasons in the guide's page on guarantees
+    reason: &'static str,
+    description: &'static str,
+    /// Whether nobody asked for the removal, so that it raises the alarm `messages_dropped`
+    loss: bool,
+    /// Since the start of each node
+    count: u64,
+    /// At most five of the clients, streams, queues or actions that held such messages
+    holders: Vec<String>,
 }
 
 /// The drops for one reason
@@ -148,7 +165,34 @@ pub(crate) async fn list_drops(broker: BrokerHandle) -> Result<Json<Drops>, Prob
             examples,
         });
     }
-    Ok(Json(Drops { data }))
+    let discarded = discarded(&snapshot);
+    Ok(Json(Drops { data, discarded }))
+}
+
+/// The reasons that have occurred, with the latest holder of each shard and of the control plane.
+fn discarded(snapshot: &Snapshot) -> Vec<DiscardCount> {
+    let shards = snapshot
+        .latest_reports()
+        .map(|(_, it)| &it.counters.discards);
+    let parts: Vec<_> = shards
+        .chain([&snapshot.discards])
+        .flat_map(Discards::iter)
+        .collect();
+    let total = snapshot.counters().discards;
+    let rows = total.iter().map(|(reason, count, _)| {
+        let own = parts
+            .iter()
+            .filter(|(other, _, holder)| *other == reason && !holder.is_empty());
+        let holders: BTreeSet<_> = own.map(|&(.., holder)| holder.to_owned()).collect();
+        DiscardCount {
+            reason: reason.name(),
+            description: reason.about(),
+            loss: reason.is_loss(),
+            count,
+            holders: holders.into_iter().take(DROP_EXAMPLES_MAX).collect(),
+        }
+    });
+    rows.collect()
 }
 
 /// The four parts of `messages.dropped`, then those of `delivery.dropped`.

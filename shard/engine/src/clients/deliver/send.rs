@@ -9,6 +9,7 @@ use crate::clients::Clients;
 use crate::clients::tap::Dropped;
 use crate::interface::{Cause, Output, Outputs};
 use crate::key::ConnectionKey;
+use crate::metrics::Discard;
 use crate::metrics::Traffic;
 use crate::routing::{DeliveryOptions, Encoded, Envelope};
 
@@ -30,7 +31,7 @@ impl Clients {
         let options = DeliveryOptions::of(delivery, &ids);
         let mount = self.mount_bytes(connection);
         let mut envelope = Envelope::shared(delivery.message(), now);
-        if self.is_too_large(connection, &options, &envelope) {
+        if self.discard_if_too_large(connection, &options, &envelope) {
             return false;
         }
         let form = Form {
@@ -41,6 +42,24 @@ impl Clients {
         let qos = delivery.qos();
         self.emit(connection, encoded, Some(id), &mut envelope, qos, out);
         true
+    }
+
+    /// Like [`Self::is_too_large`], for a delivery that nothing else keeps.
+    #[inline]
+    pub(super) fn discard_if_too_large(
+        &mut self,
+        connection: ConnectionKey,
+        options: &DeliveryOptions<'_>,
+        envelope: &Envelope<'_>,
+    ) -> bool {
+        let is_too_large = self.is_too_large(connection, options, envelope);
+        if is_too_large
+            && options.qos != Qos::AtMostOnce
+            && let Some(key) = self.connections.get(connection).and_then(|it| it.session)
+        {
+            self.discard(key, Discard::TooLarge, 1);
+        }
+        is_too_large
     }
 
     /// Whether the packet exceeds the client's Maximum Packet Size. If so, it is counted as dropped

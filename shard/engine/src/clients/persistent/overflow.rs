@@ -82,7 +82,8 @@ impl Clients {
         let limits = &self.settings.zone(session.zone).queue;
         let is_acknowledged = qos != Qos::AtMostOnce;
         if !is_acknowledged && !limits.store_qos0 {
-            self.counters.count_drop(DropReason::Qos0, qos);
+            self.counters
+                .count_drop(DropReason::Qos0, qos, session.client.as_str());
             let (client, topic) = (session.publisher, message.topic().as_str());
             self.sample_drop(SampledDrop::Qos0Offline, client, topic.as_bytes());
             self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Qos0);
@@ -120,7 +121,7 @@ impl Clients {
         {
             return Room::Exceeded;
         }
-        self.counters.count_drop(DropReason::Full, qos);
+        self.count_drop(key, DropReason::Full, qos);
         self.note(key, Cause::QueueFull, Some(message.topic().as_str()));
         self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Full);
         if overflow == Overflow::Refuse {
@@ -151,7 +152,7 @@ impl Clients {
             session.fits((1, cost), limits) || is_acknowledged && session.queue.is_empty();
         let (number, is_connected) = (session.number, session.connection.is_some());
         for victim in victims {
-            self.counters.count_drop(DropReason::Full, victim.qos());
+            self.count_drop(key, DropReason::Full, victim.qos());
             let topic = victim.message().topic().as_str();
             self.note(key, Cause::QueueFull, Some(topic));
             self.raise_delivery_dropped(key, &(**victim.message()).as_ref(), DropReason::Full);
@@ -201,7 +202,7 @@ impl Clients {
             disk.remove_entries(1, self.store.quota_mut());
             self.queued = self.queued.saturating_sub(1);
             self.store.push(Operation::Remove(place));
-            self.counters.count_drop(DropReason::Full, qos);
+            self.count_drop(key, DropReason::Full, qos);
             self.note(key, Cause::QueueFull, None);
         }
     }

@@ -40,7 +40,8 @@ impl Clients {
         for delivery in &lost {
             let (recent, message) = (self.diagnostics.recent_mut(), delivery.message());
             recent.note_drop(&session.client, DropReason::Qos0, message, self.now);
-            self.counters.count_drop(DropReason::Qos0, Qos::AtMostOnce);
+            self.counters
+                .count_drop(DropReason::Qos0, Qos::AtMostOnce, session.client.as_str());
         }
         self.queued = self.queued - length + kept;
         if kept == 0 && outbound.is_empty() && session.disk.is_none() {

@@ -81,7 +81,7 @@ impl Clients {
             && delivery.qos() == Qos::AtMostOnce
             && session.queue.bytes() > SHORT_QUEUE_BYTES_MAX
         {
-            counters.count_drop(DropReason::Full, Qos::AtMostOnce);
+            counters.count_drop(DropReason::Full, Qos::AtMostOnce, session.client.as_str());
             diagnostics.note_drop(&session.client, DropReason::Full, delivery.message(), now);
             self.raise_delivery_dropped(key, &(**delivery.message()).as_ref(), DropReason::Full);
             return (Delivered::Done, false);
@@ -89,7 +89,7 @@ impl Clients {
         let pushed = session
             .queue
             .push(delivery, online, limits, |dropped, reason| {
-                counters.count_drop(reason, dropped.qos());
+                counters.count_drop(reason, dropped.qos(), session.client.as_str());
                 diagnostics.note_drop(&session.client, reason, dropped.message(), now);
                 let is_stored = dropped.record().is_some() && dropped.record() != own;
                 if is_stored || raises_events {

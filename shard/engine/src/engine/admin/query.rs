@@ -27,6 +27,7 @@ use crate::interface::{
     PageRequest,
 };
 use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
+use crate::metrics::Discard;
 use crate::persistence::Reader;
 use crate::routing::Router;
 use crate::settings::{RewriteAction, ShardInfo};
@@ -194,6 +195,9 @@ impl Engine {
     ) -> Option<AdminReply> {
         let place = (id.due, id.number);
         let is_pending = self.delayed.get(place).is_some();
+        self.clients
+            .counters
+            .discard(Discard::Deleted, is_pending.into(), "$delayed");
         if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
             self.clients
                 .store

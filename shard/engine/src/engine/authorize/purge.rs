@@ -10,6 +10,7 @@ use wire_mqtt::PacketId;
 use crate::access::{AclAction, Permission};
 use crate::clients::{Clients, Session};
 use crate::key::SessionKey;
+use crate::metrics::Discard;
 use crate::routing::Router;
 use crate::settings::ShardInfo;
 
@@ -39,6 +40,8 @@ impl PurgeHandler<'_> {
         });
         clients.queued -= dropped.len() as u64;
         clients.counters.count_revoked(dropped.len());
+        let acknowledged = dropped.iter().filter(|it| it.qos() != Qos::AtMostOnce);
+        clients.discard(key, Discard::Revoked, acknowledged.count() as u64);
         for delivery in &dropped {
             clients.write_removal(number, delivery, None);
         }
@@ -68,6 +71,8 @@ impl PurgeHandler<'_> {
         });
         let unauthorized: Vec<PacketId> = unauthorized.map(|(id, _)| id).collect();
         self.clients.counters.count_revoked(unauthorized.len());
+        self.clients
+            .discard(key, Discard::Revoked, unauthorized.len() as u64);
         for id in unauthorized {
             self.clients.withdraw(key, id);
         }

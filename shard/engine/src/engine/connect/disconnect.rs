@@ -12,6 +12,7 @@ use crate::engine::receive::Step;
 use crate::engine::shutdown::Stopping;
 use crate::interface::{Cause, Output, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
+use crate::metrics::Discard;
 
 /// The disconnect reason in events for a session takeover.
 pub(crate) const TAKEN_OVER: &str = "takenover";
@@ -185,7 +186,7 @@ impl Engine {
         self.clients.backpressure.recheck(session_key);
         session.detached_at = now;
         if !session.expiry.outlives_connection() {
-            self.end_session(session_key, now, out);
+            self.end_session_for(session_key, discard_reason(reason), now, out);
             return;
         }
         let session_end = session.expiry.ends_at(now);
@@ -215,9 +216,20 @@ impl Engine {
         }
     }
 
+    /// Ends a session at the request of its client or an operator.
+    pub(crate) fn end_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        self.end_session_for(key, Discard::SessionEnded, now, out);
+    }
+
     /// Ends a session: publishes its will, removes its subscriptions and drops its pending
     /// messages.
-    pub(crate) fn end_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    pub(crate) fn end_session_for(
+        &mut self,
+        key: SessionKey,
+        reason: Discard,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         self.clients.signal(key, Signal::Terminated);
         self.publish_will(key, now);
         self.set_group_presence(key, false, out);
@@ -226,6 +238,7 @@ impl Engine {
         if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
             self.clients.note(key, Cause::SessionEnded, None);
         }
+        self.clients.discard_backlog(key, reason);
         let lost = self.remove_session(key, out);
         self.clients.counters.delivery_dropped += lost;
         self.clients.counters.delivery_dropped_session_ended += lost;
@@ -275,9 +288,7 @@ impl Engine {
             return;
         };
         let (connection, is_stored) = (session.connection, session.is_stored());
-        let acknowledged = session.queue.qos12_totals().0 + session.outbound.len() as u64;
         let counters = &mut self.clients.counters;
-        let ended_before = counters.delivery_dropped_session_ended;
         let (cause, counter) = match why {
             Shedding::Memory => (Cause::MemoryLimit, &mut counters.memory_refused),
             Shedding::QueueLimit | Shedding::SlowConsumer => {
@@ -295,11 +306,19 @@ impl Engine {
             self.clients.note(key, cause, None);
         }
         if why != Shedding::SlowConsumer && !is_stored && self.clients.sessions.contains(key) {
-            self.end_session(key, now, out);
+            self.end_session_for(key, discard_reason(cause.name()), now, out);
         }
-        let counters = &mut self.clients.counters;
-        let lost = counters.delivery_dropped_session_ended - ended_before;
-        counters.delivery_dropped_acknowledged += lost.min(acknowledged);
+    }
+}
+
+/// Why messages are discarded if a disconnect with this event reason ends their session.
+fn discard_reason(event_reason: &str) -> Discard {
+    if event_reason == Cause::SlowConsumer.name() {
+        Discard::SlowConsumer
+    } else if event_reason == Cause::MemoryLimit.name() {
+        Discard::MemoryLimit
+    } else {
+        Discard::SessionEnded
     }
 }
 

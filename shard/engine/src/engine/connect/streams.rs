@@ -167,7 +167,7 @@ impl Clients {
         let Some(delivery) = delivery.cloned() else {
             return;
         };
-        self.counters.count_drop(reason, delivery.qos());
+        self.count_drop(key, reason, delivery.qos());
         let cause = match reason {
             DropReason::Expired => Cause::Expired,
             DropReason::Full | DropReason::Qos0 => Cause::QueueFull,

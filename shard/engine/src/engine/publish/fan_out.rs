@@ -10,6 +10,7 @@ use crate::clients::{Clients, Delivered, Dropped};
 use crate::engine::Engine;
 use crate::interface::{GroupPick, Outputs, SampledDrop};
 use crate::key::SessionKey;
+use crate::metrics::Discard;
 use crate::routing::{DeliveryOptions, Envelope, Receivers};
 use crate::settings::Overlap;
 
@@ -259,6 +260,8 @@ impl Engine {
         if expired {
             self.clients.counters.messages_dropped += 1;
             self.clients.counters.messages_dropped_expired += 1;
+            let count = u64::from(message.qos != Qos::AtMostOnce);
+            self.clients.counters.discard(Discard::Expired, count, "");
             let topic = message.topic.as_str().as_bytes();
             self.clients
                 .sample_drop(SampledDrop::Expired, message.publisher, topic);

@@ -19,6 +19,7 @@ use crate::engine::receive::Step;
 use crate::interface::{ControlOutput, ControlRequestId, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::PUMP_MESSAGES_MAX;
+use crate::metrics::Discard;
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
 use crate::rules::{
@@ -57,7 +58,11 @@ impl Clients {
             }
         }
         for report in effects.reports.drain(..) {
-            out.control(ControlOutput::Rule(report));
+            if let RuleReport::BufferFull(buffer) = &report {
+                self.counters.discard(Discard::BufferFull, 1, buffer);
+            } else {
+                out.control(ControlOutput::Rule(report));
+            }
         }
         self.waits_since(before)
     }

@@ -27,10 +27,6 @@ pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 3] {
             State::Neutral
         }
     };
-    let dropped = since(|counters| counters.delivery_dropped_acknowledged);
-    let lost = format!(
-        "{dropped} QoS 1 or 2 messages were dropped at a queue or memory limit; `skein why CLIENT` names the limit"
-    );
     let refused = since(|counters| counters.memory_refused);
     let is_short = refused > 0 || observation.now.gauges().memory_pressure > 0;
     let short = format!("memory is near `node.max_memory`: {refused} requests were refused");
@@ -41,9 +37,28 @@ pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 3] {
         "the ACL revoked {revoked} subscriptions; once it allows them, their clients must subscribe again"
     );
     [
-        Condition::new("messages_dropped", state(dropped > 0), lost).with("messages", dropped),
+        messages_dropped(observation, state),
         Condition::new("memory_limit", state(is_short), short).with("refused", refused),
         Condition::new("subscriptions_revoked", state(is_mass), revocation)
             .with("subscriptions", revoked),
     ]
+}
+
+/// The alarm for discards that nobody asked for. Its details have the count of each reason.
+fn messages_dropped(observation: &Observation<'_>, state: impl Fn(bool) -> State) -> Condition {
+    let discards = observation.now.discards_since(observation.before);
+    let losses = || discards.iter().filter(|(reason, ..)| reason.is_loss());
+    let total: u64 = losses().map(|(_, count, _)| count).sum();
+    let reasons: Vec<_> = losses()
+        .map(|(reason, count, _)| format!("{}: {count}", reason.name()))
+        .collect();
+    let message = format!(
+        "{total} acknowledged messages were dropped ({}); the log and `/api/v5/drops` name what held them",
+        reasons.join(", ")
+    );
+    let condition =
+        Condition::new("messages_dropped", state(total > 0), message).with("messages", total);
+    losses().fold(condition, |it, (reason, count, _)| {
+        it.with(reason.name(), count)
+    })
 }

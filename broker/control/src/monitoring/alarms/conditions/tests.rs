@@ -234,6 +234,21 @@ fn an_unresponsive_shard_is_reported_and_makes_shard_conditions_neutral() {
 }
 
 #[test]
+fn a_discard_raises_the_alarm_unless_it_was_requested() {
+    use shard_engine::Discard::{DeadLetterLimit, Purged, QueueLimit};
+    let alarm = [("messages_dropped".to_owned(), State::Bad)];
+    assert_eq!(
+        evaluate(|now| counters(now).discards.record(QueueLimit, 1, "jobs")),
+        alarm
+    );
+    assert_eq!(
+        evaluate(|now| now.discards.record(DeadLetterLimit, 1, "http:a")),
+        alarm
+    );
+    assert_eq!(evaluate(|now| now.discards.record(Purged, 1, "http:a")), []);
+}
+
+#[test]
 fn a_disk_that_writes_nothing_is_slow() {
     let mut before = snapshot();
     before.shards = vec![Some(ShardMetrics {

@@ -102,6 +102,19 @@ impl RingMessage {
         }
     }
 
+    /// The number of the entry's QoS 1 and 2 messages.
+    #[cold]
+    pub(crate) fn acknowledged_messages(&self) -> u64 {
+        if let Self::Packets(packets) = self {
+            packets
+                .messages()
+                .filter(|it| it.qos != Qos::AtMostOnce)
+                .count() as u64
+        } else {
+            u64::from(self.qos() != Qos::AtMostOnce)
+        }
+    }
+
     /// The expiry of the entry's message.
     pub(crate) fn expiry(&self) -> Expiry {
         if let Self::Publish(publish) = self {

@@ -167,6 +167,11 @@ impl OutboundLink {
         self.status == PeerStatus::Away
     }
 
+    /// Whether [`Self::push`] drops QoS 1 and 2 messages.
+    pub(crate) fn is_overflowing(&self) -> bool {
+        self.is_away() && self.sender.bytes() >= NODE_BYTES_MAX
+    }
+
     /// Whether there is a connection on which the node has answered.
     const fn is_open(&self) -> bool {
         self.sender.version().is_some()

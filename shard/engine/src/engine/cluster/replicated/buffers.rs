@@ -14,6 +14,7 @@ use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, Shard
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
 use crate::interface::Outputs;
+use crate::metrics::Discard;
 
 pub(super) use self::levels::Levels;
 pub(super) use self::terms::Terms;
@@ -55,8 +56,13 @@ impl ActionBuffers<'_> {
     ) {
         match decode_entry(order_key, message.payload()) {
             Some(append) => self.store_entry(partition, append),
-            None => self.clients.counters.messages_dropped += 1,
+            None => self.discard_undecodable(),
         }
+    }
+
+    fn discard_undecodable(&mut self) {
+        self.clients.counters.messages_dropped += 1;
+        self.clients.counters.discard(Discard::Undecodable, 1, "");
     }
 
     /// Appends an entry to its buffer in a loaded partition.
