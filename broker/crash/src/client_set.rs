@@ -9,6 +9,7 @@ use crate::history::Event;
 use crate::log::Log;
 use crate::rng::Rng;
 use crate::role::{Mode, Role, StepContext};
+use crate::streams::Consumers;
 
 /// Socket polling interval. With so few sockets, polling each is cheap.
 const INTERVAL: Duration = Duration::from_millis(1);
@@ -20,6 +21,7 @@ pub(crate) const QUIET: Duration = Duration::from_millis(700);
 pub(crate) struct ClientSet {
     pub(crate) log: Log,
     pub(crate) clients: Vec<(Device, Role)>,
+    pub(crate) consumers: Option<Consumers>,
     pub(crate) rng: Rng,
     /// One address per node.
     pub(crate) addresses: Vec<SocketAddr>,
@@ -40,6 +42,9 @@ impl ClientSet {
             };
             role.act(device, &mut context);
             device.poll(context.log);
+        }
+        if let Some(consumers) = &mut self.consumers {
+            consumers.turn(self.addresses[0], self.mode, &mut self.rng);
         }
         thread::sleep(INTERVAL);
     }

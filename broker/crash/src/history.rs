@@ -62,6 +62,8 @@ pub(crate) struct Delivery {
     pub(crate) empty: bool,
     /// The subscription identifiers.
     pub(crate) identifiers: Vec<u32>,
+    /// Its offset, if it comes from a stream or a queue.
+    pub(crate) offset: Option<u64>,
 }
 
 /// An event in the history.

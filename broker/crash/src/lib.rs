@@ -30,6 +30,7 @@ mod rng;
 mod role;
 mod round;
 mod settings;
+mod streams;
 mod target;
 mod timing;
 mod workload;

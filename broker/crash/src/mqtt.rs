@@ -68,6 +68,11 @@ impl ClientEvent {
             Event::Connected(connack) => Self::Connected(connack.session_present),
             Event::Delivered(delivery) => {
                 let (topic, publish) = (delivery.topic, &delivery.publish);
+                let offset = publish
+                    .properties
+                    .user_properties
+                    .iter()
+                    .find(|(name, _)| *name == "offset");
                 Self::Delivered(Delivery {
                     message: payload::decode(seed, publish.payload),
                     topic: Rc::from(topic.as_str()),
@@ -75,6 +80,7 @@ impl ClientEvent {
                     retain: publish.retain,
                     empty: publish.payload.is_empty(),
                     identifiers: publish.properties.subscription_ids.iter().collect(),
+                    offset: offset.and_then(|(_, it)| it.parse().ok()),
                 })
             }
             Event::Disconnected(disconnect) => ended("disconnected", disconnect.reason),

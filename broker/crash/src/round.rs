@@ -18,6 +18,7 @@ use crate::power::{DataLoss, DiskState, cut};
 use crate::retained_probe::RetainedProbe;
 use crate::rng::Rng;
 use crate::role::{Mode, Role};
+use crate::streams::{self, Consumers};
 use crate::target::{self, Target};
 use crate::workload::create_clients;
 use crate::{Durability, Ending, Outcome, Settings, recording, timing};
@@ -63,6 +64,9 @@ pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
         round.launch.extra_config = target.config();
         round.target = Some((target, seed));
     }
+    if settings.has_streams {
+        round.launch.extra_config.insert_str(0, streams::CONFIG);
+    }
     let result = round.run();
     let history = &round.client_set.log.history;
     let violations = result
@@ -72,8 +76,10 @@ pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
 
     let log = fs::read_to_string(round.launch.log()).unwrap_or_default();
     let logged_errors: Vec<_> = log.lines().filter(|line| is_error_line(line)).collect();
-    let violation_count = violations.len() + logged_errors.len();
+    let of_streams = round.stream_violations();
+    let violation_count = violations.len() + of_streams.len() + logged_errors.len();
     let mut report = format_violations(history, &violations);
+    report += &streams::describe(&of_streams);
     for line in &logged_errors {
         report.extend(["  in the broker's log: ", line, "\n"]);
     }
@@ -82,6 +88,10 @@ pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
         let kept = folder.keep();
         report += "  log and data are kept in ";
         report += &kept.to_string_lossy();
+        if let Some(consumers) = &round.client_set.consumers {
+            fs::write(kept.join("consumers"), consumers.log.history.describe_all())
+                .map_err(|error| error.to_string())?;
+        }
         fs::write(kept.join("history"), history.describe_all())
             .map_err(|error| error.to_string())?;
     }
@@ -112,6 +122,7 @@ impl<'a> Round<'a> {
         let client_set = ClientSet {
             log,
             clients,
+            consumers: settings.has_streams.then(|| Consumers::new(seed)),
             rng: rng.fork(),
             addresses: Vec::new(),
             mode: Mode::Pause,
@@ -326,6 +337,10 @@ impl<'a> Round<'a> {
             let quiet = client_set.log.idle_time();
             quiet > lost_after || quiet > QUIET && missing(&client_set.log.history).is_empty()
         })?;
+        self.run_until(broker, DRAIN_TIMEOUT, |client_set| {
+            let consumers = client_set.consumers.as_ref();
+            consumers.is_none_or(|it| it.is_drained(&client_set.log.history, lost_after))
+        })?;
         self.client_set.mode = Mode::Pause;
         if let Some((target, _)) = &self.target {
             target.set_available(true);
@@ -340,6 +355,13 @@ impl<'a> Round<'a> {
             self.run_until(broker, QUIET, |_| false)?;
         }
         self.probe_retained(broker)
+    }
+
+    fn stream_violations(&self) -> Vec<streams::Violation> {
+        let consumers = self.client_set.consumers.as_ref();
+        consumers.map_or_else(Vec::new, |it| {
+            streams::audit(&self.client_set.log.history, &it.log.history)
+        })
     }
 
     fn bridge_violations(&self) -> Vec<Violation> {

@@ -53,6 +53,8 @@ pub struct Settings {
     pub durability: Durability,
     /// Whether a rule forwards messages to a server that is down during some broker runs.
     pub has_bridge: bool,
+    /// Whether a stream and two queues store the messages too. Needs [`Durability::Strict`].
+    pub has_streams: bool,
 }
 
 impl Settings {

@@ -21,18 +21,27 @@ fn first_seed() -> u64 {
     number("CRASH_SEED").unwrap_or(1)
 }
 
-/// Runs the round of a seed.
-fn round(ending: Ending, durability: Durability, seed: u64) -> Outcome {
-    round_with(ending, durability, seed, false)
+/// What takes the messages besides sessions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extra {
+    Nothing,
+    Bridge,
+    Streams,
 }
 
-fn round_with(ending: Ending, durability: Durability, seed: u64, has_bridge: bool) -> Outcome {
+/// Runs the round of a seed.
+fn round(ending: Ending, durability: Durability, seed: u64) -> Outcome {
+    round_with(ending, durability, seed, Extra::Nothing)
+}
+
+fn round_with(ending: Ending, durability: Durability, seed: u64, extra: Extra) -> Outcome {
     let binary = std::env::var_os("SKEIN_BIN").map(PathBuf::from);
     let settings = Settings {
         binary: binary.expect("SKEIN_BIN names the binary `skein`"),
         ending,
         durability,
-        has_bridge,
+        has_bridge: extra == Extra::Bridge,
+        has_streams: extra == Extra::Streams,
     };
     println!("{ending:?}, {durability:?}, CRASH_SEED={seed}");
     let outcome = run(&settings, seed).unwrap_or_else(|error| panic!("{error}"));
@@ -74,10 +83,20 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
 #[test]
 #[ignore = "needs the skein binary in SKEIN_BIN, and strace"]
 fn a_bridge_loses_nothing_through_outages_kills_and_power_failures() {
+    assert_survives_crashes(Extra::Bridge);
+}
+
+#[test]
+#[ignore = "needs the skein binary in SKEIN_BIN, and strace"]
+fn streams_and_queues_lose_nothing_through_kills_and_power_failures() {
+    assert_survives_crashes(Extra::Streams);
+}
+
+fn assert_survives_crashes(extra: Extra) {
     let (first, count) = (first_seed(), number("CRASH_ROUNDS").unwrap_or(3));
     for ending in [Ending::Kill, Ending::PowerLoss] {
         let outcomes =
-            (first..first + count).map(|seed| round_with(ending, Durability::Strict, seed, true));
+            (first..first + count).map(|seed| round_with(ending, Durability::Strict, seed, extra));
         assert_no_violations(&outcomes.collect::<Vec<_>>());
     }
 }
@@ -124,24 +143,34 @@ fn nothing_is_lost_without_a_crash() {
 #[test]
 #[ignore = "needs the skein binary in SKEIN_BIN"]
 fn the_audit_detects_a_deleted_data_directory() {
-    let violations = ["SessionLost", "RetainedLost"];
-    assert_found(Ending::Wiped, Durability::Strict, &violations);
+    let violations = ["SessionLost", "RetainedLost", "RecordLost", "JobLost"];
+    assert_found(
+        Ending::Wiped,
+        Durability::Strict,
+        Extra::Streams,
+        &violations,
+    );
 }
 
 /// Negative control: a power loss must remove acknowledged but unsynced data.
 #[test]
 #[ignore = "needs the skein binary in SKEIN_BIN, and strace"]
 fn the_audit_detects_lost_unsynced_writes() {
-    assert_found(Ending::PowerLoss, Durability::Late, &["Lost"]);
+    assert_found(
+        Ending::PowerLoss,
+        Durability::Late,
+        Extra::Nothing,
+        &["Lost"],
+    );
 }
 
 /// Runs rounds until each violation has been reported. One round may miss some: the broker may exit
 /// before anything is retained, or just after a sync.
-fn assert_found(ending: Ending, durability: Durability, violations: &[&str]) {
+fn assert_found(ending: Ending, durability: Durability, extra: Extra, violations: &[&str]) {
     let mut missed = violations.to_vec();
     let first = first_seed();
     for seed in first..first + 20 {
-        let report = round(ending, durability, seed).report;
+        let report = round_with(ending, durability, seed, extra).report;
         let names = report.lines().filter_map(|line| {
             let name = line.trim_start().split([':', ' ']).next();
             name.filter(|name| violations.contains(name))

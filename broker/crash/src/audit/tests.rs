@@ -107,6 +107,7 @@ impl Fixture {
 
     fn deliver_as(&mut self, change: impl FnOnce(&mut Delivery)) {
         let mut delivery = Delivery {
+            offset: None,
             message: None,
             topic: Rc::from("t"),
             qos: ONE,

@@ -216,6 +216,7 @@ mod tests {
     #[test]
     fn a_late_or_lost_message_and_a_closed_connection_fail_the_audit() {
         let delivery = Delivery {
+            offset: None,
             message: Some(MessageId(0)),
             topic: Rc::from("t"),
             qos: Qos::AtLeastOnce,

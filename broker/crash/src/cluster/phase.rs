@@ -69,6 +69,7 @@ impl<'a> Phase<'a> {
         log.history.may_lose_majority = fault.leaves_a_minority();
         let clients = create_clients(&name, nodes, is_balanced, &mut rng, &mut log);
         let client_set = ClientSet {
+            consumers: None,
             log,
             clients,
             rng: rng.fork(),

@@ -36,6 +36,7 @@ impl Queues {
             clients.push((device, Role::Subscriber(subscriber)));
         }
         Self(ClientSet {
+            consumers: None,
             log,
             clients,
             rng,
