@@ -10,6 +10,7 @@ use axum::Router;
 use broker_access::Policy;
 use broker_config::Effective;
 use shard_engine::{AdminQuery, SlowSettings};
+use shard_engine::{Discard, Discards};
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreHandle};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -124,7 +125,7 @@ impl Control {
         let shared = Arc::new(Shared::from(Components {
             node: RwLock::new(settings.node),
             ready: AtomicBool::new(false),
-            discards: Mutex::default(),
+            discards: Mutex::new(discards_of_restores(data_dir.as_deref())),
             peaks: Mutex::default(),
             loop_counters,
             auth_counters,
@@ -305,4 +306,15 @@ impl Control {
     pub fn set_ready(&self, ready: bool) {
         self.shared.ready.store(ready, Ordering::Relaxed);
     }
+}
+
+/// What restores have discarded since the previous start.
+fn discards_of_restores(data_dir: Option<&std::path::Path>) -> Discards {
+    let mut discards = Discards::default();
+    discards.record(
+        Discard::Restored,
+        data_dir.map_or(0, store_rocks::take_import_discards),
+        "",
+    );
+    discards
 }

@@ -1,5 +1,6 @@
 //! Import of an archive into a store.
 
+mod discards;
 mod merge;
 mod read;
 
@@ -11,6 +12,7 @@ use store_model::{Family, Finding, MetaKey, Number, Sink, Source};
 use thiserror::Error;
 use wire_message::ShardId;
 
+pub use self::discards::take_import_discards;
 use self::merge::Merge;
 use self::read::Archive;
 use crate::checkpoint::sync_folder;
@@ -99,6 +101,8 @@ pub struct Imported {
     pub records: [u64; Family::ALL.len()],
     /// Sessions and retained messages that were replaced.
     pub replaced: u64,
+    /// Queued messages of the replaced sessions that the archive lacks.
+    pub discarded: u64,
     /// Delayed messages skipped as duplicates.
     pub known: u64,
     /// What was added to every number: 0 if the store was empty.
@@ -183,6 +187,7 @@ fn import_all(
         let swapped = swapped.and_then(|()| sync_folder(folder));
         let verb = "put the new records in place";
         swapped.map_err(|error| ImportError::File { verb, error })?;
+        discards::record(folder, imported.discarded).map_err(ImportError::State)?;
         let state =
             data_dir.map(|(data_dir, withheld)| staging.apply(data_dir, existing, withheld));
         let state = state.transpose().map_err(ImportError::State)?;

@@ -60,7 +60,7 @@ pub use data_dir::{CLUSTER_STATE, check_state, copy_state, damage_reports};
 pub use database::{Database, Options};
 pub use disk::{Disk, DiskError, WriteSync};
 pub use group::Group;
-pub use import::{Existing, ImportError, Imported, import, restore, verify};
+pub use import::{Existing, ImportError, Imported, import, restore, take_import_discards, verify};
 pub use import_source::{ImportPhase, ImportSource, VisitItem};
 pub use kv_table::{Entry, KvTable, KvTableError};
 pub use open::{OpenError, Opened};

@@ -42,6 +42,7 @@ pub(super) fn data_import(
     if folder.json {
         let summary = json!({
             "records": records_json(records),
+            "messages_discarded": imported.discarded,
             "replaced": imported.replaced,
             "receipts_left_out": imported.receipts_left_out,
             "numbers_raised_by": imported.added,
@@ -52,6 +53,13 @@ pub(super) fn data_import(
         writeln!(out, "{summary:#}")?;
     } else {
         write_records(records, FAMILIES, out)?;
+        if imported.discarded > 0 {
+            writeln!(
+                out,
+                "queued messages deleted with replaced sessions: {}",
+                imported.discarded
+            )?;
+        }
         if !state.restored.is_empty() {
             writeln!(out, "restored: {}", state.restored.join(", "))?;
         }

@@ -35,6 +35,7 @@ CORE = (
     "test_cluster.py::test_a_node_that_dies_and_comes_back",
     "test_connect.py::test_every_version_connects_and_pings",
     "test_connect.py::test_connack_states_the_limits",
+    "test_discards.py::test_the_limit_of_a_queue_raises_the_alarm_and_a_purge_does_not",
     "test_edge.py::test_the_last_birth_is_retained_and_outlasts_a_restart[0]",
     "test_emqx_import.py::test_every_page_of_everything_is_copied",
     "test_emqx_scripts.py::test_nodes_listeners_and_settings_have_emqx_routes",

@@ -9,6 +9,7 @@ use store_model::{
     SessionPart, Sink, Source, Stored, StoredReceipt, UnixMillis, is_fully_stored,
 };
 
+use super::discards::ReplacedQueues;
 use super::{Existing, ImportError, Imported};
 use crate::view::View;
 use crate::{Group, ReadError};
@@ -28,6 +29,7 @@ pub(super) struct Merge<'a> {
     has_other_seed: bool,
     /// Dedup records of the current message, until it is known whether they are complete.
     receipts: Vec<StoredReceipt>,
+    replaced_queues: ReplacedQueues,
     imported: Imported,
     key: Vec<u8>,
     value: Vec<u8>,
@@ -52,6 +54,7 @@ impl<'a> Merge<'a> {
             delayed: (None, BTreeMap::new()),
             has_other_seed,
             receipts: Vec::new(),
+            replaced_queues: ReplacedQueues::default(),
             imported,
             key: Vec::new(),
             value: Vec::new(),
@@ -76,8 +79,18 @@ impl<'a> Merge<'a> {
             self.imported.known += 1;
             return Ok(());
         }
-        if let Stored::Session(_, session) = stored {
+        if let Stored::Session(archived, session) = stored {
+            if let Some(existing) = self.clients.get(session.client) {
+                self.replaced_queues
+                    .replace(&self.view, *existing, *archived)?;
+            }
             self.replace_session(session.client, group)?;
+        }
+        if let Stored::Entry(key, _) = stored
+            && !self.has_other_seed
+        {
+            self.replaced_queues
+                .restore(&self.view, key.session, raw.1)?;
         }
         if let Stored::Replica(body, _) | Stored::Retained(body) = stored {
             self.replace_retained(body.topic.as_str())?;
@@ -88,6 +101,7 @@ impl<'a> Merge<'a> {
     /// Ends the import.
     pub(super) fn finish(mut self, group: &mut Group<'_>) -> Imported {
         self.flush_receipts(group);
+        self.imported.discarded = self.replaced_queues.discarded;
         self.imported
     }
 

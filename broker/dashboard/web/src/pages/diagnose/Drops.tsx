@@ -1,6 +1,7 @@
 import type { Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { describeDrop } from "../../locale/causes";
+import { discardReasons } from "../../locale/discards";
 import { t } from "../../locale/translate";
 import { count, time } from "../../ui/format";
 import { Card, Explained, Mono, Page } from "../../ui/layout";
@@ -21,10 +22,11 @@ function examples({ examples }: Schemas["DropCount"]) {
 }
 
 export function Drops() {
+  const drops = useGet("/drops", {}, { every: SLOW });
   return (
     <Page title={t("Dropped messages")} about={t("Why messages were not delivered, since the start of each node.")}>
       <Card flush>
-        <Loaded query={useGet("/drops", {}, { every: SLOW })}>
+        <Loaded query={drops}>
           {({ data }) => (
             <Table
               rows={data.filter((row) => row.count > 0 || row.examples.length > 0).sort((a, b) => b.count - a.count)}
@@ -38,6 +40,20 @@ export function Drops() {
           )}
         </Loaded>
       </Card>
+      {drops.data && (
+        <Card title={t("Acknowledged messages")} flush>
+          <Table
+            rows={drops.data.discarded}
+            empty={t("No acknowledged message was discarded.")}
+            columns={[
+              [t("Reason"), (row) => discardReasons()[row.reason] ?? row.description, "wrap"],
+              [t("Count"), (row) => count(row.count), "number"],
+              [t("Raises an alarm"), (row) => (row.loss ? t("Yes") : t("No"))],
+              [t("Held by"), (row) => <Mono>{row.holders.join(", ")}</Mono>, "wrap"],
+            ]}
+          />
+        </Card>
+      )}
     </Page>
   );
 }

@@ -1,0 +1,87 @@
+"""A discarded message is reported with its reason in the metrics, `/drops`, the log and, unless requested, an alarm."""
+
+import re
+
+import pytest
+
+import test_bridge_http
+from bridges import await_metrics, ok
+from broker import Broker, until
+from streams import declare, fill
+from test_bridge_dead_letters import LETTERS, publish, reject_bad
+from test_bridge_http import ACTION, bridge
+from test_queues import offline, wait_for_alarm
+
+pytestmark = pytest.mark.skein
+target = test_bridge_http.target
+
+
+def await_discards(broker: Broker, **expected: tuple[int, list[str]]) -> None:
+    seen = {}
+
+    def is_counted() -> bool:
+        seen.update({it["reason"]: (it["count"], it["holders"]) for it in ok(broker, "GET", "/drops")["discarded"]})
+        return seen == expected
+
+    until(is_counted, seen, 30, pause=0.1)
+    for reason, (count, _) in expected.items():
+        assert broker.metrics()[f"mqtt_messages_discarded_{reason}_total"] == count
+
+
+def await_log(broker: Broker, pattern: str) -> None:
+    # A request for the current rates makes the broker sample each second.
+    ok(broker, "GET", "/monitor_current")
+    until(lambda: re.search(pattern, broker.log()), pattern, 30, pause=0.1)
+
+
+def test_the_limit_of_a_queue_raises_the_alarm_and_a_purge_does_not(broker):
+    declare(broker, "queue", "jobs", limits={"max_shard_message_count": 10}, overflow="drop_oldest")
+    fill(broker, 4)
+    ok(broker, "DELETE", "/queue/jobs/messages")
+    await_log(broker, "INFO.*messages_discarded.*purged.*jobs")
+    assert "messages_dropped" not in broker.log()
+    fill(broker, 25)
+    await_discards(broker, purged=(4, ["jobs"]), queue_limit=(15, ["jobs"]))
+    wait_for_alarm(broker, "messages_dropped")
+    await_log(broker, "WARN.*messages_lost.*queue_limit.*jobs")
+    ok(broker, "DELETE", "/queue/jobs")
+    await_discards(broker, purged=(4, ["jobs"]), queue_limit=(15, ["jobs"]), deleted=(10, ["jobs"]))
+
+
+def test_dead_letters_are_counted_at_their_limit_and_when_purged(broker, target):
+    reject_bad(broker, target, {"max_dead_letter_bytes": "4KB"})
+    publish(broker, *[f"bad{number:1000}" for number in range(10)], "good")
+    await_metrics(broker, ACTION, {"failed": 10, "dead_letters": 3})
+    ok(broker, "DELETE", LETTERS)
+    await_discards(broker, dead_letter_limit=(7, ["http:a"]), purged=(3, ["http:a"]))
+
+
+def test_a_full_buffer_and_its_removal_account_for_all_messages(broker, target):
+    broker.expect_log("action|connector")
+    target.start()
+    bridge(broker, target, options={"max_buffer_bytes": "4KB", "buffer_full": "drop"})
+    ok(broker, "PUT", "/connectors/http:c/enable/false")
+    publish(broker, *["x" * 5000] * 10)
+    ok(broker, "DELETE", "/rules/r")
+    ok(broker, "DELETE", ACTION)
+    await_discards(broker, buffer_full=(9, ["http:a"]), undeclared=(1, ["http:a"]))
+
+
+def test_messages_that_outlive_the_request_ttl_are_counted(broker, target):
+    reject_bad(broker, target, {"request_ttl": "100ms"})
+    target.status = lambda _: 503
+    publish(broker, "a", "b")
+    await_discards(broker, request_ttl=(2, ["http:a"]))
+
+
+def test_a_restore_counts_the_queued_messages_that_the_archive_lacks_once(broker):
+    offline(broker, "away", "t/#")
+    fill(broker, 3)
+    name = ok(broker, "POST", "/data/export")["filename"]
+    fill(broker, 5)
+    ok(broker, "POST", "/data/import", {"filename": name})
+    for expected in ({"restored": (5, [])}, {}):
+        assert broker.terminate() == 0
+        broker.start()
+        await_discards(broker, **expected)
+        await_log(broker, "WARN.*messages_lost.*restored")
