@@ -36,9 +36,8 @@ pub use self::input::{Input, Next, Received};
 pub use self::output::{Output, Outputs};
 pub(crate) use self::ring::Block;
 pub use self::ring::{
-    BacklogPage, BacklogQuery, BlockNotice, DedupTag, GroupPick, Handover, InterestOptions,
-    Interested, NotRetained, Picks, Publish, RequestId, RetainedChunk, RetainedQuery, Retaining,
-    RingMessage, RingReply,
+    BlockNotice, DedupTag, GroupPick, Handover, InterestOptions, Interested, NotRetained, Picks,
+    Publish, RequestId, RetainedChunk, RetainedQuery, Retaining, RingMessage, RingReply,
 };
 pub(crate) use self::stream::{Fetch, Poll, StreamBody};
 pub use self::stream::{StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats};

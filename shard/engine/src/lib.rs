@@ -41,16 +41,16 @@ pub use engine::{
 };
 pub use interface::{
     AccessView, AclTrace, AclTrigger, Address, AdminQuery, AdminReply, AdminSubscription,
-    AuthState, AuthenticationStep, BacklogPage, BacklogQuery, BlockNotice, Cause, ClientFilter,
-    ClientView, ConnectionView, ControlInput, ControlOutput, ControlRequestId, Credentials,
-    DedupTag, DelayedId, DelayedView, Denial, DeniedAction, DenyReason, Diagnostic, DropSample,
-    Evacuation, GroupPick, Handover, Input, InterestOptions, InterestUpdate, Interested,
-    ListCursor, ListPage, MemoryPressure, MessageView, MessagesOf, MessagesPage, Next, NotRetained,
-    Output, Outputs, OwnedPrincipal, PageRequest, PeerIncarnation, Picks, Publish, PublishBatch,
-    PublishRequest, Received, RefusalView, RequestId, RetainedChunk, RetainedPage, RetainedQuery,
-    RetainedView, Retaining, RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView,
-    StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter,
-    SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
+    AuthState, AuthenticationStep, BlockNotice, Cause, ClientFilter, ClientView, ConnectionView,
+    ControlInput, ControlOutput, ControlRequestId, Credentials, DedupTag, DelayedId, DelayedView,
+    Denial, DeniedAction, DenyReason, Diagnostic, DropSample, Evacuation, GroupPick, Handover,
+    Input, InterestOptions, InterestUpdate, Interested, ListCursor, ListPage, MemoryPressure,
+    MessageView, MessagesOf, MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal,
+    PageRequest, PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, Received,
+    RefusalView, RequestId, RetainedChunk, RetainedPage, RetainedQuery, RetainedView, Retaining,
+    RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView, StreamPage, StreamQuery,
+    StreamReply, StreamRpc, StreamStats, SubscriptionFilter, SubscriptionView, TopicCounts,
+    TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{

@@ -275,8 +275,10 @@ pub const RETAINED_SKIPS_PER_TURN_MAX: usize = 2048;
 /// Filters of one SUBSCRIBE that are registered in one turn. Full: the next tick of the timers, 8 ms later, goes on.
 pub const FILTERS_PER_TURN_MAX: usize = 4096;
 
-/// Messages taken from an absent member of a shared subscription at once. Full: the next page follows when a connected
-/// member's queue is empty.
+/// Bytes taken from a member of a shared subscription at once. The next page follows when another member has room.
+pub const GROUP_BACKLOG_PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// Messages taken from a member of a shared subscription at once. The next page follows when another member has room.
 pub const GROUP_BACKLOG_PAGE_MAX: usize = 256;
 
 /// Longest time after a pause of the process in which no connection times out. Full: timeouts apply again.

@@ -18,7 +18,7 @@ mod waiters;
 
 use std::collections::BTreeMap;
 
-use store_model::{Home, Number, Operation, Sequence, WallClock, WatermarkMap};
+use store_model::{Home, Operation, Sequence, WallClock, WatermarkMap};
 use wire_message::{ClientId, ShardId};
 
 use self::deferred::Deferred;
@@ -144,9 +144,9 @@ impl Persistence {
         self.deferred.remove(key).map(|(_, then)| then)
     }
 
-    /// Records that a client's stored session has ended.
-    pub(crate) fn end_session(&mut self, client: ClientId, session: Number) {
-        let batch = self.push(Operation::DropSession { session });
+    /// Writes the operation that ends a client's stored session.
+    pub(crate) fn end_session(&mut self, client: ClientId, operation: Operation) {
+        let batch = self.push(operation);
         self.endings.insert(client, batch.0);
     }
 

@@ -327,7 +327,8 @@ impl Index {
 }
 
 /// The hash that names a shared subscription, the same on every shard.
-pub(crate) fn group_hash(name: &str, filter: &str, seed: Seed) -> u64 {
+#[must_use]
+pub fn group_hash(name: &str, filter: &str, seed: Seed) -> u64 {
     seed.hash([name, "/", filter].concat().as_bytes())
 }
 

@@ -40,7 +40,7 @@ pub use exclusive::Holder;
 pub use filter_set::FilterSet;
 pub use filters::FilterId;
 pub use group::{Group, GroupId, Member};
-pub use index::{Entry, Index, Subscribed, SubscriptionId, Unsubscribed};
+pub use index::{Entry, Index, Subscribed, SubscriptionId, Unsubscribed, group_hash};
 pub use interest::{Interest, InterestChange, Mark, Presence, ScanPosition, node_shard};
 pub use pending::PendingRoute;
 pub use query::RouteQuery;

@@ -30,6 +30,14 @@ pub enum Strategy {
     Sticky,
 }
 
+impl Strategy {
+    /// Whether it ties a message to one member, so that no other may take it while that one is connected.
+    #[must_use]
+    pub const fn pins(self) -> bool {
+        matches!(self, Self::HashClientId | Self::HashTopic | Self::Sticky)
+    }
+}
+
 /// The inputs for picking a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pick {

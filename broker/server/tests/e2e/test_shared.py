@@ -10,7 +10,8 @@ from raw import Timeout
 
 
 def members(broker, count, topic_filter="$share/g/s/#", qos=1):
-    clients = [broker.client(f"m{number}") for number in range(count)]
+    """Members that always have room, so that the strategy alone decides."""
+    clients = [broker.client(f"m{number}", props={"receive_maximum": 300}) for number in range(count)]
     for client in clients:
         client.subscribe((topic_filter, qos))
     return clients

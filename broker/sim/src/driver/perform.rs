@@ -166,7 +166,6 @@ impl Driver {
             | RingMessage::Barrier(_)
             | RingMessage::StoredBarrier(_)
             | RingMessage::StoredBarrierPassed(_)
-            | RingMessage::GroupBacklog(..)
             | RingMessage::InterestRemove(_)
             | RingMessage::Rpc(_)
             | RingMessage::NodeReconnected(_)

@@ -136,7 +136,6 @@ impl Engine {
         BacklogHandler {
             group_backlog: &mut self.group_backlog,
             clients: &mut self.clients,
-            rings: &mut self.rings,
             router: &self.router,
             cluster: &self.cluster,
             info: &self.info,

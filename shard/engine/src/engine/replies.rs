@@ -21,7 +21,6 @@ impl Engine {
         }
         let id = match &answer {
             RingReply::Claimed(id, _)
-            | RingReply::GroupBacklog(id, _)
             | RingReply::Applied(id)
             | RingReply::NotStored(id, _)
             | RingReply::Retained(id, _)
@@ -50,9 +49,6 @@ impl Engine {
             (Request::StoreItem(key), RingReply::NotStored(_, why)) => {
                 self.retain_handler().handle_reply(key, Err(why), now);
             }
-            (Request::GroupBacklog, RingReply::GroupBacklog(_, page)) => {
-                self.backlog_page_done(*page, now, out);
-            }
             (Request::Retained(session), RingReply::Retained(_, chunk)) => {
                 self.replay_handler()
                     .handle_reply(session, from, chunk.map(|chunk| *chunk), now);
@@ -77,7 +73,6 @@ impl Engine {
             Request::Ignored => {}
             Request::Stream => self.confirm_stream_filter(),
             Request::Claim(..)
-            | Request::GroupBacklog
             | Request::Retained(_)
             | Request::Route(_)
             | Request::Prefetch(_)

@@ -72,7 +72,6 @@ impl Engine {
                 self.interest_handler().release(&filter, from, session);
             }
             RingMessage::Barrier(id) => self.barrier(AfterBarrier::Reply(from, id), now, out),
-            RingMessage::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
             RingMessage::InterestAdd(id, interested) => {
                 self.interest_handler().add_interest(&interested, from);
                 Self::answer(from, RingReply::Applied(id), out);

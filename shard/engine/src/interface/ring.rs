@@ -15,7 +15,7 @@ use std::sync::Arc;
 use cluster_link::Peer;
 use cluster_link::link::DeliveryTag;
 use shard_topics::{Mark, Presence, RetainedCursor, RouteQuery, SessionIndex};
-use store_model::{EntryKey, Origin, Receipt, StoredReceipt};
+use store_model::{Origin, Receipt, StoredReceipt};
 use wire_message::{Instant, Message, TopicFilter};
 
 use super::StreamRpc;
@@ -71,9 +71,6 @@ pub enum RingMessage {
     /// A barrier. Answered with [`RingReply::Applied`] once all nodes have applied the receiver's
     /// earlier updates.
     Barrier(RequestId),
-    /// Redispatch the next page of what waits for absent members of a shared subscription.
-    /// Answered with [`RingReply::GroupBacklog`].
-    GroupBacklog(RequestId, Box<BacklogQuery>),
     /// A session on the sender has subscribed to the filter. Answered with [`RingReply::Applied`].
     InterestAdd(RequestId, Box<Interested>),
     /// A session on the sender has unsubscribed from the filter.
@@ -172,7 +169,6 @@ impl RingMessage {
         match self {
             Self::ExclusiveClaim(..)
             | Self::Barrier(_)
-            | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::RetainedQuery(..)
             | Self::RetainedStore(..)
@@ -271,8 +267,6 @@ pub struct RetainedChunk {
 pub enum RingReply {
     /// Whether the exclusive subscription was granted.
     Claimed(RequestId, bool),
-    /// How far a shared subscription's backlog has been redispatched.
-    GroupBacklog(RequestId, Box<BacklogPage>),
     /// The request is applied, and the filter is routed from now on.
     Applied(RequestId),
     /// The message is not retained.
@@ -298,44 +292,6 @@ pub struct DedupTag {
     pub receipt: Receipt,
     /// The dedup records of attempts before a crash.
     pub earlier_records: Vec<StoredReceipt>,
-}
-
-/// Asks a shard for the next page of a group's backlog.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BacklogQuery {
-    /// See [`shard_topics::Group::hash`].
-    pub(crate) group: u64,
-    /// Members with a lower session index are done.
-    pub(crate) member: u32,
-    /// The last entry of that member's stored queue that was read.
-    pub(crate) after: Option<EntryKey>,
-}
-
-impl BacklogQuery {
-    pub(crate) const fn first(group: u64) -> Self {
-        Self {
-            group,
-            member: 0,
-            after: None,
-        }
-    }
-
-    /// The query for the members after this one.
-    pub(crate) const fn next_member(self) -> Self {
-        Self {
-            member: self.member + 1,
-            ..Self::first(self.group)
-        }
-    }
-}
-
-/// The result of a [`BacklogQuery`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BacklogPage {
-    /// The query for the next page, or `None` at the end.
-    pub(crate) next: Option<BacklogQuery>,
-    /// Whether to pause first, because messages are under way or the shard is busy.
-    pub(crate) pause: bool,
 }
 
 /// How a full queue blocks publishers, ordered by severity.

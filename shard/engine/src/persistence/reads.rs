@@ -6,7 +6,6 @@ use shard_table::Slab;
 use shard_topics::SessionIndex;
 use store_model::limits::PENDING_READS_MAX;
 use store_model::{Number, QueueChunk, Read, RequestId};
-use wire_message::ShardId;
 
 use super::bodies::Bodies;
 use crate::interface::ControlRequestId;
@@ -40,8 +39,8 @@ enum Priority {
 pub(crate) enum Reader {
     /// The control plane, for an admin query.
     Admin(ControlRequestId),
-    /// A shard's query for the backlog of an offline shared subscription member.
-    Group(ShardId),
+    /// The backlog of a shared subscription, with its ID for the read.
+    Group(u64),
     /// An internal publish, for dedup records from before a crash.
     Internal(InternalKey),
     Session(SessionKey, ReadKind),

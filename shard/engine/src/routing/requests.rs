@@ -18,8 +18,6 @@ pub(crate) type ResolvingKey = Key<OfResolving>;
 pub(crate) enum Request {
     /// Claims an exclusive subscription for a filter of a SUBSCRIBE.
     Claim(SubscribeKey, usize),
-    /// A page of a shared subscription's backlog being redispatched.
-    GroupBacklog,
     /// Registers the interest for a filter of a SUBSCRIBE.
     Interest(SubscribeKey),
     /// The reply is ignored.
@@ -138,6 +136,8 @@ impl Resolving {
 /// A message source that waits for a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RouteWaiter {
+    /// The backlog of a shared subscription, of whose members `leaving` end right after the query.
+    Backlog { group: u64, leaving: u32 },
     /// A connection whose front packet is a PUBLISH.
     Connection(ConnectionKey),
     /// The messages of another node.

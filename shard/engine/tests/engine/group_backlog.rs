@@ -1,13 +1,14 @@
-//! A connecting member of a shared subscription gets the backlog of the offline members.
+//! A member of a shared subscription that has room gets the backlog of offline, ended and slow members.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use shard_engine::Settings;
+use shard_engine::{Discard, Settings};
+use shard_topics::Strategy;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Version};
 
-use super::clients::persistent;
+use super::clients::{expiring, persistent};
 use super::harness::{Broker, Client};
 
 const GROUP: &str = "$share/workers/jobs";
@@ -107,4 +108,153 @@ fn the_backlog_moves_after_a_restart_too() {
     }
     let first = broker.connect(&persistent(Version::V5, "first"));
     assert_eq!(drain(&mut broker, first), numbers(30));
+}
+
+/// A member that is sent one message at a time, and whose session expires after ten seconds.
+fn worker(broker: &mut Broker, name: &str) -> Client {
+    let mut connect = expiring(name, 10);
+    connect.properties.receive_maximum = NonZeroU16::new(1);
+    let client = broker.connect(&connect);
+    broker.subscribe(client, GROUP, Qos::AtLeastOnce);
+    client
+}
+
+/// The only member, `slow`, has been sent the first of 900 messages. With a store, most are only on the disk.
+fn with_slow_member(shards: usize, strategy: Strategy) -> (Broker, Client) {
+    let mut broker = Broker::configured(shards, |it| {
+        it.shared.strategy = strategy;
+        it.mqtt.queue.spill_bytes = 4096;
+    });
+    let slow = worker(&mut broker, "slow");
+    let source = broker.client(Version::V5, "source");
+    broker.publish_numbers(source, "jobs", 0..900, Qos::AtLeastOnce);
+    (broker, slow)
+}
+
+fn discarded(broker: &Broker) -> u64 {
+    broker.count(|it| it.discards.iter().map(|(_, count, _)| count).sum())
+}
+
+#[test]
+fn an_added_member_takes_what_a_slow_one_has_not_been_sent() {
+    for strategy in [
+        Strategy::RoundRobin,
+        Strategy::LeastInflight,
+        Strategy::Local,
+        Strategy::Random,
+    ] {
+        for (shards, home) in [(1, 0), (2, 0), (2, 1)] {
+            let (mut broker, slow) = with_slow_member(shards, strategy);
+            let name = broker.id_on(home, "added");
+            let added = broker.subscriber(&name, GROUP, Qos::AtLeastOnce);
+            assert_eq!(drain(&mut broker, added), numbers(900)[1..], "{strategy:?}");
+            assert_eq!(drain(&mut broker, slow), ["0"]);
+            assert_eq!(broker.count(|it| it.delivery_redispatched), 899);
+        }
+    }
+}
+
+#[test]
+fn a_fast_member_does_not_idle_beside_a_slow_one() {
+    for home in 0..2 {
+        let mut broker = Broker::with(Settings::default(), 2);
+        worker(&mut broker, "slow");
+        let name = broker.id_on(home, "fast");
+        let fast = broker.subscriber(&name, GROUP, Qos::AtLeastOnce);
+        broker.advance(Duration::from_secs(2));
+        let source = broker.client(Version::V5, "source");
+        broker.publish_numbers(source, "jobs", 0..600, Qos::AtLeastOnce);
+        assert_eq!(drain(&mut broker, fast).len(), 599);
+        assert_eq!(broker.gauge(|it| it.queued_messages), 0);
+    }
+}
+
+#[test]
+fn pinned_messages_move_only_when_their_member_leaves() {
+    for strategy in [
+        Strategy::HashClientId,
+        Strategy::HashTopic,
+        Strategy::Sticky,
+    ] {
+        let (mut broker, slow) = with_slow_member(2, strategy);
+        let idle = broker.subscriber("idle", GROUP, Qos::AtLeastOnce);
+        broker.advance(Duration::from_secs(3));
+        assert_eq!(broker.count(|it| it.delivery_redispatched), 0);
+        broker.drop_connection(slow);
+        assert_eq!(drain(&mut broker, idle), numbers(900), "{strategy:?}");
+    }
+}
+
+#[test]
+fn a_new_member_gets_what_the_last_one_has_left_unacknowledged() {
+    let (mut broker, slow) = with_slow_member(2, Strategy::RoundRobin);
+    broker.drop_connection(slow);
+    let new = broker.subscriber("new", GROUP, Qos::AtLeastOnce);
+    assert_eq!(drain(&mut broker, new), numbers(900));
+    let slow = broker.connect(&expiring("slow", 10));
+    assert_eq!(broker.take(slow), Vec::<String>::new());
+    assert_eq!(broker.gauge(|it| it.waiting_bytes + it.queued_messages), 0);
+}
+
+#[test]
+fn the_backlog_outlives_a_session_that_expires_or_is_discarded() {
+    for (shards, expires) in [(1, true), (1, false), (3, true), (3, false)] {
+        let (mut broker, slow) = with_slow_member(shards, Strategy::RoundRobin);
+        broker.subscribe(slow, "own", Qos::AtLeastOnce);
+        let busy = worker(&mut broker, "busy");
+        let source = broker.client(Version::V5, "source");
+        broker.publish(source, "own", "private", Qos::AtLeastOnce);
+        let reason = if expires {
+            broker.drop_connection(slow);
+            Discard::SessionExpired
+        } else {
+            broker.client(Version::V5, "slow");
+            Discard::SessionEnded
+        };
+        broker.advance(Duration::from_secs(20));
+        assert_eq!(drain(&mut broker, busy), numbers(900));
+        assert_eq!(broker.count(|it| it.discards.count(reason)), 1);
+        assert_eq!(discarded(&broker), 1);
+    }
+}
+
+#[test]
+fn the_backlog_of_an_ended_session_survives_a_crash() {
+    let (mut broker, _) = with_slow_member(2, Strategy::RoundRobin);
+    worker(&mut broker, "busy");
+    broker.client(Version::V5, "slow");
+    broker.advance(Duration::from_secs(2));
+    if let Some(store) = broker.store.take() {
+        assert!(broker.count(|it| it.delivery_redispatched) < 450);
+        broker = Broker::stored(Settings::default(), 3, store.crash());
+        let (_, is_present) = broker.resume(&expiring("slow", 10));
+        assert!(!is_present);
+        // The other member is offline, and takes all.
+        broker.advance(Duration::from_secs(2));
+        assert_eq!(broker.gauge(|it| it.queued_messages), 899);
+    }
+    let busy = broker.connect(&expiring("busy", 10));
+    assert_eq!(drain(&mut broker, busy), numbers(900));
+}
+
+#[test]
+fn the_backlog_ends_with_the_last_member() {
+    for shards in [1, 3] {
+        let (mut broker, _) = with_slow_member(shards, Strategy::RoundRobin);
+        let again = broker.subscriber("slow", GROUP, Qos::AtLeastOnce);
+        assert_eq!(drain(&mut broker, again), numbers(0));
+        assert_eq!(discarded(&broker), 900);
+    }
+}
+
+#[test]
+fn a_member_that_unsubscribes_and_leaves_passes_on_what_it_was_not_sent() {
+    let (mut broker, slow) = with_slow_member(2, Strategy::RoundRobin);
+    let busy = worker(&mut broker, "busy");
+    broker.advance(Duration::from_secs(1));
+    broker.unsubscribe(slow, GROUP);
+    broker.puback(slow, 1);
+    broker.drop_connection(slow);
+    broker.advance(Duration::from_secs(20));
+    assert_eq!(drain(&mut broker, busy), numbers(900)[1..]);
 }

@@ -28,11 +28,18 @@ pub(crate) struct Writing {
     pub(super) waiting: Vec<SessionKey>,
     /// The dedup records of attempts before a crash, which show the sessions that already have the message.
     pub(crate) earlier_records: Vec<StoredReceipt>,
-    /// Entries being redispatched, which their own session must skip when reading.
-    pub(crate) moving: BTreeMap<(Number, u64), SessionKey>,
+    /// Entries being redispatched, which their own session must skip when reading, unless it has ended.
+    pub(crate) moving: BTreeMap<(Number, u64), Option<SessionKey>>,
 }
 
 impl Writing {
+    /// Whether a session has entries that are being redispatched.
+    #[inline]
+    pub(crate) fn is_moving_from(&self, session: Number) -> bool {
+        let entries = (session, 0)..=(session, u64::MAX);
+        !self.moving.is_empty() && self.moving.range(entries).next().is_some()
+    }
+
     /// Whether entries are being collected, between `begin_message` and `end_message`.
     pub(crate) const fn is_open(&self) -> bool {
         self.is_open
@@ -224,7 +231,7 @@ impl Clients {
     /// Records the removal of a redispatched entry, which an outstanding read may still return.
     pub(crate) fn finish_entry_move(&mut self, place: &EntryPlace) {
         let number = place.number.0;
-        let Some(key) = self.writing.moving.remove(&(place.session, number)) else {
+        let Some(Some(key)) = self.writing.moving.remove(&(place.session, number)) else {
             return;
         };
         let session = self.sessions.get_mut(key);
@@ -248,7 +255,9 @@ impl Clients {
         let Some(record) = record else {
             return Vec::new();
         };
-        self.writing.moving.insert((session, record.number), key);
+        self.writing
+            .moving
+            .insert((session, record.number), Some(key));
         // Recovery would treat a flight record without its entry as released, and send PUBREL.
         if let Some(packet_id) = id.filter(|_| record.has_flight) {
             self.store

@@ -50,8 +50,9 @@ impl Clients {
     pub(crate) fn write_end(&mut self, key: SessionKey) {
         let session = self.sessions.get(key).filter(|session| session.is_stored());
         if let Some(session) = session {
-            let client = session.client.clone();
-            self.store.end_session(client, session.number);
+            let (client, session) = (session.client.clone(), session.number);
+            self.store
+                .end_session(client, Operation::DropSession { session });
         }
     }
 

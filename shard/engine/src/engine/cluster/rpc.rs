@@ -103,7 +103,7 @@ impl Engine {
     /// Dispatches an RPC to its handler.
     pub(crate) fn handle_rpc(&mut self, from: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
         match rpc {
-            Rpc::Backlog(cursor) => self.backlog_handler().handle_cursor(from, cursor, now),
+            Rpc::Backlog(frame) => self.handle_backlog(from, frame, now, out),
             Rpc::DelayedFull(full) => self.cluster.handle_delayed_full(&full, now),
             Rpc::Picked(picked) => self.cluster.handle_picked(picked),
             Rpc::Count(count) => self.handle_count(from, &count, now, out),

@@ -2,13 +2,15 @@
 
 use cluster_link::Peer;
 use cluster_link::interest::Members;
-use shard_topics::{Cursors, GroupRoute, GroupShard, Pick, Strategy, SubscriptionId};
+use shard_topics::{Cursors, GroupRoute, GroupShard, Pick, Route, Strategy, SubscriptionId};
 use wire_message::{ShardId, ShardSet};
 
 use super::Cluster;
 use super::members::OWN;
 use crate::clients::Clients;
+use crate::interface::Address;
 use crate::key::SessionKey;
+use crate::routing::PinnedRoute;
 use crate::settings::ShardInfo;
 
 impl Clients {
@@ -73,6 +75,37 @@ impl Cluster {
         let here = here.as_ref().unwrap_or(members);
         let shard = cursors.pick_shard(here, pick)?;
         Some((shard, online))
+    }
+
+    /// A route whose only group has only its members on the shard or node `to`.
+    /// `None` if the route is outdated, or none of them is connected and in reach, or there are no others.
+    pub(crate) fn route_towards(
+        &self,
+        pinned: &PinnedRoute,
+        group: u64,
+        to: ShardId,
+    ) -> Option<Route> {
+        let route = pinned.pending.route();
+        let group = route.groups.iter().find(|it| it.hash == group)?;
+        let live = self.live_members(group);
+        let there = live.as_ref().unwrap_or(group).within(|shard| shard == to)?;
+        let is_usable = pinned.barriers == self.barriers_passed()
+            && has_online(&there)
+            && (!self.members.is_node(to) || self.live_nodes().contains(to));
+        is_usable.then(|| Route {
+            groups: core::iter::once(there).collect(),
+            ..*route
+        })
+    }
+
+    /// The address of a local shard, or those of all shards of a node that is in reach.
+    pub(crate) fn addresses_of(&self, shard: ShardId) -> Vec<Address> {
+        if !self.members.is_node(shard) {
+            return vec![Address { node: None, shard }];
+        }
+        let reached = self.reached_nodes().iter();
+        let peer = reached.filter(|peer| self.members.node_shard(*peer) == shard);
+        peer.flat_map(|peer| self.members.shards_of(peer)).collect()
     }
 
     /// Aggregates members by node, in a cluster-wide order. This shard represents the local node.

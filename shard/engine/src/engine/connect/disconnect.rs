@@ -238,10 +238,15 @@ impl Engine {
         if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
             self.clients.note(key, Cause::SessionEnded, None);
         }
-        self.clients.discard_backlog(key, reason);
-        let lost = self.remove_session(key, out);
-        self.clients.counters.delivery_dropped += lost;
-        self.clients.counters.delivery_dropped_session_ended += lost;
+        if self.group_backlog.has_holders() && self.leave_queue_to_groups(key, reason, out) {
+            // What does not move is counted when the queue is deleted.
+            self.remove_session(key, out);
+        } else {
+            self.clients.discard_backlog(key, reason);
+            let lost = self.remove_session(key, out);
+            self.clients.counters.delivery_dropped += lost;
+            self.clients.counters.delivery_dropped_session_ended += lost;
+        }
         self.clients.counters.session_terminated += 1;
     }
 
@@ -250,7 +255,14 @@ impl Engine {
         if self.cluster.is_replicated() {
             self.outbox_writer().offers_to_outbox(key);
         }
-        self.clients.write_end(key);
+        if self
+            .clients
+            .stored(key)
+            .is_some_and(|it| !self.group_backlog.keeps(it))
+        {
+            self.clients.write_end(key);
+        }
+        self.group_backlog.forget(key);
         self.stop_loading(key, out);
         let Some(session) = self.clients.sessions.get(key) else {
             return 0;

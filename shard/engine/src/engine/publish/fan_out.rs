@@ -213,6 +213,10 @@ impl Engine {
                 saturate(session.outbound.len() + held_back)
             })
         })?;
+        if self.group_backlog.is_pulling() {
+            let handler = self.backlog_handler();
+            return Some((id, handler.prefer_idle(pick.hash, strategy, member)));
+        }
         Some((id, member))
     }
 
@@ -248,8 +252,13 @@ impl Engine {
             group_hash,
             ..options
         };
+        let queued = self.clients.queued;
         if self.clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
             self.refused.push(session);
+        }
+        // A full queue that evicts does not grow.
+        if self.clients.queued != queued || !member.online {
+            self.backlog_handler().hold(session, id);
         }
         true
     }

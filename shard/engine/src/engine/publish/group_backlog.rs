@@ -1,182 +1,214 @@
-//! Messages queued for offline (absent) members of a shared subscription go to a member that connects.
+//! Work stealing in shared subscriptions: what waits for an offline, ended or slow member goes to one that has room.
 //!
-//! The member's shard pulls them: it asks each shard of the node in turn to redispatch one page,
-//! and asks for the next only while a connected member's queue is empty. Messages that were sent
-//! to the absent member and are unacknowledged stay with it.
-//!
-//! Other nodes walk their own shards, and return the cursor after each page.
+//! A shard whose sessions hold a group's messages offers them to the shards with connected members. Such a shard
+//! requests a page when one of its members has room. The holder redispatches the page towards that shard, and then
+//! offers the next. Offers are repeated, so any signal may be lost.
 
+mod ended;
+mod holders;
+mod pulls;
 mod stored;
 
-use core::ops::Bound;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use cluster_link::link::Backlog;
-use shard_topics::{GroupId, SessionIndex};
-use store_model::{EntryKey, Number};
-use wire_message::{Instant, ShardId};
+use shard_topics::{GroupId, Member, Strategy};
+use store_model::Number;
+use wire_message::{Instant, TopicName};
 
-use self::stored::BacklogRead;
-use crate::clients::{Clients, TimerId};
+use self::ended::EndedSession;
+use self::holders::Holders;
+use self::pulls::Pulls;
+use self::stored::BacklogReads;
+use crate::clients::{Clients, Session, TimerId};
 use crate::engine::cluster::Cluster;
-use crate::interface::{Address, BacklogPage, BacklogQuery, Outputs, RingMessage};
-use crate::key::SessionKey;
-use crate::routing::{Request, Rings, Router};
+use crate::interface::Address;
+use crate::key::{InternalKey, SessionKey};
+use crate::routing::{PinnedRoute, Router};
 use crate::settings::ShardInfo;
 
-/// Time for messages that were routed while no member was connected to reach their queues.
+pub(crate) use self::ended::is_ended_member;
+pub(super) use self::holders::Holder;
+pub(super) use self::pulls::PullStep;
+
+/// How long messages wait before they are offered, so that a short burst is shared by the strategy alone.
 const START_DELAY: Duration = Duration::from_millis(100);
 
-/// Pause after a page, and while no member has room.
-pub(super) const PAUSE: Duration = Duration::from_millis(8);
+/// The polling interval while a page is being routed, or no member has room.
+const PAUSE: Duration = Duration::from_millis(8);
 
-/// The maximum number of groups visited in one call.
+/// The interval at which an offer is repeated, and the timeout of a request.
+const OFFER_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval at which a group without connected members is checked, in case a probe was lost.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The maximum number of groups, holders or members visited in one call. The next call continues with the others.
 pub(super) const STEPS_MAX: usize = 64;
 
-/// The walk over all shards for one group.
-#[derive(Clone, Copy, Debug)]
-struct Pull {
-    role: Role,
-    not_before: Instant,
-    shard: ShardId,
-    query: BacklogQuery,
+/// The number of ended sessions whose messages wait for a member with room. With more, they move without waiting.
+const ENDED_WAITING_MAX: usize = 64;
+
+/// What a [`Backlog`] frame says. The encoding lets a 0.3.0 node take part, which returns any cursor as a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Signal {
+    /// As a request: a member has connected. As a reply: the cursor of a 0.3.0 node.
+    Probe,
+    /// As a request: redispatch a page. As a reply: a page is on offer.
+    Page,
+    /// Nothing is on offer.
+    Drained,
 }
 
-/// Where the connected member and the queues of a pull are.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
-    /// Both are on this node.
-    #[default]
-    Local,
-    /// The queues are on another node.
-    From(Address),
-    /// The member is on another node, and has room for a page.
-    For(Address),
-}
-
-impl Pull {
-    const fn key(&self) -> (u64, Role) {
-        (self.query.group, self.role)
+impl Signal {
+    const fn code(self) -> u32 {
+        match self {
+            Self::Probe => 0,
+            Self::Page => u32::MAX,
+            Self::Drained => u32::MAX - 1,
+        }
     }
 
-    fn cursor(&self, is_request: bool) -> Backlog {
-        let BacklogQuery {
-            group,
-            member,
-            after,
-        } = self.query;
+    pub(super) fn of(frame: &Backlog) -> Self {
+        let mut known = [Self::Page, Self::Drained].into_iter();
+        known
+            .find(|it| it.code() == frame.member)
+            .unwrap_or(Self::Probe)
+    }
+
+    pub(super) const fn reply(self, group: u64) -> Backlog {
         Backlog {
-            is_request,
+            is_request: false,
             group,
-            shard: self.shard.0,
-            member,
-            after: after.map(|it| (it.session.0, it.priority, it.number.0)),
+            shard: 0,
+            member: self.code(),
+            after: None,
+        }
+    }
+
+    pub(super) const fn request(self, group: u64) -> Backlog {
+        Backlog {
+            is_request: true,
+            ..self.reply(group)
         }
     }
 }
 
-/// Pulls in progress: at most one per group and role, and one request at a time.
+/// A page that is to be redispatched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PageRequest {
+    pub(super) group: u64,
+    /// The shard with a member that has room. `None` moves an ended session's messages to any member.
+    pub(super) from: Option<Address>,
+}
+
+/// Both sides of the protocol on one shard.
 #[derive(Debug, Default)]
 pub(crate) struct GroupBacklog {
-    pulls: BTreeMap<(u64, Role), Pull>,
-    /// The group that had its turn last.
-    last: (u64, Role),
-    /// The pull with an outstanding request.
-    outstanding: Option<Pull>,
-    is_armed: bool,
-    /// Stored queues that are being read, by the shard that asked.
-    reads: BTreeMap<ShardId, BacklogRead>,
+    holders: Holders,
+    pulls: Pulls,
+    ended: BTreeMap<Number, EndedSession>,
+    reads: BacklogReads,
+    /// Requests that are answered once the last publish of their page is routed: at most one per group and shard.
+    unanswered: BTreeMap<PageRequest, Option<InternalKey>>,
+    /// Requests that this shard makes of itself, and offers, for the next timeout.
+    planned: Vec<Planned>,
+    timer: Option<Instant>,
+}
+
+/// What follows from a group's route.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Planned {
+    Offer(Address, u64),
+    Page(PageRequest),
 }
 
 impl GroupBacklog {
-    /// The next pull, round robin.
-    fn next(&mut self) -> Option<Pull> {
-        let later = self
-            .pulls
-            .range((Bound::Excluded(self.last), Bound::Unbounded));
-        let (group, pull) = later.chain(&self.pulls).next()?;
-        self.last = *group;
-        Some(*pull)
+    /// Whether a member on this shard is taking over messages.
+    #[inline]
+    pub(super) fn is_pulling(&self) -> bool {
+        !self.pulls.is_empty()
     }
 
-    /// Whether a page has been requested and is not yet redispatched.
-    pub(super) const fn has_request(&self) -> bool {
-        self.outstanding.is_some()
+    /// Whether messages of a group wait here, and it had several members when they were last offered.
+    pub(crate) fn is_shared_by_several(&self, group: u64) -> bool {
+        self.holders.group(group).is_some_and(|it| it.members > 1)
     }
 
-    pub(super) const fn timer_fired(&mut self) {
-        self.is_armed = false;
+    /// Begins a timeout, and returns the work that was planned for it.
+    pub(super) fn timer_fired(&mut self, now: Instant) -> Vec<Planned> {
+        self.timer.take_if(|due| *due <= now);
+        core::mem::take(&mut self.planned)
     }
 
-    /// Advances the current pull, unless a member has restarted it meanwhile.
-    /// Returns the cursor to send if the member's node decides when to continue.
-    pub(super) fn advance(
+    /// Takes the requests whose pages have been routed.
+    pub(super) fn take_routed(
         &mut self,
-        page: BacklogPage,
-        shards: usize,
-    ) -> Option<(Address, Backlog)> {
-        let mut pull = self.outstanding.take()?;
-        if let Some(query) = page.next {
-            pull.query = query;
-        } else if pull.shard.index() + 1 < shards {
-            pull.shard = ShardId(pull.shard.0 + 1);
-            pull.query = BacklogQuery::first(pull.query.group);
-        } else {
-            return None;
-        }
-        if page.pause
-            && let Role::For(member) = pull.role
-        {
-            return Some((member, pull.cursor(false)));
-        }
-        self.pulls.entry(pull.key()).or_insert(pull);
-        None
+        is_waiting: impl Fn(InternalKey) -> bool,
+    ) -> Vec<PageRequest> {
+        let mut routed = Vec::new();
+        self.unanswered.retain(|request, last| {
+            let waits = last.is_some_and(&is_waiting);
+            routed.extend((!waits).then_some(*request));
+            waits
+        });
+        routed
+    }
+
+    /// The next group whose route is to be queried, with a topic that it matches.
+    pub(super) fn next_due(&mut self, now: Instant) -> Option<(u64, TopicName)> {
+        self.holders.next_due(now, now + IDLE_INTERVAL)
+    }
+
+    pub(super) fn holder_count(&self, group: u64) -> usize {
+        self.holders.count(group)
     }
 }
 
-/// What the engine must do for the pull whose turn it is.
-pub(super) enum PullStep {
-    /// Continue with the next pull.
-    Skip,
-    /// Send this cursor to another node.
-    Remote(Address, Backlog),
-    /// Redispatch a page of this shard's queues.
-    Local(BacklogQuery),
-}
-
-/// Schedules pulls, and finds the messages in absent members' queues.
+/// Tracks who holds a group's messages and who has room, and reads stored queues.
 pub(crate) struct BacklogHandler<'a> {
     pub(crate) group_backlog: &'a mut GroupBacklog,
     pub(crate) clients: &'a mut Clients,
-    pub(crate) rings: &'a mut Rings,
     pub(crate) router: &'a Router,
     pub(crate) cluster: &'a Cluster,
     pub(crate) info: &'a ShardInfo,
 }
 
 impl BacklogHandler<'_> {
-    /// Starts pulls for a group after a member has connected or subscribed.
-    pub(crate) fn pull(&mut self, group: GroupId) {
-        let query = BacklogQuery::first(self.router.index().group(group).hash());
-        let (not_before, shard) = (self.clients.now + START_DELAY, ShardId(0));
-        let nodes = self.cluster.reached_nodes().iter().map(Some);
-        let remote = nodes.map(|node| Role::From(Address { node, shard }));
-        for role in remote.chain([Role::Local]) {
-            let pull = Pull {
-                role,
-                not_before,
-                shard,
-                query,
-            };
-            // Further members restart the walk without delaying it.
-            let known = self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
-            (known.shard, known.query) = (shard, query);
+    /// Records that a member may hold messages of a group.
+    #[inline(never)]
+    pub(crate) fn hold(&mut self, key: SessionKey, id: GroupId) {
+        let (index, holder) = (self.router.index(), Holder::Session(key));
+        let (group, holders) = (index.group(id).hash(), &mut self.group_backlog.holders);
+        if holders.mark_changed(group, holder) {
+            return;
         }
-        self.arm_timer(not_before);
+        let target = index.target(id.into());
+        if self.clients.streams.catalog.source(target).is_none() {
+            holders.insert(group, target, holder);
+            self.check_at(group, self.clients.now + START_DELAY);
+        }
     }
 
-    /// Pulls for all groups, because a change of leaders has disconnected members.
+    /// Records what a member that has disconnected may hold.
+    pub(crate) fn hold_offline(&mut self, key: SessionKey, id: GroupId) {
+        if self.clients.sessions.get(key).is_some_and(may_hold) {
+            self.hold(key, id);
+            let group = self.router.index().group(id).hash();
+            self.check_at(group, self.clients.now + START_DELAY);
+        }
+    }
+
+    /// Asks all shards for offers after a member has connected or subscribed.
+    pub(crate) fn pull(&mut self, group: GroupId) {
+        let group = self.router.index().group(group).hash();
+        let due = self.clients.now + START_DELAY;
+        self.group_backlog.pulls.probe(group, due);
+        self.arm_timer(due);
+    }
+
+    /// The same for all groups, because a change of leaders has disconnected members.
     pub(crate) fn pull_all(&mut self) {
         let index = self.router.index();
         let online = index.group_ids().filter(|id| index.group(*id).online() > 0);
@@ -185,100 +217,181 @@ impl BacklogHandler<'_> {
         }
     }
 
-    /// Continues a pull for, or from, another node.
-    pub(crate) fn handle_cursor(&mut self, from: Address, cursor: Backlog, now: Instant) {
-        let (role, shard) = if cursor.is_request {
-            // The cursor may come from an incarnation with more shards.
-            let shard = Some(ShardId(cursor.shard)).filter(|it| it.index() < self.info.shards);
-            (Role::For(from), shard.unwrap_or_default())
-        } else {
-            (Role::From(from), ShardId(cursor.shard))
-        };
-        let after = cursor.after.map(|(session, priority, number)| EntryKey {
-            session: Number(session),
-            priority,
-            number: Number(number),
-        });
-        let query = BacklogQuery {
-            group: cursor.group,
-            member: cursor.member,
-            after,
-        };
-        let pull = Pull {
-            role,
-            not_before: now,
-            shard,
-            query,
-        };
-        let known = self.group_backlog.pulls.entry(pull.key()).or_insert(pull);
-        if (shard, query) == (ShardId(0), BacklogQuery::first(query.group)) {
-            (known.shard, known.query) = (shard, query);
+    /// Queries a group's route at `due` at the latest, if messages of it wait here.
+    pub(super) fn check_at(&mut self, group: u64, due: Instant) {
+        if self.group_backlog.holders.schedule(group, due) {
+            self.arm_timer(due);
         }
-        self.arm_timer(now + PAUSE);
     }
 
-    pub(super) fn arm_timer(&mut self, at: Instant) {
+    /// Offers a group's messages to its connected members. `leaving` of the members in `route` have ended since.
+    pub(crate) fn handle_route(&mut self, group: u64, leaving: u32, route: &PinnedRoute) {
+        let now = self.clients.now;
+        let (members, connected) = self.members(group, route);
+        let members = members.saturating_sub(leaving);
+        if members == 0 && self.cluster.lists_all_groups(route) {
+            return self.release_ended(group);
+        }
+        self.release_drained(group);
         let backlog = &mut *self.group_backlog;
-        if !backlog.pulls.is_empty() && !core::mem::replace(&mut backlog.is_armed, true) {
-            self.clients.schedule(at, TimerId::GroupBacklog);
-        }
-    }
-
-    /// Whether one of the first connected members on this shard has an empty queue; `None` if none
-    /// is connected.
-    fn member_has_room(&self, group: u64) -> Option<bool> {
-        let index = self.router.index();
-        let group = index.group(index.group_by_hash(group)?);
-        let online = group.members()[..group.online()].iter().take(STEPS_MAX);
-        let sessions = online.filter_map(|member| self.clients.sessions.at(member.session.0));
-        let connected = sessions.filter(|(_, session)| session.connection.is_some());
-        connected.map(|(_, session)| session.is_drained()).max()
-    }
-
-    pub(super) fn next_absent_member(&self, query: BacklogQuery) -> Option<(GroupId, SessionKey)> {
-        let id = self.router.index().group_by_hash(query.group)?;
-        let group = self.router.index().group(id);
-        let may_have_messages = |index: &SessionIndex| {
-            let session = self.clients.sessions.at(index.0);
-            session.is_some_and(|(_, session)| {
-                let on_disk = session.disk.as_ref().is_some_and(|it| it.entries() > 0);
-                session.connection.is_none()
-                    && (session.never_loaded || on_disk || !session.queue.is_empty())
-            })
+        let Some(held) = backlog.holders.group_mut(group) else {
+            return;
         };
-        let absent = group.members()[group.online()..]
-            .iter()
-            .map(|it| it.session);
-        let later = absent.filter(|index| index.0 >= query.member);
-        let next = later.filter(may_have_messages);
-        let next = next.min_by_key(|index| index.0)?;
-        Some((id, self.clients.session_key(next)))
+        held.members = members;
+        let must_move = connected.is_empty() || backlog.ended.len() > ENDED_WAITING_MAX;
+        if must_move && matches!(backlog.holders.first(group), Some(Holder::Ended(_))) {
+            let request = PageRequest { group, from: None };
+            backlog.planned.push(Planned::Page(request));
+        } else if connected.is_empty() {
+            return;
+        }
+        let offers = connected.into_iter().map(|to| Planned::Offer(to, group));
+        backlog.planned.extend(offers);
+        self.arm_timer(now);
+        self.check_at(group, now + OFFER_INTERVAL);
     }
 
-    /// Gives the next pull its turn. Returns `None` if there is none, or if it now waits for another shard.
-    pub(super) fn step(&mut self, now: Instant, out: &mut Outputs) -> Option<PullStep> {
-        let pull = self.group_backlog.next()?;
-        let has_room = match pull.role {
-            Role::For(_) => Some(true),
-            Role::Local | Role::From(_) => self.member_has_room(pull.query.group),
-        };
-        if has_room == Some(false) || now < pull.not_before {
-            return Some(PullStep::Skip);
+    /// The number of a group's members, and the shards where some may be connected.
+    fn members(&self, group: u64, route: &PinnedRoute) -> (u32, Vec<Address>) {
+        let groups = route.pending.route().groups.iter();
+        let shards = groups
+            .filter(|it| it.hash == group)
+            .flat_map(|it| &it.shards);
+        let (mut members, mut connected) = (0, Vec::new());
+        for one in shards {
+            members += one.online + one.offline;
+            // The routes of a lone shard do not track presence.
+            let is_connected = if one.shard == self.info.shard {
+                !online_members(self.router, group).is_empty()
+            } else {
+                one.online > 0
+            };
+            if is_connected {
+                connected.extend(self.cluster.addresses_of(one.shard));
+            }
         }
-        self.group_backlog.pulls.remove(&pull.key());
-        if has_room.is_none() {
-            return Some(PullStep::Skip);
-        }
-        if let Role::From(node) = pull.role {
-            return Some(PullStep::Remote(node, pull.cursor(true)));
-        }
-        self.group_backlog.outstanding = Some(pull);
-        if pull.shard == self.info.shard {
-            return Some(PullStep::Local(pull.query));
-        }
-        let id = self.rings.register(Request::GroupBacklog);
-        let request = RingMessage::GroupBacklog(id, Box::new(pull.query));
-        self.rings.push(pull.shard, request, out);
-        None
+        (members, connected)
     }
+
+    /// Forgets a group's holders up to the first that still may hold something.
+    fn release_drained(&mut self, group: u64) {
+        while let Some(holder @ Holder::Session(key)) = self.group_backlog.holders.first(group)
+            && !self.clients.sessions.get(key).is_some_and(may_hold)
+        {
+            self.release(group, holder);
+        }
+    }
+
+    /// The next holder to take a page from, round robin. Only an ended session gives a page that nobody has requested.
+    pub(super) fn next_holder(&mut self, request: PageRequest) -> Option<Holder> {
+        if request.from.is_none() {
+            let first = self.group_backlog.holders.first(request.group);
+            return first.filter(|it| matches!(it, Holder::Ended(_)));
+        }
+        loop {
+            let holder = self.group_backlog.holders.next(request.group)?;
+            match holder {
+                Holder::Session(key) if !self.clients.sessions.get(key).is_some_and(may_hold) => {
+                    self.release(request.group, holder);
+                }
+                Holder::Ended(_) | Holder::Session(_) => return Some(holder),
+            }
+        }
+    }
+
+    /// Records that a holder has no more messages of a group.
+    pub(super) fn release(&mut self, group: u64, holder: Holder) {
+        self.group_backlog.holders.remove(group, holder);
+        if let Holder::Ended(session) = holder
+            && self.group_backlog.holders.groups_of(holder).is_empty()
+        {
+            self.measure_remainder(session);
+        }
+    }
+
+    /// Whether the strategy of a group, whose messages wait here, ties each message to one member.
+    pub(super) fn is_pinned(&self, group: u64) -> bool {
+        let held = self.group_backlog.holders.group(group);
+        held.is_some_and(|it| self.clients.settings.shared.strategy_of(&it.name).pins())
+    }
+
+    /// Answers a request after a pause, and not before the publish `last` is routed.
+    pub(super) fn answer_later(&mut self, request: PageRequest, last: Option<InternalKey>) {
+        let awaited = self.group_backlog.unanswered.entry(request).or_default();
+        *awaited = last.or(*awaited);
+        self.arm_timer(self.clients.now + PAUSE);
+    }
+
+    /// Handles an offer or its end, and continues the group's pull.
+    pub(super) fn handle_reply(&mut self, from: Address, frame: Backlog) -> Option<PullStep> {
+        self.group_backlog.pulls.handle_reply(from, frame);
+        let step = self.step(frame.group);
+        self.rearm();
+        step
+    }
+
+    /// Gives the next pulls their turns.
+    pub(super) fn poll_pulls(&mut self) -> Vec<PullStep> {
+        let groups = self.group_backlog.pulls.next_groups();
+        groups.into_iter().filter_map(|it| self.step(it)).collect()
+    }
+
+    fn step(&mut self, group: u64) -> Option<PullStep> {
+        let (members, clients) = (online_members(self.router, group), &*self.clients);
+        let has_room = |position: usize| load(clients, &members[position]) == 0;
+        let pulls = &mut self.group_backlog.pulls;
+        pulls.step(group, members.len(), has_room, clients.now)
+    }
+
+    /// The member for which a page was requested, if less waits for it than for the `picked` one.
+    #[cold]
+    pub(super) fn prefer_idle(&self, group: u64, strategy: Strategy, picked: Member) -> Member {
+        let position = self.group_backlog.pulls.receiver(group);
+        let receiver = position.and_then(|it| online_members(self.router, group).get(it));
+        let is_better = |it: &&Member| load(self.clients, it) < load(self.clients, &picked);
+        *receiver
+            .filter(|_| !strategy.pins())
+            .filter(is_better)
+            .unwrap_or(&picked)
+    }
+
+    /// Arms the timer for whatever is due next.
+    pub(super) fn rearm(&mut self) {
+        let (backlog, soon) = (&*self.group_backlog, self.clients.now + PAUSE);
+        if backlog.is_pulling() || !backlog.unanswered.is_empty() {
+            self.arm_timer(soon);
+        } else if let Some(due) = backlog.holders.earliest() {
+            self.arm_timer(due.max(soon));
+        }
+    }
+
+    fn arm_timer(&mut self, due: Instant) {
+        if self.group_backlog.timer.is_none_or(|armed| due < armed) {
+            self.group_backlog.timer = Some(due);
+            self.clients.schedule(due, TimerId::GroupBacklog);
+        }
+    }
+}
+
+/// Whether a session has messages that could go to another member, if they are of a group.
+fn may_hold(session: &Session) -> bool {
+    !session.is_drained()
+        || session.connection.is_none() && (session.never_loaded || !session.outbound.is_empty())
+}
+
+fn online_members(router: &Router, group: u64) -> &[Member] {
+    let group = router.index().group_by_hash(group);
+    let group = group.map(|id| router.index().group(id));
+    group.map_or(&[], |it| &it.members()[..it.online()])
+}
+
+/// Zero if a member would be sent a message at once, and otherwise one more than the length of its queue.
+fn load(clients: &Clients, member: &Member) -> u64 {
+    let session = clients.sessions.at(member.session.0);
+    let load = session.and_then(|(_, session)| {
+        let is_congested = clients.connections.get(session.connection?)?.congested;
+        let has_room = session.is_drained() && session.outbound.has_room() && !is_congested;
+        Some(if has_room { 0 } else { session.queued().0 + 1 })
+    });
+    load.unwrap_or(u64::MAX)
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use shard_table::Slab;
 use store_model::{DelayedKey, Operation};
-use wire_message::Message;
+use wire_message::{Message, ShardId};
 
 use super::api::ApiRequests;
 use super::job::Job;
@@ -43,6 +43,8 @@ struct InternalPublish {
     dedup: Option<InternalDedup>,
     /// Set while the delivery still belongs to a disconnected group member.
     redispatch: Option<Box<Redispatch>>,
+    /// The shard or node that has asked for this message of a shared subscription.
+    destination: Option<ShardId>,
     /// Present if it is a will.
     will: Option<Retaining>,
     /// The will's client, if rules are active.
@@ -158,8 +160,25 @@ impl InternalPublishes {
         })
     }
 
+    /// Makes a publish to a shared subscription prefer the members on one shard or node.
+    pub(super) fn set_destination(&mut self, key: InternalKey, to: ShardId) {
+        if let Some(item) = self.items.get_mut(key) {
+            item.destination = Some(to);
+        }
+    }
+
+    /// Whether a delivery that still belongs to a session is being offered to other members.
+    pub(super) fn has_redispatch(&self, session: SessionKey) -> bool {
+        let items = self.items.iter().take(self.items.len());
+        let mut offers = items.filter_map(|(_, it)| it.redispatch.as_deref());
+        offers.any(|it| it.session == session)
+    }
+
     /// Cancels the redispatches of stored deliveries that still belong to a session. Returns their messages and groups.
-    pub(crate) fn cancel_redispatches(&mut self, session: SessionKey) -> Vec<(Arc<Message>, u64)> {
+    pub(crate) fn cancel_redispatches(
+        &mut self,
+        session: SessionKey,
+    ) -> Vec<(Arc<Message>, u64, Redispatch)> {
         let is_own = |it: &Redispatch| it.session == session && it.record.is_some();
         let offers = self
             .items
@@ -169,8 +188,9 @@ impl InternalPublishes {
         for key in keys {
             if let Some(item) = self.items.remove(key)
                 && let Scope::Group(group) = item.scope
+                && let Some(offer) = item.redispatch
             {
-                taken.push((item.message, group));
+                taken.push((item.message, group, *offer));
             }
         }
         taken
@@ -185,9 +205,10 @@ impl InternalPublishes {
         self.finish(key);
     }
 
-    fn push_ready(&mut self, item: InternalPublish) {
+    fn push_ready(&mut self, item: InternalPublish) -> InternalKey {
         let key = self.items.insert(item);
         self.make_ready(key);
+        key
     }
 
     /// Takes out a publish that is done.
@@ -214,11 +235,16 @@ impl InternalPublishes {
     }
 
     /// Adds a publish to one shared subscription.
-    pub(super) fn push_group(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
+    pub(super) fn push_group(
+        &mut self,
+        message: Arc<Message>,
+        group: u64,
+        after: Vec<Operation>,
+    ) -> InternalKey {
         self.push_ready(InternalPublish {
             stored: true,
             ..InternalPublish::new(message, Scope::Group(group), after)
-        });
+        })
     }
 
     /// Queues a redispatch. The delivery stays with its session if the group has no other member.
@@ -278,6 +304,7 @@ impl InternalPublish {
             route: None,
             dedup: None,
             redispatch: None,
+            destination: None,
             will: None,
             author: None,
             job: None,

@@ -1,28 +1,42 @@
-//! Redispatching the shared deliveries of disconnected clients, and the pages that `group_backlog.rs` pulls.
+//! Redispatching the shared deliveries of disconnected clients, and the pages that `group_backlog.rs` requests.
 //!
 //! Deliveries are offered to the other members of their groups. If there are none they stay in flight, and the client gets them
 //! again, under their packet ids, when it is back: MQTT 5.0 section 4.8.2 allows both.
 
 use std::sync::Arc;
 
-use cluster_link::link::Rpc;
+use cluster_link::link::{Backlog, Rpc};
 use shard_topics::{GroupRoute, PendingRoute};
 use store_model::Answer;
 use wire_message::{Instant, ShardId};
 
-use super::group_backlog::{PAUSE, PullStep, STEPS_MAX};
+use super::group_backlog::{Holder, PageRequest, Planned, PullStep, STEPS_MAX, Signal};
 use crate::clients::Redispatch;
 use crate::engine::Engine;
 use crate::engine::shutdown::Stopping;
-use crate::interface::{BacklogPage, BacklogQuery, Outputs, RequestId, RingReply};
-use crate::key::SessionKey;
-use crate::limits::GROUP_BACKLOG_PAGE_MAX;
+use crate::interface::{Address, Outputs};
+use crate::key::{InternalKey, SessionKey};
+use crate::limits::{GROUP_BACKLOG_PAGE_BYTES_MAX, GROUP_BACKLOG_PAGE_MAX};
+use crate::metrics::Discard;
+use crate::routing::RouteWaiter;
+
+/// What a holder does when it is asked for a page.
+enum Page {
+    /// It has queued these publishes.
+    Moved(Vec<InternalKey>),
+    /// It reads its stored queue first.
+    Reading,
+    /// It may have a page soon.
+    Busy,
+    /// It has nothing to give.
+    Empty,
+}
 
 impl Engine {
     /// Marks a session as offline in its groups and redispatches its pending shared deliveries.
     pub(crate) fn go_offline_in_groups(&mut self, key: SessionKey, out: &mut Outputs) {
         self.set_group_presence(key, false, out);
-        self.redispatch_sent(key);
+        self.redispatch_sent(key, None);
         self.redispatch_queued(key);
     }
 
@@ -36,12 +50,16 @@ impl Engine {
         }
     }
 
-    fn redispatch_sent(&mut self, key: SessionKey) {
+    /// Offers the unacknowledged QoS 1 deliveries of all groups, or `only` of one.
+    fn redispatch_sent(&mut self, key: SessionKey, only: Option<u32>) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
         for (packet_id, delivery) in session.outbound.group_deliveries() {
-            let Some(bits) = delivery.group() else {
+            let Some(bits) = delivery
+                .group()
+                .filter(|it| only.is_none_or(|only| only == *it))
+            else {
                 continue;
             };
             let group = self.router.group_hash(bits);
@@ -76,130 +94,287 @@ impl Engine {
         found.is_some_and(|id| self.router.index().group(id).members().len() > 1)
     }
 
-    pub(crate) fn group_backlog_timer(&mut self, now: Instant, out: &mut Outputs) {
-        self.group_backlog.timer_fired();
-        self.pull_pages(now, out);
-    }
-
-    /// Continues after the requested page has been redispatched.
-    pub(crate) fn backlog_page_done(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
-        self.advance_pull(page, now, out);
-        if page.pause {
-            self.backlog_handler().arm_timer(now + PAUSE);
-        } else {
-            self.pull_pages(now, out);
-        }
-    }
-
-    /// Handles another shard's request for a page.
-    pub(crate) fn answer_backlog(
+    /// Leaves the stored queue of a session that ends to its groups. What stays there is discarded for `reason`.
+    /// Returns false if it has nothing for them.
+    #[cold]
+    pub(crate) fn leave_queue_to_groups(
         &mut self,
-        from: ShardId,
-        id: RequestId,
-        query: BacklogQuery,
+        key: SessionKey,
+        reason: Discard,
+        out: &mut Outputs,
+    ) -> bool {
+        let queries = self.backlog_handler().keep_queue(key, reason);
+        if queries.is_empty() {
+            return false;
+        }
+        // Eviction counts the QoS 0 messages that were never stored.
+        self.stop_loading(key, out);
+        self.clients.evict_queue(key);
+        // Otherwise these entries would be found in the queue as well.
+        for (message, group, offer) in self.internal.cancel_redispatches(key) {
+            if let Some(removal) = self.clients.take_for_redispatch(&offer, &message) {
+                self.redispatch(message, group, removal);
+            }
+        }
+        for (topic, waiter) in queries {
+            self.query_route(&topic, waiter, true, out);
+        }
+        true
+    }
+
+    pub(crate) fn group_backlog_timer(&mut self, now: Instant, out: &mut Outputs) {
+        let planned = self.group_backlog.timer_fired(now);
+        if self.stopping != Stopping::No {
+            return;
+        }
+        for request in self
+            .group_backlog
+            .take_routed(|key| self.internal.contains(key))
+        {
+            self.answer_page_request(request, Signal::Page, now, out);
+        }
+        for one in planned {
+            match one {
+                Planned::Offer(to, group) => {
+                    self.send_rpc(to, Rpc::Backlog(Signal::Page.reply(group)), now, out);
+                }
+                Planned::Page(request) => self.redispatch_page(request, now, out),
+            }
+        }
+        for step in self.backlog_handler().poll_pulls() {
+            self.send_pull_step(step, now, out);
+        }
+        for _ in 0..STEPS_MAX {
+            let Some((group, topic)) = self.group_backlog.next_due(now) else {
+                break;
+            };
+            self.query_route(
+                &topic,
+                RouteWaiter::Backlog { group, leaving: 0 },
+                true,
+                out,
+            );
+        }
+        self.backlog_handler().rearm();
+    }
+
+    /// Handles a signal from a shard of any node, which may be this one.
+    pub(crate) fn handle_backlog(
+        &mut self,
+        from: Address,
+        frame: Backlog,
+        now: Instant,
         out: &mut Outputs,
     ) {
-        if let Some(page) = self.redispatch_page(from, Some(id), query) {
-            Self::answer(from, RingReply::GroupBacklog(id, Box::new(page)), out);
+        if self.stopping != Stopping::No {
+            return;
+        }
+        let group = frame.group;
+        match (frame.is_request, Signal::of(&frame)) {
+            (false, _) => {
+                if let Some(step) = self.backlog_handler().handle_reply(from, frame) {
+                    self.send_pull_step(step, now, out);
+                }
+            }
+            (true, Signal::Page) => {
+                let from = Some(from);
+                self.redispatch_page(PageRequest { group, from }, now, out);
+            }
+            (true, Signal::Probe) if from.node.is_some() => self.probe_shards(group, now, out),
+            (true, Signal::Probe) => self.backlog_handler().check_at(group, now),
+            (true, Signal::Drained) => {}
         }
     }
 
-    /// Redispatches a page of the next absent member's queue; `None` if the store is read first.
-    fn redispatch_page(
+    fn send_pull_step(&mut self, step: PullStep, now: Instant, out: &mut Outputs) {
+        match step {
+            PullStep::Request(to, frame) => self.send_rpc(to, Rpc::Backlog(frame), now, out),
+            PullStep::Probe(group) => {
+                for node in self.cluster.reached_nodes().iter().map(Some) {
+                    let (shard, probe) = (ShardId(0), Signal::Probe.request(group));
+                    self.send_rpc(Address { node, shard }, Rpc::Backlog(probe), now, out);
+                }
+                self.probe_shards(group, now, out);
+            }
+        }
+    }
+
+    fn probe_shards(&mut self, group: u64, now: Instant, out: &mut Outputs) {
+        for shard in (0..=u8::MAX).map(ShardId).take(self.info.shards) {
+            let probe = Rpc::Backlog(Signal::Probe.request(group));
+            self.send_rpc(Address { node: None, shard }, probe, now, out);
+        }
+    }
+
+    fn answer_page_request(
         &mut self,
-        from: ShardId,
-        id: Option<RequestId>,
-        mut query: BacklogQuery,
-    ) -> Option<BacklogPage> {
-        let Some((group, key)) = self.backlog_handler().next_absent_member(query) else {
-            return Some(BacklogPage {
-                next: None,
-                pause: false,
-            });
-        };
-        if query.member != key.index() {
-            (query.member, query.after) = (key.index(), None);
+        request: PageRequest,
+        signal: Signal,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some(to) = request.from {
+            self.send_rpc(to, Rpc::Backlog(signal.reply(request.group)), now, out);
+        } else if signal == Signal::Page {
+            self.backlog_handler().check_at(request.group, now);
         }
-        let again = |query| {
-            Some(BacklogPage {
-                next: Some(query),
-                pause: true,
-            })
-        };
-        if self.internal.len() >= GROUP_BACKLOG_PAGE_MAX {
-            return again(query);
+    }
+
+    /// Redispatches a page of the next holder that has one.
+    fn redispatch_page(&mut self, request: PageRequest, now: Instant, out: &mut Outputs) {
+        let journal = self.clients.store.journal();
+        if self.internal.len() >= GROUP_BACKLOG_PAGE_MAX
+            || journal.is_congested()
+            || journal.is_on() && !journal.can_write()
+            || !self.cluster.is_routing_groups()
+        {
+            return self.backlog_handler().answer_later(request, None);
         }
-        if self.clients.stored(key).is_some() {
-            let is_reading = self.backlog_handler().start_read(from, id, key, query);
-            return if is_reading { None } else { again(query) };
+        let holders = self.group_backlog.holder_count(request.group);
+        let mut has_more = holders > STEPS_MAX;
+        for _ in 0..holders.min(STEPS_MAX) {
+            let Some(holder) = self.backlog_handler().next_holder(request) else {
+                break;
+            };
+            match self.take_page(request, holder, now, out) {
+                Page::Moved(items) => return self.direct_page(request, &items),
+                Page::Reading => return,
+                Page::Busy => has_more = true,
+                Page::Empty => {}
+            }
         }
-        let mut left = GROUP_BACKLOG_PAGE_MAX;
-        self.redispatch_queued_if(key, |delivery| {
-            let is_taken = left > 0 && delivery.group() == Some(group.to_bits());
-            left -= usize::from(is_taken);
-            is_taken
-        });
-        again(if left == 0 {
-            query
+        if has_more {
+            self.backlog_handler().answer_later(request, None);
         } else {
-            query.next_member()
+            self.answer_page_request(request, Signal::Drained, now, out);
+        }
+    }
+
+    fn take_page(
+        &mut self,
+        request: PageRequest,
+        holder: Holder,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Page {
+        let session = match holder {
+            Holder::Ended(session) => session,
+            Holder::Session(key) if self.clients.connection_of(key).is_some() => {
+                return self.take_from_connected(request.group, key, now, out);
+            }
+            Holder::Session(key) if self.internal.has_redispatch(key) => return Page::Busy,
+            Holder::Session(key) => match self.clients.stored(key) {
+                Some(session) => session,
+                None => return self.take_from_memory(request.group, key),
+            },
+        };
+        if self.backlog_handler().start_read(request, holder, session) {
+            Page::Reading
+        } else {
+            Page::Busy
+        }
+    }
+
+    /// Takes up to half of what a connected member has not been sent.
+    fn take_from_connected(
+        &mut self,
+        group: u64,
+        key: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Page {
+        if self.backlog_handler().is_pinned(group) {
+            return Page::Empty;
+        }
+        let queued = self.clients.sessions.get(key).map_or(0, |it| it.queued().0);
+        let half = usize::try_from(queued.div_ceil(2)).unwrap_or(usize::MAX);
+        let items = self.take_queued(group, key, half.min(GROUP_BACKLOG_PAGE_MAX));
+        if !items.is_empty() {
+            // A congested connection would not read its next page.
+            self.clients.prefetch_page(key);
+            self.pump(key, now, out);
+            Page::Moved(items)
+        } else if self
+            .clients
+            .disk_of(key)
+            .is_some_and(|it| it.is_reading_page)
+        {
+            Page::Busy
+        } else {
+            Page::Empty
+        }
+    }
+
+    /// Takes a page from an offline member that is not stored. The last page is what it has not acknowledged.
+    fn take_from_memory(&mut self, group: u64, key: SessionKey) -> Page {
+        let items = self.take_queued(group, key, GROUP_BACKLOG_PAGE_MAX);
+        self.clients.backpressure.recheck(key);
+        if items.is_empty() {
+            if let Some(id) = self.router.index().group_by_hash(group) {
+                self.redispatch_sent(key, Some(id.to_bits()));
+            }
+            self.backlog_handler().release(group, Holder::Session(key));
+        }
+        Page::Moved(items)
+    }
+
+    /// Redispatches up to `count` of a group's oldest deliveries in a session's memory.
+    fn take_queued(&mut self, group: u64, key: SessionKey, mut count: usize) -> Vec<InternalKey> {
+        let Some(id) = self.router.index().group_by_hash(group) else {
+            return Vec::new();
+        };
+        let mut bytes = 0;
+        self.redispatch_queued_if(key, |delivery| {
+            let is_taken = count > 0
+                && bytes < GROUP_BACKLOG_PAGE_BYTES_MAX
+                && delivery.group() == Some(id.to_bits());
+            if is_taken {
+                count -= 1;
+                bytes += delivery.message().cost_bytes();
+            }
+            is_taken
         })
     }
 
-    fn pull_pages(&mut self, now: Instant, out: &mut Outputs) {
-        if self.group_backlog.has_request() || self.stopping != Stopping::No {
-            return;
-        }
-        for _ in 0..STEPS_MAX {
-            match self.backlog_handler().step(now, out) {
-                None => return,
-                Some(PullStep::Skip) => {}
-                Some(PullStep::Remote(node, cursor)) => {
-                    self.send_rpc(node, Rpc::Backlog(cursor), now, out);
-                }
-                Some(PullStep::Local(query)) => {
-                    let Some(page) = self.redispatch_page(self.info.shard, None, query) else {
-                        return;
-                    };
-                    self.advance_pull(page, now, out);
-                    if page.pause {
-                        break;
-                    }
-                }
+    /// Sends a page's publishes towards the shard that has asked, and answers it once they are routed.
+    fn direct_page(&mut self, request: PageRequest, items: &[InternalKey]) {
+        if let Some(Address { node, shard }) = request.from
+            && !self.backlog_handler().is_pinned(request.group)
+        {
+            let to = node.map_or(shard, |peer| self.node_shard(peer));
+            for key in items {
+                self.internal.set_destination(*key, to);
             }
         }
-        self.backlog_handler().arm_timer(now + PAUSE);
+        self.backlog_handler()
+            .answer_later(request, items.last().copied());
     }
 
-    fn advance_pull(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
-        if let Some((member, cursor)) = self.group_backlog.advance(page, self.info.shards) {
-            self.send_rpc(member, Rpc::Backlog(cursor), now, out);
-        }
-    }
-
-    /// Redispatches the page that the store has read for shard `from`.
+    /// Redispatches the page that the store has read.
     pub(crate) fn group_backlog_read(
         &mut self,
-        from: ShardId,
+        id: u64,
         answer: Answer,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(page) = self.backlog_handler().handle_read(from, answer) else {
+        let Some(page) = self.backlog_handler().handle_read(id, answer) else {
             return;
         };
-        if let Some((key, number)) = page.session {
-            for (record, message) in &page.entries {
-                let removal = self
-                    .clients
-                    .begin_entry_move(key, number, Some(*record), None);
-                self.redispatch(Arc::clone(message), page.group, removal);
+        let request = page.request;
+        match page.messages {
+            // The next periodic offer leads to a retry.
+            None => self.answer_page_request(request, Signal::Drained, now, out),
+            Some(messages) if messages.is_empty() => {
+                self.answer_page_request(request, Signal::Page, now, out);
             }
-            self.backlog_handler().finish_read(key, &page.entries);
-        }
-        match page.request {
-            Some(id) => Self::answer(from, RingReply::GroupBacklog(id, Box::new(page.reply)), out),
-            None => self.backlog_page_done(page.reply, now, out),
+            Some(messages) => {
+                let items = messages.into_iter().map(|(message, removal)| {
+                    self.redispatch(message, request.group, vec![removal])
+                });
+                let items: Vec<_> = items.collect();
+                self.direct_page(request, &items);
+            }
         }
     }
 }

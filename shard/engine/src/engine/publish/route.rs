@@ -15,6 +15,7 @@ use crate::engine::Engine;
 use crate::interface::{
     BatchOrigin, GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply,
 };
+use crate::key::InternalKey;
 use crate::persistence::Watermarks;
 use crate::routing::{Envelope, PinnedRoute};
 
@@ -375,10 +376,14 @@ impl Engine {
     /// Queues a message for one shared subscription.
     ///
     /// `after` is written once the new delivery is durable.
-    pub(crate) fn redispatch(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
+    pub(crate) fn redispatch(
+        &mut self,
+        message: Arc<Message>,
+        group: u64,
+        after: Vec<Operation>,
+    ) -> InternalKey {
         self.clients.counters.delivery_redispatched += 1;
-        if !self.outbox_writer().move_to_outbox(&message, group, &after) {
-            self.internal.push_group(message, group, after);
-        }
+        let record = self.outbox_writer().move_to_outbox(&message, group, &after);
+        record.unwrap_or_else(|| self.internal.push_group(message, group, after))
     }
 }

@@ -254,7 +254,7 @@ impl Engine {
                 let reply = AdminReply::Stored(Box::new(answer), self.info.clock);
                 return out.control(ControlOutput::Reply { id: request, reply });
             }
-            Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
+            Some(Reader::Group(read)) => return self.group_backlog_read(read, answer, now, out),
             Some(Reader::Stream(index, number, is_request)) => {
                 return self.stream_read(index, number, is_request, answer);
             }

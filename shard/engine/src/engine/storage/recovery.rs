@@ -3,16 +3,18 @@
 use shard_session::{Inbound, Outbound, Queue, SessionExpiry, Subscriptions, Will};
 use shard_topics::{Mark, Presence, SessionIndex};
 use store_model::{
-    Number, Operation, PutSession, StoredDelayed, StoredRetained, StoredSession, StoredSubscription,
+    Operation, PutSession, StoredDelayed, StoredRetained, StoredSession, StoredSubscription,
 };
 use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
 
 use crate::clients::{Session, UNARMED, from_record};
 use crate::engine::Engine;
 use crate::engine::connect::RECORD_DUE;
+use crate::engine::publish::is_ended_member;
 use crate::engine::subscribe::counts_as_wildcard;
 use crate::interface::{Interested, Outputs, Retaining, RingMessage};
 use crate::key::SessionKey;
+use crate::metrics::Discard;
 use crate::routing::Request;
 
 /// A restored subscription, to pass to [`Engine::restore_for`] on the filter's owner.
@@ -43,6 +45,13 @@ impl Engine {
             // An internal queue of a cluster node with store format 1 or 2. Only an import reads it.
             return Vec::new();
         }
+        if is_ended_member(stored)
+            && self
+                .backlog_handler()
+                .restore_ended(stored, Discard::SessionEnded)
+        {
+            return Vec::new();
+        }
         if stored.is_arriving {
             let session = stored.number;
             self.clients.store.push(Operation::DropSession { session });
@@ -57,7 +66,7 @@ impl Engine {
         let expiry = SessionExpiry::of(stored.expiry_s);
         let detached_at = stored.detached_at.map_or(now, |at| clock.instant(at));
         if expiry.ends_at(detached_at).is_some_and(|end| end <= now) {
-            self.end_restored(stored.number, will_of(stored).as_deref(), now);
+            self.end_restored(stored, now);
             return Vec::new();
         }
         if stored.detached_at.is_none() {
@@ -115,12 +124,18 @@ impl Engine {
     }
 
     /// Removes a stored session that expired while the broker was down, and publishes its will.
-    fn end_restored(&mut self, session: Number, will: Option<&Will>, now: Instant) {
+    fn end_restored(&mut self, stored: &StoredSession, now: Instant) {
+        let session = stored.number;
         self.clients.counters.session_terminated += 1;
-        if let Some(will) = will {
+        if let Some(will) = &will_of(stored) {
             self.publish_will_of(Some(session), will, Retaining::RecoveredWill, now);
         }
-        self.clients.store.push(Operation::DropSession { session });
+        if !self
+            .backlog_handler()
+            .restore_ended(stored, Discard::SessionExpired)
+        {
+            self.clients.store.push(Operation::DropSession { session });
+        }
     }
 
     /// Restores a subscription, appending the updates for other shards to `others`.
@@ -169,6 +184,9 @@ impl Engine {
             stored.subscription.position.unwrap_or_default(),
         ) {
             return;
+        }
+        if let Some(group) = subscribed.id.group() {
+            self.backlog_handler().hold_offline(key, group);
         }
         let interested = Interested::new(target, mark, Presence::Offline);
         for owner in self.interest_handler().owners_of(&interested) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_rules::Signal;
 use shard_session::Delivery;
-use shard_topics::{Mark, SessionIndex, SubscriptionId};
+use shard_topics::{GroupId, Mark, SessionIndex, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Message};
 use wire_mqtt::{
     Packet, PacketId, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe,
@@ -15,7 +15,7 @@ use crate::engine::Engine;
 use crate::engine::events::{is_system, text_as_indexed};
 use crate::engine::receive::Step;
 use crate::interface::{Interested, Outputs};
-use crate::key::{ConnectionKey, SessionKey};
+use crate::key::{ConnectionKey, InternalKey, SessionKey};
 use crate::settings::RewriteAction;
 
 impl Engine {
@@ -96,6 +96,14 @@ impl Engine {
                     .write_unsubscription(key, format!("$share/{text}").into());
             }
             self.clients.write_unsubscription(key, text.into());
+        }
+        if let Some(bits) = id.group().map(GroupId::to_bits)
+            && self
+                .group_backlog
+                .is_shared_by_several(self.router.group_hash(bits))
+        {
+            self.redispatch_queued_if(key, |delivery| delivery.group() == Some(bits));
+            self.clients.backpressure.recheck(key);
         }
         self.end_subscription(key, id, mark, out);
         self.forget_subscription(key, id);
@@ -187,6 +195,8 @@ impl Engine {
             }
             if online {
                 self.backlog_handler().pull(group);
+            } else {
+                self.backlog_handler().hold_offline(key, group);
             }
         }
     }
@@ -211,29 +221,30 @@ impl Engine {
         self.redispatch_queued_if(key, |delivery| delivery.group().is_some());
     }
 
-    /// The same for the shared deliveries that `is_taken` selects.
+    /// The same for the shared deliveries that `is_taken` selects. Returns their publishes.
     pub(crate) fn redispatch_queued_if(
         &mut self,
         key: SessionKey,
         is_taken: impl FnMut(&Delivery) -> bool,
-    ) {
+    ) -> Vec<InternalKey> {
         let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
+            return Vec::new();
         };
         let limits = &self.clients.settings.zone(session.zone).queue;
         let queued = session.queue.take_all(limits, is_taken);
         self.clients.queued -= queued.len() as u64;
         let queued = queued.into_iter();
-        self.redispatch_each(key, queued.map(|delivery| (None, delivery)));
+        self.redispatch_each(key, queued.map(|delivery| (None, delivery)))
     }
 
     fn redispatch_each(
         &mut self,
         key: SessionKey,
         taken: impl Iterator<Item = (Option<PacketId>, Delivery)>,
-    ) {
+    ) -> Vec<InternalKey> {
+        let mut items = Vec::new();
         let Some(session) = self.clients.sessions.get(key) else {
-            return;
+            return items;
         };
         let number = session.number;
         for (id, delivery) in taken {
@@ -245,7 +256,8 @@ impl Engine {
                 .clients
                 .begin_entry_move(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
-            self.redispatch(message, hash, removal);
+            items.push(self.redispatch(message, hash, removal));
         }
+        items
     }
 }

@@ -1,6 +1,7 @@
 //! Shared subscriptions with members on several nodes.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::Settings;
@@ -8,6 +9,7 @@ use shard_topics::Strategy;
 use wire_message::Qos;
 
 use super::nodes::Nodes;
+use crate::engine_stored::clients::expiring;
 use crate::engine_stored::harness::Client;
 
 const GROUP: &str = "$share/g/t/+";
@@ -117,4 +119,60 @@ fn unconfirmed_and_later_messages_of_a_failed_node_go_to_another_member() {
     assert_eq!(nodes.receive(2, other).len(), 5);
     nodes.publish_many(0, publisher, 10);
     assert_eq!(nodes.receive(2, other).len(), 10);
+}
+
+impl Nodes {
+    /// Three nodes, where a member on node 1 has been sent the first of 600 messages. Most are only on the disk.
+    fn with_slow_member() -> (Self, Client) {
+        let mut nodes = Self::with(&[2, 2, 1], |_, it| it.mqtt.queue.spill_bytes = 4096);
+        let (publisher, slow) = (nodes.publisher(2), nodes.worker(1, "slow"));
+        nodes.publish_many(2, publisher, 600);
+        (nodes, slow)
+    }
+
+    /// A stored member that is sent one message at a time, and whose session expires after two seconds.
+    fn worker(&mut self, node: usize, prefix: &str) -> Client {
+        let name = self.led_by(node, prefix);
+        let mut connect = expiring(&name, 2);
+        connect.properties.receive_maximum = NonZeroU16::new(1);
+        let (client, _) = self.connect(node, &connect);
+        self.subscribe(node, client, GROUP, Qos::AtLeastOnce);
+        client
+    }
+
+    /// The sorted numbers that a member receives within four seconds.
+    fn work(&mut self, node: usize, member: Client) -> Vec<usize> {
+        let mut numbers = Vec::new();
+        for _ in 0..40 {
+            self.advance(Duration::from_millis(100));
+            let payloads = self.receive(node, member);
+            numbers.extend(payloads.iter().filter_map(|it| it.parse::<usize>().ok()));
+        }
+        numbers.sort_unstable();
+        numbers
+    }
+}
+
+#[test]
+fn a_member_takes_over_from_a_slow_one_on_another_node() {
+    let (mut nodes, slow) = Nodes::with_slow_member();
+    let fast = nodes.worker(0, "fast");
+    assert_eq!(nodes.work(0, fast), Vec::from_iter(1..600));
+    assert_eq!(nodes.receive(1, slow), ["0"]);
+}
+
+#[test]
+fn the_backlog_of_an_expired_session_reaches_another_node_even_if_its_leader_fails() {
+    for fails in [false, true] {
+        let (mut nodes, slow) = Nodes::with_slow_member();
+        let busy = nodes.worker(0, "busy");
+        nodes.brokers[1].drop_connection(slow);
+        nodes.advance(Duration::from_secs(3));
+        assert_eq!(nodes.brokers[1].count(|it| it.session_terminated), 1);
+        assert!(nodes.brokers[1].count(|it| it.delivery_redispatched) < 300);
+        if fails {
+            nodes.fail(1);
+        }
+        assert_eq!(nodes.work(0, busy), Vec::from_iter(0..600));
+    }
 }

@@ -54,7 +54,6 @@ impl RingMessage {
             | Self::Barrier(_)
             | Self::StoredBarrier(_)
             | Self::StoredBarrierPassed(_)
-            | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::InterestRemove(_)
             | Self::NodeReconnected(_)

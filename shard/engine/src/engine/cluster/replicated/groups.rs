@@ -13,10 +13,12 @@ use wire_message::Message;
 use super::Replicated;
 use super::assignment::{Assignment, add_header};
 use super::forwarding::{GROUP_DUE, OutboxWriter};
+use super::readiness::Stage;
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
-use crate::key::SessionKey;
+use crate::key::{InternalKey, SessionKey};
 use crate::persistence::Watermarks;
+use crate::routing::PinnedRoute;
 
 impl Replicated {
     /// A partition that this shard leads and has loaded.
@@ -45,6 +47,20 @@ impl Cluster {
     pub(crate) fn live_members(&self, group: &GroupRoute) -> Option<GroupRoute> {
         let view = self.replicated.as_ref()?.producer.view();
         group.within(|id| view.destination(id).is_some())
+    }
+
+    /// Whether messages can move between members: not while this shard adopts a partition map.
+    pub(crate) fn is_routing_groups(&self) -> bool {
+        let state = self.replicated.as_ref();
+        state.is_none_or(|it| it.readiness.stage() == Stage::Routing)
+    }
+
+    /// Whether a group that a route lacks has no members. A fallback route lists a leader as storing, without its groups.
+    pub(crate) fn lists_all_groups(&self, route: &PinnedRoute) -> bool {
+        !self.is_replicated()
+            || self.is_routing_groups()
+                && route.barriers == self.barriers_passed()
+                && route.pending.route().persistent.is_empty()
     }
 
     /// Adds the groups for which a peer picked this node, but which no longer have a member here.
@@ -83,29 +99,27 @@ impl OutboxWriter<'_> {
         group: u64,
         member: Option<PickedMember>,
         message: &Message,
-    ) {
+    ) -> InternalKey {
         let message = add_header(&[Assignment { group, member }], message);
-        self.write_outbox(partition, GROUP_DUE, &message, None);
+        self.write_outbox(partition, GROUP_DUE, &message, None)
     }
 
-    /// Moves the queue entry that `removal` deletes to its partition's outbox. Returns false if it is not replicated.
+    /// Moves the queue entry that `removal` deletes to its partition's outbox. Returns `None` if it is not replicated.
     pub(crate) fn move_to_outbox(
         &mut self,
         message: &Arc<Message>,
         group: u64,
         removal: &[Operation],
-    ) -> bool {
+    ) -> Option<InternalKey> {
         let [Operation::Remove(place)] = removal else {
-            return false;
+            return None;
         };
-        let Some(partition) = place.session.partition() else {
-            return false;
-        };
+        let partition = place.session.partition()?;
         self.clients.store.journal_mut().begin_atomic();
-        self.write_for_group(partition, group, None, message);
+        let item = self.write_for_group(partition, group, None, message);
         self.clients.write_after(Watermarks::NONE, removal.to_vec());
         self.clients.store.journal_mut().end_atomic();
-        true
+        Some(item)
     }
 
     /// Moves the deliveries that are offered to other members to the outbox, before their session is deleted.
@@ -113,7 +127,7 @@ impl OutboxWriter<'_> {
         if let Some(partition) = self.clients.stored(session).and_then(Number::partition)
             && !self.clients.groups_of(session).is_empty()
         {
-            for (message, group) in self.internal.cancel_redispatches(session) {
+            for (message, group, _) in self.internal.cancel_redispatches(session) {
                 self.clients.counters.delivery_redispatched += 1;
                 self.write_for_group(partition, group, None, &message);
             }

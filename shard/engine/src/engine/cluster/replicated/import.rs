@@ -156,8 +156,14 @@ impl Engine {
         match record {
             ImportRecord::Buffered(append) => self.action_buffers().store_entry(partition, *append),
             ImportRecord::Entry(client, entry) => {
+                let group = entry.queued.group;
                 self.clients
                     .import_entry(&client, entry, *created, now, out);
+                if let Some(id) = group.and_then(|it| self.router.index().group_by_hash(it.get()))
+                    && let Some((key, _)) = self.clients.find_stored(&client)
+                {
+                    self.backlog_handler().hold(key, id);
+                }
             }
             ImportRecord::Group(group, message) => {
                 self.outbox_writer()

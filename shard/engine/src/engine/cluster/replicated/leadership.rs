@@ -12,6 +12,7 @@ use wire_mqtt::ReasonCode;
 use super::Replicated;
 use super::readiness::Stage;
 use crate::engine::Engine;
+use crate::engine::publish::is_ended_member;
 use crate::interface::{Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
 
@@ -59,6 +60,7 @@ impl Engine {
             self.unload_sessions(&lost, now, out);
             // After the sessions, whose redispatches this cancels too.
             self.unload_delayed(&lost);
+            self.group_backlog.unload(&lost);
             self.outbox_writer().unload_outbox(&lost);
             self.cluster.replication().imports.abandon(&lost, out);
             self.cluster.replication().buffer_terms.end(&lost, out);
@@ -162,6 +164,10 @@ impl Engine {
     }
 
     pub(super) fn load_session(&mut self, stored: &StoredSession, now: Instant, out: &mut Outputs) {
+        if is_ended_member(stored) {
+            self.restore_session(stored, now);
+            return;
+        }
         // A clean connection that was admitted without its claim is disconnected.
         self.take_over(stored.client.as_str(), true, now, out);
         let updates = self.restore_session(stored, now);

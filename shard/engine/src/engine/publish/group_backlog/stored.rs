@@ -1,162 +1,214 @@
-//! Reading an absent member's stored queue, to redispatch what waits there for one shared
-//! subscription.
+//! Reading the stored queue of an offline or ended member, to redispatch what waits there for one shared subscription.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shard_session::Record;
-use store_model::{Answer, FlightStage, Number, QueueChunk, Read};
-use wire_message::{Message, ShardId};
+use store_model::{Answer, FlightStage, Number, Operation, QueueChunk, Read, StoredEntry};
+use wire_message::{Message, Qos};
+use wire_mqtt::PacketId;
 
-use super::BacklogHandler;
-use crate::interface::{BacklogPage, BacklogQuery, RequestId};
+use super::{BacklogHandler, Holder, PageRequest};
 use crate::key::SessionKey;
-use crate::persistence::Reader;
+use crate::persistence::{ENTRY_BYTES, Reader, part_bytes};
+
+/// The maximum number of pages that are being read. Further requests are repeated after a pause.
+const READS_MAX: usize = 16;
+
+/// The outstanding reads, by an ID that is never reused.
+#[derive(Debug, Default)]
+pub(super) struct BacklogReads {
+    pages: BTreeMap<u64, PageRead>,
+    /// Ended sessions whose remaining messages are being counted.
+    remainders: BTreeMap<u64, Number>,
+    last_id: u64,
+}
+
+impl BacklogReads {
+    pub(super) fn cancel(&mut self, is_lost: impl Fn(Number) -> bool) {
+        self.pages.retain(|_, read| !is_lost(read.session));
+        self.remainders.retain(|_, session| !is_lost(*session));
+    }
+}
 
 /// A page that is being read: first what is in flight, then the queue.
 #[derive(Debug)]
-pub(super) struct BacklogRead {
-    /// `None`: this shard asks itself.
-    request: Option<RequestId>,
-    query: BacklogQuery,
-    session: SessionKey,
+struct PageRead {
+    request: PageRequest,
+    holder: Holder,
+    session: Number,
     /// The session's read generation, which changes if its client comes back.
     generation: u16,
-    in_flight: BTreeSet<Number>,
+    in_flight: BTreeMap<Number, PacketId>,
 }
 
 /// The result of reading a page.
 pub(crate) struct StoredPage {
-    /// `None` if this shard requested it.
-    pub(crate) request: Option<RequestId>,
-    pub(crate) reply: BacklogPage,
-    pub(crate) group: u64,
-    /// The member's session, unless it has resumed or ended during the read.
-    pub(crate) session: Option<(SessionKey, Number)>,
-    /// The group's unsent entries. Each stays on the disk until its new receiver has it.
-    pub(crate) entries: Vec<(Record, Arc<Message>)>,
+    pub(crate) request: PageRequest,
+    /// The group's messages, each with the removal to write once its new receiver has it. `None` if the read failed.
+    pub(crate) messages: Option<Vec<(Arc<Message>, Operation)>>,
 }
 
 impl BacklogHandler<'_> {
-    /// Begins to read a page for shard `from`; false if the session or the store is busy.
+    /// Begins to read a page; false if the session is busy.
     pub(crate) fn start_read(
         &mut self,
-        from: ShardId,
-        request: Option<RequestId>,
-        key: SessionKey,
-        query: BacklogQuery,
+        request: PageRequest,
+        holder: Holder,
+        session: Number,
     ) -> bool {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return false;
-        };
-        let is_busy = session.disk.as_ref();
-        let is_busy = is_busy.is_some_and(|disk| disk.is_reading_page || disk.is_loaded);
-        if is_busy || self.clients.store.journal().is_congested() {
+        let reads = &mut self.group_backlog.reads;
+        if reads.pages.len() >= READS_MAX
+            || reads.pages.values().any(|it| it.session == session)
+            || self.clients.writing.is_moving_from(session)
+        {
             return false;
         }
-        let flights = Read::Flights {
-            session: session.number,
-        };
-        let disk = session.disk_mut();
-        // As for any page read: this suspends drops, and tracks entries redispatched meanwhile.
-        disk.is_reading_page = true;
-        let read = BacklogRead {
+        let mut generation = 0;
+        if let Holder::Session(key) = holder
+            && let Some(member) = self.clients.sessions.get_mut(key)
+        {
+            let disk = member.disk_mut();
+            if disk.is_reading_page || disk.is_loaded {
+                return false;
+            }
+            // As for any page read: this suspends drops, and tracks entries redispatched meanwhile.
+            disk.is_reading_page = true;
+            generation = disk.generation;
+        }
+        let read = PageRead {
             request,
-            query,
-            session: key,
-            generation: disk.generation,
-            in_flight: BTreeSet::new(),
+            holder,
+            session,
+            generation,
+            in_flight: BTreeMap::new(),
         };
-        self.group_backlog.reads.insert(from, read);
-        self.clients.queue_read(Reader::Group(from), flights);
+        reads.last_id += 1;
+        reads.pages.insert(reads.last_id, read);
+        self.clients
+            .queue_read(Reader::Group(reads.last_id), Read::Flights { session });
         true
     }
 
-    /// Handles the store's reply for shard `from`. Returns the page once it is complete.
-    pub(crate) fn handle_read(&mut self, from: ShardId, answer: Answer) -> Option<StoredPage> {
-        let mut read = self.group_backlog.reads.remove(&from)?;
-        let key = read.session;
-        let disk = self.clients.disk_of(key);
-        let is_current =
-            disk.is_some_and(|disk| disk.is_reading_page && disk.generation == read.generation);
-        let mut page = StoredPage {
-            request: read.request,
-            reply: BacklogPage {
-                next: Some(read.query.next_member()),
-                pause: false,
-            },
-            group: read.query.group,
-            session: None,
-            entries: Vec::new(),
-        };
-        let Some(session) = self.clients.stored(key).filter(|_| is_current) else {
-            return Some(page);
-        };
-        if let Answer::Flights(flights) = &answer {
-            let sent = flights.iter().filter_map(|one| match one.flight.stage {
-                FlightStage::Released => None,
-                FlightStage::Sent { number, .. } => Some(number),
-            });
-            read.in_flight = sent.collect();
-            let after = read.query.after.filter(|after| after.session == session);
-            self.group_backlog.reads.insert(from, read);
-            self.clients
-                .queue_read(Reader::Group(from), Read::Queue { session, after });
+    /// Counts what is left in an ended session, which is then deleted.
+    pub(super) fn measure_remainder(&mut self, session: Number) {
+        let reads = &mut self.group_backlog.reads;
+        reads.last_id += 1;
+        reads.remainders.insert(reads.last_id, session);
+        self.clients
+            .queue_read(Reader::Group(reads.last_id), Read::Measure { session });
+    }
+
+    /// Handles the store's reply. Returns a page once it is complete.
+    pub(crate) fn handle_read(&mut self, id: u64, answer: Answer) -> Option<StoredPage> {
+        if let Some(session) = self.group_backlog.reads.remainders.remove(&id) {
+            self.delete_ended(session, &answer);
             return None;
         }
-        page.session = Some((key, session));
-        // An unreadable queue is left to its own client.
-        if let Answer::Queue(chunk) = answer {
-            if let after @ Some(_) = chunk.after {
-                page.reply.next = Some(BacklogQuery {
-                    after,
-                    ..read.query
+        let mut read = self.group_backlog.reads.pages.remove(&id)?;
+        let (request, session) = (read.request, read.session);
+        let mut messages = Some(Vec::new());
+        if let Holder::Session(key) = read.holder {
+            let disk = self.clients.disk_of(key);
+            if !disk.is_some_and(|it| it.is_reading_page && it.generation == read.generation) {
+                return Some(StoredPage { request, messages });
+            }
+        }
+        let scan = self
+            .group_backlog
+            .holders
+            .scan_mut(request.group, read.holder);
+        match (scan, answer) {
+            (Some(scan), Answer::Flights(flights)) => {
+                let sent = flights.iter().filter_map(|one| match one.flight.stage {
+                    FlightStage::Released => None,
+                    FlightStage::Sent { number, .. } => Some((number, one.key.packet_id)),
                 });
+                read.in_flight = sent.collect();
+                let after = scan.after;
+                scan.has_changed &= after.is_some();
+                self.group_backlog.reads.pages.insert(id, read);
+                self.clients
+                    .queue_read(Reader::Group(id), Read::Queue { session, after });
+                return None;
             }
-            page.entries = self.unsent_entries(&read, chunk);
-            page.reply.pause = !page.entries.is_empty();
+            (Some(_), Answer::Queue(chunk)) => messages = Some(self.take_page(&read, chunk)),
+            (Some(_), _) => messages = None,
+            (None, _) => {}
         }
-        Some(page)
+        if let Holder::Session(key) = read.holder {
+            self.finish_read(key);
+        }
+        Some(StoredPage { request, messages })
     }
 
-    fn unsent_entries(&self, read: &BacklogRead, chunk: QueueChunk) -> Vec<(Record, Arc<Message>)> {
-        let (key, group) = (read.session, read.query.group);
-        let mut entries = Vec::new();
+    /// Takes the group's entries, except those that were sent with QoS 2, \[v5 4.8.2-4\], \[v5 4.8.2-5\].
+    fn take_page(&mut self, read: &PageRead, chunk: QueueChunk) -> Vec<(Arc<Message>, Operation)> {
+        let (group, session) = (read.request.group, read.session);
+        let key = match read.holder {
+            Holder::Ended(_) => None,
+            Holder::Session(key) => Some(key),
+        };
+        let (mut messages, mut last) = (Vec::new(), None);
         for entry in chunk.entries {
-            let is_taken = entry.queued.group.is_some_and(|hash| hash.get() == group)
-                && entry.queued.packet_id.is_none()
-                && !entry.is_shared
-                && !read.in_flight.contains(&entry.number)
-                && !self.clients.is_redispatching(key, entry.number.0);
-            if is_taken {
-                let record = Record {
-                    number: entry.number.0,
-                    priority: entry.queued.priority,
-                    is_shared: false,
-                    has_flight: false,
-                };
-                entries.push((record, entry.message));
+            let (place, flight) = (entry.place(), read.in_flight.get(&entry.number));
+            let is_sent = flight.is_some() || entry.queued.packet_id.is_some();
+            last = Some(place.key());
+            if entry.queued.group.is_none_or(|hash| hash.get() != group)
+                || entry.is_shared
+                || is_sent && entry.queued.qos == Qos::ExactlyOnce
+                || key.is_some_and(|key| self.clients.is_redispatching(key, entry.number.0))
+            {
+                continue;
+            }
+            if let Some(key) = key {
+                self.uncount(key, &entry, is_sent);
+            }
+            if let Some(&packet_id) = flight {
+                let operation = Operation::DropFlight { session, packet_id };
+                self.clients.store.push(operation);
+            }
+            self.clients
+                .writing
+                .moving
+                .insert((session, entry.number.0), key);
+            messages.push((entry.message, Operation::Remove(place)));
+        }
+        if let Some(scan) = self.group_backlog.holders.scan_mut(group, read.holder) {
+            // A scan ends with a read that takes nothing, which begins only after all moves are durable.
+            scan.after = chunk.after.or(last.filter(|_| !messages.is_empty()));
+            if scan.after.is_none() && !scan.has_changed {
+                self.release(group, read.holder);
             }
         }
-        entries
+        messages
     }
 
-    /// Subtracts the redispatched entries from the session's queue, and ends the read.
-    pub(crate) fn finish_read(&mut self, key: SessionKey, entries: &[(Record, Arc<Message>)]) {
-        let count = entries.len() as u64;
-        let bytes = entries.iter().map(|(_, it)| it.cost_bytes() as u64).sum();
+    /// Subtracts a redispatched entry from its session's queue.
+    fn uncount(&mut self, key: SessionKey, entry: &StoredEntry, is_sent: bool) {
         let clients = &mut *self.clients;
-        let disk = clients.sessions.get_mut(key);
-        let disk = disk.and_then(|it| it.disk.as_mut());
-        if let Some(disk) = disk.filter(|_| count > 0) {
-            clients.queued = clients.queued.saturating_sub(disk.entries().min(count));
-            disk.remove_entries(count, clients.store.quota_mut());
-            disk.bytes = disk.bytes.saturating_sub(bytes);
+        let Some(disk) = clients
+            .sessions
+            .get_mut(key)
+            .and_then(|it| it.disk.as_mut())
+        else {
+            return;
+        };
+        if is_sent {
+            let bytes = ENTRY_BYTES + part_bytes(&entry.message, 1);
+            disk.remove_inflight(bytes, clients.store.quota_mut());
+        } else {
+            clients.queued = clients.queued.saturating_sub(disk.entries().min(1));
+            disk.remove_entries(1, clients.store.quota_mut());
+            disk.bytes = disk.bytes.saturating_sub(entry.message.cost_bytes() as u64);
             disk.reset_trimming();
         }
-        if let Some(disk) = clients.disk_of(key) {
+    }
+
+    fn finish_read(&mut self, key: SessionKey) {
+        if let Some(disk) = self.clients.disk_of(key) {
             disk.cancel_page_read();
         }
-        clients.free_empty_stored_state(key);
+        self.clients.free_empty_stored_state(key);
+        self.clients.backpressure.recheck(key);
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_rules::{Event, EventKind};
 use shard_topics::{PendingRoute, TopicKey};
-use wire_message::{Instant, Message, MessageRef};
+use wire_message::{Instant, Message, MessageRef, Qos};
 
 use super::Ready;
 use crate::clients::describe;
@@ -16,6 +16,7 @@ use crate::engine::publish::rules::client_of;
 use crate::interface::Outputs;
 use crate::key::InternalKey;
 use crate::limits::PUMP_MESSAGES_MAX;
+use crate::metrics::Discard;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
 impl Engine {
@@ -94,7 +95,7 @@ impl Engine {
             .map(|dedup| Box::new(dedup.tag(&self.clients.store, now)));
         // The removal of the old copy must be in the same batch as the new one.
         self.clients.store.journal_mut().begin();
-        match self.route(&mut envelope, route.as_deref(), scope, now, out) {
+        match self.route_item(key, &mut envelope, route.as_deref(), scope, now, out) {
             Routed::Sent(any, mut waits) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match dedup {
@@ -131,6 +132,37 @@ impl Engine {
                 self.query_route(&topic, RouteWaiter::Internal(key), false, out);
             }
         }
+    }
+
+    /// Routes an item, to its preferred destination if a member is still connected there.
+    fn route_item(
+        &mut self,
+        key: InternalKey,
+        envelope: &mut Envelope<'_>,
+        pinned: Option<&PinnedRoute>,
+        scope: Scope,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Routed {
+        if let (Scope::Group(group), Some(pinned)) = (scope, pinned)
+            && let Some(to) = self.internal.items.get(key).and_then(|it| it.destination)
+            && let Some(route) = self.cluster.route_towards(pinned, group, to)
+        {
+            return self.send_on_route(envelope, &route, &[], scope, now, out);
+        }
+        let routed = self.route(envelope, pinned, scope, now, out);
+        let message = envelope.message();
+        if scope != Scope::All
+            && message.qos != Qos::AtMostOnce
+            && matches!(routed, Routed::Sent(false, _))
+        {
+            // The group has ended with the session of its last member.
+            let topic = message.topic.as_str();
+            self.clients
+                .counters
+                .discard(Discard::SessionEnded, 1, topic);
+        }
+        routed
     }
 
     /// Sends an outbox record to the partition of its group member.
@@ -196,7 +228,10 @@ impl Engine {
         let after = is_wanted.then(|| self.clients.take_for_redispatch(&offer, &message));
         if let Some(after) = after.flatten() {
             self.clients.counters.delivery_redispatched += 1;
-            if !self.outbox_writer().move_to_outbox(&message, group, &after)
+            if self
+                .outbox_writer()
+                .move_to_outbox(&message, group, &after)
+                .is_none()
                 && let Some(item) = self.internal.items.get_mut(key)
             {
                 item.after = after;

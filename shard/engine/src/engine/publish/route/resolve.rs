@@ -116,6 +116,9 @@ impl Engine {
 
     fn send_route(&mut self, waiter: RouteWaiter, pinned: &PinnedRoute, out: &mut Outputs) {
         match waiter {
+            RouteWaiter::Backlog { group, leaving } => {
+                self.backlog_handler().handle_route(group, leaving, pinned);
+            }
             RouteWaiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
                     connection.pending_mut().route = Some(Box::new(pinned.clone()));
