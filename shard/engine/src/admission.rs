@@ -34,6 +34,10 @@ impl Admission {
         Self { overload, flapping }
     }
 
+    pub(crate) fn set_overload(&mut self, settings: Option<OverloadSettings>) {
+        self.overload.configure(settings);
+    }
+
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
     #[inline]
     pub(crate) fn record_turn(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {

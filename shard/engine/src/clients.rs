@@ -5,6 +5,7 @@
 mod admission;
 mod alias;
 mod backpressure;
+mod generations;
 mod identity;
 mod park;
 
@@ -46,6 +47,7 @@ use wire_mqtt::{
 };
 
 use self::cluster_sessions::ClusterSessions;
+use self::generations::Generations;
 use crate::streams::Streams;
 
 use self::delivery_acl::FilteredSessions;
@@ -89,7 +91,9 @@ pub(crate) use self::timer::TimerId;
 /// A shard's connections and sessions, with the state that operations on them need.
 #[derive(Debug)]
 pub(crate) struct Clients {
+    /// The current settings.
     pub(crate) settings: Arc<Settings>,
+    pub(crate) generations: Generations,
     pub(crate) listeners: Listeners,
     admission: Admission,
     pub(crate) authorizer: Authorizer,
@@ -143,6 +147,7 @@ impl Clients {
             streams: Box::default(),
             fast: settings.allows_fast_path() && !rules.needs_general_path(),
             rules,
+            generations: Generations::new(Arc::clone(&settings)),
             listeners: Listeners::new(&settings.listeners),
             settings,
             seed,

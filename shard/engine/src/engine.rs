@@ -204,6 +204,7 @@ impl Engine {
 
     fn insert_connection(&mut self, mut connection: Connection, now: Instant) -> ConnectionKey {
         connection.zone = self.clients.listeners.of(connection.listener).zone;
+        connection.generation = self.clients.generations.acquire();
         let mqtt = self.clients.settings.zone(connection.zone);
         let due = connection.accepted_at + mqtt.connect_timeout;
         let key = self.clients.connections.insert(connection);

@@ -1,4 +1,4 @@
-//! An engine's settings: validated values, fixed at startup.
+//! An engine's settings: validated values, which [`crate::ControlInput::Settings`] replaces.
 
 mod listener;
 mod mqtt;
@@ -72,16 +72,12 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The settings of a zone.
-    ///
-    /// # Panics
-    ///
-    /// If the zone does not exist. Listeners refer only to zones of these settings.
+    /// The settings of a zone, or the global ones if this shard has not received the zone yet.
     #[must_use]
     #[inline]
     pub fn zone(&self, Zone(zone): Zone) -> &MqttSettings {
         match usize::from(zone).checked_sub(1) {
-            Some(position) => &self.zones[position],
+            Some(position) => self.zones.get(position).unwrap_or(&self.mqtt),
             None => &self.mqtt,
         }
     }

@@ -27,6 +27,7 @@ pub(crate) mod harness;
 mod hooks;
 mod limits;
 mod listeners;
+mod live_settings;
 mod long_work;
 mod members;
 mod mounts;

@@ -104,6 +104,11 @@ impl Retained {
         }
     }
 
+    /// Changes the limits. Messages above them stay, and may be replaced by ones that are no larger.
+    pub const fn set_limits(&mut self, limits: RetainedLimits) {
+        self.limits = limits;
+    }
+
     /// Number of messages, those that have expired and were not removed yet included.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -146,7 +151,7 @@ impl Retained {
             });
         }
         let bytes = self.bytes - old.unwrap_or(0) + message.cost_bytes();
-        if bytes > self.limits.bytes_max {
+        if bytes > self.limits.bytes_max && bytes > self.bytes {
             return Err(RetainedFull::Bytes {
                 limit: self.limits.bytes_max,
             });

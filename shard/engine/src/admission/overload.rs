@@ -73,6 +73,12 @@ impl Overload {
         }
     }
 
+    /// Changes the settings. If they disable protection, the next turn reports the end of an overload.
+    pub(super) fn configure(&mut self, settings: Option<OverloadSettings>) {
+        self.late = settings.map_or(self.late, |it| self.late.min(it.patience));
+        self.settings = settings;
+    }
+
     pub(super) const fn is_active(&self) -> bool {
         self.is_active
     }
@@ -86,7 +92,8 @@ impl Overload {
     #[inline]
     pub(super) fn record_turn(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         let Some(settings) = self.settings else {
-            return false;
+            self.late = Duration::ZERO;
+            return core::mem::take(&mut self.is_active);
         };
         let is_healthy = self.late.is_zero() && busy <= settings.delay_max;
         !is_healthy && self.update(&settings, busy, idle, now)

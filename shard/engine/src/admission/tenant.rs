@@ -47,8 +47,8 @@ impl Default for TenantSettings {
 #[derive(Debug, Default)]
 pub struct Tenant {
     settings: TenantSettings,
-    limiter: ConnectionLimiter,
-    subscriptions: AtomicU32,
+    limiter: Arc<ConnectionLimiter>,
+    subscriptions: Arc<AtomicU32>,
 }
 
 /// A client's connection slot in its tenant, released on drop.
@@ -68,6 +68,16 @@ impl Tenant {
         Self {
             settings,
             ..Self::default()
+        }
+    }
+
+    /// The same tenant with other limits for new clients. Both share their usage counters.
+    #[must_use]
+    pub fn with_settings(&self, settings: TenantSettings) -> Self {
+        Self {
+            settings,
+            limiter: Arc::clone(&self.limiter),
+            subscriptions: Arc::clone(&self.subscriptions),
         }
     }
 

@@ -8,6 +8,7 @@ use wire_message::Instant;
 use wire_mqtt::Version;
 
 use super::delivery_rate::DeliveryLimiter;
+use super::generations::Generation;
 use super::pending::{PendingPacket, Wait};
 use crate::access::{PeerAddress, TlsSuite};
 use crate::admission::{Cost, Rates, TenantPermit};
@@ -52,6 +53,8 @@ pub(crate) struct Connection {
     /// The cipher suite, if the connection has TLS.
     pub(crate) tls: Option<TlsSuite>,
     pub(crate) zone: Zone,
+    /// The settings that it was accepted with.
+    pub(crate) generation: Generation,
     pub(crate) version: Version,
     /// Whether shared encodings can be sent unchanged: no size limit, topic alias, mount point,
     /// rate limit or filtered subscription.
@@ -120,6 +123,7 @@ impl Connection {
             listener,
             tls: None,
             zone: Zone::default(),
+            generation: Generation::default(),
             version: Version::V311,
             plain: false,
             mounted: false,

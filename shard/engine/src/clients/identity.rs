@@ -5,6 +5,7 @@ use std::sync::Arc;
 use wire_message::ClientId;
 use wire_mqtt::Connect;
 
+use super::connection::Connection;
 use super::{Clients, Identity, Placeholders, rewrite_and_mount};
 use crate::access::{Certificate, Granted, Principal};
 use crate::key::ConnectionKey;
@@ -43,10 +44,11 @@ impl Clients {
     /// The effective filters of a client's auto-subscriptions, which are exempt from the ACL.
     pub(crate) fn auto_subscription_filters(
         &self,
+        connection: &Connection,
         placeholders: &Placeholders<'_>,
         mount: &str,
     ) -> Vec<String> {
-        let settings = &self.settings;
+        let settings = self.generations.of(connection.generation);
         let names = (placeholders.client, placeholders.username);
         let action = RewriteAction::Subscribe;
         let filters = settings.auto_subscribe.iter().map(|automatic| {

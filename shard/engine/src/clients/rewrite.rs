@@ -50,7 +50,8 @@ impl Clients {
             return true;
         };
         let mountpoint = &*self.listeners.of(connection.listener).mountpoint;
-        let (subscribed, rewrite) = (&self.settings.auto_subscribe, &self.settings.rewrite);
+        let settings = self.generations.of(connection.generation);
+        let (subscribed, rewrite) = (&settings.auto_subscribe, &settings.rewrite);
         if mountpoint.is_empty() && subscribed.is_empty() && rewrite.is_empty() {
             return true;
         }
@@ -115,7 +116,7 @@ impl Clients {
         action: RewriteAction,
     ) -> Result<EffectiveTopic<'t>, ReasonCode> {
         let mounted = |session: &Session| !session.mount().is_empty();
-        if self.settings.rewrite.is_empty() && !self.sessions.get(key).is_some_and(mounted) {
+        if !self.generations.has_rewrites() && !self.sessions.get(key).is_some_and(mounted) {
             return Ok(EffectiveTopic::Borrowed(topic));
         }
         match self.name(key, topic.as_str(), action) {
@@ -143,7 +144,8 @@ impl Clients {
             return Cow::Borrowed(text);
         };
         let client = (session.own_id(), session.username().unwrap_or(""));
-        let rules = &self.settings.rewrite;
+        let settings = session.connection.map(|it| self.settings_at(it));
+        let rules = &settings.unwrap_or(&self.settings).rewrite;
         if action == RewriteAction::Subscribe
             && let Some(text) = self.streams.catalog.canonical(text, session.mount())
         {

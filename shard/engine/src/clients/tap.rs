@@ -99,6 +99,10 @@ impl Tap {
         core::mem::replace(&mut self.state.set, set)
     }
 
+    pub(crate) const fn set_sparkplug_aware(&mut self, is_aware: bool) {
+        self.is_sparkplug_aware = is_aware;
+    }
+
     /// Whether there is any rule, or Sparkplug births are kept.
     #[inline]
     pub(crate) fn is_active(&self) -> bool {

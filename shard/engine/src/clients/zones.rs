@@ -8,16 +8,44 @@ use super::Clients;
 use crate::access::Granted;
 use crate::admission::Refused;
 use crate::key::{ConnectionKey, SessionKey};
-use crate::settings::{Durability, MqttSettings, Zone};
+use crate::settings::{Durability, MqttSettings, Settings, Zone};
 
 impl Clients {
-    /// The MQTT settings of a connection's zone.
+    /// Replaces the settings. Existing connections keep those of [`Self::settings_at`].
+    pub(crate) fn replace_settings(&mut self, settings: Arc<Settings>) {
+        self.admission.set_overload(settings.overload);
+        self.rules
+            .set_sparkplug_aware(settings.retained.is_sparkplug_aware);
+        self.generations.push(Arc::clone(&settings));
+        self.settings = settings;
+    }
+
+    /// The settings that a connection was accepted with.
+    #[inline]
+    pub(crate) fn settings_at(&self, key: ConnectionKey) -> &Arc<Settings> {
+        if self.generations.is_uniform() {
+            return &self.settings;
+        }
+        let connection = self.connections.get(key);
+        connection.map_or(&self.settings, |it| self.generations.of(it.generation))
+    }
+
+    /// The MQTT settings of a connection's zone, as they were when it was accepted.
     #[inline]
     pub(crate) fn mqtt_at(&self, key: ConnectionKey) -> &MqttSettings {
-        if self.settings.zones.is_empty() {
+        if self.generations.is_uniform() {
             return &self.settings.mqtt;
         }
-        self.settings.zone(self.zone_at(key))
+        self.settings_at(key).zone(self.zone_at(key))
+    }
+
+    /// The MQTT settings of a session's connection, or of its zone while it is offline.
+    pub(crate) fn mqtt_of_client(&self, key: SessionKey) -> &MqttSettings {
+        if self.generations.is_uniform() {
+            return &self.settings.mqtt;
+        }
+        let connection = self.connection_of(key);
+        connection.map_or_else(|| self.mqtt_of(key), |it| self.mqtt_at(it))
     }
 
     /// Acquires a connection slot in the client's zone and adds it to the grant.
@@ -50,7 +78,7 @@ impl Clients {
         connection.map_or(Zone::default(), |connection| connection.zone)
     }
 
-    /// The MQTT settings of a session's zone.
+    /// The current MQTT settings of a session's zone.
     pub(crate) fn mqtt_of(&self, key: SessionKey) -> &MqttSettings {
         let zone = self.sessions.get(key).map(|session| session.zone);
         self.settings.zone(zone.unwrap_or_default())

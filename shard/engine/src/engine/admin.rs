@@ -15,6 +15,7 @@ use crate::clients::{Authorized, Wait};
 use crate::interface::{AclTrigger, ControlInput, ControlOutput, ControlRequestId, Outputs};
 use crate::key::ConnectionKey;
 use crate::metrics::Gauges;
+use crate::settings::Settings;
 
 pub(crate) use self::query::QueryHandler;
 pub(crate) use self::trace::Tracer;
@@ -83,10 +84,18 @@ impl Engine {
                 self.apply_effects(id, effects, now, out);
             }
             ControlInput::Rules(set) => self.change_rules(set, out),
+            ControlInput::Settings(settings) => self.change_settings(settings, now),
             ControlInput::Streams(definitions) => self.declare_streams(&definitions, now, out),
             ControlInput::Trace(targets) => self.trace_handler().set_targets(targets),
             ControlInput::Report(id) => self.report(id, out),
         }
+    }
+
+    fn change_settings(&mut self, settings: Arc<Settings>, now: Instant) {
+        self.clients.replace_settings(settings);
+        self.reconfigure_retained(now);
+        self.update_tapped_topics();
+        self.clients.update_fast_path();
     }
 
     fn report(&self, id: ControlRequestId, out: &mut Outputs) {

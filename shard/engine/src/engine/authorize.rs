@@ -154,7 +154,7 @@ impl AclHandler<'_> {
         let Some(will) = connect.will.as_ref().filter(|_| is_restricted) else {
             return Authorization::ALL;
         };
-        let settings = self.clients.settings.clone();
+        let settings = self.clients.settings_at(key).clone();
         let names = (client.as_str(), connect.username.unwrap_or(""));
         let (_, topic) = split_prefix(will.topic.as_str());
         let mut topic = rewritten(&settings.rewrite, topic, RewriteAction::Publish, names);

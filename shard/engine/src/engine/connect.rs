@@ -61,7 +61,7 @@ impl Engine {
         let transport_info = transport_info.as_deref();
         let connect = normalized(connect);
         let connect = &transport_info.map_or(connect, |info| info.apply(&connect));
-        let settings = self.clients.settings.clone();
+        let settings = self.clients.settings_at(key).clone();
         let mqtt = settings.zone(self.clients.zone_at(key));
         let negotiated = match negotiate(connect, &mqtt.connect) {
             Ok(negotiated) => negotiated,

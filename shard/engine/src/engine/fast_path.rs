@@ -21,7 +21,7 @@ use self::normalize::Normalizer;
 use self::run::packets;
 use super::Engine;
 use super::publish::{Routed, Scope};
-use crate::clients::Clients;
+use crate::clients::{Clients, Connection};
 use crate::interface::{MemoryPressure, Outputs, simple_message};
 use crate::key::ConnectionKey;
 use crate::limits::LOOKAHEAD_PACKETS_MAX;
@@ -52,9 +52,22 @@ impl Settings {
 }
 
 impl Clients {
+    /// Removes a connection. The fast path may have been off because of its rewrite rules.
+    #[inline]
+    pub(crate) fn remove_connection(&mut self, key: ConnectionKey) -> Option<Connection> {
+        if self
+            .generations
+            .release(self.connections.get(key)?.generation)
+        {
+            self.update_fast_path();
+        }
+        self.connections.remove(key)
+    }
+
     /// Turns the fast path off while anything needs to see every publish.
     pub(crate) fn update_fast_path(&mut self) {
         self.fast = self.settings.allows_fast_path()
+            && !self.generations.has_rewrites()
             && !self.cluster.has_outbox()
             && self.memory.pressure() < MemoryPressure::Critical
             && !self.authorizer.is_traced()
@@ -267,7 +280,12 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<u32> {
         let connection = self.clients.connections.get(key)?;
-        let limits = &self.clients.settings.zone(connection.zone).connect;
+        let limits = &self
+            .clients
+            .generations
+            .of(connection.generation)
+            .zone(connection.zone)
+            .connect;
         let aliases = connection.aliases.as_ref();
         let topic_of = |alias| aliases?.inbound.get(alias, limits.topic_alias_max).ok();
         let bounds = (packets_max, limits.packet_bytes_max);

@@ -230,7 +230,7 @@ impl Engine {
             .clients
             .name(session, requested.text, RewriteAction::Subscribe);
         let mut subscription = requested.subscription;
-        let qos_max = self.clients.mqtt_of(session).connect.qos_max;
+        let qos_max = self.clients.mqtt_of_client(session).connect.qos_max;
         subscription.qos = subscription.qos.min(qos_max);
         let wall = self.info.clock.at(self.clients.now);
         let start = self
@@ -264,7 +264,7 @@ impl Engine {
         session: SessionKey,
         text: &'t str,
     ) -> Result<FilterTarget<'t>, ReasonCode> {
-        let mqtt = self.clients.mqtt_of(session);
+        let mqtt = self.clients.mqtt_of_client(session);
         // [v5 3.8.3-1], [v5 4.7.1-1], [v5 4.8.2-1]: malformed filters are rejected.
         let target = FilterTarget::parse(text).map_err(|_| ReasonCode::TopicFilterInvalid)?;
         let filter = target.filter();

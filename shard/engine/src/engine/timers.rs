@@ -153,7 +153,7 @@ impl Engine {
     /// What is due next for a connection, and when.
     fn connection_due(&self, key: ConnectionKey, now: Instant) -> Option<(Instant, Overdue)> {
         let connection = self.clients.connections.get(key)?;
-        let settings = &self.clients.settings;
+        let settings = self.clients.generations.of(connection.generation);
         if connection.session.is_none() {
             if let Some(until) = self.load_deadline(connection, now) {
                 return Some((until, Overdue::Load));

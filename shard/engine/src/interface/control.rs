@@ -24,7 +24,7 @@ use crate::access::{
 use crate::key::ConnectionKey;
 use crate::metrics::{Counters, Gauges, Latencies};
 use crate::rules::{RuleEffects, RuleReport, RuleSet};
-use crate::settings::StreamDefinition;
+use crate::settings::{Settings, StreamDefinition};
 
 /// The control plane's id for a request, returned in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -97,6 +97,9 @@ pub enum ControlInput {
     Release(Vec<(Number, Release)>),
     /// Replace the rule set.
     Rules(Arc<RuleSet>),
+    /// Replace the settings. A connection keeps its protocol limits, rewrite rules and automatic subscriptions. Zones must keep
+    /// their numbers, and the queue priorities and the tenant attribute must not change.
+    Settings(Arc<Settings>),
     /// Replace the streams and queues. One that is no longer listed is deleted with its messages.
     Streams(Arc<[StreamDefinition]>),
     /// Replace the trace targets. Matching packets are reported with [`ControlOutput::Traced`].

@@ -252,7 +252,11 @@ impl Clients {
         {
             let view = EventClient::new(session, Some(connection));
             let client = view.client();
-            let percent = self.settings.zone(connection.zone).keep_alive_percent;
+            let percent = self
+                .generations
+                .of(connection.generation)
+                .zone(connection.zone)
+                .keep_alive_percent;
             let connection = shard_rules::Connection {
                 keep_alive_s: connection.keep_alive.interval_s(percent),
                 session_expiry_s: session.expiry.interval_s(),

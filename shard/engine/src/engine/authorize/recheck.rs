@@ -247,9 +247,9 @@ impl RecheckHandler<'_> {
             grant: session.grant(),
         };
         let principal = session.who(connection, &clients.listeners);
-        let automatic = self
-            .clients
-            .auto_subscription_filters(&placeholders, session.mount());
+        let automatic =
+            self.clients
+                .auto_subscription_filters(connection, &placeholders, session.mount());
         let is_automatic = |id| {
             let subscription = self.filter_and_qos(key, id);
             subscription.is_some_and(|(text, _)| automatic.contains(&text))

@@ -277,7 +277,7 @@ impl Engine {
         session_present: bool,
         out: &mut Outputs,
     ) {
-        let settings = self.clients.settings.clone();
+        let settings = self.clients.settings_at(key).clone();
         let limits = &settings.zone(self.clients.zone_at(key)).connect;
         // [v5 4.12.0-5], [v5 4.12.0-6].
         let method = connect.properties.authentication_method;
@@ -309,7 +309,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let settings = self.clients.settings.clone();
+        let settings = self.clients.settings_at(key).clone();
         if settings.auto_subscribe.is_empty() {
             return;
         }

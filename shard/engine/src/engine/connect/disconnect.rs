@@ -154,7 +154,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(connection) = self.clients.connections.remove(key) else {
+        let Some(connection) = self.clients.remove_connection(key) else {
             return;
         };
         if !self.cluster.is_tunneled(key) {

@@ -46,7 +46,7 @@ impl Engine {
             self.clients.park(key, Wait::Room);
             return Step::Parked;
         }
-        let Some(connection) = self.clients.connections.remove(key) else {
+        let Some(connection) = self.clients.remove_connection(key) else {
             return Step::Gone;
         };
         self.rings.take_slot(home);

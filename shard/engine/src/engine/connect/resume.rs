@@ -93,15 +93,16 @@ impl ResumeHandler<'_> {
         let principal = self
             .clients
             .connecting_principal(key, connect, client, granted)?;
+        let connection = self.clients.connections.get(key)?;
         let placeholders = Placeholders {
             client: granted.own_id(client),
             username: connect.username.unwrap_or(""),
-            peer: self.clients.connections.get(key)?.peer.into(),
+            peer: connection.peer.into(),
             grant: granted.full.as_deref(),
         };
         let automatic = self
             .clients
-            .auto_subscription_filters(&placeholders, &mount);
+            .auto_subscription_filters(connection, &placeholders, &mount);
         for bits in self.clients.sessions.get(session)?.subscriptions.as_slice() {
             let id = SubscriptionId::from_bits(*bits);
             let index = SessionIndex(session.index());

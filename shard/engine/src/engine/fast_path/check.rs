@@ -86,7 +86,10 @@ impl Clients {
             return None;
         }
         let (first, size) = RawPublish::parse(input, connection.version)?;
-        let mqtt = self.settings.zone(connection.zone);
+        let mqtt = self
+            .generations
+            .of(connection.generation)
+            .zone(connection.zone);
         if first.retain != retain
             || size > mqtt.connect.packet_bytes_max
             || first.payload.len() >= SHARED_PAYLOAD_MIN

@@ -35,18 +35,24 @@ pub(crate) enum Excess {
 #[derive(Debug)]
 pub(crate) struct RetainedStore {
     pub(in crate::engine) messages: Retained,
+    /// When the next sweep is due. A timer that fires earlier is stale.
+    sweep_at: Instant,
     system: SystemRetained,
     search_budget: SearchBudget,
 }
 
+const fn limits(settings: &RetainedSettings) -> RetainedLimits {
+    RetainedLimits {
+        messages_max: settings.messages_max,
+        bytes_max: settings.bytes_max,
+    }
+}
+
 impl RetainedStore {
     pub(crate) fn new(settings: &RetainedSettings) -> Self {
-        let limits = RetainedLimits {
-            messages_max: settings.messages_max,
-            bytes_max: settings.bytes_max,
-        };
         Self {
-            messages: Retained::new(limits),
+            messages: Retained::new(limits(settings)),
+            sweep_at: Instant::ZERO,
             system: SystemRetained::default(),
             search_budget: SearchBudget::default(),
         }
@@ -296,14 +302,27 @@ impl Engine {
         Some(chunk)
     }
 
+    /// Applies changed limits and a shorter sweep interval.
+    pub(crate) fn reconfigure_retained(&mut self, now: Instant) {
+        let settings = &self.clients.settings.retained;
+        self.retained.messages.set_limits(limits(settings));
+        if now + settings.sweep_interval < self.retained.sweep_at {
+            self.arm_retained_sweep(now);
+        }
+    }
+
     /// Schedules the next sweep for expired retained messages.
     pub(crate) fn arm_retained_sweep(&mut self, now: Instant) {
         let at = now + self.clients.settings.retained.sweep_interval;
+        self.retained.sweep_at = at;
         self.clients.schedule(at, TimerId::Retained);
     }
 
     /// Removes expired retained messages, within a budget.
     pub(crate) fn sweep_retained(&mut self, now: Instant) {
+        if now < self.retained.sweep_at {
+            return;
+        }
         let mut expired = Vec::new();
         let retained = &mut self.retained.messages;
         let removed = retained.expire(now, TIMERS_PER_TURN_MAX, |message| {

@@ -63,9 +63,9 @@ impl QueryHandler<'_> {
             peer: connection.peer.into(),
             grant: session.grant(),
         };
-        let automatic = self
-            .clients
-            .auto_subscription_filters(&placeholders, session.mount());
+        let automatic =
+            self.clients
+                .auto_subscription_filters(connection, &placeholders, session.mount());
         let ids = session.subscriptions.as_slice();
         let (mut subscriptions, mut rest) = (Vec::new(), None);
         for bits in &ids[ids.partition_point(|id| *id < first)..] {
