@@ -122,6 +122,11 @@ impl<'a> Table<'a> {
         columns.any(|known| known.name == column)
     }
 
+    /// The titles of the columns that are ignored.
+    pub fn unknown_columns(&self) -> impl Iterator<Item = &str> {
+        self.header.unknown_columns()
+    }
+
     /// Adds a warning.
     pub fn warn(&mut self, line: usize, message: impl Into<String>) {
         let message = match self.warnings.len() {

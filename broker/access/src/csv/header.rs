@@ -88,8 +88,7 @@ impl Header {
             return Err(at(format!("the column `{name}` occurs twice")));
         }
         let mut warnings = header.skipped_rows(text);
-        let columns = header.names.iter().map(str::trim).zip(&header.columns);
-        for (name, _) in columns.filter(|(_, column)| column.is_none()) {
+        for name in header.unknown_columns() {
             let mut absent = known.iter().filter(|it| count(it.name) == 0);
             // Ignoring a misspelled condition would widen every rule.
             if let Some(meant) = absent.find(|it| resembles(name, it.name)) {
@@ -104,6 +103,11 @@ impl Header {
             return Err(at(format!("there is no column `{name}`")));
         }
         Ok((header, warnings))
+    }
+
+    pub(super) fn unknown_columns(&self) -> impl Iterator<Item = &str> {
+        let columns = self.names.iter().map(str::trim).zip(&self.columns);
+        columns.filter_map(|(name, column)| column.is_none().then_some(name))
     }
 
     /// Lines above the header that are as wide as a row, and so may be data instead of a title.

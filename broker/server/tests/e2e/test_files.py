@@ -91,8 +91,8 @@ def test_an_unusable_import_names_the_file_and_changes_nothing(start):
 
 
 def test_an_ignored_column_gets_a_warning(start):
-    ran = imported(start(BUILT_IN), "rules", "permission,action,topic,site\nallow,all,a,north\n")
-    warning = "skein: warning: import.csv: line 1: the unknown column `site` is ignored\n"
+    ran = imported(start(BUILT_IN), "rules", "username,permission,action,topic,notes\nu,allow,all,a,north\n")
+    warning = "skein: warning: import.csv: line 1: the unknown column `notes` is ignored\n"
     assert (ran.returncode, ran.stderr) == (0, warning)
 
 

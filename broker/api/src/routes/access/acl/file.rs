@@ -35,6 +35,22 @@ const COLUMNS: [Column; 12] = [
     Column::new("listener_re", Cells::Text),
 ];
 
+/// Columns that can't restrict a rule, and may be ignored in a table that has an owner column.
+const ANNOTATIONS: [&str; 12] = [
+    "comment",
+    "comments",
+    "created",
+    "created_at",
+    "description",
+    "id",
+    "note",
+    "notes",
+    "remark",
+    "remarks",
+    "updated_at",
+    "备注",
+];
+
 const NULL_OWNER: &str = "`username` or `clientid` is null: name the owner, or leave the field out \
     if the rules are for all clients";
 
@@ -117,6 +133,9 @@ impl Parser {
             Ok(table) => table,
             Err(error) => return self.add_error(error.line, &error.message),
         };
+        if let Err(why) = check_unknown_columns(&table) {
+            return self.add_error(table.header_line(), &why);
+        }
         // If only one owner column exists, an empty cell in it is probably a mistake.
         let has_one_owner = table.has("clientid") != table.has("username");
         while !self.should_stop()
@@ -221,6 +240,21 @@ impl Parser {
     const fn should_stop(&self) -> bool {
         self.errors.len() >= ERRORS_MAX || self.weight > DynamicAcl::RULES_MAX
     }
+}
+
+/// Refuses a column that may be an owner or a condition, because ignoring it would widen the rules.
+fn check_unknown_columns(table: &Table<'_>) -> Result<(), String> {
+    let has_owner = table.has("clientid") || table.has("username");
+    let is_harmless = |name: &str| has_owner && ANNOTATIONS.contains(&name.to_lowercase().as_str());
+    let Some(name) = table.unknown_columns().find(|name| !is_harmless(name)) else {
+        return Ok(());
+    };
+    let advice = if has_owner {
+        "it may be a condition; remove it, or rename it to `comment`"
+    } else {
+        "without it, the rules would apply to all clients; rename it to `username` or `clientid`, or remove it"
+    };
+    Err(format!("unknown column `{name}`: {advice}"))
 }
 
 /// Parses a row into a rule with its owner, and its weight.

@@ -148,6 +148,18 @@ fn errors_name_the_line_and_field() {
             "\ntopic,ip",
             "line 2: unknown column `ip`, did you mean `ipaddr`?",
         ),
+        (
+            "用户名,permission,action,topic",
+            "line 1: unknown column `用户名`: without it",
+        ),
+        (
+            "id,permission,action,topic",
+            "line 1: unknown column `id`: without it",
+        ),
+        (
+            "username,device,permission,action,topic",
+            "line 1: unknown column `device`: it may be a condition",
+        ),
         ("topic,permission", "line 1: there is no column `action`"),
         (
             "topic,permission,action,qos,qos",
