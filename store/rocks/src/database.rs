@@ -13,6 +13,7 @@ use tracing::error;
 
 use crate::AppendListener;
 use crate::view::View;
+use crate::write_hook::WriteHook;
 use crate::{Group, ReadError};
 
 /// Database options that an operator can configure.
@@ -51,6 +52,7 @@ pub struct Database {
     /// Whether the WAL has unsynced writes.
     pub(crate) has_unsynced: AtomicBool,
     pub(crate) on_append: OnceLock<AppendListener>,
+    pub(crate) write_hook: WriteHook,
     pub(crate) is_volatile: bool,
     _lock: Option<File>,
 }
@@ -74,6 +76,7 @@ impl Database {
             space_checked_ms: AtomicU64::new(0),
             has_unsynced: AtomicBool::new(false),
             on_append: OnceLock::new(),
+            write_hook: WriteHook::default(),
             is_volatile: false,
             _lock: lock,
         }

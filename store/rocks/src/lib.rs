@@ -49,6 +49,7 @@ mod sweeps;
 mod view;
 mod volatile;
 mod wal;
+mod write_hook;
 mod writer;
 mod yielding_read;
 
@@ -72,3 +73,4 @@ pub use stats::Stats;
 pub use store::{Settings, Store};
 pub use view::ReadError;
 pub use wal::LogDamage;
+pub use write_hook::WriteCallback;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use store_model::{BufferKey, Number, StoreState, VisitBuffer};
-use store_rocks::{AppendListener, Store};
+use store_rocks::{AppendListener, Store, WriteCallback};
 
 use super::StoreMetrics;
 use super::metrics::metrics;
@@ -81,6 +81,14 @@ impl StoreHandle {
             store.on_append(listener);
             store.first_position()
         })
+    }
+
+    /// See [`Store::before_client_data`].
+    pub fn before_client_data(&self, callback: WriteCallback) {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(store) = store.as_ref() {
+            store.before_client_data(callback);
+        }
     }
 
     /// Whether the store holds replicated partitions. May block on disk I/O.
