@@ -290,6 +290,13 @@ fn is_open(path: &str, address: Option<IpAddr>, metrics_for: &[IpNet]) -> bool {
         || METRICS_ROUTES.contains(&path) && address.is_some_and(is_known)
 }
 
+/// Whether a change through this route is about the built-in users, ACL rules or bans.
+fn changes_database(path: &str) -> bool {
+    path.starts_with("/api/v5/banned")
+        || path.contains("/authentication/") && path.contains("users")
+        || path.contains("/authorization/sources/built_in_database/")
+}
+
 /// Runs the handler if the caller's role and scopes allow the route.
 async fn run_authorized(caller: &Caller, path: &str, request: Request, next: Next) -> Response {
     let role = caller.role;
@@ -324,6 +331,9 @@ async fn run_audited(
     let target = target[..target.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
     let response = run_authorized(&caller, path, request, next).await;
     let (key, status) = (&caller.name, response.status());
+    if status.is_success() && changes_database(path) {
+        auth.broker.hold_restore().await;
+    }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     let result = if status.is_success() {
         "success"

@@ -196,6 +196,7 @@ fn node_management() -> OpenApiRouter<BrokerHandle> {
     configs::history::routes()
         .routes(routes!(configs::list_config, configs::change_config))
         .routes(routes!(configs::list_pending_config))
+        .routes(routes!(configs::overrides::list_overrides))
         .routes(routes!(schema::list_config_keys))
         .routes(routes!(certificates::list_certificates))
         .routes(routes!(certificates::inspect_certificates))

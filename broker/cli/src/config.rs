@@ -9,7 +9,7 @@ use crate::config_diff::config_diff;
 use crate::config_history::{history, rollback};
 use crate::config_migrate::config_migrate;
 use crate::config_reset::config_reset;
-use crate::config_show::show;
+use crate::config_show::{get, show};
 use crate::{BrokerArguments, ConfigCommand, Outcome, StartCheck, config_check};
 
 /// Runs `skein config`.
@@ -26,7 +26,7 @@ pub fn config(
 ) -> io::Result<Outcome> {
     let done = match command {
         ConfigCommand::Check { file } => return config_check(file, environment, start_check, out),
-        ConfigCommand::Diff { broker } => match config_diff(broker, environment, out) {
+        ConfigCommand::Diff { broker } => match config_diff(broker, environment, out, errors) {
             Ok(0) => Ok(()),
             Ok(_) => return Ok(Outcome::Refused),
             Err(error) => Err(error),
@@ -35,12 +35,19 @@ pub fn config(
             let written = out.write_all(broker_config::EXAMPLE.as_bytes());
             return written.map(|()| Outcome::Done);
         }
+        ConfigCommand::Get { name, broker } => {
+            Broker::of(broker, environment).and_then(|api| get(&api, name, broker.json, out))
+        }
         ConfigCommand::History { broker } => {
             Broker::of(broker, environment).and_then(|api| history(&api, broker.json, out))
         }
         ConfigCommand::Migrate(arguments) => {
             return config_migrate(arguments, environment, start_check, out, errors);
         }
+        ConfigCommand::Reload { broker } => Broker::of(broker, environment).and_then(|api| {
+            let response = api.request("PUT", "/api/v5/config/reload", "")?;
+            Ok(report(&response, broker.json, out)?)
+        }),
         ConfigCommand::Rollback {
             to,
             dry_run,

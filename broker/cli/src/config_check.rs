@@ -48,8 +48,8 @@ pub fn config_check(
             "warning: Skein ignores EMQX's variables {names}; {advice}"
         )?;
     }
-    let found = match broker_config::load_effective(Some(file), environment) {
-        Ok(loaded) => start_check(&loaded.config),
+    let loaded = match broker_config::load_effective(Some(file), environment) {
+        Ok(loaded) => loaded,
         Err(error) => {
             writeln!(out, "{error}")?;
             if let Some(hint) = broker_migrate::migration_hint(file) {
@@ -58,7 +58,14 @@ pub fn config_check(
             return Ok(Outcome::Refused);
         }
     };
+    let found = start_check(&loaded.config);
     let file = file.display();
+    for overridden in &loaded.overrides {
+        writeln!(out, "{file}: warning: {overridden}")?;
+    }
+    for warning in &loaded.warnings {
+        writeln!(out, "{}: warning: {}", warning.origin, warning.message)?;
+    }
     for warning in &found.warnings {
         writeln!(out, "{file}: warning: {warning}")?;
     }
@@ -68,6 +75,10 @@ pub fn config_check(
     if !found.errors.is_empty() {
         return Ok(Outcome::Refused);
     }
-    writeln!(out, "{file}: no mistakes")?;
+    if loaded.overrides.is_empty() {
+        writeln!(out, "{file}: no mistakes")?;
+    } else {
+        writeln!(out, "{file}: no mistakes, but not all values are in force")?;
+    }
     Ok(Outcome::Done)
 }

@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 use crate::BrokerArguments;
 use crate::broker::{Broker, CliError, default_config};
 
-/// Prints the values that differ, and returns their number.
+/// Prints the values that differ, and returns their number. Overridden values get a warning.
 pub(crate) fn config_diff(
     arguments: &BrokerArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
+    errors: &mut dyn Write,
 ) -> Result<usize, CliError> {
     let environment: Vec<_> = environment.into_iter().collect();
     let broker = Broker::of(arguments, environment.iter().cloned())?;
@@ -40,6 +41,13 @@ pub(crate) fn config_diff(
                     origin(value)
                 )?;
             }
+        }
+    }
+    for overridden in &loaded.overrides {
+        if arguments.json {
+            writeln!(errors, "skein: warning: {overridden}")?;
+        } else {
+            writeln!(out, "warning: {overridden}")?;
         }
     }
     Ok(differences.len())

@@ -1,4 +1,4 @@
-//! `skein config show`.
+//! `skein config show` and `skein config get`.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -71,6 +71,35 @@ pub fn config_show(
     }
     let row = |Effective { path, text, origin }| [path, text, origin.to_string()];
     write(&values.into_iter().map(row).collect::<Vec<_>>(), out)
+}
+
+/// Prints the bare value of a key, or the rows of a section or list.
+pub(crate) fn get(
+    broker: &Broker,
+    name: &str,
+    json: bool,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let values = broker.read("/api/v5/configs")?;
+    let is_selected = |value: &&Value| {
+        let rest = value["key"].as_str().and_then(|key| key.strip_prefix(name));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+    };
+    let values = values.as_array().into_iter().flatten();
+    let selected: Vec<_> = values.filter(is_selected).collect();
+    match selected.as_slice() {
+        [] => {
+            let why = format!("there is no key `{name}`; `skein config show` lists all keys");
+            return Err(CliError::Refused(why));
+        }
+        all if json => all.iter().try_for_each(|it| writeln!(out, "{it}"))?,
+        [one] if one["key"] == name => match one["value"].as_str() {
+            Some(text) => writeln!(out, "{text}")?,
+            None => writeln!(out, "{}", one["value"])?,
+        },
+        all => _ = write(&all.iter().copied().map(row).collect::<Vec<_>>(), out)?,
+    }
+    Ok(())
 }
 
 /// The key, value and origin of an API entry.

@@ -14,7 +14,7 @@ use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
 use crate::{FileSnapshot, Finding, KEYS_MAX, Key, Origin, limits};
 
-static COLLECTIONS: LazyLock<Vec<Key>> = LazyLock::new(collections);
+pub(crate) static COLLECTIONS: LazyLock<Vec<Key>> = LazyLock::new(collections);
 
 /// The file in `node.data_dir` that stores run-time changes.
 pub const CHANGES_FILE: &str = "changes.json";
@@ -173,11 +173,11 @@ impl Changes {
     pub fn prune(&mut self, written: &FileSnapshot) {
         let is_needless = |key: &String| {
             let path = segments(key).unwrap_or_default();
-            let is_in_file = written.0.as_ref().is_some_and(|file| file.contains(&path));
-            let mut sections = key.match_indices('.').map(|(at, _)| &key[..at]);
-            !is_in_file
-                && is_document(&path, &COLLECTIONS)
-                && !sections.any(|section| self.0.contains_key(section))
+            let is_in_file = written
+                .0
+                .as_ref()
+                .is_some_and(|file| file.at(&path).is_some());
+            !is_in_file && is_document(&path, &COLLECTIONS) && !self.encloses(key)
         };
         let deleted = self.0.iter().filter(|(_, change)| change.value == "null");
         let needless = deleted.map(|(key, _)| key).filter(|key| is_needless(key));
@@ -272,7 +272,7 @@ fn overrides(value: &Node, path: &[String]) -> bool {
 }
 
 /// Splits a key into segments. A segment that contains a dot is quoted.
-fn segments(path: &str) -> Option<Vec<String>> {
+pub(crate) fn segments(path: &str) -> Option<Vec<String>> {
     let (mut segments, mut rest) = (Vec::new(), path.trim());
     loop {
         let (name, after) = if rest.starts_with('"') {

@@ -18,8 +18,8 @@ use crate::section::{
 use crate::section::{DashboardConfig, PrometheusConfig, QueuesConfig, StreamsConfig};
 use crate::section::{ExhookConfig, PluginsConfig, RuleEngineConfig, SchemaRegistryConfig};
 use crate::{
-    CHANGES_FILE, Changes, Effective, FileSnapshot, Finding, Key, LoadError, Origin,
-    TypedDocuments, check, environment, read,
+    CHANGES_FILE, Changes, Effective, FileSnapshot, Finding, Key, LoadError, Origin, Override,
+    TypedDocuments, check, environment, read, warnings,
 };
 
 section! {
@@ -125,6 +125,10 @@ pub struct Loaded {
     pub written: FileSnapshot,
     /// The authenticators and ACL sources as they were written.
     pub access_lists: AccessLists,
+    /// The values of the file that run-time changes override.
+    pub overrides: Vec<Override>,
+    /// Valid values that may be mistakes.
+    pub warnings: Vec<Finding>,
 }
 
 /// Reads the built-in defaults, then `file` over them, then the variables of `environment` over both.
@@ -243,8 +247,11 @@ fn read_all(
     let mut config = Config::read(fields, &mut decoder);
     config.gather_listeners();
     findings.append(&mut decoder.findings);
+    decoder.warnings.extend(warnings::of_documents(&config));
     let values = decoder.values;
     let loaded = Loaded {
+        overrides: changes.overrides(&written),
+        warnings: decoder.warnings,
         config,
         values,
         written,

@@ -8,6 +8,7 @@ use crate::node::{Content, Node};
 use crate::secrets::{is_private_key, is_quotable};
 use crate::suggest::{TYPO_EDITS, nearest, same_name_elsewhere};
 use crate::value::{Value, literal};
+use crate::warnings::missing_unit;
 use crate::{Effective, Finding, Key, Origin, REDACTED};
 
 /// The current key path, and the effective values and errors collected so far.
@@ -16,6 +17,7 @@ pub(crate) struct Decoder {
     known: Vec<Key>,
     pub(crate) findings: Vec<Finding>,
     pub(crate) values: Vec<Effective>,
+    pub(crate) warnings: Vec<Finding>,
 }
 
 impl Decoder {
@@ -26,6 +28,7 @@ impl Decoder {
             known,
             findings: Vec::new(),
             values: Vec::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -73,6 +76,21 @@ impl Decoder {
         let finding = |problem| Finding::new(origin, format!("`{path}`: {problem}"));
         self.findings.extend(problem.map(finding));
         self.accept_text(literal(&text), origin);
+    }
+
+    /// Warns if the duration at the current path has no unit.
+    pub(crate) fn check_unit(&mut self, node: &Node) {
+        let Content::Scalar(scalar) = &node.content else {
+            return;
+        };
+        let warning = |path: &str| missing_unit(path, &scalar.raw, &node.origin);
+        // A zone inherits global values, whose warnings need not be repeated.
+        let global = self.path.get(2..).filter(|_| self.path[0] == "zones");
+        let global = global.and_then(|path| warning(&path.join(".")));
+        if global.is_none_or(|it| !self.warnings.contains(&it)) {
+            let own = warning(&self.path());
+            self.warnings.extend(own);
+        }
     }
 
     /// The last segment of the current path.

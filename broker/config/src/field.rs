@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::decoder::Decoder;
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node, Scalar};
-use crate::value::{Value, lacks_required_unit};
+use crate::value::{Interval, Value, lacks_required_unit};
 use crate::{Key, Origin};
 
 /// A type that can be the value of a key.
@@ -83,6 +83,9 @@ impl<T: Value> Field for T {
                 })
             };
             if let Some(value) = value.filter(inside) {
+                if T::kind().starts_with(Interval::SYNTAX) {
+                    decoder.check_unit(&node);
+                }
                 decoder.accept(&value, &node.origin);
                 return value;
             }

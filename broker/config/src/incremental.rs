@@ -68,6 +68,7 @@ fn try_load(
     let mut reused: BTreeMap<_, _> = reused.into_iter().collect();
     rules.append(&mut reused);
     list_rules(&mut loaded)?;
+    loaded.overrides = changes.overrides(written);
     Some(loaded)
 }
 

@@ -38,10 +38,72 @@ pub(crate) struct Declaration {
     pub(crate) applies: Applies,
 }
 
+/// Why keys need a restart, by prefix. The first match applies.
+const RESTART_REASONS: [(&str, &str); 14] = [
+    ("api.", "The HTTP server is built at startup."),
+    (
+        "authentication_settings.",
+        "The authentication threads are set up at startup.",
+    ),
+    ("cluster.", "The node joins its cluster with this value."),
+    ("dashboard.", "The HTTP server is built at startup."),
+    ("node.data_dir", "The store is opened with this value."),
+    ("node.name", "The node joins its cluster with this value."),
+    ("node.rack", "The node joins its cluster with this value."),
+    ("node.role", "The node joins its cluster with this value."),
+    ("node.", "Threads and memory are assigned at startup."),
+    (
+        "opentelemetry.",
+        "The log exporter starts before the broker.",
+    ),
+    ("rule_engine.", "The jq workers are set up at startup."),
+    ("shutdown.", "The shards are started with this value."),
+    ("store.", "The store is opened with this value."),
+    (
+        "tenants.",
+        "Existing sessions are bound to their tenant and its quotas.",
+    ),
+];
+
+/// Why a change of this key waits for a restart; `None` if it does not.
+#[must_use]
+pub fn restart_reason(path: &str) -> Option<&'static str> {
+    if path.ends_with("mqtt.mqueue_priorities") || path.ends_with("mqtt.mqueue_default_priority") {
+        Some("Existing queues are ordered by priority.")
+    } else if path == "authorization.include_mountpoint" {
+        Some("It changes the meaning of every ACL rule.")
+    } else if path == "broker.route_cache_size" {
+        Some("The shards are started with this value.")
+    } else if is_applied_on_reload(path) {
+        None
+    } else {
+        let found = RESTART_REASONS
+            .iter()
+            .find(|(prefix, _)| path.starts_with(prefix));
+        Some(found.map_or("It is read only at startup.", |(_, reason)| reason))
+    }
+}
+
 /// Whether a change of this key takes effect without a restart.
 #[must_use]
 pub fn is_reloadable(path: &str) -> bool {
+    restart_reason(path).is_none()
+}
+
+fn is_applied_on_reload(path: &str) -> bool {
     let sections = [
+        "alarms.",
+        "auto_subscribe.",
+        "broker.",
+        "delayed.",
+        "flapping_detect.",
+        "log.",
+        "mqtt.",
+        "overload_protection.",
+        "retainer.",
+        "rewrite",
+        "sys_topics.",
+        "zones.",
         "listeners.",
         "gateway.",
         "api.keys.",
@@ -55,7 +117,6 @@ pub fn is_reloadable(path: &str) -> bool {
         "authorization.",
         "banned.",
         "slow_subs.",
-        "mqtt.client_attrs_init[",
         "cluster.seeds",
         "cluster.tls.",
         "rule_engine.rules.",
@@ -71,15 +132,14 @@ pub fn is_reloadable(path: &str) -> bool {
     ];
     let keys = [
         "api.key_file",
-        "log.level",
         "authentication",
         "authentication_settings.allow_anonymous",
-        "mqtt.client_attrs_init",
         "node.weight",
         "opentelemetry.cacertfile",
         "opentelemetry.endpoint",
         "opentelemetry.headers",
         "opentelemetry.trace_topics",
+        "store.durability",
     ];
     sections.iter().any(|section| path.starts_with(section)) || keys.contains(&path)
 }

@@ -27,6 +27,7 @@ mod limits;
 mod locations;
 mod node;
 mod origin;
+mod overrides;
 mod read;
 mod reference;
 mod secrets;
@@ -36,6 +37,7 @@ mod snapshot;
 mod streams;
 mod suggest;
 pub mod value;
+mod warnings;
 
 pub use access_lists::AccessLists;
 pub use changes::{
@@ -52,9 +54,10 @@ pub use files::{takes_file, takes_pem};
 pub use finding::{Finding, LoadError};
 pub use incremental::load_incremental;
 pub use json::json_of;
-pub use key::{Applies, Key, is_reloadable};
+pub use key::{Applies, Key, is_reloadable, restart_reason};
 pub use limits::KEYS_MAX;
 pub use origin::Origin;
+pub use overrides::Override;
 pub use read::{open_regular, read_regular_text, read_text, text_of};
 pub use reference::reference_page;
 pub use secrets::{REDACTED, for_viewer, redacted, restore_secrets, scrubbed};

@@ -237,6 +237,7 @@ impl Walk<'_> {
         ) {
             self.next += 1;
         }
+        let is_on_next_line = self.kind() == TokenKind::Newline;
         self.skip_newlines();
         loop {
             match self.kind() {
@@ -249,6 +250,13 @@ impl Walk<'_> {
                     self.next += 1;
                 }
                 TokenKind::LBracket => self.list(),
+                TokenKind::Equals | TokenKind::PlusEquals if is_on_next_line => {
+                    let origin = self.locations.at(prefix).unwrap_or_else(|| self.origin());
+                    let key = prefix.join(".");
+                    let message = format!("`{key}` has no value; write `\"\"` for an empty one");
+                    self.locations.findings.push(Finding::new(&origin, message));
+                    self.next += 1;
+                }
                 TokenKind::Equals | TokenKind::PlusEquals => {
                     self.report("an equals sign inside a value; put the value in quotes");
                     self.next += 1;

@@ -71,14 +71,27 @@ impl Node {
         }
     }
 
-    /// Whether a value exists at the relative `path`.
-    pub(crate) fn contains(&self, path: &[String]) -> bool {
+    /// The value at the relative `path`.
+    pub(crate) fn at(&self, path: &[String]) -> Option<&Self> {
         match (&self.content, path) {
-            (_, []) => true,
-            (Content::Object(fields), [name, rest @ ..]) => {
-                fields.get(name).is_some_and(|node| node.contains(rest))
+            (_, []) => Some(self),
+            (Content::Object(fields), [name, rest @ ..]) => fields.get(name)?.at(rest),
+            (Content::List(_) | Content::Scalar(_), _) => None,
+        }
+    }
+
+    /// Whether both are equal, apart from origins and quoting.
+    pub(crate) fn has_value_of(&self, other: &Self) -> bool {
+        match (&self.content, &other.content) {
+            (Content::Scalar(one), Content::Scalar(other)) => one.raw == other.raw,
+            (Content::List(one), Content::List(other)) => {
+                one.len() == other.len() && one.iter().zip(other).all(|(a, b)| a.has_value_of(b))
             }
-            (Content::List(_) | Content::Scalar(_), _) => false,
+            (Content::Object(one), Content::Object(other)) => {
+                let mut pairs = one.values().zip(other.values());
+                one.keys().eq(other.keys()) && pairs.all(|(a, b)| a.has_value_of(b))
+            }
+            (Content::List(_) | Content::Object(_) | Content::Scalar(_), _) => false,
         }
     }
 

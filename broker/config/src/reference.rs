@@ -2,7 +2,7 @@
 
 use core::fmt::Write as _;
 
-use crate::{Applies, Key, keys};
+use crate::{Key, keys, restart_reason};
 
 const INTRODUCTION: &str = "# Configuration
 
@@ -39,10 +39,9 @@ running broker, or if none responds, those that it would start with.
 
 In a key, `<name>` or `<id>` is a name that you choose and `[]` is an item of a list. A substitution
 `${...}` sees the file, what it includes, and the environment, but not the defaults.
-A duration without a unit is in milliseconds. Nonzero expiry times, retention periods, lifetimes and `cluster.recover_after` need a unit.
+A duration without a unit is in milliseconds, and causes a warning. Nonzero expiry times, retention periods, lifetimes and `cluster.recover_after` need a unit.
 A key that takes a PEM file also takes [the PEM text](listeners.md#inline-certificates).
-A change takes effect when the broker starts, except where the description says otherwise, and except for
-[listeners](listeners.md#reload-listeners-without-a-restart), which are reloaded on SIGHUP.
+A [change](operating.md#configuration-changes) applies while the broker runs, unless the key is marked **Restart**.
 
 ## Configuration limits
 
@@ -97,11 +96,8 @@ fn write_row(page: &mut String, key: &Key) {
         .as_ref()
         .map(|range| format!("; {range}"))
         .unwrap_or_default();
-    let applies = match key.applies {
-        Applies::AtStart => "",
-        Applies::AtReload => " Reloaded on SIGHUP.",
-        Applies::AtRunTime => " Takes effect at run time.",
-    };
+    let applies = restart_reason(&key.path).map(|reason| format!(" **Restart:** {reason}"));
+    let applies = applies.unwrap_or_default();
     let Key {
         path, kind, about, ..
     } = key;

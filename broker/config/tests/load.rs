@@ -252,7 +252,11 @@ fn syntax_errors_are_reported_with_their_line() {
         ),
         (
             "node.name =\nmqtt.max_inflight = 3",
-            "skein.conf:2: an equals sign inside a value",
+            "skein.conf:1: `node.name` has no value",
+        ),
+        (
+            "node.name = a=b",
+            "skein.conf:1: an equals sign inside a value",
         ),
         ("a = \"open\nb = 1", "skein.conf:1: unterminated string"),
         (

@@ -11,3 +11,4 @@ mod load;
 mod reference;
 mod secrets;
 mod settings;
+mod warnings;

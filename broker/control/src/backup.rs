@@ -2,7 +2,9 @@
 
 mod archives;
 mod checkpoints;
+mod schedule;
 
 pub use self::archives::{Archive, ArchiveError, restore_scheduled_archive};
 pub(crate) use self::archives::{Archives, HISTORY_FILE};
 pub use self::checkpoints::{Checkpoint, CheckpointError, Checkpoints};
+pub use self::schedule::PendingRestore;

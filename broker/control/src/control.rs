@@ -8,9 +8,8 @@ use std::time::SystemTime;
 
 use axum::Router;
 use broker_access::Policy;
-use broker_config::Effective;
-use shard_engine::{AdminQuery, SlowSettings};
-use shard_engine::{Discard, Discards};
+use broker_config::{Effective, Override};
+use shard_engine::{AdminQuery, Discard, Discards, Settings, SlowSettings};
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreHandle};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -23,7 +22,7 @@ use crate::admin::{
 use crate::backup::{Archives, Checkpoints};
 use crate::cluster::{Cluster, ClusterError, ClusterStart, ClusterTls, Discovery};
 use crate::http::{self, CorsPolicy};
-use crate::monitoring::{Alarms, MetricHistory, MonitoringSettings};
+use crate::monitoring::{AlarmLimits, Alarms, MetricHistory, MonitoringSettings};
 use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
 use crate::tasks::{publisher, sampler, warnings};
@@ -144,14 +143,14 @@ impl Control {
             reload: settings.reload,
             config: RwLock::new(Arc::new([])),
             pending_config: RwLock::default(),
+            overrides: RwLock::default(),
+            sys_publishers: Mutex::default(),
             configuration: Configuration::new(data_dir),
             cluster: OnceLock::new(),
         }));
-        publisher::start(
-            &shared,
-            settings.sys_heartbeat_interval,
-            settings.sys_msg_interval,
-        );
+        let heartbeat = settings.sys_heartbeat_interval;
+        publisher::start(&shared, heartbeat, settings.sys_msg_interval);
+        shared.archives.schedule.watch(shared.store.as_ref());
         warnings::start(&shared);
         sampler::start(&shared);
         let broker = BrokerHandle::new(Arc::clone(&shared));
@@ -202,6 +201,32 @@ impl Control {
             (key.clone(), value.cloned())
         };
         *write_locked(&self.shared.pending_config) = keys.iter().map(with_value).collect();
+    }
+
+    /// Records the overridden values of the file, and raises an alarm while any is about access control.
+    pub fn set_overrides(&self, overrides: Vec<Override>) {
+        let access = overrides.iter().filter(|it| it.is_access_control());
+        let access: Vec<_> = access.map(ToString::to_string).collect();
+        let message = (!access.is_empty()).then(|| access.join(". "));
+        self.shared
+            .alarms
+            .set_external("access_config_overridden", message);
+        *write_locked(&self.shared.overrides) = overrides;
+    }
+
+    /// Replaces the shards' settings, and waits until each shard has them or has timed out.
+    pub async fn change_settings(&self, settings: Arc<Settings>) {
+        self.shared.dispatcher.change_settings(settings).await;
+    }
+
+    /// Replaces the alarm thresholds.
+    pub fn set_alarm_limits(&self, limits: AlarmLimits) {
+        self.shared.alarms.set_limits(limits);
+    }
+
+    /// Replaces the intervals of `$SYS` heartbeats and metrics; `None` disables them.
+    pub fn set_sys_intervals(&self, heartbeat: Option<Duration>, metrics: Option<Duration>) {
+        publisher::start(&self.shared, heartbeat, metrics);
     }
 
     /// Replaces the tasks that push metrics and spans, and aborts the previous ones.

@@ -41,7 +41,8 @@ pub use admin::{
     values_of,
 };
 pub use backup::{
-    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, restore_scheduled_archive,
+    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, PendingRestore,
+    restore_scheduled_archive,
 };
 pub use broker_consensus::Values;
 pub use clock::wall_time;

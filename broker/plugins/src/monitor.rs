@@ -18,7 +18,7 @@ use crate::{Extensions, Installed, ServerStatus};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a plugin's alarm outlasts its last failure.
+/// How long an alarm outlasts the last failed call.
 const ALARM_TIME: Duration = Duration::from_mins(1);
 
 /// Polls the extensions for logs and failures. Sleeps while none runs.
@@ -40,7 +40,14 @@ pub(crate) async fn watch(broker: BrokerHandle, mut extensions: watch::Receiver<
             let message = format!("The ExHook server `{name}` is not connected: {reason}");
             Some((format!("exhook:{name}"), message))
         });
-        let alarms: BTreeMap<_, _> = of_plugins.chain(of_servers).collect();
+        let unfiltered = current.enabled_servers().filter_map(|server| {
+            let (name, at) = (&server.settings.name, (*lock(&server.bypassed_at))?);
+            (at.elapsed() < ALARM_TIME).then(|| {
+                let message = format!("Messages pass unfiltered, because calls of the ExHook server `{name}` fail; `refuse_publish_on_failure` would refuse them");
+                (format!("exhook_unfiltered:{name}"), message)
+            })
+        });
+        let alarms: BTreeMap<_, _> = of_plugins.chain(of_servers).chain(unfiltered).collect();
         for name in raised.keys().filter(|name| !alarms.contains_key(*name)) {
             broker.set_alarm(name, None);
         }

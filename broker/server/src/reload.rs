@@ -2,6 +2,7 @@
 
 mod accounts;
 mod changes;
+mod engine_settings;
 mod layers;
 mod report;
 mod requests;
@@ -26,14 +27,15 @@ use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
+pub(crate) use self::engine_settings::EngineSettings;
 use self::report::{Report, changed_listeners};
 use crate::access::Access;
 use crate::api_keys::ApiKeys;
-use crate::listeners::plans;
 use crate::ocsp::OcspFetcher;
 use crate::revocation_lists::CrlFetcher;
+use crate::run::alarm_limits;
 use crate::transports::{Certificates, POLL_INTERVAL, transports};
-use crate::{access, cluster, environment, startup_log, telemetry};
+use crate::{access, cluster, environment, logging, startup_log, telemetry};
 
 /// The reloadable state of a running broker.
 pub(crate) struct Reload {
@@ -47,6 +49,7 @@ pub(crate) struct Reload {
     written: FileSnapshot,
     /// The configuration last applied, including values that wait for a restart.
     config: Config,
+    engine: EngineSettings,
     /// Authentication, authorization and bans.
     access: Access,
     api_keys: ApiKeys,
@@ -81,7 +84,7 @@ impl Reload {
         file: Option<&Path>,
         loaded: &Loaded,
         (access, api_keys, certificates): (Access, ApiKeys, Certificates),
-        (listeners, integration): (Option<Listeners>, Integration),
+        (listeners, engine, integration): (Option<Listeners>, EngineSettings, Integration),
     ) -> Self {
         api_keys.live.set_access_lists(loaded.access_lists.clone());
         Self {
@@ -90,6 +93,7 @@ impl Reload {
             log_level: loaded.config.log.level.to_string(),
             written: loaded.written.clone(),
             config: loaded.config.clone(),
+            engine,
             access,
             api_keys,
             certificates,
@@ -153,21 +157,14 @@ impl Reload {
 
     /// Keeps the running values of sections that need a restart, and reports what changed.
     fn reconcile(&self, config: Config, values: &[Effective]) -> anyhow::Result<(Config, Report)> {
-        // Zones and the data directory are fixed at startup.
-        let (node, zones) = (self.config.node.clone(), self.config.zones.clone());
-        let weight = config.node.weight;
-        let node = NodeConfig { weight, ..node };
-        let unknown = config.listening().find(|listener| {
-            let zone = &listener.config.zone;
-            !zone.is_empty() && !zones.0.contains_key(zone)
-        });
-        if let Some(listener) = unknown {
-            let path = listener.path();
-            bail!("`{path}.zone` refers to a new zone, which requires a restart");
-        }
+        // The data directory is fixed at startup.
+        let node = NodeConfig {
+            weight: config.node.weight,
+            ..self.config.node.clone()
+        };
+        self.engine.zones_with(&config)?;
         let config = Config {
             node,
-            zones,
             // Mount points and attributes must suit the isolation that the shards have.
             tenants: self.config.tenants.clone(),
             ..config
@@ -216,7 +213,19 @@ impl Reload {
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.check_streams(&loaded.config)?;
-        self.apply(loaded, None, Reread::Always, control).await
+        if loaded.config.log != self.config.log {
+            logging::check(&loaded.config.log, self.config.node.data_dir.as_ref())?;
+        }
+        let (overrides, warnings) = (loaded.overrides.clone(), loaded.warnings.clone());
+        let mut report = self.apply(loaded, None, Reread::Always, control).await?;
+        startup_log::config_warnings(&overrides, &warnings);
+        report
+            .notes
+            .extend(overrides.iter().map(ToString::to_string));
+        report
+            .notes
+            .extend(warnings.iter().map(ToString::to_string));
+        Ok(report)
     }
 
     /// Applies a configuration, or fails without applying it. `prepared` is its compiled data
@@ -233,6 +242,8 @@ impl Reload {
             values,
             written,
             access_lists,
+            overrides,
+            ..
         } = loaded;
         let (config, report) = self.reconcile(config, &values)?;
         let api_keys = self.read_keys(&config, reread)?;
@@ -245,7 +256,9 @@ impl Reload {
         telemetry::check(&config)?;
         let (transports, certificates) = transports(&config, Some(&self.certificates))?;
         let has_plans = !report.changed.is_empty();
-        let planned = has_plans.then(|| plans(&config, transports)).transpose()?;
+        let engine = self.engine.changed(&self.config, &config)?;
+        let planned = has_plans.then(|| engine.listener_plans(&config, transports));
+        let planned = planned.transpose()?;
         let mut access = self.read_access(&config, reread).await?;
         self.bootstrap_users(&config).await?;
         if !Arc::ptr_eq(&access.policy, &self.access.policy) {
@@ -254,20 +267,15 @@ impl Reload {
         let log_level = config.log.level.to_string();
         let slow = config.slow_subs.settings();
         if let Some(plans) = planned {
-            let before = Arc::clone(&self.access.policy);
-            let access_chain = access.access_chain.clone();
-            control.change_access(Some(before), access_chain).await;
-            let changed = self.change_listeners(plans).await;
-            if changed.is_err() {
-                self.activate_access(control).await;
-            }
-            let bound = changed?;
+            let bound = self
+                .switch_listeners(plans, &engine, &access, control)
+                .await?;
             for name in &report.changed {
                 startup_log::listener(name, &bound, &config);
             }
             control.set_listeners(bound);
         }
-        telemetry::apply(&self.config, &config, control)?;
+        self.apply_settings(&config, engine, control).await?;
         self.api_keys.live.set_accounts(accounts);
         self.api_keys.live.set_access_lists(access_lists);
         self.certificates = certificates;
@@ -288,9 +296,57 @@ impl Reload {
             changed.map_err(|problem| anyhow!("`log.level`: {problem}"))?;
             self.log_level = log_level;
         }
+        control.set_overrides(overrides);
         control.set_pending_config(&report.needs_restart, &values);
         control.set_config(changes::effective_values(&self.started, values));
         Ok(report)
+    }
+
+    /// Changes the listeners, once the shards have the zones and the access policy that they need.
+    async fn switch_listeners(
+        &mut self,
+        plans: Vec<ListenerPlan>,
+        engine: &EngineSettings,
+        access: &Access,
+        control: &Control,
+    ) -> anyhow::Result<Vec<BoundListener>> {
+        if let Some(settings) = self.engine.with_new_zones(engine) {
+            control.change_settings(settings).await;
+        }
+        let before = Arc::clone(&self.access.policy);
+        let access_chain = access.access_chain.clone();
+        control.change_access(Some(before), access_chain).await;
+        let changed = self.change_listeners(plans).await;
+        if changed.is_err() {
+            self.activate_access(control).await;
+        }
+        changed
+    }
+
+    /// Applies the settings of the log, the exporters, the shards, the alarms and the `$SYS` topics.
+    async fn apply_settings(
+        &mut self,
+        config: &Config,
+        engine: EngineSettings,
+        control: &Control,
+    ) -> anyhow::Result<()> {
+        if config.log != self.config.log {
+            let (log, data_dir) = (config.log.clone(), PathBuf::from(&config.node.data_dir));
+            tokio::task::spawn_blocking(move || logging::set_outputs(&log, &data_dir)).await??;
+        }
+        telemetry::apply(&self.config, config, control)?;
+        if !Arc::ptr_eq(&engine.settings, &self.engine.settings) {
+            control.change_settings(Arc::clone(&engine.settings)).await;
+        }
+        self.engine = engine;
+        control.set_alarm_limits(alarm_limits(&config.alarms));
+        let topics = &config.sys_topics;
+        if *topics != self.config.sys_topics {
+            let intervals = [topics.sys_heartbeat_interval, topics.sys_msg_interval];
+            let [heartbeat, metrics] = intervals.map(|limit| limit.finite().map(|it| it.0));
+            control.set_sys_intervals(heartbeat, metrics);
+        }
+        Ok(())
     }
 
     /// Applies the discovery, weight and TLS settings of the cluster.

@@ -31,7 +31,7 @@ use crate::api_keys::ApiKeys;
 use crate::cluster::Membership;
 use crate::cores::Assignment;
 use crate::end::{BY_SECOND_SIGNAL, Shutdown, joined};
-use crate::reload::Reload;
+use crate::reload::{EngineSettings, Reload};
 use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
 use crate::transports::transports;
@@ -64,6 +64,11 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         .transpose()?;
     if let Some(restored) = &restored {
         cores = cores::assign_here(&restored.config.node)?;
+        let log = &restored.config.log;
+        logging::set_outputs(log, data_dir)?;
+        if log.level != config.log.level {
+            (log_levels.change)(&log.level.to_string()).map_err(anyhow::Error::msg)?;
+        }
     }
     let loaded = restored.as_ref().unwrap_or(&loaded);
     // The main thread keeps its full affinity set, which `available_cores` reads.
@@ -74,15 +79,16 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         let control = control.context("start the control thread")?;
         control.join().unwrap_or_else(|panic| resume_unwind(panic))
     });
-    let is_json = config.log.format == LogFormat::Json;
+    let log = logging::config().unwrap_or_else(|| config.log.clone());
+    let is_json = log.format == LogFormat::Json;
     match ended {
         Ok(()) => Ok(Outcome::Done),
         Err(error) => {
-            if is_json || config.log.file.enable {
+            if is_json || log.file.enable {
                 let reason = format!("{error:#}");
                 error!(code = "broker_failed", reason, "Skein failed");
             }
-            if is_json && config.log.console.enable {
+            if is_json && log.console.enable {
                 return Ok(Outcome::Refused);
             }
             Err(error)
@@ -101,6 +107,7 @@ fn control_thread(
     cores::restrict_affinity(&cores.control_cpus(auth.threads.get()));
     let node = node(&loaded.config);
     startup_log::starting(&node, file, &cores);
+    startup_log::config_warnings(&loaded.overrides, &loaded.warnings);
     data_dir::warn_if_exposed(&loaded.config.node.data_dir);
     crate::migration::warn_of_variables();
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -141,6 +148,7 @@ async fn serve(
     let mut settings =
         shards_settings(config, cores, transports, (policy, integration.rule_set()))?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));
+    let engine = EngineSettings::new(config, &settings.engine, settings.cores.len());
     let Some(mut shards) = start_shards(settings, config, &mut signals).await? else {
         return Ok(());
     };
@@ -164,9 +172,11 @@ async fn serve(
         }
     };
     let security = (access, api_keys, certificates);
-    let reload = Reload::new(file, loaded, security, (listeners, integration.clone()));
+    let running = (listeners, engine, integration.clone());
+    let reload = Reload::new(file, loaded, security, running);
     integration.start(control.broker()).await;
     control.set_config(loaded.values.clone());
+    control.set_overrides(loaded.overrides.clone());
     tokio::select! {
         never = reload.run(&control, &mut hangups, &mut reloads) => never,
         never = service::become_ready(config, &control) => never,
@@ -349,7 +359,7 @@ fn networks(list: &List<Network>) -> Vec<IpNet> {
     list.0.iter().map(|network| network.0).collect()
 }
 
-const fn alarm_limits(config: &AlarmsConfig) -> AlarmLimits {
+pub(crate) const fn alarm_limits(config: &AlarmsConfig) -> AlarmLimits {
     AlarmLimits {
         cpu: config.cpu as u64,
         memory: config.memory as u64,

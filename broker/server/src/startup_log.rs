@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use broker_access::Anonymous;
-use broker_config::{Config, Listener};
+use broker_config::{Config, Finding, Listener, Override};
 use broker_control::Node;
 use shard_runtime::BoundListener;
 use shard_uring::OpenFiles;
@@ -28,6 +28,16 @@ pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &Assignment) {
     );
     let pinned_to: &[usize] = if cores.is_pinned { &cores.shards } else { &[] };
     info!(code = "shards_starting", shards = cores.shards.len(), cores = ?pinned_to, "Starting shards, one thread each");
+}
+
+/// Warns of overridden values of the file, and of likely mistakes.
+pub(crate) fn config_warnings(overrides: &[Override], warnings: &[Finding]) {
+    for what in overrides {
+        warn!(code = "config_overridden", %what, "A value of the configuration file is not in force");
+    }
+    for what in warnings {
+        warn!(code = "config_warning", %what, "A setting may not do what is intended");
+    }
 }
 
 /// Logs the open file limit, and warns if the listeners could exceed it.

@@ -41,6 +41,9 @@ pub enum BackupCommand {
         /// action its unsent buffer
         #[arg(long, conflicts_with = "cancel")]
         replace: bool,
+        /// Restore even over data that the broker acknowledges from now on. Otherwise such data puts the restore on hold
+        #[arg(long, conflicts_with = "cancel")]
+        discard_newer: bool,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

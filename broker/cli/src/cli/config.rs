@@ -23,8 +23,23 @@ pub enum ConfigCommand {
     },
     /// Print an example configuration file, with every setting commented out
     Example,
+    /// Print a running broker's value of KEY, or all values of a section with their origins
+    Get {
+        /// A key or a section, such as log.level or mqtt
+        #[arg(value_name = "KEY")]
+        name: String,
+        /// The target broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// List the last changes of a running broker's configuration, with their versions and authors
     History {
+        /// The target broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
+    /// Make a running broker read its configuration file again; exit code 1 if it refuses the file
+    Reload {
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, CliError, Query, encoded};
+use crate::broker::{Broker, CliError, Query, encoded, report};
 use crate::private::new_file;
 use crate::{BackupCommand, BrokerArguments};
 
@@ -32,6 +32,10 @@ pub(super) fn backup(
             for row in found["data"].as_array().into_iter().flatten() {
                 show(row, broker.json, out)?;
             }
+            let restore = found["pending_restore"]["message"].as_str();
+            if let Some(restore) = restore.filter(|_| !broker.json) {
+                writeln!(out, "\n{restore}")?;
+            }
             Ok(())
         }
         BackupCommand::Make { broker } => {
@@ -43,19 +47,17 @@ pub(super) fn backup(
             name,
             broker,
             replace,
+            discard_newer,
             ..
         } => {
-            let broker = find(broker)?;
+            let (json, broker) = (broker.json, find(broker)?);
             let Some(name) = name else {
                 return broker.request("DELETE", IMPORT, "").map(drop);
             };
-            let chosen = json!({ "filename": name, "replace": replace }).to_string();
-            broker.request("POST", IMPORT, &chosen)?;
-            writeln!(
-                out,
-                "The archive will be restored at the broker's next start."
-            )?;
-            Ok(())
+            let chosen =
+                json!({ "filename": name, "replace": replace, "discard_newer": discard_newer });
+            let response = broker.request("POST", IMPORT, &chosen.to_string())?;
+            Ok(report(&response, json, out)?)
         }
         BackupCommand::Save { name, to, broker } => {
             let path = format!("{FILES}/{}", encoded(name));

@@ -39,7 +39,7 @@ impl Value for bool {
     }
 
     fn parse(scalar: &Scalar) -> Option<Self> {
-        match (scalar.form, scalar.raw.as_str()) {
+        match (scalar.form, scalar.raw.to_ascii_lowercase().as_str()) {
             (Form::Boolean | Form::Text, "true" | "on" | "yes") => Some(true),
             (Form::Boolean | Form::Text, "false" | "off" | "no") => Some(false),
             (Form::Boolean | Form::Text | Form::Null | Form::Number, _) => None,

@@ -19,7 +19,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use broker_access::{BannedBy, HashSettings, Purpose};
 use broker_backends::BackendMetrics;
-use broker_config::Effective;
+use broker_config::{Effective, Override};
 use broker_history::{Sample, TimeSeries};
 use shard_engine::{AdminQuery, AdminReply, TraceTarget};
 use store_model::UnixMillis;
@@ -100,6 +100,12 @@ impl BrokerHandle {
         self.0.config()
     }
 
+    /// The values of this node's configuration file that run-time changes override.
+    #[must_use]
+    pub fn config_overrides(&self) -> Vec<Override> {
+        read_locked(&self.0.overrides).clone()
+    }
+
     /// The keys that change at the next start, each with its new value unless it is removed.
     #[must_use]
     pub fn pending_config(&self) -> Vec<(String, Option<Effective>)> {
@@ -112,7 +118,12 @@ impl BrokerHandle {
     ///
     /// [`crate::ChangeError`].
     pub async fn change_config(&self, change: ConfigChange) -> Result<Changed, ChangeError> {
-        crate::admin::configuration::change(&self.0, change).await
+        let is_dry_run = change.is_dry_run;
+        let changed = crate::admin::configuration::change(&self.0, change).await?;
+        if !is_dry_run {
+            self.hold_restore().await;
+        }
+        Ok(changed)
     }
 
     /// Reloads the configuration, and describes what changed.

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::SystemTime;
 
-use broker_config::Effective;
+use broker_config::{Effective, Override};
 use shard_engine::{Gauges, StreamDefinition};
 use shard_runtime::{StoreHandle, StoreMetrics, Turns};
 use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
 use wire_message::ShardId;
 
 use super::configuration::Configuration;
@@ -75,6 +76,10 @@ pub(crate) struct Components {
     pub(crate) config: RwLock<Arc<[Effective]>>,
     /// The keys that change at the next start, each with its new value unless it is removed.
     pub(crate) pending_config: RwLock<Vec<(String, Option<Effective>)>>,
+    /// The values of the file that run-time changes override.
+    pub(crate) overrides: RwLock<Vec<Override>>,
+    /// The tasks that publish `$SYS` topics.
+    pub(crate) sys_publishers: Mutex<Vec<AbortHandle>>,
     pub(crate) configuration: Configuration,
     /// Unset on a standalone broker.
     pub(crate) cluster: OnceLock<Cluster>,
@@ -92,6 +97,7 @@ impl Shared {
         let mut shards = reports.shards.clone();
         shards.resize(self.shards, None);
         let mut snapshot = Snapshot {
+            restore: self.archives.schedule.pending(),
             node: self.node(),
             now: SystemTime::now(),
             store: self.store_metrics().await,

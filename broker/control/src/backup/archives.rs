@@ -4,7 +4,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, TryLockError};
+use std::sync::{Arc, Mutex, TryLockError};
 use std::time::UNIX_EPOCH;
 
 use broker_config::CHANGES_FILE;
@@ -14,6 +14,7 @@ use store_rocks::{Database, Existing, ImportError, OpenError, Options};
 use tracing::{error, info};
 
 use super::checkpoints::{NAME_BYTES_MAX, is_valid_name, remove, sync};
+use super::schedule::{PendingRestore, RestoreSchedule, SCHEDULED, SCHEDULED_REPLACE};
 
 /// Maximum number of archives. Full: new ones are refused until one is deleted.
 pub(crate) const ARCHIVES_MAX: usize = 10;
@@ -23,12 +24,6 @@ const FOLDER: &str = "archives";
 
 /// The working directory for an archive in progress. It is not a valid archive name.
 const UNFINISHED: &str = ".unfinished";
-
-/// The file in the data directory that the next start restores.
-const SCHEDULED: &str = "import.skein";
-
-/// Like [`SCHEDULED`], for an archive whose run-time settings replace the current ones.
-const SCHEDULED_REPLACE: &str = "import-replace.skein";
 
 /// The history of a node's own run-time settings, in the data folder.
 pub(crate) const HISTORY_FILE: &str = "config-history.json";
@@ -79,6 +74,7 @@ pub(crate) struct Archives {
     data_dir: Option<PathBuf>,
     /// Held while an archive is created.
     create_lock: Mutex<()>,
+    pub(crate) schedule: Arc<RestoreSchedule>,
 }
 
 /// A writer that fails once a byte limit would be exceeded.
@@ -117,6 +113,7 @@ impl Archives {
         Self {
             data_dir: data_dir.map(Path::to_owned),
             create_lock: Mutex::new(()),
+            schedule: Arc::new(data_dir.map(RestoreSchedule::open).unwrap_or_default()),
         }
     }
 
@@ -212,32 +209,25 @@ impl Archives {
 
     /// Verifies an archive and schedules its restore for the next start. A hard link keeps it even if it is deleted before
     /// then.
-    pub(crate) fn schedule_restore(&self, name: &str, replace: bool) -> Result<(), ArchiveError> {
-        let (path, data_dir) = (self.path(name)?, self.data_dir()?);
+    pub(crate) fn schedule_restore(&self, restore: PendingRestore) -> Result<(), ArchiveError> {
+        let path = self.path(&restore.filename)?;
+        if let Some(link) = self.schedule.link_to(&restore.filename)
+            && !path.exists()
+        {
+            fs::hard_link(link, &path).map_err(|error| failed(&error))?;
+        }
         let file = File::open(&path).map_err(|error| failed(&error))?;
         let checked = store_rocks::verify(&mut BufReader::with_capacity(1 << 20, file));
         checked.map_err(|error| ArchiveError::Damaged(error_chain(&error)))?;
-        self.cancel_restore()?;
-        let link = data_dir.join(if replace {
-            SCHEDULED_REPLACE
-        } else {
-            SCHEDULED
-        });
-        let linked = fs::hard_link(path, link).and_then(|()| sync(data_dir));
-        linked.map_err(|error| failed(&error))
+        self.schedule
+            .set(&path, restore)
+            .map_err(|error| failed(&error))
     }
 
     /// Cancels the scheduled restore, and returns whether there was one.
     pub(crate) fn cancel_restore(&self) -> Result<bool, ArchiveError> {
-        let mut was_scheduled = false;
-        for name in [SCHEDULED, SCHEDULED_REPLACE] {
-            match fs::remove_file(self.data_dir()?.join(name)) {
-                Ok(()) => was_scheduled = true,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(failed(&error)),
-            }
-        }
-        Ok(was_scheduled)
+        self.data_dir()?;
+        self.schedule.cancel().map_err(|error| failed(&error))
     }
 }
 
@@ -369,6 +359,14 @@ mod tests {
         opened.map(drop).map_err(|error| error.to_string())
     }
 
+    fn restore(name: &str, replace: bool) -> PendingRestore {
+        PendingRestore {
+            filename: name.to_owned(),
+            replace,
+            ..PendingRestore::default()
+        }
+    }
+
     fn names(archives: &Archives) -> Vec<String> {
         let all = archives.list().expect("there is a folder");
         all.into_iter().map(|archive| archive.name).collect()
@@ -391,7 +389,7 @@ mod tests {
         assert_eq!(read(0, 8).expect("it exists"), b"SKEINARC");
         assert_eq!(read(made.bytes, 8).expect("it exists"), b"");
         archives
-            .schedule_restore("a.skein", true)
+            .schedule_restore(restore("a.skein", true))
             .expect("the archive is complete");
         archives.delete("a.skein").expect("it exists");
         assert!(names(&archives).is_empty());
@@ -422,7 +420,7 @@ mod tests {
         assert_eq!(fs::read_dir(&directory).expect("it exists").count(), 0);
         fs::write(directory.join("b"), "SKEINARC and no more").expect("written");
         assert!(matches!(
-            archives.schedule_restore("b", false),
+            archives.schedule_restore(restore("b", false)),
             Err(ArchiveError::Damaged(_))
         ));
         assert!(!archives.cancel_restore().expect("there is a folder"));

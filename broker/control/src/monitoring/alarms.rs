@@ -41,7 +41,7 @@ const CHANGES_MAX: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Alarms {
     /// `None` disables alarms.
-    limits: Option<AlarmLimits>,
+    limits: Mutex<Option<AlarmLimits>>,
     table: Arc<Mutex<AlarmTable>>,
     certificates: Mutex<Vec<(Box<str>, SystemTime)>>,
     /// The machine's metrics at the previous check.
@@ -62,7 +62,7 @@ impl Alarms {
         let file = folder.map(|folder| folder.join(FILE));
         let table = file.as_deref().map(read).unwrap_or_default();
         Self {
-            limits,
+            limits: Mutex::new(limits),
             table: Arc::new(Mutex::new(table)),
             certificates: Mutex::default(),
             machine: Mutex::default(),
@@ -73,6 +73,10 @@ impl Alarms {
             writing: Arc::default(),
             start: Instant::now(),
         }
+    }
+
+    pub(crate) fn set_limits(&self, limits: AlarmLimits) {
+        *locked(&self.limits) = Some(limits);
     }
 
     /// Records when the listeners' certificates expire.
@@ -91,7 +95,8 @@ impl Alarms {
 
     /// Evaluates all conditions, and returns the `$SYS` messages for the alarms that were activated or cleared.
     pub(crate) fn evaluate(&self, observation: &Observation<'_>) -> Vec<SysMessage> {
-        let Some(limits) = &self.limits else {
+        let limits = locked(&self.limits);
+        let Some(limits) = &*limits else {
             return Vec::new();
         };
         let certificates = locked(&self.certificates).clone();

@@ -39,6 +39,7 @@ pub fn text(snapshot: &Snapshot) -> String {
         let mode = format!("encrypted by the broker; the kernel {kernel} do it");
         lines.push(line("tls", &mode));
     }
+    lines.extend(snapshot.restore.iter().map(|it| line("restore", it)));
     lines.concat()
 }
 
@@ -106,6 +107,7 @@ pub fn json(snapshot: &Snapshot) -> String {
         "live_connections": gauges.live_connections,
         "sessions": gauges.sessions,
         "subscriptions": gauges.subscriptions,
+        "pending_restore": snapshot.restore,
         "open_files_max": node.open_files_max,
         "listeners": listeners.collect::<Vec<_>>(),
     });

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use shard_engine::{
     Access, AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, MemoryPressure,
-    RuleEffects, RuleReport, RuleSet, StreamDefinition, TraceTarget,
+    RuleEffects, RuleReport, RuleSet, Settings, StreamDefinition, TraceTarget,
 };
 use store_model::{Number, Release};
 use tokio::sync::{mpsc, oneshot};
@@ -45,6 +45,7 @@ enum Request {
     Publish(Arc<Message>),
     Release(ShardId, Vec<(Number, Release)>),
     Rules(Arc<RuleSet>),
+    Settings(Arc<Settings>),
     Streams(Arc<[StreamDefinition]>),
     Report(oneshot::Sender<Arc<Reports>>),
     Trace(TraceTarget, oneshot::Sender<Option<TraceEvents>>),
@@ -105,6 +106,11 @@ impl DispatcherHandle {
     pub(crate) async fn change_access(&self, access: Arc<dyn Access>, access_chain: AccessChain) {
         self.send_and_wait(Request::Access(access, access_chain))
             .await;
+    }
+
+    /// Installs settings, and waits until each shard has them or has timed out.
+    pub(crate) async fn change_settings(&self, settings: Arc<Settings>) {
+        self.send_and_wait(Request::Settings(settings)).await;
     }
 
     /// Traces the packets of `target` until the receiver is dropped; `None` if the limit on traces is reached.
@@ -227,6 +233,9 @@ impl Dispatcher {
                     }
                     Some(Request::Rules(set)) => {
                         self.broadcast(|| ControlInput::Rules(Arc::clone(&set))).await;
+                    }
+                    Some(Request::Settings(new)) => {
+                        self.broadcast(|| ControlInput::Settings(Arc::clone(&new))).await;
                     }
                     Some(Request::Streams(all)) => {
                         self.broadcast(|| ControlInput::Streams(Arc::clone(&all))).await;

@@ -11,6 +11,7 @@ use shard_runtime::{
 };
 
 use crate::access::AuthStats;
+use crate::backup::PendingRestore;
 use crate::process::ProcessMetrics;
 
 /// The description of this node. Only the listeners change at run time.
@@ -84,6 +85,8 @@ impl From<&Turns> for LoopMetrics {
 /// The broker's state and metrics at one moment.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
+    /// The restore that was chosen and has not run yet.
+    pub restore: Option<PendingRestore>,
     /// This node's description.
     pub node: Node,
     /// Wall time of the snapshot.

@@ -45,6 +45,8 @@ async fn run(shared: Arc<Shared>) {
 
 /// Evaluates the alarms and publishes their changes.
 async fn check_alarms(shared: &Shared, before: Option<&Snapshot>, now: &Snapshot) {
+    let restore = now.restore.as_ref().map(ToString::to_string);
+    shared.alarms.set_external("restore_pending", restore);
     let cluster = shared.cluster.get().map(Cluster::view);
     let observation = Observation {
         before,

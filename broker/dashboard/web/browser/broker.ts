@@ -4,7 +4,7 @@ import mqtt, { type IClientOptions, type MqttClient } from "mqtt";
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { once, type EventEmitter } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -74,7 +74,11 @@ export class Broker {
     ]);
     this.url = `http://${api}`;
     this.mqttUrl = `mqtt://${tcp}`;
-    this.process = spawn(program(), ["run"], { cwd: this.folder, env: Object.fromEntries(variables) });
+    writeFileSync(join(this.folder, "skein.conf"), "");
+    this.process = spawn(program(), ["run", "--config", "skein.conf"], {
+      cwd: this.folder,
+      env: Object.fromEntries(variables),
+    });
     for (const output of [this.process.stdout, this.process.stderr]) output?.on("data", (text) => (this.log += text));
     await expect
       .poll(() =>

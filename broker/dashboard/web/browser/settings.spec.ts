@@ -1,7 +1,7 @@
 import { expect } from "@playwright/test";
 import mqtt from "mqtt";
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { declarations, listFields, plainDescription } from "../src/pages/manage/keys";
@@ -51,15 +51,51 @@ test("a listener gets certificates by upload and paste, then mutual TLS, and its
 });
 
 test("a setting that waits for a restart is marked, and can be discarded", async ({ page, broker }) => {
-  await broker.api("PUT", "/configs", { "mqtt.max_packet_size": "4MB" });
+  await broker.api("PUT", "/configs", { "api.max_request_size": "8MB" });
   await open(page, broker, "/settings?origin=pending");
-  await expect(page.getByRole("row", { name: /^mqtt.max_packet_size/ })).toContainText(
-    /Maximum size of a packet.*1MBAfter a restart: 4MB/,
+  await expect(page.getByRole("row", { name: /^api.max_request_size/ })).toContainText(
+    /Maximum size of a request body.*4MBAfter a restart: 8MB/,
   );
+  await button(page, "Edit").click();
+  await expect(page.getByText("Needs a restart · The HTTP server is built at startup.")).toBeVisible();
+  await page.keyboard.press("Escape");
   await button(page, "Discard").click();
-  await answer(page, "Discard", "mqtt.max_packet_size");
+  await answer(page, "Discard", "api.max_request_size");
   await expect(page.getByText("Nothing matches.")).toBeVisible();
   expect((await broker.api("PUT", "/config/reload")).message).not.toContain("next start");
+});
+
+test("an overridden ACL of the file shows on every page, and the override can be dropped", async ({ page, broker }) => {
+  await broker.api("PUT", "/configs", { "authorization.no_match": "deny" });
+  writeFileSync(join(broker.folder, "skein.conf"), "authorization.no_match = allow");
+  await broker.api("PUT", "/config/reload");
+  await open(page, broker, "/clients");
+  const banner = page.getByRole("link", { name: "is overridden: authorization.no_match" });
+  await banner.click();
+  await expect(page.getByRole("row", { name: "skein.conf:1" })).toContainText("authorization.no_match");
+  await button(page, "Use the file's value").click();
+  await answer(page, "Reset", "authorization.no_match");
+  await expect(banner).toHaveCount(0);
+  expect(broker.command("config", "get", "authorization.no_match")).toBe("allow");
+});
+
+test("a pending restore shows on every page, is held by newer data, and can be confirmed or cancelled", async ({
+  page,
+  broker,
+}) => {
+  const { filename } = await broker.api("POST", "/data/export");
+  await open(page, broker, "/backups");
+  await button(page, "Restore").click();
+  await answer(page, "Restore", "Everything else stays.");
+  await expect(page.getByText("unless newer data arrives first")).toBeVisible();
+  await (await broker.connect()).publishAsync("t", "newer", { qos: 1, retain: true });
+  await page.goto(`${broker.url}/clients`);
+  await page.getByRole("link", { name: `${filename} is on hold` }).click();
+  await button(page, "Confirm restore").click();
+  await answer(page, "Restore", "may be lost");
+  await expect(page.getByText(`${filename}, even over newer data`)).toBeVisible();
+  await button(page, "Cancel restore").click();
+  await expect(page.getByRole("link", { name: filename })).toHaveCount(0);
 });
 
 test("an enumeration is chosen from a list, and Undo restores the previous value", async ({ page, broker }) => {
@@ -83,6 +119,7 @@ test("every setting has a description, and that has a translation", async ({ bro
   expect((await broker.api("GET", "/configs")).map(({ key }) => key).filter((key) => !declarationOf(key))).toEqual([]);
   const texts = keys.map(({ description }) => plainDescription(description));
   expect(texts.length).toBeGreaterThan(400);
+  texts.push(...keys.flatMap(({ restart_reason }) => restart_reason ?? []));
   expect(
     [...new Set(texts)].filter((text) => !zh[text]),
     "src/locale/zh-settings.json",

@@ -64,6 +64,8 @@ pub struct Server {
     /// Indexed by hook point ([`Point`]). The last element is the total.
     counters: Box<[Counters]>,
     sampled_at: Mutex<Instant>,
+    /// When a message last passed because its call had failed.
+    pub(crate) bypassed_at: Mutex<Option<Instant>>,
     /// Bounded by `capacity`.
     queues: Box<[mpsc::UnboundedSender<Queued>]>,
     capacity: Arc<Semaphore>,
@@ -91,6 +93,7 @@ impl Server {
                 .map(|_| Counters::default())
                 .collect(),
             sampled_at: Mutex::new(Instant::now()),
+            bypassed_at: Mutex::default(),
             queues: queues.into(),
             capacity: Arc::new(Semaphore::new(EVENT_BYTES_MAX)),
             unstarted: Mutex::new(unstarted),

@@ -14,6 +14,7 @@ use super::proto::{
     self, Fields, ValuedResponse, client_info, conn_info, connected_info, with_field_1,
 };
 use super::{Point, Server};
+use crate::executor::lock;
 use crate::plugins::Node;
 use crate::{Extensions, FailedAction};
 
@@ -244,8 +245,14 @@ async fn call_publish_hooks(
         let (answer, is_last) = match call.await {
             Ok(Some(answer)) => answer,
             Err(_) if server.settings.refuse_publish_on_failure => return Verdict::Refuse,
-            Err(_) if server.settings.failed_action == FailedAction::Deny => break,
-            Ok(None) | Err(_) => continue,
+            Ok(None) => continue,
+            Err(_) => {
+                *lock(&server.bypassed_at) = Some(tokio::time::Instant::now());
+                if server.settings.failed_action == FailedAction::Deny {
+                    break;
+                }
+                continue;
+            }
         };
         match answer {
             Verdict::Pass => {}

@@ -45,10 +45,19 @@ impl Reload {
         request: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<()> {
-        let (accounts, Loaded { config, values, .. }) = self.read_accounts(changes, request)?;
+        let (
+            accounts,
+            Loaded {
+                config,
+                values,
+                overrides,
+                ..
+            },
+        ) = self.read_accounts(changes, request)?;
         self.api_keys.live.set_accounts(accounts);
         self.config.api.keys = config.api.keys;
         self.config.dashboard.users = config.dashboard.users;
+        control.set_overrides(overrides);
         control.set_config(changes::effective_values(&self.started, values));
         // Last, so that a full disk does not keep a revoked key alive.
         write_private(&self.changes_file(), changes.to_string().as_bytes())?;

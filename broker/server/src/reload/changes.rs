@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, bail};
-use broker_config::{Changes, Effective, LoadError, Origin, is_at_or_below, is_reloadable};
+use broker_config::{Changes, Effective, LoadError, Loaded, Origin, is_at_or_below, is_reloadable};
 use broker_control::ConfigChange;
 
 /// Keys listed in a message. More: only counted.
@@ -51,6 +51,16 @@ pub(super) fn check_not_overridden(
         }
     }
     Ok(())
+}
+
+/// The warnings about the values that `request` sets.
+pub(super) fn warnings(request: &ConfigChange, loaded: &Loaded) -> Vec<String> {
+    let origin = Origin::Change {
+        by: request.by.as_str().into(),
+        at: request.at.as_str().into(),
+    };
+    let own = loaded.warnings.iter().filter(|it| it.origin == origin);
+    own.map(|it| it.message.clone()).collect()
 }
 
 /// The effective values: reloadable ones from `read`, and the others from startup.
@@ -197,9 +207,9 @@ mod tests {
             text: text.to_owned(),
             origin: Origin::Default,
         };
-        let started = [value("mqtt.max_inflight", "1"), value("log.level", "info")];
-        let read = vec![value("mqtt.max_inflight", "2"), value("log.level", "debug")];
-        let expected = [value("mqtt.max_inflight", "1"), value("log.level", "debug")];
+        let started = [value("node.shards", "1"), value("log.level", "info")];
+        let read = vec![value("node.shards", "2"), value("log.level", "debug")];
+        let expected = [value("node.shards", "1"), value("log.level", "debug")];
         assert_eq!(effective_values(&started, read), expected);
     }
 }

@@ -75,7 +75,16 @@ impl Layers {
         file: &FileSnapshot,
     ) -> anyhow::Result<()> {
         for (key, change) in entries(request, scope)? {
+            let hides_shared = self.shared.encloses(&key)
+                || self.shared.0.keys().any(|it| is_at_or_below(it, &key));
             match change {
+                Some(change)
+                    if !hides_shared && self.own.is_undone_by(&key, &change.value, file) =>
+                {
+                    // Setting it first removes the changes below it that it replaces.
+                    self.own.set(key.clone(), change);
+                    self.own.0.remove(&key);
+                }
                 Some(change) => self.own.set(key, change),
                 None if self.own.reset(&key) => {}
                 None => bail!("`{key}` has no run-time change to reset"),

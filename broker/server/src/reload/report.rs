@@ -7,6 +7,8 @@ use broker_config::{Config, Listener};
 pub(super) struct Report {
     /// Listeners that were added, removed or changed.
     pub(super) changed: Vec<String>,
+    /// Overridden values of the file, and likely mistakes. Each gets a line.
+    pub(super) notes: Vec<String>,
     /// Keys that need a restart.
     pub(super) needs_restart: Vec<String>,
     /// A note about edits to the file that have not been reloaded.
@@ -17,9 +19,12 @@ pub(super) struct Report {
 
 /// The names of listeners that are new, gone or different.
 pub(super) fn changed_listeners(before: &Config, after: &Config) -> Vec<String> {
+    // A listener may take its durability from its zone or from the store.
+    let durability = |config: &Config, it: &Listener| config.listener_settings(it).durability;
+    let is_as_durable = |it: &Listener| durability(before, it) == durability(after, it);
     let (before, after) = (&before.listeners.0, &after.listeners.0);
     let name = ToString::to_string;
-    let same = |one: &&Listener, others: &[Listener]| others.contains(one);
+    let same = |one: &&Listener, others: &[Listener]| others.contains(one) && is_as_durable(one);
     let new = after.iter().filter(|listener| !same(listener, before));
     let is_there = |one: &Listener| after.iter().any(|other| other.path() == one.path());
     let gone = before.iter().filter(|listener| !is_there(listener));
@@ -45,6 +50,8 @@ impl core::fmt::Display for Report {
         if let Some(pending_edits) = &self.pending_edits {
             write!(f, "; {pending_edits}")?;
         }
-        Ok(())
+        self.notes
+            .iter()
+            .try_for_each(|note| write!(f, "\nwarning: {note}"))
     }
 }

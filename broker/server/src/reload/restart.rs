@@ -6,7 +6,6 @@ use broker_control::Control;
 use shard_runtime::ListenerPlan;
 
 use super::{Reload, Report};
-use crate::listeners::plans;
 use crate::startup_log;
 use crate::transports::transports;
 
@@ -43,7 +42,7 @@ impl Reload {
 
     fn listener_plans(&self, config: &Config) -> anyhow::Result<Vec<ListenerPlan>> {
         let (transports, _) = transports(config, Some(&self.certificates))?;
-        plans(config, transports)
+        self.engine.listener_plans(config, transports)
     }
 }
 

@@ -34,11 +34,12 @@ impl Fixture {
         let keys = ApiKeys::new(config, [7; 32]).unwrap();
         let (_, certificates) = transports(config, None).unwrap();
         let integration = Integration::new(&loaded.config, 1, []).unwrap();
+        let engine = EngineSettings::new(config, &Arc::new(config.settings(1)), 1);
         let reload = Reload::new(
             Some(&file),
             &loaded,
             (access, keys, certificates),
-            (None, integration),
+            (None, engine, integration),
         );
         Self { folder, reload }
     }

@@ -128,6 +128,7 @@ impl Reload {
         // Validate before writing, because an invalid file would prevent the next start.
         let catalog = self.integration.prepare(&validated.loaded.config).await;
         let catalog = Some(catalog.map_err(anyhow::Error::msg)?);
+        let notes = changes::warnings(request, &validated.loaded);
         let text = validated.changes.to_string();
         write_private(&file, text.as_bytes())?;
         self.stored = Some((text, validated.changes));
@@ -148,6 +149,7 @@ impl Reload {
             restored.with_context(|| format!("restore {}", file.display()))?;
         }
         Ok(Report {
+            notes,
             pending_edits: validated.pending_edits,
             ..outcome?
         })
@@ -172,6 +174,7 @@ impl Reload {
             pending_edits,
             ..
         } = self.validate(former, changes, request)?;
+        let notes = changes::warnings(request, &loaded);
         let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
         self.read_keys(&config, Reread::IfChanged)?;
@@ -185,6 +188,7 @@ impl Reload {
             plans(&config, transports)?;
         }
         Ok(Report {
+            notes,
             pending_edits,
             is_dry_run: true,
             ..report

@@ -137,13 +137,13 @@ def test_a_dead_backend_shows_its_error_and_keeps_its_secrets(closed, server, br
 
 
 def test_settings_are_described_and_pending_values_can_be_discarded(broker):
-    key = "mqtt.max_packet_size"
+    key = "api.max_request_size"
     keys = {row["key"]: row for row in ok(broker, "GET", "/config/schema")}
     assert keys[key]["type"] == "bytes" and keys[key]["needs_restart"] and keys[key]["description"]
     assert sorted(keys["authorization.no_match"]["values"]) == ["allow", "deny"]
-    ok(broker, "PUT", "/configs", {key: "4MB"})
+    ok(broker, "PUT", "/configs", {key: "8MB"})
     [row] = ok(broker, "GET", "/config/pending")
-    assert (row["key"], row["current"]["value"], row["pending"]["value"]) == (key, "1MB", "4MB")
+    assert (row["key"], row["current"]["value"], row["pending"]["value"]) == (key, "4MB", "8MB")
     ok(broker, "PUT", "/configs", {key: None})
     assert ok(broker, "GET", "/config/pending") == []
 

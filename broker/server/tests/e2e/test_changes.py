@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-import wire
 from broker import HOST, free_port, until
 from raw import Closed, RawClient
 from test_api import api, run
@@ -21,6 +20,7 @@ def value(broker, key):
 
 @pytest.mark.config({LIMIT: 100})
 def test_a_limit_changes_at_once_and_stays(broker):
+    broker.expect_log("config_overridden")
     assert value(broker, LIMIT) == (100, "file")
     inside = broker.client("inside")
     assert "tcp:default" in run(broker, "config", "set", LIMIT, "1")
@@ -78,12 +78,13 @@ def test_a_change_leaves_alone_what_is_being_written(broker):
 
 
 def test_some_wait_for_the_next_start(broker):
-    assert "next start: mqtt.max_qos_allowed" in run(broker, "config", "set", "mqtt.max_qos_allowed", "1")
-    assert value(broker, "mqtt.max_qos_allowed") == (2, "default")
-    assert broker.client("c", wire.V5).connack.get("maximum_qos") is None
+    key, large = "api.max_request_size", {"topic": "t", "payload": "x" * 2000}
+    assert f"next start: {key}" in run(broker, "config", "set", key, "1KB")
+    assert value(broker, key) == ("4MB", "default")
+    assert api(broker, "POST", "/publish", large)[0] < 300
     assert broker.terminate() == 0
     broker.start()
-    assert broker.client("c", wire.V5).connack.get("maximum_qos") == 1
+    assert api(broker, "POST", "/publish", large)[0] == 413
 
 
 def test_the_log_level_stays(broker):

@@ -192,6 +192,8 @@ def test_a_dead_server_denies_also_after_a_restart_until_it_is_back(start, provi
         OnClientAuthorize=lambda it, _: proto.Valued(bool_result=it.topic == "open"),
     )
     broker = start({"exhook.servers": [server.settings()]})
+    broker.expect_log("config_warning")
+    assert "refuse_publish_on_failure" in broker.log()
     until(
         lambda: ok(broker, "GET", "/authorization/check?action=publish&topic=t")["result"] == "ask",
         "the hooks are in force",
@@ -219,6 +221,8 @@ def test_a_message_is_delivered_or_not_acknowledged_while_its_server_is_down(bro
     servers["b"].stop()
     publisher.publish("t", "x", 1)
     assert reader.message().payload == b"xa"
+    until(lambda: "exhook_unfiltered:b" in alarms(broker), "an alarm is raised", 30, 0.1)
+    assert "exhook_unfiltered:a" not in alarms(broker)
     ok(broker, "PUT", "/exhooks/b", servers["b"].settings("b", failed_action="ignore"))
     publisher.publish("t", "x", 1)
     assert reader.message().payload == b"xac"

@@ -340,7 +340,7 @@ def test_a_mistake_in_the_file_changes_nothing(broker):
     code, text = reload(broker, {f"{MORE}.bnid": "x"})
     assert code == 409 and "bnid" in text and "bind" in text
     del broker.settings[f"{MORE}.bnid"]
-    assert reload(broker, {"mqtt.max_packet_size": "2MB"}) == (200, "configuration accepted, listeners unchanged; takes effect at the next start: mqtt.max_packet_size")
+    assert reload(broker, {"api.max_request_size": "2MB"}) == (200, "configuration accepted, listeners unchanged; takes effect at the next start: api.max_request_size")
 
 
 def test_a_listener_on_loopback_is_opened_to_the_network(broker):

@@ -122,6 +122,7 @@ CORE = (
 # These depend on the speed of the machine throughout. A test that only asserts an upper bound uses `at_most`.
 TIMING = (
     "test_access.py::test_who_waits_for_a_password_keeps_nobody_else_waiting",
+    "test_live_settings.py::test_a_reload_applies_to_new_connections_and_keeps_the_others",
     "test_listeners.py::test_the_rate_of_connections_is_kept",
     "test_overload.py::test_an_overloaded_shard_refuses_newcomers_until_it_keeps_up",
 )

@@ -54,6 +54,7 @@ pub(crate) struct AlarmView {
 #[derive(Clone, Copy, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum AlarmCode {
+    AccessConfigOverridden,
     Action,
     ActionBuffer,
     BackendDown,
@@ -64,6 +65,7 @@ enum AlarmCode {
     Connector,
     DeadLetters,
     Exhook,
+    ExhookUnfiltered,
     HighCpuUsage,
     HighProcessMemoryUsage,
     HighSystemMemoryUsage,
@@ -74,6 +76,7 @@ enum AlarmCode {
     PartitionsUnderReplicated,
     Plugin,
     QueueFull,
+    RestorePending,
     RingFull,
     ShardOverloaded,
     ShardSilent,

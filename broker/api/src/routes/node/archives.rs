@@ -4,7 +4,7 @@ use axum::Json;
 use axum::body::Body as AnyBody;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use broker_control::{Archive, ArchiveError, BrokerHandle};
+use broker_control::{Archive, ArchiveError, BrokerHandle, PendingRestore};
 use futures_lite::stream;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -40,10 +40,37 @@ impl ArchiveView {
     }
 }
 
+/// A restore that was chosen and has not run yet
+#[derive(Serialize, ToSchema)]
+#[schema(as = PendingRestore)]
+pub(crate) struct RestoreView {
+    filename: String,
+    replace: bool,
+    discard_newer: bool,
+    /// Newer data was acknowledged, so a start skips the restore until it is chosen again
+    on_hold: bool,
+    /// Human-readable description
+    message: String,
+}
+
+impl From<PendingRestore> for RestoreView {
+    fn from(restore: PendingRestore) -> Self {
+        Self {
+            message: restore.to_string(),
+            filename: restore.filename,
+            replace: restore.replace,
+            discard_newer: restore.discard_newer,
+            on_hold: restore.on_hold,
+        }
+    }
+}
+
 /// A page of archives
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ArchivesPage {
     data: Vec<ArchiveView>,
+    /// The restore that was chosen and has not run yet
+    pending_restore: Option<RestoreView>,
     meta: PageMeta,
 }
 
@@ -67,6 +94,8 @@ pub(crate) struct RestoreRequest {
     filename: String,
     /// Replace all run-time settings with those of the archive instead of merging them by key
     replace: Option<bool>,
+    /// Restore even over data that is acknowledged from now on. Otherwise such data puts the restore on hold
+    discard_newer: Option<bool>,
 }
 
 impl Audited for RestoreRequest {
@@ -79,7 +108,7 @@ impl Audited for RestoreRequest {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ImportReport {
     /// Human-readable description
-    message: &'static str,
+    message: String,
 }
 
 impl From<ArchiveError> for Problem {
@@ -118,6 +147,7 @@ pub(crate) async fn list_archives(
     let view = |archive| ArchiveView::new(node.clone(), archive);
     Ok(Json(ArchivesPage {
         data: all.into_iter().map(view).collect(),
+        pending_restore: broker.pending_restore().map(RestoreView::from),
         meta,
     }))
 }
@@ -169,9 +199,14 @@ pub(crate) async fn schedule_restore(
     broker: BrokerHandle,
     Body(request): Body<RestoreRequest>,
 ) -> Result<(StatusCode, Json<ImportReport>), Problem> {
-    let replace = request.replace.unwrap_or_default();
-    broker.schedule_restore(request.filename, replace).await?;
-    let message = "the archive will be restored at the broker's next start";
+    let restore = PendingRestore {
+        filename: request.filename,
+        replace: request.replace.unwrap_or_default(),
+        discard_newer: request.discard_newer.unwrap_or_default(),
+        on_hold: false,
+    };
+    let message = restore.to_string();
+    broker.schedule_restore(restore).await?;
     Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
 }
 

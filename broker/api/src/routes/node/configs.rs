@@ -3,6 +3,7 @@
 pub(crate) mod certificates;
 pub(crate) mod guard;
 pub(crate) mod history;
+pub(crate) mod overrides;
 pub(crate) mod schema;
 pub(crate) mod section;
 pub(crate) mod settings;

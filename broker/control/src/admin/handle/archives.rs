@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::BrokerHandle;
 use crate::admin::state::Shared;
-use crate::backup::{Archive, ArchiveError};
+use crate::backup::{Archive, ArchiveError, PendingRestore};
 
 /// These methods do disk I/O, which runs to completion even if the caller is cancelled.
 impl BrokerHandle {
@@ -62,15 +62,36 @@ impl BrokerHandle {
             .await
     }
 
-    /// Verifies an archive and schedules its restore for the next start. With `replace`, its run-time settings replace the
-    /// current ones instead of being merged with them.
+    /// Verifies an archive and schedules its restore for the next start.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
-    pub async fn schedule_restore(&self, name: String, replace: bool) -> Result<(), ArchiveError> {
-        self.with_disk(move |shared| shared.archives.schedule_restore(&name, replace))
-            .await
+    pub async fn schedule_restore(&self, restore: PendingRestore) -> Result<(), ArchiveError> {
+        self.with_disk(move |shared| {
+            let scheduled = shared.archives.schedule_restore(restore);
+            shared.archives.schedule.watch(shared.store.as_ref());
+            scheduled
+        })
+        .await
+    }
+
+    /// The restore that was chosen and has not run yet.
+    #[must_use]
+    pub fn pending_restore(&self) -> Option<PendingRestore> {
+        self.0.archives.schedule.pending()
+    }
+
+    /// Puts an unconfirmed restore on hold. Call it before acknowledging a change outside the store that a restore could undo.
+    pub async fn hold_restore(&self) {
+        if self
+            .pending_restore()
+            .is_some_and(|it| it.yields_to_new_data())
+        {
+            let schedule = Arc::clone(&self.0.archives.schedule);
+            // A failure is logged.
+            _ = tokio::task::spawn_blocking(move || schedule.hold()).await;
+        }
     }
 
     /// Cancels the scheduled restore, and returns whether there was one.

@@ -12,6 +12,7 @@ import { Overlays } from "../ui/overlays";
 import { Empty, Failure, Loading } from "../ui/states";
 import { mayDiscard } from "../ui/unsaved";
 import { Login } from "./Login";
+import { Notices } from "./Notices";
 import { menu, routes } from "./routes";
 
 /** Keeps the menu usable when a page fails, as when an upgrade has replaced its script. */
@@ -103,6 +104,7 @@ export function Shell({ user }: { user: Session }) {
         <Account user={user} />
       </aside>
       <main id="content">
+        <Notices />
         <Boundary key={pathname}>
           <Suspense fallback={<Loading />}>
             <Routes>

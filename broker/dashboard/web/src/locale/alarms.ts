@@ -37,6 +37,12 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
   exhook: [t("ExHook server unreachable"), args.reason],
   dead_letters: [t("Dead-letter queue at its limit"), t("Correct the cause, then replay or purge the dead letters.")],
   action_buffer: [t("Action buffer nearly full"), t("The target does not keep up with the messages.")],
+  exhook_unfiltered: [t("Messages pass unfiltered"), t("Calls of the ExHook server fail, so messages bypass it.")],
+  access_config_overridden: [
+    t("Access control overridden"),
+    t("Settings lists the values of the file that are not in force."),
+  ],
+  restore_pending: [t("Restore pending"), t("Confirm or cancel it in Backups on that node.")],
   config_not_applied: [t("Configuration not applied"), args.reason],
   config_not_shared: [t("Configuration not shared"), t("This node has settings that the cluster does not have.")],
   node_down: [t("Node unreachable"), t("Check the node and the network to it.")],

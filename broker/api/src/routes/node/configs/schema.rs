@@ -1,7 +1,7 @@
 //! The declared configuration keys, with their types and descriptions.
 
 use axum::Json;
-use broker_config::{Key, is_reloadable, keys};
+use broker_config::{Key, is_reloadable, keys, restart_reason};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -35,6 +35,8 @@ pub(crate) struct ConfigKey {
     description: String,
     /// Whether a change waits for the next start
     needs_restart: bool,
+    /// Why it does
+    restart_reason: Option<&'static str>,
 }
 
 impl From<Key> for ConfigKey {
@@ -48,6 +50,7 @@ impl From<Key> for ConfigKey {
             .collect();
         Self {
             needs_restart: !is_reloadable(&key.path),
+            restart_reason: restart_reason(&key.path),
             key: key.path,
             kind,
             values,

@@ -130,13 +130,13 @@ pub(crate) async fn change_authorization_settings(
     AUTHORIZATION.write(&context, values).await
 }
 
-/// Show the settings of retained messages, which change at the next start
+/// Show the settings of retained messages
 #[utoipa::path(get, path = "/mqtt/retainer", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_retainer_settings(context: Context) -> Json<Value> {
     RETAINER.read(&context)
 }
 
-/// Change the settings of retained messages, which change at the next start
+/// Change the settings of retained messages
 #[utoipa::path(put, path = "/mqtt/retainer", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_retainer_settings(
     context: Context,

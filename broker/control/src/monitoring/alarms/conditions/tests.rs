@@ -56,6 +56,7 @@ fn healthy() -> Sampled {
 
 fn snapshot() -> Snapshot {
     Snapshot {
+        restore: None,
         node: Node {
             name: "n".to_owned(),
             version: "0",

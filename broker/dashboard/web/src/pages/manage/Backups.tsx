@@ -1,6 +1,7 @@
 import { ArchiveRestore, Download } from "lucide-react";
 import { api, download, url } from "../../api/client";
-import { useGet } from "../../api/queries";
+import { SLOW, useGet } from "../../api/queries";
+import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Command, confirm, Delete, IconCommand } from "../../ui/controls";
 import { bytes, time } from "../../ui/format";
@@ -9,16 +10,52 @@ import { perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
 
+function restore(filename: string) {
+  openForm(t("Restore"), {
+    single: true,
+    verb: t("Restore"),
+    intro: t(
+      "The next start merges {name} into this node's data. Its sessions with their queues, retained messages, users and settings replace those of the same name. Everything else stays.",
+      { name: filename },
+    ),
+    initial: { discard_newer: false },
+    fields: [
+      {
+        name: "discard_newer",
+        kind: "switch",
+        label: t("Restore even over newer data"),
+        help: t("Otherwise, the restore is put on hold as soon as this node stores a new message or change."),
+      },
+    ],
+    submit: (values) => api.POST("/data/import", { body: { filename, discard_newer: values.discard_newer === true } }),
+  });
+}
+
+const confirmRestore = (filename: string, replace: boolean) =>
+  confirm(
+    t("Restore"),
+    t("Restore {name} at the next start? Messages and changes acknowledged until then may be lost.", {
+      name: filename,
+    }),
+    () => api.POST("/data/import", { body: { filename, replace, discard_newer: true } }),
+  );
+
 export function Backups() {
   const { byNumber, pager } = usePaging();
-  const files = useGet("/data/files", { query: byNumber });
+  const files = useGet("/data/files", { query: byNumber }, { every: SLOW });
+  const pending = files.data?.pending_restore;
   return (
     <Page
       title={t("Backups")}
       about={t("Archives of what this node has stored. A restore takes effect at the next start.")}
       actions={
         <>
-          <Command label={t("Cancel restore")} onClick={() => perform(() => api.DELETE("/data/import"), t("Done"))} />
+          {pending && !pending.discard_newer && (
+            <Command label={t("Confirm restore")} onClick={() => confirmRestore(pending.filename, pending.replace)} />
+          )}
+          {pending && (
+            <Command label={t("Cancel restore")} onClick={() => perform(() => api.DELETE("/data/import"), t("Done"))} />
+          )}
           <Add label={t("Create backup")} onClick={() => perform(() => api.POST("/data/export"), t("Done"))} />
         </>
       }
@@ -39,17 +76,7 @@ export function Backups() {
                 icon={<Download />}
                 onClick={() => perform(() => download(url`/data/files/${filename}`, filename))}
               />
-              <IconCommand
-                label={t("Restore")}
-                icon={<ArchiveRestore />}
-                onClick={() =>
-                  confirm(
-                    t("Restore"),
-                    t("Replace this node's data with {name} at its next start?", { name: filename }),
-                    () => api.POST("/data/import", { body: { filename } }),
-                  )
-                }
-              />
+              <IconCommand label={t("Restore")} icon={<ArchiveRestore />} onClick={() => restore(filename)} />
               <Delete
                 name={filename}
                 run={() => api.DELETE("/data/files/{filename}", { params: { path: { filename } } })}

@@ -72,7 +72,11 @@ async function loadDeclarations() {
     language() === "zh" ? (await import("../../locale/zh-settings.json")).default : {};
   const translate = (text: string) => catalogue[text] ?? text;
   return declarations<Declaration>([
-    ...keys.map((key) => ({ ...key, description: translate(plainDescription(key.description)) })),
+    ...keys.map((key) => ({
+      ...key,
+      description: translate(plainDescription(key.description)),
+      restart_reason: key.restart_reason && translate(key.restart_reason),
+    })),
     ...listFields(keys)
       .reverse()
       .map(({ key, fields }) => ({
@@ -98,6 +102,7 @@ function valueField({ key, declared }: Row, value: unknown): Field {
       declared.range && t("Range: {range}", { range: declared.range.replace(" to ", " – ") }),
       !isEnum && declared.values?.length && t("Also accepts: {words}", { words: declared.values.join(", ") }),
       declared.needs_restart && t("Needs a restart"),
+      declared.restart_reason,
     ]
       .filter(Boolean)
       .join(" · ");
@@ -168,6 +173,29 @@ function controls(row: Row) {
   );
 }
 
+function Overrides() {
+  const rows = useGet("/config/overrides").data;
+  if (!rows?.length) return null;
+  const drop = (name: string) =>
+    confirm(t("Reset"), t("Reset {name} to the value in the file, or else to its default?", { name }), () =>
+      change(name, null),
+    );
+  return (
+    <Card flush title={t("Values of the file that are overridden")}>
+      <Table
+        rows={rows}
+        empty=""
+        columns={[
+          [t("Key"), ({ key }) => <Mono>{key}</Mono>, "wrap"],
+          [t("File"), ({ file }) => file, "wrap"],
+          [t("Overridden by"), ({ by, at }) => `${by}, ${time(at)}`],
+        ]}
+        controls={({ changed_key }) => <Command label={t("Use the file's value")} onClick={() => drop(changed_key)} />}
+      />
+    </Card>
+  );
+}
+
 export function Settings() {
   const settings = useGet("/configs");
   const { data: pending, error, isLoading } = useGet("/config/pending");
@@ -216,6 +244,7 @@ export function Settings() {
           {t("It is not known whether changes wait for a restart: {reason}", { reason: error.message })}
         </Banner>
       )}
+      <Overrides />
       <div className="filters">
         <Filter name="search" label={t("Search")} />
         <Filter name="section" label={t("All sections")} options={sections} />

@@ -1,0 +1,160 @@
+"""What an operator sets is what runs: settings without a restart, overridden values and pending restores."""
+
+import json
+
+import pytest
+
+from bridges import alarms, ok
+from broker import HOST, free_port, until
+from raw import RawClient
+from test_api import run
+
+pytestmark = pytest.mark.skein
+KEPT = {"clean": False, "props": {"session_expiry": 1000}}
+
+
+def change(broker, values):
+    assert "next start" not in ok(broker, "PUT", "/configs", values)["message"]
+
+
+def check(broker):
+    return broker.cli("config", "check", str(broker.config_file())).stdout
+
+
+@pytest.mark.config({"node.shards": 2})
+def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
+    old = broker.client("old")
+    old.subscribe("$SYS/brokers/+/uptime")
+    broker.settings |= {
+        "mqtt.max_qos_allowed": 0,
+        "auto_subscribe.topics": [{"topic": "y/#"}],
+        "rewrite": [{"source_topic": "x/#", "re": "^x/(.+)$", "dest_topic": "y/$1"}],
+        "sys_topics.sys_heartbeat_interval": "1s",
+    }
+    assert run(broker, "config", "reload") == "configuration accepted, listeners unchanged\n"
+    assert run(broker, "config", "get", "mqtt.max_qos_allowed") == "0\n"
+    assert "rewrite[0].action = all" in run(broker, "config", "get", "rewrite")
+    assert broker.cli("config", "get", "mqtt.max", "--config", str(broker.config_file())).returncode == 1
+    for number in range(6):
+        new = broker.client(f"new{number}")
+        assert new.connack.get("maximum_qos") == 0
+        new.publish("x/1", "m")
+        assert new.message().topic == "y/1"
+    assert old.message().topic == old.message().topic
+    old.publish("y/old", "m", 1)
+    assert new.message().topic == "y/old"
+
+
+def test_zones_are_added_changed_and_deleted_while_they_have_clients(broker):
+    ports = {name: free_port() for name in "za"}
+
+    def connect(zone, name, code=0):
+        client = RawClient((HOST, ports[zone]))
+        broker.clients.append(client)
+        client.connect(name, code)
+        return client
+
+    # The second zone sorts before the first.
+    for qos, (name, port) in enumerate(ports.items()):
+        zone = {"mqtt": {"max_qos_allowed": qos}, "limits": {"max_connections": 1}}
+        change(broker, {f"zones.{name}": zone, f"listeners.tcp.{name}": {"bind": f"{HOST}:{port}", "zone": name}})
+        assert connect(name, name).connack.get("maximum_qos") == qos
+    connect("z", "refused", 0x97)
+    change(broker, {"zones.z.limits.max_connections": 2})
+    stays = connect("z", "second")
+    assert stays.connack.get("maximum_qos") == 0
+    connect("z", "refused", 0x97)
+    change(broker, {"zones.z": None, "listeners.tcp.z.zone": ""})
+    assert connect("z", "free").connack.get("maximum_qos") is None
+    connect("a", "refused", 0x97)
+    stays.quiet()
+    assert "tcp:a" in run(broker, "config", "set", "zones.a.durability", "memory")
+
+
+def test_the_log_changes_its_outputs_and_its_format(broker):
+    file = broker.folder / "data/log/skein.log"
+    change(broker, {"log.console.enable": False})
+    change(broker, {"log.file.enable": True, "log.format": "json"})
+    until(lambda: "config_read" in file.read_text(), "the file has records")
+    assert json.loads(file.read_text().splitlines()[0])["code"]
+    assert "config_read" not in broker.log()
+    change(broker, {"log": None})
+    assert "config_read" in broker.log()
+    assert file.read_text().count("config_read") == 1
+
+
+def test_an_overridden_acl_is_named_everywhere_until_it_is_reset(broker):
+    broker.expect_log("config_overridden")
+    change(broker, {"authorization.sources": []})
+    (broker.folder / "acl").write_text("deny all publish,subscribe secret/#\n")
+    broker.settings["authorization.sources"] = [{"type": "file", "path": str(broker.folder / "acl")}]
+    advice = "skein config reset authorization.sources"
+    for said in check(broker), run(broker, "config", "diff"), run(broker, "config", "reload"):
+        assert advice in said
+    assert broker.terminate() == 0
+    broker.start()
+    assert broker.log().count("config_overridden\"") >= 2
+    change(broker, {"alarms.memory": 1})
+    expected = {"access_config_overridden", "high_system_memory_usage"}
+    until(lambda: expected <= set(alarms(broker)), "the alarms are raised", 60, 0.1)
+    run(broker, *advice.split()[1:])
+    assert ok(broker, "GET", "/config/overrides") == []
+    assert broker.client("c").subscribe("secret/#").codes == [0x87]
+
+
+@pytest.mark.config({"mqtt.max_inflight": 7})
+def test_a_change_back_to_the_file_removes_the_override(broker):
+    ok(broker, "POST", "/authorization/sources", {"type": "built_in_database", "enable": False})
+    ok(broker, "DELETE", "/authorization/sources/built_in_database")
+    for window in 8, 7:
+        change(broker, {"mqtt.max_inflight": window})
+    assert json.loads((broker.folder / "data/changes.json").read_text()) == {}
+
+
+@pytest.mark.config({"flapping_detect.ban_time": 3600})
+def test_a_duration_without_a_unit_gets_a_warning(broker):
+    broker.expect_log("config_warning")
+    for said in broker.log(), check(broker), run(broker, "config", "set", "mqtt.idle_timeout", "3600"):
+        assert "3600 means 3s600ms" in said
+
+
+def test_a_restore_discards_newer_messages_only_if_it_is_confirmed(broker):
+    broker.expect_log("restore_on_hold")
+    away = broker.client("away", **KEPT)
+    away.subscribe(("t", 1))
+    away.close()
+    name = ok(broker, "POST", "/data/export")["filename"]
+    run(broker, "data", "backup", "restore", name)
+    run(broker, "data", "backup", "delete", name)
+    for said in run(broker, "status"), run(broker, "data", "backup", "list"):
+        assert f"{name} will be restored" in said
+    broker.client("p").publish("t", "newer", 1)
+    broker.kill()
+    broker.start()
+    assert f"{name} will not be restored" in run(broker, "status")
+    assert broker.client("away", **KEPT).message().payload == b"newer"
+    until(lambda: "restore_pending" in alarms(broker), "an alarm is raised", 30, 0.1)
+
+    run(broker, "data", "backup", "restore", name, "--discard-newer")
+    broker.client("p").publish("t", "discarded", 1)
+    broker.kill()
+    broker.start()
+    broker.client("away", **KEPT).quiet()
+    assert ok(broker, "GET", "/data/files")["pending_restore"] is None
+
+
+@pytest.mark.config({"authentication": [{"backend": "built_in_database"}]})
+def test_changes_of_settings_users_rules_and_bans_hold_a_restore(broker):
+    broker.expect_log("restore_on_hold")
+    name = ok(broker, "POST", "/data/export")["filename"]
+    rules = {"rules": [{"permission": "deny", "action": "all", "topic": "t"}]}
+    for path, body in [
+        ("/authorization/sources", {"type": "built_in_database"}),
+        ("/authorization/sources/built_in_database/rules/all", rules),
+        ("/authentication/password_based:built_in_database/users", {"user_id": "u", "password": "p"}),
+        ("/banned", {"as": "clientid", "who": "c"}),
+    ]:
+        ok(broker, "POST", "/data/import", {"filename": name})
+        assert not ok(broker, "GET", "/data/files")["pending_restore"]["on_hold"]
+        ok(broker, "POST", path, body)
+        assert ok(broker, "GET", "/data/files")["pending_restore"]["on_hold"], path
