@@ -123,6 +123,22 @@ impl<'a> AuthRequest<'a> {
     }
 }
 
+// Causes for operators. The client gets the same reason code for each.
+const NO_PASSWORD: &str = "no password";
+const UNKNOWN_USER: &str = "unknown user";
+const WRONG_PASSWORD: &str = "wrong password";
+
+impl Authenticator {
+    /// Whether the broker itself finds the user and compares the password, and so knows which of them is wrong.
+    fn looks_up_users(&self) -> bool {
+        match self {
+            Self::Backend(query) => query.template.compares_locally(),
+            Self::Passwords(passwords) => !passwords.scram_only,
+            Self::Checks(_) | Self::Scram(_) | Self::Tokens(_) => false,
+        }
+    }
+}
+
 impl From<Authenticator> for Link {
     /// Creates an entry without a precondition or listeners.
     fn from(authenticator: Authenticator) -> Self {
@@ -210,10 +226,24 @@ impl Chain {
             };
             match outcome {
                 Outcome::Allow(grant) => return Step::Done(Ok(grant)),
-                Outcome::Deny(refusal) => return Step::Done(Err(refusal)),
+                Outcome::Deny(refusal) => {
+                    if refusal == Refusal::UNKNOWN && link.authenticator.looks_up_users() {
+                        progress.cause =
+                            Some(auth.password.map_or(NO_PASSWORD, |_| WRONG_PASSWORD).into());
+                    }
+                    return Step::Done(Err(refusal));
+                }
                 Outcome::Ignore => progress.move_next(true),
             }
         }
+        progress.cause = if progress.has_backend_failure() {
+            Some("a backend has failed".into())
+        } else if auth.password.is_none() {
+            Some(NO_PASSWORD.into())
+        } else {
+            let has_users = self.authenticators(auth).any(Authenticator::looks_up_users);
+            has_users.then(|| UNKNOWN_USER.into())
+        };
         Step::Done(Err(Refusal {
             is_password_guess: !progress.has_backend_failure(),
             ..Refusal::UNKNOWN

@@ -92,7 +92,7 @@ section! {
         /// Allow anonymous clients: those with neither user name nor password, and all clients while `authentication` is empty. `loopback`
         /// allows only local clients. `auto`: `loopback` while `authentication` is empty, otherwise `false`.
         allow_anonymous: AnonymousClients = "auto" => AtReload,
-        /// Number of password hashing threads; each checks about 30 Argon2id passwords per second. A second pool of the same size runs
+        /// Number of password hashing threads; each checks about 20 Argon2id passwords per second. A second pool of the same size runs
         /// fast checks, such as JWT verification. `auto`: one hashing thread per CPU, within the CPU quota and memory limit, and one
         /// thread for fast checks.
         threads: Auto<u8> = "auto"; in "1..64",

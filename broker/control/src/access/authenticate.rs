@@ -228,13 +228,16 @@ impl AuthWorkers {
         credentials: &Credentials,
         verdict: Result<Grant, ReasonCode>,
     ) -> ControlInput {
+        let mut detail = None;
         if let Err(reason) = &verdict {
             let event = authentication_event(&self.access, credentials, None, *reason);
+            detail = Some(Box::from(&*event.why));
             self.denials.report(event);
         }
         ControlInput::Authenticated {
             connection,
             verdict,
+            detail,
         }
     }
 }
@@ -328,14 +331,17 @@ impl Worker {
         verdict: Result<Grant, ReasonCode>,
     ) {
         let verdict = self.counters.count(verdict);
+        let mut detail = None;
         if let Err(reason) = &verdict {
             let mut event = authentication_event(&job.access, &job.credentials, progress, *reason);
             event.why = job.hooks.deny_reason().map_or(event.why, Into::into);
+            detail = Some(Box::from(&*event.why));
             self.denials.report(event);
         }
         let answer = ControlInput::Authenticated {
             connection: job.connection,
             verdict,
+            detail,
         };
         let reply = (job.shard, answer);
         // Tasks of backends and hooks get here if the job queue is full, and must not block.

@@ -193,7 +193,7 @@ def test_denials_are_told_with_their_reasons(start, tmp_path):
 
     expected = {
         ("c", "publish", "secret", f"{files.rules} line 3: `deny all publish secret`"),
-        ("d", "connect", None, "`authentication[0]` refuses it"),
+        ("d", "connect", None, "`authentication[0]` refuses it: wrong password"),
         ("e", "connect", None, "the ban `user bob`"),
     }
     until(lambda: denials() == expected, "each is told of once; those that follow within a minute are told together")

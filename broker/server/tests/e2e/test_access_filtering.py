@@ -12,6 +12,7 @@ from broker import until
 from replicated import PERSISTENT
 from streams import declare
 from test_access import NOT_AUTHORIZED, Files
+from test_api import run
 
 pytestmark = pytest.mark.skein
 MODE = "authorization.filter_subscriptions"
@@ -76,6 +77,8 @@ def test_live_and_retained_messages_are_filtered(start, tmp_path, more):
         expect_allowed(reader, 3)
     assert other.payloads(28).count(b"denied") == 24
     until(lambda: files.broker.counter("delivery.filtered") == 3 * 24, "they are counted")
+    why = run(files.broker, "why", "a")
+    assert "withheld because the ACL denies" in why and "t/private/x" in why, why
 
 
 def test_denied_messages_take_no_room_in_an_offline_queue(start, tmp_path):

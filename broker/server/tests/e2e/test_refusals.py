@@ -14,6 +14,7 @@ from bridges import ok
 from broker import HOST, free_port, until
 from raw import DEADLINE
 from replicated import client_led_by, form
+from test_access import Files
 from test_api import run
 from test_gateway_datagrams import KEY, Dtls, psk, serve_psk
 from test_quic import Listening
@@ -100,6 +101,17 @@ def test_each_failure_has_one_cause_and_the_address_behind_the_proxy(start):
     attempt(ports["tcp"], wire.connect())
     assert found(broker, HOST, "proxy_protocol")["remedy"] in run(broker, "why", HOST)
     assert "Refused: 192.0.2.4, client edge" in run(broker, "why", "edge")
+
+
+def test_only_the_operator_can_tell_a_wrong_password_from_an_unknown_user(start, tmp_path):
+    broker, answers = Files(start, tmp_path).broker, []
+    for user, detail in [("alice", "wrong password"), ("nobody", "unknown user")]:
+        with socket.create_connection(broker.address, DEADLINE) as plain:
+            plain.sendall(wire.connect(wire.V5, user, user=user, password=b"guess"))
+            answers.append(plain.makefile("rb").read())
+        assert found(broker, user, "credentials")["detail"].endswith(detail)
+        assert detail in run(broker, "why", user)
+    assert answers[0] == answers[1] and answers[0][3] == 0x86
 
 
 def test_health_checks_are_no_refusals(start):

@@ -22,6 +22,7 @@ impl Driver {
             ControlOutput::Authenticate { connection, .. } => ControlInput::Authenticated {
                 connection,
                 verdict: Ok(Grant::default()),
+                detail: None,
             },
             ControlOutput::Authorize {
                 connection,

@@ -9,7 +9,7 @@ use wire_message::{FilterRef, FilterTarget, Qos, TopicFilter, TopicRef};
 
 use super::{Clients, Connection};
 use crate::access::{AclAction, Permission, Principal};
-use crate::interface::OwnedPrincipal;
+use crate::interface::{Cause, OwnedPrincipal};
 use crate::key::SessionKey;
 use crate::limits::FILTERED_SUBSCRIPTIONS_MAX;
 
@@ -151,9 +151,15 @@ impl Clients {
     pub(super) fn withhold(&mut self, key: SessionKey, topic: TopicRef<'_>) -> bool {
         let is_withheld = self.filtered.find(key).is_some() && self.is_filtered_out(key, topic);
         if is_withheld {
-            self.counters.delivery_filtered += 1;
+            self.count_filtered(key, topic);
         }
         is_withheld
+    }
+
+    #[cold]
+    fn count_filtered(&mut self, key: SessionKey, topic: TopicRef<'_>) {
+        self.counters.delivery_filtered += 1;
+        self.note(key, Cause::DeliveryFiltered, Some(topic.as_str()));
     }
 
     /// Whether a topic matches a filtered subscription, and the client may not subscribe to it.

@@ -54,6 +54,8 @@ pub(crate) struct PendingPacket {
     pub(super) named: Option<ClientId>,
     /// The result of authentication.
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
+    /// Why authentication has failed, for `skein why`.
+    pub(crate) refusal_detail: Option<Box<str>>,
     /// Whether the CONNECT pauses after authentication, for a gateway.
     pub(crate) is_held: bool,
     /// The partition on whose leader the CONNECT runs. `None` for a session that stays on the accepting node.

@@ -28,7 +28,8 @@ impl Engine {
             ControlInput::Authenticated {
                 connection,
                 verdict,
-            } => self.handle_authentication_reply(connection, verdict, out),
+                detail,
+            } => self.handle_authentication_reply(connection, verdict, detail, out),
             ControlInput::Challenge {
                 connection,
                 data,
@@ -111,6 +112,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         verdict: Result<Grant, ReasonCode>,
+        detail: Option<Box<str>>,
         out: &mut Outputs,
     ) {
         let certificate = self.clients.certificate_of(key);
@@ -124,6 +126,7 @@ impl Engine {
                 Granted::from(grant)
             });
             pending.authenticated = Some(verdict);
+            pending.refusal_detail = detail;
         }
         self.clients.resume(key, Wait::Authenticated, out);
     }

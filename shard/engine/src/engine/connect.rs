@@ -288,7 +288,11 @@ impl Engine {
         let limit = limit.or(limit::of_authentication(reason));
         let diagnostics = self.clients.diagnostics.recent_mut();
         diagnostics.note_with_limit(client.as_str(), cause, limit, None, now);
-        let detail = limit.unwrap_or_default();
+        let explained = self
+            .clients
+            .pending(key)
+            .and_then(|it| it.refusal_detail.clone());
+        let detail = limit.or(explained.as_deref()).unwrap_or_default();
         if let Some(mut refusal) = self
             .clients
             .refusal_of(key, RefusalCause::of(reason), detail)

@@ -56,6 +56,8 @@ causes! {
     SubscribeDenied = "subscribe_denied", "denial";
     /// A subscription was revoked because changed ACL rules deny it
     SubscriptionRevoked = "subscription_revoked", "denial";
+    /// A message for the client was withheld because the ACL denies its topic
+    DeliveryFiltered = "delivery_filtered", "denial";
     /// The client or the network closed the connection without a DISCONNECT
     ConnectionLost = "tcp_closed", "disconnect";
     /// Keep-alive timeout: the client sent nothing for one and a half times its keep-alive

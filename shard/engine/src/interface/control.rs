@@ -41,6 +41,8 @@ pub enum ControlInput {
         connection: ConnectionKey,
         /// The grant, or the reason code for CONNACK.
         verdict: Result<Grant, ReasonCode>,
+        /// Why the client is refused. Only operators see it.
+        detail: Option<Box<str>>,
     },
     /// The answer to [`ControlOutput::Authorize`].
     Authorized {

@@ -184,6 +184,7 @@ fn authentications_are_counted_by_outcome() {
         broker.control_and_settle(ControlInput::Authenticated {
             connection,
             verdict: Err(ReasonCode::BadUserNameOrPassword),
+            detail: None,
         });
     };
     assert_eq!(increase(&mut broker, counters, try_connect), [0, 0, 1]);

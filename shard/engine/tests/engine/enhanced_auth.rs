@@ -84,6 +84,7 @@ fn accept(broker: &mut Broker, connection: ConnectionKey, grant: Grant) {
     let answer = ControlInput::Authenticated {
         connection,
         verdict,
+        detail: None,
     };
     broker.control_and_settle(answer);
 }
@@ -179,6 +180,7 @@ fn a_failed_step_is_refused_with_connack() {
     let refusal = ControlInput::Authenticated {
         connection,
         verdict,
+        detail: None,
     };
     broker.control_and_settle(refusal);
     assert_eq!(
@@ -415,6 +417,7 @@ fn authentication_requests_carry_the_certificate() {
                     answer: Some(b"last"[..].into()),
                     ..Grant::default()
                 }),
+                detail: None,
             };
             broker.input(shards - 1, Input::Control(Box::new(answer)));
             broker.settle();
@@ -451,6 +454,7 @@ fn v5_4_12_1_2_failing_to_authenticate_anew_ends_the_connection() {
         let refusal = ControlInput::Authenticated {
             connection,
             verdict,
+            detail: None,
         };
         broker.control_and_settle(refusal);
         assert_eq!(reply(&mut broker, client).0, response);

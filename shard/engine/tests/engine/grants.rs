@@ -28,6 +28,7 @@ pub(crate) fn accept_authentication(broker: &mut Broker, grant: Grant) {
     broker.control_and_settle(ControlInput::Authenticated {
         connection,
         verdict: Ok(grant),
+        detail: None,
     });
 }
 

@@ -205,6 +205,7 @@ fn the_control_plane_authenticates() {
             } else {
                 Ok(Grant::default())
             },
+            detail: None,
         };
         broker.control_input(0, answer);
         let connack = broker.take(client).remove(0);

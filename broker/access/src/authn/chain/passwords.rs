@@ -161,6 +161,8 @@ impl Chain {
             return refuse(if exchange.has_backend_failure {
                 Refusal::STALE
             } else {
+                let unknown = "unknown user, or no password for this method";
+                progress.cause = Some(grant.map_or(unknown, |_| super::WRONG_PASSWORD).into());
                 Refusal::UNKNOWN
             });
         };

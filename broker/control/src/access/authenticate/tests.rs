@@ -68,6 +68,7 @@ fn verdict(input: ControlInput) -> (ConnectionKey, Result<bool, ReasonCode>) {
     let ControlInput::Authenticated {
         connection,
         verdict,
+        ..
     } = input
     else {
         panic!("unexpected input: {input:?}");

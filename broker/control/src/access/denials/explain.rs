@@ -214,6 +214,7 @@ pub(crate) fn authentication_event(
     progress: Option<&Progress>,
     reason: ReasonCode,
 ) -> DenialEvent {
+    let cause = progress.and_then(Progress::cause);
     let why = if reason == ReasonCode::ServerBusy {
         "authentication timed out, or its queue was full".to_owned()
     } else if reason == ReasonCode::ServerUnavailable {
@@ -228,16 +229,21 @@ pub(crate) fn authentication_event(
         "it was assigned another client ID (`clientid_override`), which is not supported over QUIC"
             .to_owned()
     } else if let Some(step) = &credentials.step {
-        format!("authentication with {} failed", step.method)
+        match cause {
+            Some(cause) => format!("authentication with {} failed: {cause}", step.method),
+            None => format!("authentication with {} failed", step.method),
+        }
     } else if is_too_long(credentials) {
         "its user name or password is too long".to_owned()
     } else if progress.is_none() {
         "`cinfo` refuses it".to_owned()
     } else if let Some(name) = progress.and_then(|it| access.chain.name_at(it)) {
-        match progress.and_then(Progress::cause) {
+        match cause {
             Some(cause) => format!("`{name}` refuses it: {cause}"),
             None => format!("`{name}` refuses it"),
         }
+    } else if let Some(cause) = cause {
+        format!("no authenticator recognizes it: {cause}")
     } else {
         "no authenticator recognizes it".to_owned()
     };

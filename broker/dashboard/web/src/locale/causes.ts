@@ -27,6 +27,7 @@ const causes = (): Record<Schemas["TroubleCause"], Explanation> => ({
     t("Subscription revoked"),
     t("Changed ACL rules deny it. Once they allow it, the client must subscribe again."),
   ],
+  delivery_filtered: [t("Delivery filtered"), t("Test the topic under Authorization to see which rule decides.")],
   tcp_closed: [t("Connection lost"), t("The client or the network closed it without a DISCONNECT.")],
   keepalive_timeout: [
     t("Keep-alive timeout"),
