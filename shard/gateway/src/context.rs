@@ -46,6 +46,8 @@ pub struct Effects {
     pub ends: Vec<usize>,
     /// Counters to increment.
     pub counted: Vec<Counter>,
+    /// See [`Context::report_refusal`].
+    pub refusal: Option<String>,
     /// See [`Context::abort`].
     pub abort: bool,
     /// See [`Context::close`].
@@ -142,6 +144,11 @@ impl Context<'_> {
         self.effects.counted.push(counter);
     }
 
+    /// Tells operators why the translator itself has rejected a login. On a stream, it is ignored once the client is connected.
+    pub fn report_refusal(&mut self, detail: &str) {
+        self.effects.refusal = Some(detail.to_owned());
+    }
+
     /// An unpredictable number.
     pub fn random(&mut self) -> u64 {
         (self.random)()
@@ -173,6 +180,7 @@ impl Effects {
         self.ends.clear();
         self.counted.clear();
         self.candidate.clear();
+        self.refusal = None;
         (self.connect_at, self.decline) = (None, false);
         (self.abort, self.close, self.prove, self.rebind) = (false, false, false, false);
     }

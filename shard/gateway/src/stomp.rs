@@ -213,7 +213,10 @@ impl Connection {
     ) {
         match handled {
             Ok(()) => {}
-            Err(Refusal::Fatal(message)) => self.fail(&message, frame.header("receipt"), context),
+            Err(Refusal::Fatal(message)) => {
+                context.report_refusal(&message);
+                self.fail(&message, frame.header("receipt"), context);
+            }
             Err(Refusal::Ignored(message)) => {
                 self.receipts.refuse(frame.header("receipt"), message);
             }

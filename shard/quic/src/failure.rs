@@ -50,10 +50,10 @@ impl Failures {
 
     pub(crate) fn add_error(&mut self, address: SocketAddr, cause: &ConnectionError) {
         let error = match cause {
-            // The alerts of RFC 8446 section 6.
+            // The alerts of RFC 8446 section 6. A certificate with a wrong signature causes 51, `decrypt_error`.
             ConnectionError::TransportError(error) => {
                 match u64::from(error.code).checked_sub(FIRST_ALERT) {
-                    Some(42..=46 | 48 | 116) => HandshakeError::Certificate,
+                    Some(42..=46 | 48 | 49 | 51 | 116) => HandshakeError::Certificate,
                     Some(40 | 70 | 120) => HandshakeError::Incompatible,
                     _ => HandshakeError::Protocol,
                 }

@@ -16,7 +16,7 @@ from raw import DEADLINE
 from replicated import client_led_by, form
 from test_access import Files
 from test_api import run
-from test_gateway_datagrams import KEY, Dtls, psk, serve_psk
+from test_gateway_datagrams import KEY, Dtls, Udp, connect, psk, serve_psk
 from test_quic import Listening
 from test_tls import Tls
 
@@ -170,6 +170,8 @@ def test_quic_handshakes(start):
         connection.close()
 
     refuses("tls_incompatible", alpn_protocols=["h3"])
+    Udp(listening.address[1], "127.0.0.3").ask(b"\xc0\x0a\x0a\x0a\x0a\x08".ljust(1200, b"\0"))
+    assert "version" in found(listening.broker, "127.0.0.3", "tls_incompatible")["detail"]
     refuses("tls_certificate")
     refuses("aborted", server_name="other.example")
     refuses("address_denied", "127.0.0.2")
@@ -183,6 +185,20 @@ def test_dtls_handshakes(start, tmp_path):
         found(broker, HOST, "tls_incompatible")
     with Dtls(port, *psk(key=KEY[::-1])):
         found(broker, HOST, "timeout")
+
+
+def test_logins_that_a_gateway_rejects_itself(start):
+    kinds = {"mqttsn": "udp", "lwm2m": "udp", "stomp": "tcp"}
+    ports = {name: free_port() for name in kinds}
+    broker = start({f"gateway.{it}.listeners.{kinds[it]}.default.bind": f"{HOST}:{ports[it]}" for it in kinds})
+    Udp(ports["mqttsn"], "127.0.0.2").ask(connect("sensor", protocol=9))
+    assert "protocol ID" in found(broker, "127.0.0.2", "malformed_connect")["detail"]
+    # POST /rd without an endpoint name.
+    Udp(ports["lwm2m"], "127.0.0.3").ask(b"\x40\x02\x00\x01\xb2rd")
+    assert "ep" in found(broker, "127.0.0.3", "malformed_connect")["detail"]
+    attempt(ports["stomp"], b"CONNECT\naccept-version:9.9\n\n\0", leaves=False)
+    assert "version" in found(broker, HOST, "malformed_connect")["detail"]
+    assert counts(broker) == {"malformed_connect": 3}
 
 
 def test_any_node_finds_the_refusals_of_all(start, tmp_path, idle):

@@ -212,7 +212,10 @@ impl Client {
             match self.authenticate(&request, &operation, context) {
                 Ok(None) => self.start(request, operation, context),
                 Ok(Some(awaited)) => self.wait(awaited, request, operation),
-                Err(refused) => self.refuse(&request, refused, context),
+                Err(refused) => {
+                    context.report_refusal(refused.1);
+                    self.refuse(&request, refused, context);
+                }
             }
         }
         while context.effects.abort && !self.requests.is_empty() {

@@ -211,6 +211,7 @@ impl Client {
                     will: None,
                 };
                 if protocol_id != PROTOCOL_ID || client_id.len() > FIELD_BYTES_MAX {
+                    context.report_refusal("unknown protocol ID, or the client ID is too long");
                     send(Packet::Connack(ReturnCode::NOT_SUPPORTED), context);
                 } else {
                     self.admit(request, context);

@@ -1,8 +1,8 @@
 //! Processing of received datagrams.
 
 use bytes::BytesMut;
+use quinn_proto::{ConnectionError, Dir, VarInt};
 use quinn_proto::{ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, Transmit};
-use quinn_proto::{Dir, VarInt};
 use shard_uring::{DatagramHeader, Datagrams};
 use wire_message::Instant;
 
@@ -71,6 +71,11 @@ impl Endpoint {
             // Suppress stateless resets, the only response to a short-header packet.
             DatagramEvent::Response(_) if self.is_shutting_down && is_short(datagram) => None,
             DatagramEvent::Response(transmit) => {
+                // Version Negotiation has version 0 (RFC 9000 section 17.2.1).
+                if matches!(reply[..], [0x80..=0xff, 0, 0, 0, 0, ..]) {
+                    self.failures
+                        .add_error(header.peer, &ConnectionError::VersionMismatch);
+                }
                 self.reply(&transmit, reply);
                 None
             }

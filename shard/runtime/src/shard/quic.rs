@@ -308,7 +308,10 @@ impl Shard {
                 self.engine.count_denied();
                 (RefusalCause::AddressDenied, "")
             } else {
-                (RefusalCause::TlsCertificate, "it expired")
+                (
+                    RefusalCause::TlsCertificate,
+                    "the resumed session's certificate is no longer valid",
+                )
             };
             return self.report_attempt(id, address, cause, detail);
         }

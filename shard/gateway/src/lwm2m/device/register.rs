@@ -37,6 +37,7 @@ impl Device {
             is_valid.then_some(()).ok_or_else(invalid_username)
         });
         if let Err((code, cause)) = asked {
+            context.report_refusal(&cause);
             let answer = refusal(code, &cause, context);
             self.endpoint.respond(&request, answer, context);
         } else if let Some(former) = self.candidate.replace(Box::new(request)) {
@@ -47,6 +48,16 @@ impl Device {
 
     /// Opens the MQTT connection for a registration or a bootstrap. The answer waits for SUBACK.
     pub(super) fn begin(
+        &mut self,
+        request: &Message,
+        is_bootstrap: bool,
+        context: &mut Context<'_>,
+    ) -> Result<Option<Code>, Refusal> {
+        self.open_session(request, is_bootstrap, context)
+            .inspect_err(|(_, cause)| context.report_refusal(cause))
+    }
+
+    fn open_session(
         &mut self,
         request: &Message,
         is_bootstrap: bool,

@@ -30,6 +30,7 @@ impl Client {
         if upstream::authenticate(&connect, context) {
             self.dialog = Some(Box::new(request));
         } else {
+            context.report_refusal("invalid client ID");
             send(Packet::Connack(ReturnCode::NOT_SUPPORTED), context);
         }
     }
@@ -107,6 +108,7 @@ impl Client {
             self.state = State::Connecting;
         } else {
             self.upstream.disconnect(context);
+            context.report_refusal("invalid client ID");
             send(Packet::Connack(ReturnCode::NOT_SUPPORTED), context);
         }
     }

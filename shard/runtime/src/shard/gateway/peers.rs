@@ -212,6 +212,7 @@ impl Shard {
             return;
         };
         let (number, has_session) = (peer.remote.gateway().number, peer.remote.dtls.is_some());
+        let sender = peer.remote.sender;
         let connect_at = effects.connect_at.unwrap_or(effects.mqtt.len());
         let (before, after) = effects.mqtt.split_at(connect_at);
         if effects.close {
@@ -233,6 +234,10 @@ impl Shard {
             self.end_peer(key);
         } else if effects.close || effects.abort {
             self.detach_peer(key);
+        }
+        if let Some(detail) = &effects.refusal {
+            let cause = RefusalCause::MalformedConnect;
+            self.report_attempt(sender.listener, sender.address, cause, detail);
         }
         self.recycle(number, effects);
         self.arm_peer(key);

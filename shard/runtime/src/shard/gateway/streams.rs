@@ -137,10 +137,13 @@ impl Shard {
             transport.stage(&effects.device, None, &mut state.spare);
         }
         if effects.close || effects.abort {
-            transport.end(
-                RefusalCause::WrongProtocol,
-                &"the gateway refused its first frame",
-            );
+            match &effects.refusal {
+                Some(detail) => transport.end(RefusalCause::MalformedConnect, detail),
+                None => transport.end(
+                    RefusalCause::WrongProtocol,
+                    &"the gateway refused its first frame",
+                ),
+            }
             self.readable(connection, false);
         }
         self.count(number, Counter::BytesSent, effects.device.len());
