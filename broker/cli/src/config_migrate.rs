@@ -54,13 +54,6 @@ pub(crate) fn config_migrate(
     for error in &found.errors {
         writeln!(errors, "error: {error}")?;
     }
-    if found.errors.is_empty() && migration.is_incomplete() {
-        writeln!(
-            errors,
-            "skein: the configuration was written, but is incomplete: see the errors above"
-        )?;
-        return Ok(Outcome::Refused);
-    }
     if found.errors.is_empty() {
         return Ok(Outcome::Done);
     }

@@ -24,7 +24,7 @@ pub struct Migration {
 /// One line about a setting or a file of the other broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// `dropped`, `differs`, `note` or `error`.
+    /// `dropped`, `differs`, `note`, `warning` or `error`.
     pub kind: &'static str,
     /// The setting or the file.
     pub subject: String,
@@ -57,19 +57,13 @@ impl Migration {
             ),
         ] {
             let mut notes: Vec<_> = self.notes.iter().filter(|it| it.impact == impact).collect();
-            notes.sort_by_key(|it| it.kind != "error");
+            notes.sort_by_key(|it| it.kind != "warning");
             if !notes.is_empty() {
                 summary.push_str(heading);
             }
             summary.extend(notes.iter().map(|note| format!("{note}\n")));
         }
         summary
-    }
-
-    /// Whether the result would discard data that the other broker forwards.
-    #[must_use]
-    pub fn is_incomplete(&self) -> bool {
-        self.notes.iter().any(|note| note.kind == "error")
     }
 }
 
@@ -117,7 +111,7 @@ fn note(kind: &'static str, subject: &str, message: &str) -> Note {
     let is_about_logs = subject.split(['.', '_']).next() == Some("log");
     let impact = match kind {
         "note" => Impact::Task,
-        "differs" | "error" if !is_about_logs => Impact::Behaviour,
+        "differs" | "warning" if !is_about_logs => Impact::Behaviour,
         _ => Impact::Minor,
     };
     Note {
@@ -161,9 +155,9 @@ impl Draft {
         });
     }
 
-    /// Reports an error that must be corrected in the result.
+    /// Warns that the result starts, but discards data that the other broker forwards.
     pub(crate) fn incomplete(&mut self, subject: &str, why: &str) {
-        self.notes.push(note("error", subject, why));
+        self.notes.push(note("warning", subject, why));
     }
 
     /// Drops those of `names`, separated by spaces, that `section` has.

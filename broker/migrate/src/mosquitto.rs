@@ -95,6 +95,11 @@ fn limits(global: &mut Section, draft: &mut Draft) {
             draft.differs("message_size_limit", how);
         }
     }
+    for name in ["global_max_clients", "global_max_connections"] {
+        if *global.get(name) == -1 {
+            global.take(name);
+        }
+    }
     global.set_default("max_packet_size", 0);
     global.set_default("max_inflight_messages", 20);
     global.set_default("queue_qos0_messages", false);

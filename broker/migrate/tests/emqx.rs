@@ -152,7 +152,7 @@ fn tls_keeps_its_restrictions() {
     folder.emqx(&[], None).unwrap().assert_has(&json!({
         "listeners.ssl.default.ssl_options": {"verify": "verify_peer", "fail_if_no_peer_cert": false,
             "certfile": folder.name("etc/a.pem"), "keyfile": folder.name("etc/a.key"), "password_file": folder.name("etc/pw"),
-            "cacertfile": folder.name("etc/certs/cacert.pem"), "versions": ["tlsv1.2"], "ciphers": ["ECDHE-RSA-AES256-GCM-SHA384"]},
+            "cacertfile": folder.name("etc/certs/cacert.pem"), "versions": ["tlsv1.2"], "ciphers": ["ECDHE-RSA-AES256-GCM-SHA384", "AES128-SHA"]},
         "listeners.ssl.default.peer_cert_as_username": "cn",
         "listeners.tcp.default.peer_cert_as_username": null,
         "listeners.ssl.keys.ssl_options": {"psk_file": "/keys", "psk_format": "text"},
@@ -189,6 +189,7 @@ fn flat_backends_are_nested_with_their_secrets() {
     result.assert_notes(&[
         "dropped: authentication[0].enable_pipelining:",
         "dropped: authentication[4]:",
+        "note: authentication[0]: `http.ask_without_password` is on",
     ]);
 }
 

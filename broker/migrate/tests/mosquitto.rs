@@ -211,3 +211,44 @@ fn a_certificate_keeps_the_chain_from_its_ca_file() {
         result.assert_notes(&["note: listener 8883: certfile:"]);
     }
 }
+
+#[test]
+fn a_legacy_suite_is_kept_only_if_it_is_named_and_not_excluded() {
+    for (list, has_legacy, has_secure) in [
+        ("AES128-SHA", true, false),
+        ("HIGH:AES128-SHA:!aNULL", true, true),
+        ("HIGH:AES128-SHA:!kRSA", false, true),
+        ("EECDH+AESGCM,AES128-SHA,!SHA1,!SHA256", false, true),
+        ("DEFAULT:ECDHE-RSA-AES256-GCM-SHA384", false, true),
+        ("HIGH:!AES128", false, false),
+    ] {
+        let result = mosquitto(&format!(
+            "listener 1\ncertfile /c\nkeyfile /k\nciphers {list}"
+        ));
+        let suites = result.at("listeners.ssl.default.ssl_options.ciphers");
+        let has = |name: &str| suites.as_array().unwrap().contains(&json!(name));
+        assert_eq!(has("AES128-SHA"), has_legacy, "{list}");
+        assert_eq!(has("ECDHE-RSA-AES128-GCM-SHA256"), has_secure, "{list}");
+        let kind = if has_legacy { "note" } else { "differs" };
+        result.assert_notes(&[&format!("{kind}: listener 1: ciphers:")]);
+    }
+}
+
+#[test]
+fn a_notification_topic_becomes_a_will() {
+    let text = "connection c\naddress a\nnotification_topic site/up";
+    let will = json!({"topic": "site/up", "payload": "0", "online_payload": "1", "qos": 1, "retain": true});
+    assert_eq!(mosquitto(text).at("connectors.mqtt.c.will"), will);
+    for off in ["notifications false", "notifications_local_only true"] {
+        let result = mosquitto(&format!("{text}\n{off}"));
+        assert!(result.at("connectors.mqtt.c.will").is_null());
+    }
+}
+
+#[test]
+fn implicit_addresses_and_client_ids_are_noted() {
+    mosquitto("global_max_connections -1\nlistener 1\nconnection c\naddress a").assert_notes(&[
+        "differs: listener 1: it serves only IPv4",
+        "differs: connection c: its client ID",
+    ]);
+}

@@ -39,7 +39,11 @@ pub(super) fn translate(
         Some("built_in_database") => built_in(kind, &mut entry, draft),
         Some("ldap") => ldap(kind, &mut entry),
         Some("mongodb") => mongodb(&mut entry, draft),
-        Some("http") if kind == "password_based:http" => entry.insert("ask_without_password", true),
+        Some("http") if kind == "password_based:http" => {
+            entry.insert("ask_without_password", true);
+            let why = "`http.ask_without_password` is on, as in EMQX: the service also decides about clients without a password or user name, and gets empty values";
+            draft.note(&name, why);
+        }
         Some("mysql" | "postgresql") => sql(kind, &mut entry, draft),
         _ => {}
     }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::load::Paths;
 use crate::certificates::complete_chain;
-use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
+use crate::ciphers::{LEGACY_SUITES, TLS12_SUITES, TLS13_SUITES, note_legacy, supported};
 use crate::draft::Draft;
 use crate::section::{Section, flag, text, words};
 use crate::table::Action::{Drop, Keep, Off};
@@ -102,7 +102,7 @@ pub(super) fn translate(
         let why = "Skein speaks DTLS 1.2 with its own cipher suites";
         draft.drop_keys(&mut tls, "ciphers versions", why);
     }
-    protocol(&mut tls, kind == "quic", draft);
+    protocol(&mut tls, kind, draft);
     let mut ocsp = tls.take_section("ocsp");
     if ocsp.take_flag("enable_ocsp_stapling") == Some(true) {
         let responder = ocsp.take_text("responder_url");
@@ -150,7 +150,9 @@ pub(super) fn certificate(
 }
 
 /// Reduces `versions` and `ciphers` to those that Skein has, and that fit each other.
-fn protocol(tls: &mut Section, is_quic: bool, draft: &mut Draft) {
+fn protocol(tls: &mut Section, kind: &str, draft: &mut Draft) {
+    let is_quic = kind == "quic";
+    let has_legacy = matches!(kind, "ssl" | "wss") && !tls.has("psk_file");
     let mut list = |name: &str, known: &[&str]| {
         let wanted = words(&tls.take(name).unwrap_or_default(), ',');
         let is_written = !wanted.is_empty();
@@ -158,9 +160,16 @@ fn protocol(tls: &mut Section, is_quic: bool, draft: &mut Draft) {
     };
     let all = ["tlsv1.3", "tlsv1.2"];
     let (has_versions, mut versions) = list("versions", &all);
-    let (_, ciphers) = list("ciphers", &[&TLS13_SUITES[..], &TLS12_SUITES].concat());
+    let legacy: &[&str] = if has_legacy { &LEGACY_SUITES } else { &[] };
+    let (has_ciphers, ciphers) = list(
+        "ciphers",
+        &[&TLS13_SUITES[..], &TLS12_SUITES, legacy].concat(),
+    );
     if !has_versions {
         versions = all.map(str::to_owned).into();
+    }
+    if has_legacy && versions.iter().any(|it| it == "tlsv1.2") {
+        note_legacy(&ciphers, !has_ciphers, &tls.key("ciphers"), draft);
     }
     let has_suite = |version: &str| {
         let is_new = |suite: &String| TLS13_SUITES.contains(&suite.as_str());

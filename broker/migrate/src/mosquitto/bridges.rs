@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use crate::draft::Draft;
 use crate::emqx::integration::supports_no_local;
-use crate::section::{Fields, Section, text};
-use crate::table::Action::{Drop, Off};
+use crate::section::{Fields, Section, flag, text};
+use crate::table::Action::{Drop, Lose, Off};
 use crate::table::{MISSING, Row, apply};
 
 #[rustfmt::skip]
@@ -13,9 +13,10 @@ const BRIDGE: &[Row] = &[
     ("bridge_identity bridge_psk", Off("Skein's bridges have no pre-shared keys")),
     ("bridge_require_ocsp", Off("Skein's bridges do not check OCSP responses")),
     ("bridge_capath", Off("put the CA certificates into one file, and name it in `bridge_cafile`")),
-    ("bridge_insecure", Drop("Skein always checks the host name: see `ssl.server_name_indication`")),
-    ("bridge_alpn bridge_bind_address bridge_tls_version", Drop("Skein's bridges do not have this setting")),
-    ("notification_topic notifications notifications_local_only", Drop("set the connector's `will`; Skein also raises an alarm while a bridge is down")),
+    ("bridge_insecure", Lose("Skein always checks the host name: see `ssl.server_name_indication`")),
+    ("bridge_alpn", Lose("Skein's bridges send no ALPN over TCP: use a port of the remote broker that needs none")),
+    ("bridge_bind_address bridge_tls_version", Drop("Skein's bridges do not have this setting")),
+    ("notification_topic notifications notifications_local_only", Lose("set the connector's `will`; Skein also raises an alarm while a bridge is down")),
     ("local_cleansession local_clientid local_password local_username", Drop("a bridge is not a local client in Skein")),
     ("bridge_attempt_unsubscribe bridge_max_packet_size idle_timeout restart_timeout round_robin start_type threshold", MISSING),
 ];
@@ -86,7 +87,12 @@ pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
             &format!("another bridge is also called `{name}` in Skein"),
         );
     }
-    let connector = connector(&mut bridge, draft);
+    let mut connector = connector(&mut bridge, draft);
+    if !connector.contains_key("clientid") {
+        let how = "its client ID is no longer `<host name>.<connection>`: set `clientid` if the remote broker relies on it";
+        draft.differs(&from, how);
+    }
+    connector.extend(will(&mut bridge, draft).map(|it| ("will".to_owned(), it)));
     let connector = Value::Object(connector);
     let has_no_local = supports_no_local(&connector);
     draft.set(&key, connector, &from);
@@ -178,7 +184,29 @@ fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
     to.fields
 }
 
+/// The will that reports the bridge's state on `notification_topic`.
+fn will(bridge: &mut Section, draft: &mut Draft) -> Option<Value> {
+    if flag(bridge.get("notifications")) == Some(false) {
+        let names = "notification_topic notifications notifications_local_only";
+        draft.drop_keys(bridge, names, "notifications are off");
+    }
+    if flag(bridge.get("notifications_local_only")) == Some(true) {
+        return None;
+    }
+    let topic = bridge.take_text("notification_topic")?;
+    bridge.take("notifications");
+    bridge.take("notifications_local_only");
+    draft.differs(
+        &bridge.key("notification_topic"),
+        "only the remote broker gets the state",
+    );
+    Some(json!({"topic": topic, "payload": "0", "online_payload": "1", "qos": 1, "retain": true}))
+}
+
 fn tls(bridge: &mut Section) -> Section {
+    if flag(bridge.get("bridge_insecure")) == Some(false) {
+        bridge.take("bridge_insecure");
+    }
     let mut ssl = Section::default();
     if bridge
         .get("bridge_capath")

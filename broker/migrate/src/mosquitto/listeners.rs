@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::read::Options;
 use crate::certificates::complete_chain;
-use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
+use crate::ciphers::{LEGACY_SUITES, TLS12_SUITES, TLS13_SUITES, note_legacy, supported};
 use crate::draft::Draft;
-use crate::section::{Section, words};
+use crate::section::Section;
 use crate::table::Action::{Drop, KeepAs, Lose, Move, Off};
 use crate::table::{MISSING, Row, apply, unchanged, unlimited};
 
@@ -28,6 +28,12 @@ const SECURITY: &[Row] = &[
     ("auth_plugin plugin", Off("Mosquitto's plugins can't be translated: configure Skein's authentication backends, and remove this option")),
     ("allow_zero_length_clientid auto_id_prefix", Lose("Skein assigns an ID of its own form to a client without one")),
     ("auth_plugin_deny_special_chars", Drop("it is for plugins")),
+];
+
+/// The classes of an OpenSSL cipher list that include secure suites.
+#[rustfmt::skip]
+const SECURE_CLASSES: &[&str] = &[
+    "AES", "AES128", "AES256", "AESGCM", "ALL", "CHACHA20", "DEFAULT", "ECDH", "ECDHE", "EECDH", "HIGH", "TLSv1.2", "kECDHE", "kEECDH",
 ];
 
 /// What authentication and the ACL must know of a listener.
@@ -93,7 +99,8 @@ pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Listene
         };
         let key = format!("listeners.{kind}.{name}");
         let from = listener.key("listener");
-        draft.set(&format!("{key}.bind"), bind(&mut listener), &from);
+        let address = bind(&mut listener, draft);
+        draft.set(&format!("{key}.bind"), address, &from);
         if matches!(kind, "ws" | "wss") {
             draft.set(&format!("{key}.websocket.mqtt_path"), "*", &from);
         }
@@ -148,18 +155,22 @@ fn kind(listener: &mut Section, draft: &mut Draft) -> &'static str {
     }
 }
 
-fn bind(listener: &mut Section) -> String {
+fn bind(listener: &mut Section, draft: &mut Draft) -> String {
     let written = listener.take_text("listener").unwrap_or_default();
     let mut words = written
         .split_whitespace()
         .take_while(|word| !word.starts_with('#'));
-    let is_v6 = listener
-        .take("socket_domain")
-        .is_some_and(|it| it == "ipv6");
+    let domain = listener.take_text("socket_domain");
     match (words.next().unwrap_or_default(), words.next()) {
         ("0", Some(socket)) => socket.to_owned(),
-        (port, None) if is_v6 => format!("[::]:{port}"),
-        (port, None) => format!("0.0.0.0:{port}"),
+        (port, None) if domain.as_deref() == Some("ipv6") => format!("[::]:{port}"),
+        (port, None) => {
+            if domain.is_none() {
+                let how = format!("it serves only IPv4: for IPv6 clients, bind `[::]:{port}`");
+                draft.differs(&format!("listener {port}"), &how);
+            }
+            format!("0.0.0.0:{port}")
+        }
         (port, Some("localhost")) => format!("127.0.0.1:{port}"),
         (port, Some(host)) if host.contains(':') => format!("[{host}]:{port}"),
         (port, Some(host)) => format!("{host}:{port}"),
@@ -255,6 +266,7 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
 
 /// Versions and cipher suites.
 fn protocol(listener: &mut Section, set: impl Fn(&mut Draft, &str, Value), draft: &mut Draft) {
+    let has_legacy = listener.has("certfile") && listener.get("tls_version") != "tlsv1.3";
     // The option names the oldest version.
     match listener.take_text("tls_version").as_deref() {
         None | Some("tlsv1.2") => {}
@@ -264,19 +276,65 @@ fn protocol(listener: &mut Section, set: impl Fn(&mut Draft, &str, Value), draft
         }
         Some(_) => draft.error(&listener.key("tls_version"), "is not a version of TLS"),
     }
-    if listener.has("ciphers") || listener.has("ciphers_tls1.3") {
-        let mut suites = ciphers(listener, "ciphers_tls1.3", &TLS13_SUITES, draft);
-        suites.extend(ciphers(listener, "ciphers", &TLS12_SUITES, draft));
+    let is_written = listener.has("ciphers") || listener.has("ciphers_tls1.3");
+    let (mut suites, _) = ciphers(listener, "ciphers_tls1.3", &TLS13_SUITES, &[], draft);
+    let (older, is_open) = ciphers(listener, "ciphers", &TLS12_SUITES, &LEGACY_SUITES, draft);
+    if has_legacy {
+        note_legacy(&older, is_open, &listener.key("ciphers"), draft);
+    }
+    if is_written {
+        suites.extend(older);
         set(draft, "ciphers", suites.into());
     }
 }
 
-/// The suites of an OpenSSL list that Skein has; all of them if the list names none, as `HIGH` does.
-fn ciphers(listener: &mut Section, option: &str, all: &[&str], draft: &mut Draft) -> Vec<String> {
-    let wanted = words(&listener.take(option).unwrap_or_default(), ':');
-    let kept = supported(wanted, all, &listener.key(option), draft);
-    if kept.is_empty() {
-        return all.iter().copied().map(str::to_owned).collect();
+/// The suites of an OpenSSL list that Skein has, and whether the list leaves the choice to the library.
+///
+/// A class such as `HIGH` stands for all `secure` suites. A `legacy` one must be named, and no exclusion may cover it.
+fn ciphers(
+    listener: &mut Section,
+    option: &str,
+    secure: &[&str],
+    legacy: &[&str],
+    draft: &mut Draft,
+) -> (Vec<String>, bool) {
+    let (mut named, mut excluded, mut has_class) = (Vec::new(), Vec::new(), false);
+    let list = listener.take_text(option).unwrap_or_default();
+    for word in list.split([':', ',']).filter(|it| !it.is_empty()) {
+        if let Some(name) = word.strip_prefix(['!', '-']) {
+            excluded.push(name);
+        } else if word.split('+').all(|it| SECURE_CLASSES.contains(&it)) {
+            has_class = true;
+        } else {
+            named.push(word.to_owned());
+        }
     }
-    kept
+    let mut kept = supported(
+        named,
+        &[secure, legacy].concat(),
+        &listener.key(option),
+        draft,
+    );
+    let is_allowed = |suite: &str| !excluded.iter().any(|it| covers(it, suite));
+    kept.retain(|it| is_allowed(it));
+    let is_open = has_class || kept.is_empty();
+    for suite in secure.iter().filter(|it| is_open && is_allowed(it)) {
+        if !kept.iter().any(|it| it == suite) {
+            kept.push((*suite).to_owned());
+        }
+    }
+    (kept, is_open)
+}
+
+/// Whether a name or class of OpenSSL includes a suite.
+fn covers(name: &str, suite: &str) -> bool {
+    let is_cbc = !suite.contains("GCM") && !suite.contains("CHACHA20");
+    name.split('+').all(|class| match class {
+        "RSA" | "kRSA" => suite.starts_with("AES"),
+        "CBC" => is_cbc,
+        "SHA" | "SHA1" | "SSLv3" | "TLSv1" | "TLSv1.0" => suite.ends_with("-SHA"),
+        "SHA256" | "SHA384" => is_cbc && suite.ends_with(class),
+        "AES" | "AES128" | "AES256" | "CHACHA20" | "ECDSA" => suite.contains(class),
+        _ => class == suite,
+    })
 }

@@ -154,9 +154,9 @@ def test_the_summary_begins_with_what_changes_and_a_rule_without_actions_fails(t
     )
     done = skein(tmp_path, "config", "migrate", "--from", "emqx", "emqx.conf")
     changes, tasks, others = done.stderr.split("\n\n")
-    assert changes.startswith("What will behave differently:\nerror: rule_engine.rules.r: no action is left")
+    assert changes.startswith("What will behave differently:\nwarning: rule_engine.rules.r: no action is left")
     assert "actions.rabbitmq.out" in changes and "cluster.hocon" in tasks and "node.cookie" in others
-    assert done.returncode == 1 and "SELECT" in done.stdout
+    assert done.returncode == 0 and "SELECT" in done.stdout
 
 
 def test_a_bridge_forwards_both_ways_without_a_loop(mosquitto, start, tmp_path):
