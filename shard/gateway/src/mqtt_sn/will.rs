@@ -40,6 +40,7 @@ impl Dialog {
         };
         let needs_payload = matches!(packet, Packet::WillTopic(_)) && self.will.is_some();
         if code != ReturnCode::ACCEPTED {
+            context.report_refusal("the will is invalid or too large");
             send(Packet::Connack(code), context);
         } else if needs_payload {
             send(Packet::WillMessageRequest, context);

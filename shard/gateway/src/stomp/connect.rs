@@ -66,6 +66,7 @@ impl Connection {
             |version: &Version| accepted.split(',').any(|it| it.trim() == version.as_str());
         let Some(version) = Version::ALL.into_iter().rfind(is_accepted) else {
             let message = "Supported protocol versions are 1.0, 1.1 and 1.2";
+            context.report_refusal(message);
             let headers = [("version", "1.0,1.1,1.2"), ("message", message)];
             context.send_with(|out| Frame::write(Command::Error, headers, b"", Version::V10, out));
             self.phase = Phase::Closed;
