@@ -258,3 +258,14 @@ fn a_member_that_unsubscribes_and_leaves_passes_on_what_it_was_not_sent() {
     broker.advance(Duration::from_secs(20));
     assert_eq!(drain(&mut broker, busy), numbers(900)[1..]);
 }
+
+#[test]
+fn the_backlog_of_the_last_member_is_discarded_for_the_reason_of_its_end() {
+    let (mut broker, slow) = with_slow_member(2, Strategy::RoundRobin);
+    broker.drop_connection(slow);
+    broker.advance(Duration::from_secs(20));
+    assert_eq!(
+        broker.count(|it| it.discards.count(Discard::SessionExpired)),
+        900
+    );
+}

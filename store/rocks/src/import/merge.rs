@@ -79,7 +79,10 @@ impl<'a> Merge<'a> {
             self.imported.known += 1;
             return Ok(());
         }
-        if let Stored::Session(archived, session) = stored {
+        // A record that cannot be resumed, such as that of an ended group member, replaces nothing.
+        if let Stored::Session(archived, session) = stored
+            && !session.is_arriving
+        {
             if let Some(existing) = self.clients.get(session.client) {
                 self.replaced_queues
                     .replace(&self.view, *existing, *archived)?;
@@ -251,6 +254,7 @@ fn clients(view: &View<'_>) -> Result<BTreeMap<Box<str>, Number>, ReadError> {
         if part == Ok(SessionPart::Head)
             && let Ok(Stored::Session(number, session)) = Stored::decode(family, key, value)
             && number.partition().is_none()
+            && !session.is_arriving
         {
             // For duplicate client IDs, the higher number wins.
             clients.insert(session.client.into(), number);

@@ -233,7 +233,7 @@ impl Engine {
         self.clients.signal(key, Signal::Terminated);
         self.publish_will(key, now);
         self.set_group_presence(key, false, out);
-        self.redispatch_all(key);
+        self.redispatch_all(key, reason);
         let session = self.clients.sessions.get(key);
         if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
             self.clients.note(key, Cause::SessionEnded, None);

@@ -22,6 +22,7 @@ use crate::engine::storage::InternalDedup;
 use crate::interface::Retaining;
 use crate::key::{ConnectionKey, InboundLinkKey, InternalKey, OfInternal, SessionKey};
 use crate::limits::BACKLOG_MAX;
+use crate::metrics::Discard;
 use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
 use crate::rules::Publisher;
@@ -45,6 +46,8 @@ struct InternalPublish {
     redispatch: Option<Box<Redispatch>>,
     /// The shard or node that has asked for this message of a shared subscription.
     destination: Option<ShardId>,
+    /// What counts if that shared subscription has no member left.
+    discard_reason: Discard,
     /// Present if it is a will.
     will: Option<Retaining>,
     /// The will's client, if rules are active.
@@ -164,6 +167,13 @@ impl InternalPublishes {
     pub(super) fn set_destination(&mut self, key: InternalKey, to: ShardId) {
         if let Some(item) = self.items.get_mut(key) {
             item.destination = Some(to);
+        }
+    }
+
+    /// Records why a message of a shared subscription has left its member.
+    pub(crate) fn set_discard_reason(&mut self, key: InternalKey, reason: Discard) {
+        if let Some(item) = self.items.get_mut(key) {
+            item.discard_reason = reason;
         }
     }
 
@@ -305,6 +315,7 @@ impl InternalPublish {
             dedup: None,
             redispatch: None,
             destination: None,
+            discard_reason: Discard::SessionEnded,
             will: None,
             author: None,
             job: None,

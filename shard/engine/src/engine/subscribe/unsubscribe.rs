@@ -16,6 +16,7 @@ use crate::engine::events::{is_system, text_as_indexed};
 use crate::engine::receive::Step;
 use crate::interface::{Interested, Outputs};
 use crate::key::{ConnectionKey, InternalKey, SessionKey};
+use crate::metrics::Discard;
 use crate::settings::RewriteAction;
 
 impl Engine {
@@ -201,19 +202,22 @@ impl Engine {
         }
     }
 
-    /// Redispatches a client's pending shared deliveries to other members.
+    /// Redispatches a client's pending shared deliveries to other members. If there are none, they are discarded for `reason`.
     ///
     /// # Specification
     ///
     /// MQTT 5.0 section 4.8.2: QoS 1 and unsent QoS 2 messages may go to another member, but sent
     /// QoS 2 messages may not, \[v5 4.8.2-4\], \[v5 4.8.2-5\].
-    pub(crate) fn redispatch_all(&mut self, key: SessionKey) {
+    pub(crate) fn redispatch_all(&mut self, key: SessionKey, reason: Discard) {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
         let sent = session.outbound.take_group_deliveries().into_iter();
-        self.redispatch_each(key, sent.map(|(id, delivery)| (Some(id), delivery)));
-        self.redispatch_queued(key);
+        let sent = self.redispatch_each(key, sent.map(|(id, delivery)| (Some(id), delivery)));
+        let queued = self.redispatch_queued_if(key, |delivery| delivery.group().is_some());
+        for item in sent.iter().chain(&queued) {
+            self.internal.set_discard_reason(*item, reason);
+        }
     }
 
     /// Redispatches the shared deliveries that have not been sent.

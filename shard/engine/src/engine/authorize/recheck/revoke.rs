@@ -11,6 +11,7 @@ use crate::engine::Engine;
 use crate::interface::{Cause, DeniedAction, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::RECHECKS_PER_TURN_MAX;
+use crate::metrics::Discard;
 
 impl Engine {
     /// Rechecks the next batch of sessions.
@@ -130,7 +131,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if denied.iter().any(|id| id.group().is_some()) {
-            self.redispatch_all(key);
+            self.redispatch_all(key, Discard::Revoked);
         }
         self.revoke(key, denied, out);
         if self.clients.has_topic_restrictions(key) {

@@ -16,7 +16,6 @@ use crate::engine::publish::rules::client_of;
 use crate::interface::Outputs;
 use crate::key::InternalKey;
 use crate::limits::PUMP_MESSAGES_MAX;
-use crate::metrics::Discard;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
 impl Engine {
@@ -155,12 +154,11 @@ impl Engine {
         if scope != Scope::All
             && message.qos != Qos::AtMostOnce
             && matches!(routed, Routed::Sent(false, _))
+            && let Some(item) = self.internal.items.get(key)
         {
             // The group has ended with the session of its last member.
             let topic = message.topic.as_str();
-            self.clients
-                .counters
-                .discard(Discard::SessionEnded, 1, topic);
+            self.clients.counters.discard(item.discard_reason, 1, topic);
         }
         routed
     }
