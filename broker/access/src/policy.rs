@@ -297,6 +297,34 @@ impl AclRules for Policy {
         self.evaluate(principal, action).0
     }
 
+    fn permit_source(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        let client_rules = match principal.grant {
+            Some(grant) if grant.superuser => return Permission::Allow,
+            grant => grant.and_then(|it| it.rules.as_ref()),
+        };
+        let own = client_rules.map(|rules| rules.permit_source(principal, action));
+        // Backends are not asked: one that knows only topics would deny every name.
+        let shared = self
+            .settings
+            .sources
+            .iter()
+            .filter_map(|source| match source {
+                Source::Backend(_) => None,
+                Source::Dynamic => {
+                    Some(self.permission(self.dynamic_acl.decide(principal, action)?.1.effect))
+                }
+                Source::Rules(rules) => Some(rules.permit_source(principal, action)),
+            });
+        match own
+            .into_iter()
+            .chain(shared)
+            .find(|it| *it != Permission::Undecided)
+        {
+            Some(Permission::Deny | Permission::Disconnect) => self.deny(),
+            Some(Permission::Allow | Permission::Undecided) | None => Permission::Allow,
+        }
+    }
+
     fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         let client_rules = match principal.grant {
             Some(grant) if grant.superuser => return (Permission::Allow, true),

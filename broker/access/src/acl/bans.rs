@@ -235,6 +235,10 @@ impl AclRules for BanFilter {
         self.rest.permit(principal, action)
     }
 
+    fn permit_source(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.rest.permit_source(principal, action)
+    }
+
     fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         self.rest.evaluate(principal, action)
     }

@@ -56,6 +56,14 @@ impl AclRules for RuleSet {
         permission(self.decide(principal, action).map(|(_, effect)| effect))
     }
 
+    fn permit_source(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        // No wildcard matches a leading `$`, so a matching rule with topics names the source.
+        let decision = self.decide(principal, action).filter(|(position, effect)| {
+            *effect == Effect::Allow || !self.rules[*position].topics.is_empty()
+        });
+        permission(decision.map(|(_, effect)| effect))
+    }
+
     fn permit_ignoring_exceptions(
         &self,
         principal: &Principal<'_>,

@@ -27,6 +27,10 @@ impl AclRules for PolicyTransition {
         self.after.permit(principal, action)
     }
 
+    fn permit_source(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.after.permit_source(principal, action)
+    }
+
     fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         self.after.evaluate(principal, action)
     }

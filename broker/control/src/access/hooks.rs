@@ -109,6 +109,10 @@ impl AclRules for Hooked {
         self.evaluate(principal, action).0
     }
 
+    fn permit_source(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.rest.permit_source(principal, action)
+    }
+
     fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         if self.authorizes && is_unmatched(&self.policy, principal, action) {
             return (Permission::Undecided, true);

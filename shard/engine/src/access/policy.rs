@@ -131,6 +131,12 @@ pub trait AclRules: fmt::Debug + Send + Sync {
         (self.permit(principal, action), true)
     }
 
+    /// Authorizes a subscription to `$queue/<name>` or `$stream/<name>`, in addition to that to its topics. Only a
+    /// rule that names it can deny it, and an undecided one is allowed.
+    fn permit_source(&self, _principal: &Principal<'_>, _action: &AclAction<'_>) -> Permission {
+        Permission::Undecided
+    }
+
     /// Like [`Self::permit`], but skips the rules that deny only some of a subscription's topics.
     fn permit_ignoring_exceptions(
         &self,

@@ -70,6 +70,10 @@ impl AclRules for Unavailable {
         self.0.permit(principal, action)
     }
 
+    fn permit_source(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.0.permit_source(principal, action)
+    }
+
     fn evaluate(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
         self.0.evaluate(principal, action)
     }
