@@ -18,6 +18,9 @@ impl FeatureLevel {
     /// The consensus log holds the changes of the partition map, instead of the commands that cause them.
     pub const MAP_DELTAS: Self = Self(2);
 
+    /// A queue moves its exhausted messages to a dead-letter queue, with the stream frames `Append` and `Settle`.
+    pub const DEAD_LETTER_QUEUES: Self = Self(2);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::MAP_DELTAS;
 }

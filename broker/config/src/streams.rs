@@ -8,6 +8,7 @@ use shard_engine::{MessageKey, QueueDefinition, StreamDefinition};
 use wire_message::{TopicFilter, TopicName};
 
 use crate::check::segment;
+use crate::value::DeclaredOverflow;
 use crate::{Config, DispatchConfig, StreamConfig};
 
 /// Bytes of a name. Full: the configuration is refused.
@@ -192,10 +193,29 @@ fn define_queue(
             "must be a topic name outside the queue's filter that does not begin with `$`",
         ));
     }
+    if dispatch.retry_delay.0 > dispatch.max_retry_delay.0 {
+        return Err(("retry_delay", "must not exceed `max_retry_delay`"));
+    }
     Ok(QueueDefinition {
         deliveries_max: dispatch.max_deliveries,
         dead_letter_topic: topic,
         is_ordered: dispatch.is_ordered,
+        ack_timeout: dispatch
+            .ack_timeout
+            .finite()
+            .map_or(Duration::MAX, |it| it.0),
+        prefetch: dispatch.prefetch,
+        retry_delay: dispatch.retry_delay.0,
+        retry_delay_max: dispatch.max_retry_delay.0,
+        refuses_publishers: dispatch.overflow == DeclaredOverflow::RefusePublisher,
+        dead_letter_age_max: dispatch
+            .dead_letter_ttl
+            .finite()
+            .map_or(Duration::MAX, |it| it.0),
+        dead_letter_bytes_max: dispatch
+            .max_dead_letter_bytes
+            .finite()
+            .map_or(u64::MAX, |it| it.0),
     })
 }
 

@@ -29,11 +29,12 @@ pub use auto::Auto;
 pub use bind::Bind;
 pub use broker_values::{ByteCount, Interval, Secret};
 pub use choice::{
-    AnonymousClients, CertificateName, DenyAction, Durability, FilterSubscriptions, HashFunction,
-    HttpMethod, LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, NodeRole,
-    OnMissing, Overlapping, PasswordBackend, Permission, PskFormat, QueueOverflow, RedisType,
-    RewriteAction, SaltPosition, SharedStrategy, SlowTime, SourceType, StatsdFormat, SubscribeWait,
-    TicketKeys, TlsVersion, TokenField, UserIdType, Verdict, Verify, WhenStopped,
+    AnonymousClients, CertificateName, DeclaredOverflow, DenyAction, Durability,
+    FilterSubscriptions, HashFunction, HttpMethod, LdapMethod, LogFormat, LogLevel, MacFunction,
+    Mechanism, MqttVersion, NodeRole, OnMissing, Overlapping, PasswordBackend, Permission,
+    PskFormat, QueueOverflow, RedisType, RewriteAction, SaltPosition, SharedStrategy, SlowTime,
+    SourceType, StatsdFormat, SubscribeWait, TicketKeys, TlsVersion, TokenField, UserIdType,
+    Verdict, Verify, WhenStopped,
 };
 pub use choice::{CoapQos, NodeIo, NotifyType, UpdateCondition, ValidateAddress};
 pub use cpu_list::CpuList;

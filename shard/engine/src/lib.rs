@@ -64,6 +64,6 @@ pub use settings::{
     AutoSubscription, DelayedSettings, Durability, EventSettings, ListenerId, ListenerSettings,
     MessageKey, MqttSettings, Overlap, QueueDefinition, RetainedSettings, RewriteAction,
     RewriteRule, Settings, ShardInfo, SharedSettings, SlowKind, SlowSettings, StreamDefinition,
-    Zone,
+    Zone, dead_letter_name, dead_letter_owner,
 };
 pub use store_model::{StreamRecord, StreamStart};

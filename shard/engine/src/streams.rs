@@ -2,6 +2,7 @@
 
 mod catalog;
 mod codec;
+mod full;
 mod leader;
 pub(crate) mod limits;
 mod log;
@@ -21,10 +22,11 @@ use wire_message::{Instant, ShardId};
 use crate::interface::{ControlRequestId, StreamBody, StreamRpc};
 use crate::metrics::Counters;
 
-pub(crate) use self::catalog::{Catalog, is_stream_group};
+pub(crate) use self::catalog::{Catalog, is_stream_group, named_group};
+pub(crate) use self::full::FullQueues;
 pub(crate) use self::leader::Leader;
 pub(crate) use self::log::Log;
-pub(crate) use self::properties::{delivery_of, gap_notice};
+pub(crate) use self::properties::{deletion_notice, delivery_of, gap_notice};
 pub(crate) use self::reader::StreamReader;
 pub(crate) use self::readers::Readers;
 
@@ -37,6 +39,7 @@ pub(crate) struct Streams {
     pub(crate) catalog: Catalog,
     pub(crate) leaders: Leaders,
     pub(crate) readers: Readers,
+    pub(crate) full: FullQueues,
     /// Admin queries with their deadlines, by requester.
     pub(crate) queries: BTreeMap<u64, (ControlRequestId, Instant, StreamRpc)>,
     /// Announcements of filters that are not in force everywhere yet.

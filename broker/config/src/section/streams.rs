@@ -7,7 +7,7 @@ use crate::field::{Field, Section, section};
 use crate::json::json;
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
-use crate::value::{ByteCount, Interval, Limit};
+use crate::value::{ByteCount, DeclaredOverflow, Interval, Limit};
 use crate::{Documents, Key};
 
 section! {
@@ -61,10 +61,24 @@ section! {
     pub struct DispatchConfig {
         /// Failed deliveries after which a message is a dead letter.
         max_deliveries: u32 = "20"; in "1..1000000",
-        /// Where dead letters are published. Empty: they are dropped.
+        /// Where dead letters are published. Empty: they are kept in its dead-letter queue.
         dead_letter_topic: String = "",
         /// Whether a message waits until the earlier ones with its key are settled.
         is_ordered: bool = "false",
+        /// How long a consumer may leave its oldest delivery unacknowledged.
+        ack_timeout: Limit<Interval> = "30s"; in "1s..infinity",
+        /// Maximum number of unacknowledged deliveries per consumer.
+        prefetch: u16 = "32"; in "1..256",
+        /// The first delay before a failed message is delivered again.
+        retry_delay: Interval = "1s"; in "100ms..1d",
+        /// The delay doubles up to this.
+        max_retry_delay: Interval = "1m"; in "100ms..1d",
+        /// What happens at the limits on bytes and messages.
+        overflow: DeclaredOverflow = "drop_oldest",
+        /// Older dead letters are deleted.
+        dead_letter_ttl: Limit<Interval> = "14d"; in "1s..infinity",
+        /// Beyond this size, the oldest dead letters are deleted.
+        max_dead_letter_bytes: Limit<ByteCount> = "256MB"; in "1KB..infinity",
         /// Accepted for compatibility with EMQX: consumers always take turns.
         dispatch_strategy: String = "round_robin",
     }

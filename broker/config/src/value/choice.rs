@@ -311,6 +311,14 @@ choice! {
         V5 = "5.0",
     }
 
+    /// What happens when a declared queue reaches a limit.
+    pub enum DeclaredOverflow {
+        /// Its oldest messages are deleted.
+        DropOldest = "drop_oldest",
+        /// QoS 1 and 2 publishes that match its filter are refused with 0x97, Quota exceeded.
+        RefusePublisher = "refuse_publisher",
+    }
+
     /// What happens to a message that finds the session's queue full.
     pub enum QueueOverflow {
         /// It is dropped.

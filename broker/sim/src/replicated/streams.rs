@@ -39,6 +39,7 @@ pub(super) fn definitions() -> Arc<[StreamDefinition]> {
         deliveries_max: 2,
         dead_letter_topic: "$dead".try_into().ok(),
         is_ordered: true,
+        ..QueueDefinition::default()
     };
     Arc::new([
         stream("all", "$s/#"),

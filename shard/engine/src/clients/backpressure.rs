@@ -65,8 +65,11 @@ impl Backpressure {
         self.matches.clear();
         filters.lookup(TopicKey::new(topic, self.seed), &mut self.matches);
         let block_of = |id: &FilterId| {
-            let refuses = self.counts.contains_key(&((*id).into(), Block::Refuse));
-            if refuses { Block::Refuse } else { Block::Pause }
+            let is_on = |block: &Block| self.counts.contains_key(&((*id).into(), *block));
+            [Block::FullQueue, Block::Refuse]
+                .into_iter()
+                .find(is_on)
+                .unwrap_or(Block::Pause)
         };
         self.matches.iter().map(block_of).max()
     }
@@ -122,7 +125,7 @@ impl Backpressure {
                 filters.unsubscribe(id, blocker);
             }
         }
-        if notice.is_on || notice.block == Block::Refuse {
+        if notice.is_on || notice.block != Block::Pause {
             return Vec::new();
         }
         core::mem::take(&mut self.paused)

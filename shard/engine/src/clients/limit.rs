@@ -7,6 +7,7 @@ use crate::interface::{Cause, DenyReason};
 pub(crate) const ACTION_BUFFER: &str = "`resource_opts.max_buffer_bytes` of a rule's action";
 pub(crate) const ALIAS_BYTES: &str = "1 MiB of topic aliases per connection";
 pub(crate) const AWAITING_REL: &str = "`mqtt.max_awaiting_rel`";
+pub(crate) const DECLARED_QUEUE: &str = "the `limits` of a declared queue";
 pub(crate) const DELAY: &str = "a `$delayed` interval of 42,949,670 s";
 pub(crate) const DELAYED_MESSAGES: &str = "`delayed.max_delayed_messages`";
 pub(crate) const MEMORY: &str = "`node.max_memory`";

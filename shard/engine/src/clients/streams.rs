@@ -10,8 +10,9 @@ use wire_message::{Message, MessageRef, Qos};
 use super::{Clients, Wait};
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
+use crate::metrics::Discard;
 use crate::routing::{DeliveryOptions, Envelope};
-use crate::streams::{StreamReader, delivery_of, gap_notice};
+use crate::streams::{StreamReader, deletion_notice, delivery_of, gap_notice};
 
 impl Clients {
     /// Appends a message to the stream that subscribes under `index`, unless it is a duplicate.
@@ -79,6 +80,17 @@ impl Clients {
             self.send_delivery(key, connection, delivery(notice), now, out);
             return Some(());
         }
+        if !reader.is_consumer && reader.peek().is_none() {
+            let is_deleted = self.streams.catalog.find(&reader.name).is_none();
+            if !core::mem::replace(&mut reader.is_told_deleted, is_deleted) && is_deleted {
+                let notice = deletion_notice(&reader.name, session.mount(), now)?;
+                self.streams
+                    .readers
+                    .mark_orphaned((key, reader.subscription));
+                self.send_delivery(key, connection, delivery(notice), now, out);
+            }
+            return None;
+        }
         let next = Message::as_ref(&reader.peek()?.message);
         let is_own = options.no_local && !reader.is_consumer && next.publisher == session.publisher;
         let is_wanted = !is_own && !next.expiry.is_past(now);
@@ -93,7 +105,11 @@ impl Clients {
                 self.send_leased(reader, connection, delivery, record.offset, out);
             }
             (Some(delivery), false) => self.send_delivery(key, connection, delivery, now, out),
-            (None, true) => reader.settled.push(record.offset),
+            (None, true) => {
+                let count = u64::from(record.message.qos() != Qos::AtMostOnce);
+                self.counters.discard(Discard::Expired, count, &reader.name);
+                reader.settled.push(record.offset);
+            }
             (None, false) => {}
         }
         Some(())

@@ -5,11 +5,11 @@
 mod purge;
 mod recheck;
 
-use wire_message::{ClientId, TopicRef};
+use wire_message::{ClientId, FilterTarget, Qos, TopicRef};
 use wire_mqtt::{Connect, Publish, ReasonCode, Subscribe};
 
 use super::admin::Tracer;
-use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission};
+use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission, Principal};
 use crate::clients::{Authorization, Clients, Wait, rewritten, split_prefix};
 use crate::interface::{
     AclTrigger, ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal,
@@ -35,6 +35,35 @@ impl Clients {
     /// Evaluates the policy for a connected client.
     fn permission(&self, key: SessionKey, action: &AclAction<'_>) -> Permission {
         self.evaluate(key, action).0
+    }
+
+    /// The denial, if a subscription reads a stream or queue that a rule denies by name.
+    pub(super) fn denied_source(
+        &self,
+        principal: &Principal<'_>,
+        target: FilterTarget<'_>,
+        qos: Qos,
+    ) -> Option<(AclRequest, Permission)> {
+        let filter = self.streams.catalog.acl_name(target)?.into();
+        let request = AclRequest::Subscribe { filter, qos };
+        let permission = self
+            .authorizer
+            .policy()
+            .permit_source(principal, &request.intent());
+        matches!(permission, Permission::Deny | Permission::Disconnect)
+            .then_some((request, permission))
+    }
+
+    /// The same for a connected client.
+    pub(super) fn denied_source_of(
+        &self,
+        key: SessionKey,
+        target: FilterTarget<'_>,
+        qos: Qos,
+    ) -> Option<(AclRequest, Permission)> {
+        let session = self.sessions.get(key)?;
+        let principal = session.who(self.connections.get(session.connection?)?, &self.listeners);
+        self.denied_source(&principal, target, qos)
     }
 
     /// Converts `named`, a rewritten and mounted topic or filter, to the form that ACL rules match against.
@@ -113,10 +142,16 @@ impl AclHandler<'_> {
             .map(|request| {
                 let action = RewriteAction::Subscribe;
                 let named = self.clients.name(session, request.filter, action);
-                (named, request.qos)
+                let shared = named
+                    .starts_with('$')
+                    .then(|| FilterTarget::parse(&named).ok())
+                    .flatten();
+                let denial =
+                    shared.and_then(|it| self.clients.denied_source_of(session, it, request.qos));
+                (named, request.qos, denial)
             })
             .collect();
-        let actions = named.iter().map(|(named, qos)| AclAction::Subscribe {
+        let actions = named.iter().map(|(named, qos, _)| AclAction::Subscribe {
             filter: self.clients.acl_topic(session, named),
             qos: *qos,
         });
@@ -127,7 +162,10 @@ impl AclHandler<'_> {
             (action, permission)
         };
         let mut checked: Vec<_> = actions.map(evaluate).collect();
-        for ((named, qos), (_, permission)) in named.iter().zip(&mut checked) {
+        for ((named, qos, denial), (action, permission)) in named.iter().zip(&mut checked) {
+            if let Some((request, denied)) = denial {
+                (*action, *permission) = (request.intent(), *denied);
+            }
             let is_denied = matches!(permission, Permission::Deny | Permission::Disconnect);
             if is_denied && self.clients.try_filter(session, named, *qos) {
                 *permission = Permission::Allow;

@@ -1,6 +1,7 @@
 //! The engine's side of streams and queues: scheduling their work, and carrying requests and replies.
 
 mod leaders;
+mod queues;
 mod readers;
 
 use std::collections::BTreeSet;
@@ -16,7 +17,7 @@ use crate::interface::{
     AdminReply, ControlOutput, ControlRequestId, Fetch, Outputs, RingMessage, StreamBody,
     StreamQuery, StreamReply, StreamRpc,
 };
-use crate::settings::StreamDefinition;
+use crate::settings::{StreamDefinition, dead_letter_owner};
 use crate::streams::limits::{HEARTBEAT, QUERIES_MAX, QUERY_TIMEOUT, TICK};
 use crate::streams::{Catalog, Requester};
 
@@ -41,6 +42,7 @@ impl Engine {
         self.clients.streams.catalog = Catalog::new(definitions);
         self.reconcile_streams(out);
         self.convert_groups(false, out);
+        self.watch_full_queues(out);
         // Workers keep their shared subscription until the queue stores what they would miss.
         self.clients.streams.convert_at = Some(now + HEARTBEAT);
         self.wake_streams();
@@ -83,6 +85,7 @@ impl Engine {
         {
             self.convert_groups(true, out);
         }
+        self.watch_full_queues(out);
         let streams = &mut *self.clients.streams;
         let mut is_used = streams.readers.tick(now) || streams.catalog.names().next().is_some();
         for index in streams.leaders.indices() {
@@ -118,6 +121,9 @@ impl Engine {
         if streams.catalog.find(&name).is_none() {
             return Some(AdminReply::Stream(Box::new(StreamReply::Unknown)));
         }
+        if dead_letter_owner(&name).is_some() && !self.cluster.has_dead_letter_queues() {
+            return Some(AdminReply::Stream(Box::new(StreamReply::Unknown)));
+        }
         if streams.queries.len() >= QUERIES_MAX {
             return Some(AdminReply::Stream(Box::new(StreamReply::Unavailable)));
         }
@@ -133,6 +139,8 @@ impl Engine {
                 count: count.max(1),
                 delivered: None,
             }),
+            StreamQuery::Append(records) => StreamBody::Append(records),
+            StreamQuery::Settle(id, offsets) => StreamBody::Settle(id, offsets),
             StreamQuery::Stats => StreamBody::Stats,
         };
         let rpc = StreamRpc {
@@ -197,6 +205,7 @@ impl Engine {
         } else if to != self.info.shard {
             self.rings.push(to, RingMessage::Stream(Box::new(rpc)), out);
         } else if let StreamBody::Report(stats) = rpc.body {
+            self.handle_queue_report(&rpc.name, rpc.requester, &stats, out);
             self.finish_stream_query(rpc.requester, StreamReply::Stats(stats), out);
         } else if let StreamBody::Page(page) = rpc.body {
             match self.clients.streams.readers.touch(rpc.requester) {
@@ -232,7 +241,12 @@ impl Engine {
     /// Whether this shard would have loaded the stream if it were stored.
     pub(crate) fn leads_stream(&self, name: &str) -> bool {
         let (shard, partition) = self.stream_home(name);
-        shard == self.info.shard && self.cluster.serves_partition(partition.map(|it| it.0))
+        // Level 1 only: its nodes would take a dead-letter queue for an undeclared stream.
+        let is_supported =
+            dead_letter_owner(name).is_none() || self.cluster.has_dead_letter_queues();
+        is_supported
+            && shard == self.info.shard
+            && self.cluster.serves_partition(partition.map(|it| it.0))
     }
 
     pub(super) fn unload_streams(&mut self, lost: &BTreeSet<PartitionId>, out: &mut Outputs) {

@@ -283,6 +283,15 @@ impl Engine {
             {
                 Err(ReasonCode::SharedSubscriptionsNotSupported)
             }
+            FilterTarget::Shared(group, _)
+                if self
+                    .clients
+                    .streams
+                    .catalog
+                    .is_outside(group.as_str(), filter) =>
+            {
+                Err(ReasonCode::TopicFilterInvalid)
+            }
             FilterTarget::Exclusive(_) | FilterTarget::Plain(_) | FilterTarget::Shared(..) => {
                 Ok(target)
             }

@@ -110,6 +110,8 @@ pub enum AdminReply {
     Access(ListPage<AccessView>),
     /// The number of leading messages accepted, and the full buffer that refused the next.
     BufferFull(usize, Box<str>),
+    /// The number of leading messages accepted. A full declared queue refused the next.
+    QueueFull(usize),
     /// A page of matching clients.
     Clients(ListPage<ClientView>),
     /// A page of delayed messages by due time. Fewer than [`crate::limits::ADMIN_ROWS_MAX`] means that it is the

@@ -301,6 +301,8 @@ pub(crate) enum Block {
     Pause,
     /// Refuse their publishes with 0x97.
     Refuse,
+    /// The same for a declared queue, which also refuses the REST API.
+    FullQueue,
 }
 
 /// Notifies all other shards that a session starts or stops blocking publishes to these filters.

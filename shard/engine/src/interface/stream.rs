@@ -8,6 +8,8 @@ use wire_message::{ShardId, TopicFilter};
 /// A query about one stream or queue. Any shard of any node forwards it to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamQuery {
+    /// Appends up to a page of messages under new offsets. Answered with [`StreamReply::Stats`] after the commit.
+    Append(Vec<StreamRecord>),
     /// Deletes all messages; offsets continue. Answered with [`StreamReply::Stats`] after the commit.
     Purge,
     /// Reads committed messages, without settling any. Answered with [`StreamReply::Page`].
@@ -19,6 +21,8 @@ pub enum StreamQuery {
         /// The maximum number of messages, capped at 256.
         count: usize,
     },
+    /// Deletes these offsets from the dead-letter queue with this [`StreamPage::id`]. Answered with [`StreamReply::Stats`].
+    Settle(u64, Vec<u64>),
     /// Answered with [`StreamReply::Stats`] once the stream stores the publishes of all nodes.
     Stats,
 }
@@ -32,7 +36,7 @@ pub enum StreamReply {
     Stats(StreamStats),
     /// The leader has not answered in time, or too many queries are waiting.
     Unavailable,
-    /// The name is not declared, or the broker has no store.
+    /// The name is not declared, the broker has no store, or the cluster's feature level is too low.
     Unknown,
 }
 
@@ -97,6 +101,9 @@ pub(crate) enum StreamBody {
     /// The reader or consumer is gone.
     Leave,
     Poll(Poll),
+    Append(Vec<StreamRecord>),
+    /// The queue's ID, and offsets.
+    Settle(u64, Vec<u64>),
     Purge,
     Stats,
     Page(StreamPage),

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use store_model::{StreamStart, UnixMillis};
+use store_model::{StreamPosition, StreamStart, UnixMillis};
 use wire_message::{FilterRef, FilterTarget};
 
 use crate::settings::StreamDefinition;
@@ -14,17 +14,21 @@ use crate::settings::StreamDefinition;
 /// The start of the group name of a stream's readers.
 const GROUP_PREFIX: &str = "$stream:";
 
+/// September 2001 in Unix seconds, milliseconds and microseconds.
+const FIRST_TIME_S: u64 = 1_000_000_000;
+const FIRST_TIME_MS: u64 = FIRST_TIME_S * 1_000;
+const FIRST_TIME_US: u64 = FIRST_TIME_MS * 1_000;
+
 #[derive(Debug, Default)]
 pub(crate) struct Catalog(BTreeMap<Arc<str>, Arc<StreamDefinition>>);
 
 impl Catalog {
     pub(crate) fn new(definitions: &[StreamDefinition]) -> Self {
-        Self(
-            definitions
-                .iter()
-                .map(|it| (Arc::clone(&it.name), Arc::new(it.clone())))
-                .collect(),
-        )
+        let dead_letters = definitions
+            .iter()
+            .filter_map(StreamDefinition::dead_letters);
+        let all = definitions.iter().cloned().chain(dead_letters);
+        Self(all.map(|it| (Arc::clone(&it.name), Arc::new(it))).collect())
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<&Arc<StreamDefinition>> {
@@ -64,7 +68,7 @@ impl Catalog {
     ) -> Option<StreamStart> {
         let listed = || text.strip_prefix("$share/")?.strip_prefix(GROUP_PREFIX);
         let Some(rest) = text.strip_prefix("$stream/").or_else(listed) else {
-            return Some(StreamStart::Latest);
+            return (!self.is_nested(text)).then_some(StreamStart::Latest);
         };
         let mut parts = rest.split('/').next()?.splitn(2, '@');
         self.find(parts.next()?)?;
@@ -74,6 +78,44 @@ impl Catalog {
             .map_or(Some(StreamStart::Latest), |start| {
                 StreamStart::parse(start, now)
             })
+    }
+
+    /// Whether a stream or queue is named behind another prefix, as in `$share/g/$stream/s`.
+    fn is_nested(&self, text: &str) -> bool {
+        if !text.starts_with('$') {
+            return false;
+        }
+        let Ok(FilterTarget::Shared(_, inner) | FilterTarget::Exclusive(inner)) =
+            FilterTarget::parse(text)
+        else {
+            return false;
+        };
+        let mut levels = inner.levels();
+        match (levels.next(), levels.next()) {
+            (Some("$stream"), Some(_)) => true,
+            (Some("$queue"), Some(name)) => self.find(name).is_some(),
+            _ => false,
+        }
+    }
+
+    /// Whether a subscription reads a stream that stores none of its topics.
+    pub(crate) fn is_outside(&self, group: &str, filter: FilterRef<'_>) -> bool {
+        group.strip_prefix(GROUP_PREFIX).is_some_and(|name| {
+            self.find(name)
+                .is_none_or(|it| !overlap(it.filter.as_ref(), filter))
+        })
+    }
+
+    /// Whether a subscription reads a stream that is no longer declared.
+    pub(crate) fn is_deleted(&self, target: FilterTarget<'_>) -> bool {
+        self.source(target)
+            .is_some_and(|(name, _)| self.find(&name).is_none())
+    }
+
+    /// The topic by which ACL rules name the stream or queue that a subscription reads.
+    pub(crate) fn acl_name(&self, target: FilterTarget<'_>) -> Option<String> {
+        let (name, is_queue) = self.source(target)?;
+        Some([if is_queue { "$queue/" } else { "$stream/" }, &*name].concat())
     }
 
     /// The name that a subscription reads, and whether it consumes a queue.
@@ -92,6 +134,28 @@ impl Catalog {
 
 pub(crate) fn is_stream_group(group: &str) -> bool {
     group.starts_with(GROUP_PREFIX)
+}
+
+/// The group and the filter in `$stream/...` or `$queue/...`, whether or not the name is declared.
+pub(crate) fn named_group(text: &str) -> Option<(String, Option<&str>)> {
+    let mut parts = text.splitn(3, '/');
+    let group = match (parts.next()?, parts.next()?) {
+        ("$stream", name) => [GROUP_PREFIX, name.split('@').next()?].concat(),
+        ("$queue", name) => name.to_owned(),
+        _ => return None,
+    };
+    Some((group, parts.next()))
+}
+
+/// Recognizes a new reader's start in Unix seconds, milliseconds or nanoseconds. A number up to `next` is an offset.
+pub(super) fn resolve_start(position: &mut StreamPosition, next: u64) {
+    let time_ms = match (position.id, position.start) {
+        (0, StreamStart::Offset(ms @ FIRST_TIME_MS..)) if ms > next => ms,
+        (0, StreamStart::Offset(seconds @ FIRST_TIME_S..)) if seconds > next => seconds * 1_000,
+        (0, StreamStart::Time(UnixMillis(us @ FIRST_TIME_US..))) => us / 1_000,
+        _ => return,
+    };
+    position.start = StreamStart::Time(UnixMillis(time_ms));
 }
 
 /// The levels of a filter below a mount point.

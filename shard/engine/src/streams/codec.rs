@@ -1,7 +1,7 @@
 //! The encoding of requests and replies between nodes: 64-bit big-endian integers, and lists with their length in front.
 
 use bytes::{Buf as _, BufMut as _};
-use store_model::{StreamEntry, StreamPosition, WallClock};
+use store_model::{StreamEntry, StreamPosition, StreamRecord, WallClock};
 use wire_message::{ShardId, TopicFilter};
 
 use crate::interface::{Fetch, Poll, StreamBody, StreamPage, StreamRpc, StreamStats};
@@ -13,6 +13,8 @@ const PURGE: u64 = 3;
 const STATS: u64 = 4;
 const PAGE: u64 = 5;
 const REPORT: u64 = 6;
+const APPEND: u64 = 16;
+const SETTLE: u64 = 17;
 
 impl StreamRpc {
     pub(crate) fn encode(&self, clock: WallClock, out: &mut Vec<u8>) {
@@ -44,12 +46,15 @@ impl StreamRpc {
             StreamBody::Stats => out.put_u64(STATS),
             StreamBody::Page(page) => {
                 put(&[PAGE, page.id, page.next, page.end, page.skipped], out);
-                let mut value = Vec::new();
-                for record in &page.records {
-                    record.entry(clock).write(&[], &mut value);
-                    out.put_u64(record.offset);
-                    put_bytes(&value, out);
-                }
+                put_records(&page.records, clock, out);
+            }
+            StreamBody::Append(records) => {
+                out.put_u64(APPEND);
+                put_records(records, clock, out);
+            }
+            StreamBody::Settle(id, offsets) => {
+                put(&[SETTLE, *id], out);
+                put_list(offsets, out);
             }
             &StreamBody::Report(mut stats) => {
                 out.put_u64(REPORT);
@@ -96,23 +101,15 @@ fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
         }),
         PURGE => StreamBody::Purge,
         STATS => StreamBody::Stats,
-        PAGE => {
-            let mut page = StreamPage {
-                id: read_u64(rest)?,
-                next: read_u64(rest)?,
-                end: read_u64(rest)?,
-                skipped: read_u64(rest)?,
-                records: Vec::new(),
-            };
-            while !rest.is_empty() {
-                page.records.push(
-                    StreamEntry::read(read_u64(rest)?, &[], bytes(rest)?)
-                        .ok()?
-                        .record(clock),
-                );
-            }
-            StreamBody::Page(page)
-        }
+        PAGE => StreamBody::Page(StreamPage {
+            id: read_u64(rest)?,
+            next: read_u64(rest)?,
+            end: read_u64(rest)?,
+            skipped: read_u64(rest)?,
+            records: records(rest, clock)?,
+        }),
+        APPEND => StreamBody::Append(records(rest, clock)?),
+        SETTLE => StreamBody::Settle(read_u64(rest)?, list(rest)?),
         REPORT => {
             let mut stats = StreamStats::default();
             for field in fields(&mut stats) {
@@ -152,6 +149,25 @@ fn put_list(words: &[u64], out: &mut Vec<u8>) {
 fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.put_u64(bytes.len() as u64);
     out.extend_from_slice(bytes);
+}
+
+fn put_records(records: &[StreamRecord], clock: WallClock, out: &mut Vec<u8>) {
+    let mut value = Vec::new();
+    for record in records {
+        record.entry(clock).write(&[], &mut value);
+        out.put_u64(record.offset);
+        put_bytes(&value, out);
+    }
+}
+
+/// Records fill the rest of a frame.
+fn records(rest: &mut &[u8], clock: WallClock) -> Option<Vec<StreamRecord>> {
+    let mut records = Vec::new();
+    while !rest.is_empty() {
+        let entry = StreamEntry::read(read_u64(rest)?, &[], bytes(rest)?).ok()?;
+        records.push(entry.record(clock));
+    }
+    Some(records)
 }
 
 fn read_u64(rest: &mut &[u8]) -> Option<u64> {

@@ -1,21 +1,25 @@
 //! A stream on the shard that leads it: storing messages, retention and compaction.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use store_model::{
     Number, StreamChunk, StreamHead, StreamPosition, StreamRecord, StreamScan, StreamStart,
     UnixMillis,
 };
-use wire_message::{Instant, Message, MessageRef, Qos, Seed, TopicFilter};
+use wire_message::{Expiry, Instant, Message, MessageRef, Qos, Seed, TopicFilter};
 
-use super::limits::{PAGE_RECORDS_MAX, TRIM_STEP_MIN};
-use super::properties::{dead_letter, key_hash};
+use super::catalog::resolve_start;
+use super::limits::{APPENDS_MAX, TRIM_STEP_MIN};
+use super::properties::{dead_letter, has_key, key_hash};
 use super::queue::Queue;
 use super::requests::Requests;
 use super::{Log, Replies, Requester};
 use crate::interface::{StreamBody, StreamStats};
+use crate::metrics::Discard;
 use crate::persistence::Persistence;
-use crate::settings::StreamDefinition;
+use crate::settings::{StreamDefinition, dead_letter_owner};
 
 #[derive(Debug)]
 pub(crate) struct Leader {
@@ -28,11 +32,15 @@ pub(crate) struct Leader {
     pub(crate) log: Log,
     requests: Requests,
     queue: Queue,
+    /// The IDs of the latest requests to append.
+    appends: VecDeque<u64>,
     replies: Replies,
     /// Maintenance jobs in round-robin order. One runs at a time, and the most recently started is last.
     jobs: [Job; 3],
     maintenance: Maintenance,
     is_trim_due: bool,
+    /// Why the latest scan of retention removes messages.
+    trim_reason: Discard,
     /// Whether the oldest message may have been settled or superseded.
     is_first_stale: bool,
 }
@@ -65,10 +73,12 @@ impl Leader {
             log,
             requests: Requests::default(),
             queue: Queue::new(dispatch_at),
+            appends: VecDeque::new(),
             replies: Vec::new(),
             jobs: [Job::Compact, Job::Fill, Job::Trim],
             maintenance: Maintenance::Idle,
             is_trim_due: false,
+            trim_reason: Discard::StreamRetention,
             is_first_stale: true,
         }
     }
@@ -95,12 +105,21 @@ impl Leader {
             head.dropped += 1;
             return;
         }
+        let definition = self.definition.as_deref();
+        // Nor are they refused.
+        if message.qos == Qos::AtMostOnce
+            && definition.is_some_and(|it| {
+                it.refuses_publishers() && it.is_at_limit(head.messages, head.bytes)
+            })
+        {
+            head.dropped += 1;
+            return;
+        }
         let record = StreamRecord {
             offset: head.next,
             time: store.clock().at(now).max(head.newest),
-            key: self
-                .definition
-                .as_ref()
+            key: definition
+                .filter(|it| !it.is_last_value || has_key(&it.key, message))
                 .map_or(head.next, |it| key_hash(&it.key, message, Seed(head.id))),
             failures: 0,
             message: Arc::new(message.to_message()),
@@ -118,15 +137,44 @@ impl Leader {
         if id != head.id {
             record.offset = head.next;
             if let Some(definition) = &self.definition {
-                record.key = key_hash(
-                    &definition.key,
-                    &Message::as_ref(&record.message),
-                    Seed(head.id),
-                );
+                let message = Message::as_ref(&record.message);
+                record.key = if !definition.is_last_value || has_key(&definition.key, &message) {
+                    key_hash(&definition.key, &message, Seed(head.id))
+                } else {
+                    head.next
+                };
             }
         }
         (record.offset, record.time) = (record.offset.max(head.next), record.time.max(head.newest));
         self.log.append(record, false, store);
+    }
+
+    /// Appends dead letters, or replayed ones, and answers after the commit. The sender repeats an ignored request.
+    fn append_moved(
+        &mut self,
+        from: Requester,
+        records: Vec<StreamRecord>,
+        now: Instant,
+        store: &mut Persistence,
+    ) {
+        if !self.appends.contains(&from.id) {
+            if store.journal().is_congested() {
+                return;
+            }
+            self.appends.truncate(APPENDS_MAX - 1);
+            self.appends.push_front(from.id);
+            for mut record in records {
+                let message = MessageRef {
+                    expiry: Expiry::NEVER,
+                    ..Message::as_ref(&record.message)
+                };
+                record.message = Arc::new(message.to_message());
+                record.time = store.clock().at(now);
+                self.import(0, record, store);
+            }
+            store.journal_mut().request_sync();
+        }
+        self.requests.report(from, self.log.head.next, now);
     }
 
     fn has_readers(&self) -> bool {
@@ -151,6 +199,7 @@ impl Leader {
         match body {
             StreamBody::Fetch(mut fetch) => {
                 let StreamHead { id, next, .. } = self.log.head;
+                resolve_start(&mut fetch.position, next);
                 if fetch.position.id == id
                     && matches!(fetch.position.start, StreamStart::Offset(it) if it > next)
                 {
@@ -163,6 +212,15 @@ impl Leader {
             }
             StreamBody::Purge | StreamBody::Stats => self.requests.report(from, after, now),
             StreamBody::Poll(poll) => self.queue.poll((from, sequence), poll, now, &mut self.log),
+            StreamBody::Append(records) => self.append_moved(from, records, now, store),
+            StreamBody::Settle(id, offsets) => {
+                if id == self.log.head.id {
+                    for offset in offsets {
+                        self.queue.settle(offset, &mut self.log);
+                    }
+                }
+                self.requests.report(from, after, now);
+            }
             StreamBody::Leave => {
                 self.requests.leave(from);
                 self.queue.leave(from, &mut self.log);
@@ -173,7 +231,9 @@ impl Leader {
 
     pub(crate) fn tick(&mut self, now: Instant, store: &mut Persistence) {
         self.requests.expire(now);
-        self.queue.expire(now, &mut self.log);
+        let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
+        let ack_timeout = queue.map_or(Duration::MAX, |it| it.ack_timeout);
+        self.queue.expire(ack_timeout, now, &mut self.log);
         self.log.checkpoint(store);
         self.is_trim_due = true;
         if self.maintenance == Maintenance::Failed {
@@ -184,20 +244,34 @@ impl Leader {
         }
     }
 
-    /// Counts the failed deliveries. Returns the dead letters, to be stored before [`Self::advance`] deletes them.
+    /// The exhausted messages to send to the dead-letter queue now, with the request's ID.
+    pub(crate) fn poll_transfer(
+        &mut self,
+        new_id: impl FnOnce() -> u64,
+        now: Instant,
+    ) -> Option<(u64, Vec<StreamRecord>)> {
+        self.queue.poll_transfer(new_id, now)
+    }
+
+    pub(crate) fn confirm_transfer(&mut self, id: u64) {
+        self.queue.confirm_transfer(id, &mut self.log);
+    }
+
+    /// Counts the failed deliveries. Returns the messages for the dead-letter topic, to be stored before
+    /// [`Self::advance`] deletes them.
     pub(crate) fn take_dead_letters(
         &mut self,
+        has_dead_letter_queues: bool,
         now: Instant,
         store: &mut Persistence,
     ) -> Vec<Arc<Message>> {
-        let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
-        let dead = self.queue.requeue(
-            queue.map_or(u32::MAX, |it| it.deliveries_max),
-            now,
-            &mut self.log,
-            store,
-        );
-        let topic = queue.and_then(|it| it.dead_letter_topic.as_ref());
+        let Some(queue) = self.definition.as_ref().and_then(|it| it.queue.as_ref()) else {
+            return Vec::new();
+        };
+        let dead = self
+            .queue
+            .requeue((queue, has_dead_letter_queues), now, &mut self.log, store);
+        let topic = queue.dead_letter_topic.as_ref();
         dead.iter()
             .filter_map(|it| Some(dead_letter(it, &self.name, topic?.as_ref(), now)))
             .collect()
@@ -222,13 +296,8 @@ impl Leader {
             committed
         };
         if let Some(queue) = definition.queue.as_ref().filter(|_| has_room) {
-            while let Some(range) = self.queue.missing(&self.log, end)
-                && let Some(chunk) = self.log.cached(range, None, PAGE_RECORDS_MAX)
-            {
-                self.queue.fill(chunk, &mut self.log);
-            }
             self.queue
-                .dispatch(queue.is_ordered, self.log.head.id, now, &mut self.replies);
+                .serve(queue, end, now, &mut self.log, &mut self.replies);
         }
         if self.maintenance == Maintenance::Idle {
             self.is_first_stale |= self.log.flush(Vec::new(), store);
@@ -236,6 +305,12 @@ impl Leader {
         }
         self.requests
             .serve(&self.log, end, store, &mut self.replies);
+        // The answer to `Settle` must follow the deletion.
+        if (self.queue.is_settling() || self.log.has_removed())
+            && dead_letter_owner(&self.name).is_some()
+        {
+            return core::mem::take(&mut self.replies);
+        }
         for to in self.requests.take_reports(end) {
             let stats = self.stats(definition.queue.is_some());
             self.replies.push((to, 0, StreamBody::Report(stats)));
@@ -256,16 +331,7 @@ impl Leader {
                 Job::Compact => {
                     (end < committed).then_some(((end, committed), StreamScan::Superseded))
                 }
-                Job::Fill => self.queue.missing(&self.log, end).map(|range| {
-                    (
-                        range,
-                        StreamScan::Records {
-                            since: None,
-                            filter: None,
-                            count: 4 * PAGE_RECORDS_MAX,
-                        },
-                    )
-                }),
+                Job::Fill => self.queue.start_read(&definition.filter, &self.log),
                 Job::Trim => self
                     .excess(definition, end, wall)
                     .map(|scan| ((self.log.head.first, end), scan)),
@@ -299,6 +365,17 @@ impl Leader {
             .messages
             .saturating_sub(later)
             .saturating_sub(definition.messages_max);
+        let (bytes, messages) = if definition.refuses_publishers() {
+            (0, 0)
+        } else {
+            (bytes, messages)
+        };
+        self.trim_reason = match &definition.queue {
+            None => Discard::StreamRetention,
+            Some(_) if dead_letter_owner(&self.name).is_some() => Discard::DeadLetterLimit,
+            Some(_) if bytes > 0 || messages > 0 => Discard::QueueLimit,
+            Some(_) => Discard::QueueRetention,
+        };
         let age_ms = u64::try_from(definition.age_max.as_millis()).unwrap_or(u64::MAX);
         let before = UnixMillis(wall.0.saturating_sub(age_ms));
         (core::mem::take(&mut self.is_first_stale)
@@ -331,13 +408,13 @@ impl Leader {
         self.maintenance = Maintenance::Idle;
         let (mut count, mut bytes) = (0, 0);
         for removed in &chunk.removed {
-            self.queue.take(removed.offset);
+            self.queue.forget(*removed);
             count += u64::from(self.log.remove(*removed));
             bytes += removed.bytes;
         }
         let head = &mut self.log.head;
         match self.jobs[2] {
-            Job::Fill => return self.queue.fill(chunk, &mut self.log),
+            Job::Fill => return self.queue.finish_read(chunk, &mut self.log),
             Job::Compact => head.compacted = chunk.next,
             Job::Trim => {
                 head.first = chunk.next;
@@ -347,6 +424,7 @@ impl Leader {
                     .last()
                     .map_or(head.trimmed, |it| it.offset + 1);
                 head.dropped += count;
+                self.log.discard(self.trim_reason, count);
                 self.is_trim_due |= count.max(bytes >> 10) >= TRIM_STEP_MIN;
             }
         }
@@ -354,7 +432,10 @@ impl Leader {
     }
 
     fn stats(&self, is_queue: bool) -> StreamStats {
-        let (head, unsettled) = (&self.log.head, self.queue.unsettled());
+        let (head, unsettled) = (
+            &self.log.head,
+            self.queue.unsettled().min(self.log.head.messages),
+        );
         let slowest = self
             .requests
             .positions()

@@ -20,11 +20,32 @@ pub(crate) const PAGES_MAX: usize = 2;
 /// Memory for the newest messages of a stream that has readers. Full: older ones are read from the store.
 pub(crate) const TAIL_BYTES_MAX: usize = 1 << 20;
 
-/// The oldest messages of a queue, from which consumers are served. Full: later ones wait in the store.
-pub(crate) const WINDOW_RECORDS_MAX: usize = 4096;
+/// The messages of a queue that its leader caches. At the limit, half of them are evicted and read again when needed.
+pub(crate) const CACHE_RECORDS_MAX: usize = 4096;
 
-/// Bytes of those messages. Full: the same.
-pub(crate) const WINDOW_BYTES_MAX: u64 = 8 << 20;
+/// Bytes of those messages. At the limit, half of them are evicted.
+pub(crate) const CACHE_BYTES_MAX: u64 = 8 << 20;
+
+/// Pages that a queue takes from the newest messages in one turn. Further ones are read from the store.
+pub(crate) const LOADS_PER_TURN_MAX: usize = 16;
+
+/// Messages of a queue that wait for a retry or for the dead-letter queue. At the limit, no new ones are read.
+pub(crate) const RETRIES_MAX: usize = 100_000;
+
+/// Keys whose order a queue tracks. At the limit, later messages wait until a key has none left.
+pub(crate) const KEYS_MAX: usize = 100_000;
+
+/// Offsets that are tracked per key. Later ones are found in the store when these are settled.
+pub(crate) const KEY_OFFSETS_MAX: usize = 1024;
+
+/// Those of all keys. At the limit, a key gets only [`KEY_OFFSETS_MIN`].
+pub(crate) const ORDERED_OFFSETS_MAX: usize = 1 << 18;
+
+/// Offsets that every key may track.
+pub(crate) const KEY_OFFSETS_MIN: usize = 4;
+
+/// Requests to append that a leader remembers. The repetition of an older one stores its messages twice.
+pub(crate) const APPENDS_MAX: usize = 64;
 
 /// The messages or kibibytes that a step of retention must remove for the next to follow at once.
 pub(crate) const TRIM_STEP_MIN: u64 = 1024;
@@ -49,6 +70,3 @@ pub(crate) const UNDECLARED_STORING: Duration = Duration::from_mins(1);
 
 /// How long it keeps its messages.
 pub(crate) const UNDECLARED_RETENTION: Duration = Duration::from_hours(24);
-
-/// How long only other consumers get a message whose delivery has failed.
-pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -122,6 +122,17 @@ impl Log {
         store.push(Operation::Stream(self.number, StreamWrite::Put(record)));
     }
 
+    /// Stores a message again with another count of failures.
+    pub(super) fn replace(&mut self, record: StreamRecord, store: &mut Persistence) {
+        if let Ok(position) = self
+            .tail
+            .binary_search_by_key(&record.offset, |it| it.offset)
+        {
+            self.tail[position].failures = record.failures;
+        }
+        self.put(record, store);
+    }
+
     fn await_commit(&mut self, store: &mut Persistence) {
         let batch = store.journal().written().0;
         if self
@@ -211,6 +222,15 @@ impl Log {
                 .map_or(0, |it| it.message.cost_bytes());
         }
         self.removed.insert(message.offset, message).is_none()
+    }
+
+    /// Whether a message is marked for deletion, so that a read may still return it.
+    pub(super) fn is_removed(&self, offset: u64) -> bool {
+        self.removed.contains_key(&offset)
+    }
+
+    pub(super) fn has_removed(&self) -> bool {
+        !self.removed.is_empty()
     }
 
     /// Deletes the marked messages and updates the key index. Returns whether there were any to delete.

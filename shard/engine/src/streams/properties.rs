@@ -23,6 +23,14 @@ pub(super) fn key_hash(key: &MessageKey, message: &MessageRef<'_>, seed: Seed) -
     }
 }
 
+pub(super) fn has_key(key: &MessageKey, message: &MessageRef<'_>) -> bool {
+    match key {
+        MessageKey::ClientId | MessageKey::Topic => true,
+        MessageKey::TopicLevel(level) => message.topic.levels().nth(*level).is_some(),
+        MessageKey::UserProperty(name) => user_property(message.properties, name).is_some(),
+    }
+}
+
 /// A stored message with the user properties of its delivery, which follow the publisher's.
 pub(crate) fn delivery_of(
     record: &StreamRecord,
@@ -79,6 +87,12 @@ pub(crate) fn gap_notice(
         &[],
         now,
     ))
+}
+
+/// Tells a reader that its stream is no longer declared.
+pub(crate) fn deletion_notice(name: &str, mount: &str, now: Instant) -> Option<Arc<Message>> {
+    let topic = format!("{mount}$stream/{name}/deleted");
+    Some(own_message(TopicRef::new(&topic).ok()?, b"{}", &[], now))
 }
 
 fn own_message(

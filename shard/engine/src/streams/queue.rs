@@ -1,45 +1,67 @@
-//! A queue on its leader: the oldest unsettled messages, and their leases to consumers.
+//! A queue on its leader: leasing messages to consumers, and the outcomes of those deliveries.
 //!
 //! A settled (acknowledged) message is deleted, so no consumer offset is stored. Leases are only in memory: each
 //! consumer reports what it holds, which repairs lost replies and informs a new leader.
 
+mod backlog;
+mod consumer;
+mod key_order;
+mod retries;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use store_model::limits::STREAM_PAGE_BYTES_MAX;
-use store_model::{StreamChunk, StreamRecord};
+use store_model::{StreamChunk, StreamRecord, StreamScan, StreamSummary};
 use wire_message::{Instant, TopicFilter};
 
-use super::limits::{LEASE, PAGE_RECORDS_MAX, RETRY_DELAY, WINDOW_BYTES_MAX, WINDOW_RECORDS_MAX};
+use self::backlog::{Backlog, Load, selects};
+use self::consumer::Consumer;
+use self::retries::Retries;
+use super::limits::{HEARTBEAT, LEASE, LOADS_PER_TURN_MAX, PAGE_RECORDS_MAX, RETRIES_MAX};
 use super::{Log, Replies, Requester};
 use crate::interface::{Poll, StreamBody, StreamPage};
 use crate::persistence::Persistence;
+use crate::settings::QueueDefinition;
 
+/// A message is in at most one of `leases`, `settled`, `failed`, `retries` and `exhausted`.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// All messages below `loaded`, each with the consumer at which it has last failed, and when.
-    window: BTreeMap<u64, (StreamRecord, Option<(Requester, Instant)>)>,
-    window_bytes: u64,
-    loaded: u64,
-    /// Later messages, leased by an earlier leader, that were settled before they are loaded.
-    settled: BTreeSet<u64>,
+    backlog: Backlog,
     consumers: BTreeMap<Requester, Consumer>,
     leases: BTreeMap<u64, Requester>,
+    /// Settled messages that must be read before they can be deleted.
+    settled: BTreeSet<u64>,
     /// Failed deliveries that [`Self::requeue`] has yet to count.
-    failed: Vec<(u64, Requester)>,
+    failed: BTreeMap<u64, Requester>,
+    retries: Retries,
+    /// Messages at the delivery limit, until the dead-letter queue has committed them.
+    exhausted: BTreeSet<u64>,
+    transfer: Option<Transfer>,
+    /// The reads that [`Self::serve`] has left to the store. They take turns.
+    uncached: Vec<Load>,
+    reads: usize,
+    reading: Option<Load>,
     /// The consumer that got the last message.
     last: Option<Requester>,
     dispatch_at: Instant,
 }
 
+/// Messages on their way to the dead-letter queue.
 #[derive(Debug)]
-struct Consumer {
-    sequence: u64,
-    filter: TopicFilter,
-    /// `None` once the request with this sequence number has been answered.
-    credit: Option<usize>,
-    /// A superset of its leases.
-    held: Vec<u64>,
-    seen_at: Instant,
+struct Transfer {
+    id: u64,
+    records: Vec<StreamRecord>,
+    send_at: Instant,
+}
+
+/// A consumer with room, during one dispatch.
+struct Candidate<'a> {
+    id: Requester,
+    filter: &'a TopicFilter,
+    /// Later messages would overtake some that have not been read.
+    cursor: u64,
+    room: usize,
 }
 
 impl Queue {
@@ -55,52 +77,49 @@ impl Queue {
     }
 
     pub(super) fn unsettled(&self) -> u64 {
-        self.leases
-            .keys()
-            .filter(|it| self.window.contains_key(it))
-            .count() as u64
+        self.leases.len() as u64
     }
 
+    pub(super) fn is_settling(&self) -> bool {
+        !self.settled.is_empty()
+    }
+
+    /// Forgets all messages, and keeps the consumers.
     pub(super) fn clear(&mut self) {
-        (self.window, self.window_bytes) = (BTreeMap::new(), 0);
-    }
-
-    /// The range from which to load more messages.
-    pub(super) fn missing(&self, log: &Log, end: u64) -> Option<(u64, u64)> {
-        let first = self.loaded.max(log.head.first);
-        let has_room =
-            self.window.len() < WINDOW_RECORDS_MAX && self.window_bytes < WINDOW_BYTES_MAX;
-        (has_room && first < end && !self.consumers.is_empty()).then_some((first, end))
-    }
-
-    pub(super) fn fill(&mut self, chunk: StreamChunk, log: &mut Log) {
-        for record in chunk
-            .records
-            .into_iter()
-            .filter(|it| it.offset >= self.loaded)
-        {
-            self.window_bytes += record.size_bytes();
-            self.window.insert(record.offset, (record, None));
-        }
-        self.loaded = self.loaded.max(chunk.next);
-        for offset in core::mem::take(&mut self.settled) {
-            self.settle(offset, log);
+        self.consumers = core::mem::replace(self, Self::new(self.dispatch_at)).consumers;
+        for consumer in self.consumers.values() {
+            self.backlog.add_filter(&consumer.filter);
         }
     }
 
-    fn settle(&mut self, offset: u64, log: &mut Log) {
-        if let Some(record) = self.take(offset) {
-            log.remove(record.summary());
-        } else if (self.loaded..log.head.next).contains(&offset) {
+    /// Forgets a message that is being deleted.
+    pub(super) fn forget(&mut self, message: StreamSummary) {
+        self.end_delivery(message.offset);
+        self.backlog.remove(message);
+    }
+
+    fn end_delivery(&mut self, offset: u64) {
+        self.leases.remove(&offset);
+        self.settled.remove(&offset);
+        self.failed.remove(&offset);
+        self.retries.remove(offset);
+        self.exhausted.remove(&offset);
+    }
+
+    fn delete(&mut self, message: StreamSummary, log: &mut Log) {
+        self.forget(message);
+        log.remove(message);
+    }
+
+    /// Deletes a message, whoever holds it by now. Repeating this is harmless.
+    pub(super) fn settle(&mut self, offset: u64, log: &mut Log) {
+        if let Some(record) = self.backlog.cached(offset) {
+            self.delete(record.summary(), log);
+        } else if offset < log.head.next {
+            self.end_delivery(offset);
+            self.backlog.reserve(offset);
             self.settled.insert(offset);
         }
-    }
-
-    /// Takes out a message that is being deleted.
-    pub(super) fn take(&mut self, offset: u64) -> Option<StreamRecord> {
-        let (record, _) = self.window.remove(&offset)?;
-        self.window_bytes -= record.size_bytes();
-        Some(record)
     }
 
     /// Applies a consumer's report: its settled, failed and held messages, and its credit.
@@ -114,124 +133,319 @@ impl Queue {
         if poll.id != log.head.id {
             (poll.held, poll.settled, poll.failed) = (Vec::new(), Vec::new(), Vec::new());
         }
+        self.backlog.add_filter(&poll.filter);
+        let known = self.consumers.remove(&from);
+        let mut consumer = known.unwrap_or_else(|| Consumer::new(poll.filter, now));
         for offset in poll.settled {
+            consumer.mark_answered(offset, now);
             self.settle(offset, log);
         }
-        self.fail(from, poll.failed);
-        if self
-            .consumers
-            .get(&from)
-            .is_some_and(|it| it.sequence == sequence && it.credit.is_none())
-        {
-            // The poll was sent before the last reply arrived, so it does not list that reply's messages.
-            return;
-        }
-        self.remove(from);
-        for offset in &poll.held {
-            self.leases.entry(*offset).or_insert(from);
-        }
-        let credit = Some(poll.credit.min(PAGE_RECORDS_MAX));
-        self.consumers.insert(
-            from,
-            Consumer {
-                sequence,
-                filter: poll.filter,
-                credit,
-                held: poll.held,
-                seen_at: now,
-            },
-        );
-    }
-
-    /// Removes a consumer, and returns the offsets that it has leased.
-    fn remove(&mut self, from: Requester) -> Vec<u64> {
-        let mut held = self
-            .consumers
-            .remove(&from)
-            .map_or(Vec::new(), |it| it.held);
-        held.retain(|offset| self.release(from, *offset));
-        held
-    }
-
-    /// Takes back the messages of a consumer that is gone. Only the first counts as failed, so that a message which
-    /// crashes its consumers does not make dead letters of those behind it.
-    pub(super) fn leave(&mut self, from: Requester, log: &mut Log) {
-        let mut held = self
-            .remove(from)
-            .into_iter()
-            .filter(|it| self.window.contains_key(it));
-        self.failed.extend(held.next().map(|offset| (offset, from)));
-        log.head.redeliveries += held.count() as u64;
-    }
-
-    pub(super) fn expire(&mut self, now: Instant, log: &mut Log) {
-        let silent = self
-            .consumers
-            .iter()
-            .filter(|(_, it)| now.since(it.seen_at) >= LEASE);
-        for from in silent.map(|(from, _)| *from).collect::<Vec<_>>() {
-            self.leave(from, log);
-        }
-    }
-
-    fn fail(&mut self, from: Requester, offsets: Vec<u64>) {
-        for offset in offsets {
-            if self.release(from, offset) {
-                self.failed.push((offset, from));
+        for offset in poll.failed {
+            consumer.mark_answered(offset, now);
+            if self.end_lease(from, offset) {
+                self.failed.insert(offset, from);
             }
         }
+        // A poll that was sent before the last reply arrived does not list that reply's messages.
+        if consumer.sequence != sequence || consumer.credit.is_some() {
+            let mut former = BTreeSet::from_iter(consumer.report(poll.held));
+            for offset in &consumer.held {
+                if !former.remove(offset) && (log.head.first..log.head.next).contains(offset) {
+                    self.lease(from, *offset);
+                }
+            }
+            for offset in former {
+                if self.end_lease(from, offset) {
+                    self.backlog.release(offset);
+                }
+            }
+            (consumer.sequence, consumer.seen_at) = (sequence, now);
+            consumer.credit = Some(poll.credit.min(PAGE_RECORDS_MAX));
+        }
+        self.consumers.insert(from, consumer);
     }
 
-    fn release(&mut self, from: Requester, offset: u64) -> bool {
+    fn lease(&mut self, to: Requester, offset: u64) {
+        if self.backlog.reserve(offset) {
+            self.retries.remove(offset);
+            self.leases.insert(offset, to);
+        }
+    }
+
+    /// Returns whether the consumer had the lease. The message stays reserved.
+    fn end_lease(&mut self, from: Requester, offset: u64) -> bool {
         self.leases.get(&offset) == Some(&from) && self.leases.remove(&offset).is_some()
     }
 
-    /// Stores the counts of failed deliveries, and removes and returns the messages that have reached the limit.
+    pub(super) fn leave(&mut self, from: Requester, log: &mut Log) {
+        if let Some(consumer) = self.consumers.remove(&from) {
+            self.take_back(from, consumer.held, log);
+        }
+    }
+
+    /// Only the first counts as failed, so that a message which crashes or hangs its consumers does not make dead
+    /// letters of those behind it.
+    fn take_back(&mut self, from: Requester, mut offsets: Vec<u64>, log: &mut Log) {
+        offsets.retain(|offset| self.end_lease(from, *offset));
+        let mut offsets = offsets.into_iter();
+        self.failed
+            .extend(offsets.next().map(|offset| (offset, from)));
+        for offset in offsets {
+            log.head.redeliveries += 1;
+            self.backlog.release(offset);
+        }
+    }
+
+    /// Takes back the deliveries that have timed out, and those of consumers whose shards are silent.
+    pub(super) fn expire(&mut self, ack_timeout: Duration, now: Instant, log: &mut Log) {
+        let mut lost = Vec::new();
+        self.consumers.retain(|from, consumer| {
+            let is_alive = now.since(consumer.seen_at) < LEASE;
+            let offsets = if is_alive {
+                consumer.take_expired(ack_timeout, now)
+            } else {
+                core::mem::take(&mut consumer.held)
+            };
+            lost.extend((!offsets.is_empty()).then_some((*from, offsets)));
+            is_alive
+        });
+        for (from, offsets) in lost {
+            self.take_back(from, offsets, log);
+        }
+        self.backlog
+            .retain_filters(&self.consumers.values().map(|it| &it.filter).collect());
+    }
+
+    /// Stores the counts of failed deliveries. Removes and returns the messages for the dead-letter topic.
+    ///
+    /// Unless the cluster `has_dead_letter_queues`, a queue without that topic retries beyond its delivery limit.
     pub(super) fn requeue(
         &mut self,
-        deliveries_max: u32,
+        (settings, has_dead_letter_queues): (&QueueDefinition, bool),
         now: Instant,
         log: &mut Log,
         store: &mut Persistence,
     ) -> Vec<StreamRecord> {
+        let mut counted = Vec::new();
+        self.failed.retain(|offset, from| {
+            let record = self.backlog.count_failure(*offset);
+            let is_pending = record.is_none();
+            counted.extend(record.map(|it| (it, *from)));
+            is_pending
+        });
         let mut dead = Vec::new();
-        for (offset, from) in core::mem::take(&mut self.failed) {
-            let Some((record, failed_at)) = self.window.get_mut(&offset) else {
-                continue;
-            };
-            (record.failures, *failed_at) = (record.failures.saturating_add(1), Some((from, now)));
-            if record.failures < deliveries_max {
-                log.head.redeliveries += 1;
-                log.put(record.clone(), store);
-            } else {
+        for (record, from) in counted {
+            let is_exhausted = record.failures >= settings.deliveries_max;
+            if is_exhausted && settings.dead_letter_topic.is_some() {
                 log.head.dead_letters += 1;
-                log.remove(record.summary());
-                dead.extend(self.take(offset));
+                self.delete(record.summary(), log);
+                dead.push(record);
+                continue;
             }
+            if is_exhausted && has_dead_letter_queues {
+                self.exhausted.insert(record.offset);
+            } else {
+                log.head.redeliveries += 1;
+                let mut all = self.consumers.iter();
+                let has_others = all.any(|(id, it)| *id != from && selects(&it.filter, &record));
+                self.retries
+                    .insert(&record, (from, has_others), settings, now);
+            }
+            log.replace(record, store);
         }
         dead
     }
 
-    /// Leases messages in turn to the consumers with credit.
-    pub(super) fn dispatch(
+    /// The exhausted messages to send to the dead-letter queue now, with the request's ID. It is repeated until
+    /// [`Self::confirm_transfer`].
+    pub(super) fn poll_transfer(
         &mut self,
-        is_ordered: bool,
-        id: u64,
+        new_id: impl FnOnce() -> u64,
         now: Instant,
+    ) -> Option<(u64, Vec<StreamRecord>)> {
+        if self.transfer.is_none() {
+            let (mut records, mut bytes) = (Vec::new(), 0);
+            for record in self
+                .exhausted
+                .iter()
+                .map_while(|it| self.backlog.cached(*it))
+            {
+                records.push(record.clone());
+                bytes += record.size_bytes();
+                if records.len() >= PAGE_RECORDS_MAX || bytes >= STREAM_PAGE_BYTES_MAX {
+                    break;
+                }
+            }
+            self.transfer = (!records.is_empty()).then(|| Transfer {
+                id: new_id(),
+                records,
+                send_at: now,
+            });
+        }
+        let transfer = self.transfer.as_mut().filter(|it| it.send_at <= now)?;
+        transfer.send_at = now + HEARTBEAT;
+        Some((transfer.id, transfer.records.clone()))
+    }
+
+    /// Deletes the messages that the dead-letter queue has committed.
+    pub(super) fn confirm_transfer(&mut self, id: u64, log: &mut Log) {
+        let Some(transfer) = self.transfer.take_if(|it| it.id == id) else {
+            return;
+        };
+        for record in transfer.records {
+            log.head.dead_letters += 1;
+            if self.exhausted.contains(&record.offset) {
+                self.delete(record.summary(), log);
+            }
+        }
+    }
+
+    /// Leases the messages below `end` that memory holds, and plans the reads for more.
+    pub(super) fn serve(
+        &mut self,
+        settings: &QueueDefinition,
+        end: u64,
+        now: Instant,
+        log: &mut Log,
         replies: &mut Replies,
     ) {
-        if now < self.dispatch_at || self.window.is_empty() {
+        self.backlog.set_ordered(settings.is_ordered);
+        while let Some(offset) = self.retries.next_due(now) {
+            self.backlog.release(offset);
+        }
+        let prefetch = if now < self.dispatch_at {
+            0
+        } else {
+            settings.prefetch.into()
+        };
+        for turn in 0.. {
+            self.dispatch(prefetch, log.head.id, replies);
+            self.uncached = self.loads(prefetch, end);
+            let cached = self.uncached.iter().find_map(|load| {
+                let chunk = log.cached(stored_range(load, log), None, PAGE_RECORDS_MAX)?;
+                Some((load.range.start, chunk))
+            });
+            match cached.filter(|_| turn < LOADS_PER_TURN_MAX) {
+                Some((first, chunk)) => self.fill(first, None, chunk, log),
+                None => break,
+            }
+        }
+    }
+
+    /// The reads that outcomes and consumers with room wait for.
+    fn loads(&self, prefetch: usize, end: u64) -> Vec<Load> {
+        let backlog = &self.backlog;
+        let is_uncached = |offset: &u64| backlog.cached(*offset).is_none();
+        let exhausted = self.exhausted.iter().copied().take(PAGE_RECORDS_MAX);
+        let outcomes = [
+            backlog.load_of(self.settled.iter().copied(), end),
+            backlog.load_of(self.failed.keys().copied().filter(is_uncached), end),
+            backlog
+                .load_of(exhausted, end)
+                .filter(|it| is_uncached(&it.range.start)),
+        ];
+        let mut loads: Vec<_> = outcomes.into_iter().flatten().collect();
+        let filters: BTreeSet<_> = self
+            .candidates(prefetch)
+            .iter()
+            .map(|it| it.filter)
+            .collect();
+        if !filters.is_empty() {
+            loads.extend(backlog.reloads(end).into_iter().flatten());
+        }
+        if self.retries.len() + self.exhausted.len() < RETRIES_MAX {
+            loads.extend(filters.iter().filter_map(|it| backlog.scan(it, end)));
+        }
+        loads
+    }
+
+    /// Chooses the next read of the store. `own` is the queue's filter, which every message matches.
+    pub(super) fn start_read(
+        &mut self,
+        own: &TopicFilter,
+        log: &Log,
+    ) -> Option<((u64, u64), StreamScan)> {
+        let mut loads = core::mem::take(&mut self.uncached);
+        let mut load = loads.swap_remove(self.reads.checked_rem(loads.len())?);
+        self.reads += 1;
+        load.filter.take_if(|it| it == own);
+        let scan = StreamScan::Records {
+            since: None,
+            filter: load.filter.clone(),
+            count: load.count,
+        };
+        Some((stored_range(self.reading.insert(load), log), scan))
+    }
+
+    /// Takes the result of [`Self::start_read`].
+    pub(super) fn finish_read(&mut self, chunk: StreamChunk, log: &mut Log) {
+        if let Some(load) = self.reading.take() {
+            self.fill(load.range.start, load.filter.as_ref(), chunk, log);
+        }
+    }
+
+    fn fill(
+        &mut self,
+        first: u64,
+        filter: Option<&TopicFilter>,
+        mut chunk: StreamChunk,
+        log: &mut Log,
+    ) {
+        let range = first..chunk.next.max(first);
+        chunk.records.retain(|record| {
+            if self.settled.contains(&record.offset) {
+                self.delete(record.summary(), log);
+            }
+            !log.is_removed(record.offset)
+        });
+        // Forgetting the first message of a key can reveal that the next one is absent too. The next read finds that.
+        if filter.is_none() {
+            for message in self.backlog.absent(&range, &chunk.records) {
+                self.forget(message);
+            }
+        }
+        let leased = self.failed.keys().chain(self.leases.keys()).copied();
+        self.backlog
+            .make_room(leased, |offset| self.retries.avoided(offset).is_some());
+        self.backlog.fill(&range, filter, chunk.records);
+    }
+
+    /// The consumers with room. A stalled one gets messages only if all with its filter have stalled.
+    fn candidates(&self, prefetch: usize) -> Vec<Candidate<'_>> {
+        let mut served = BTreeSet::new();
+        if self.consumers.values().any(Consumer::is_stalled) {
+            served.extend(
+                self.consumers
+                    .values()
+                    .filter(|it| !it.is_stalled())
+                    .map(|it| &it.filter),
+            );
+        }
+        self.consumers
+            .iter()
+            .filter(|(_, it)| {
+                it.room(prefetch) > 0 && !(it.is_stalled() && served.contains(&it.filter))
+            })
+            .map(|(id, it)| Candidate {
+                id: *id,
+                filter: &it.filter,
+                cursor: self.backlog.cursor(&it.filter),
+                room: it.room(prefetch),
+            })
+            .collect()
+    }
+
+    fn dispatch(&mut self, prefetch: usize, id: u64, replies: &mut Replies) {
+        if self.backlog.ready().next().is_none() {
             return;
         }
-        for (to, (records, _)) in self.assign(is_ordered, now) {
-            let Some(consumer) = self.consumers.get_mut(&to) else {
-                continue;
-            };
-            consumer.credit = None;
+        for (to, (records, _)) in self.assign(prefetch) {
             for record in &records {
-                consumer.held.push(record.offset);
-                self.leases.insert(record.offset, to);
+                self.lease(to, record.offset);
             }
+            let consumer = self.consumers.get_mut(&to).expect("it was a candidate");
+            consumer.credit = None;
+            consumer.held.extend(records.iter().map(|it| it.offset));
             let page = StreamPage {
                 id,
                 records,
@@ -241,46 +455,38 @@ impl Queue {
         }
     }
 
-    /// The next messages of each consumer, with their size.
-    fn assign(
-        &mut self,
-        is_ordered: bool,
-        now: Instant,
-    ) -> BTreeMap<Requester, (Vec<StreamRecord>, u64)> {
-        let mut ready: Vec<_> = self
-            .consumers
-            .iter()
-            .filter(|(_, it)| it.credit > Some(0))
-            .collect();
-        let (mut pages, mut keys) = (BTreeMap::<_, (Vec<_>, u64)>::new(), BTreeSet::new());
-        for (offset, (record, failed_at)) in &self.window {
-            if ready.is_empty() {
+    /// The next messages of each consumer in round-robin order, with their size.
+    fn assign(&mut self, prefetch: usize) -> BTreeMap<Requester, (Vec<StreamRecord>, u64)> {
+        let (mut candidates, mut last) = (self.candidates(prefetch), self.last);
+        let mut pages = BTreeMap::<_, (Vec<_>, u64)>::new();
+        for record in self.backlog.ready() {
+            if candidates.is_empty() {
                 break;
             }
-            if is_ordered && !keys.insert(record.key) || self.leases.contains_key(offset) {
-                continue;
-            }
-            let topic = record.message.topic();
-            let matches = |it: &Consumer| it.filter.as_ref().matches(topic);
-            let avoided = failed_at
-                .filter(|(_, at)| now.since(*at) < RETRY_DELAY)
-                .map(|(from, _)| from);
-            let turn = ready.partition_point(|(to, _)| Some(**to) <= self.last);
-            let mut positions = (turn..ready.len()).chain(0..turn);
-            let Some(position) =
-                positions.find(|it| Some(*ready[*it].0) != avoided && matches(ready[*it].1))
-            else {
+            let avoided = self.retries.avoided(record.offset);
+            let takes = |it: &Candidate<'_>| {
+                Some(it.id) != avoided && record.offset < it.cursor && selects(it.filter, record)
+            };
+            let turn = candidates.partition_point(|it| Some(it.id) <= last);
+            let mut positions = (turn..candidates.len()).chain(0..turn);
+            let Some(position) = positions.find(|it| takes(&candidates[*it])) else {
                 continue;
             };
-            let (&to, consumer) = ready[position];
-            let (records, bytes) = pages.entry(to).or_default();
+            let Candidate { id, room, .. } = candidates[position];
+            let (records, bytes) = pages.entry(id).or_default();
             records.push(record.clone());
             *bytes += record.size_bytes();
-            self.last = Some(to);
-            if Some(records.len()) == consumer.credit || *bytes >= STREAM_PAGE_BYTES_MAX {
-                ready.remove(position);
+            last = Some(id);
+            if records.len() == room || *bytes >= STREAM_PAGE_BYTES_MAX {
+                candidates.remove(position);
             }
         }
+        self.last = last;
         pages
     }
+}
+
+/// The part of a load's range that can hold messages.
+fn stored_range(load: &Load, log: &Log) -> (u64, u64) {
+    (load.range.start.max(log.head.first), load.range.end)
 }

@@ -22,6 +22,10 @@ pub(crate) struct StreamReader {
     pub(crate) name: Arc<str>,
     /// Whether it consumes a queue, as opposed to reading a stream.
     pub(crate) is_consumer: bool,
+    /// Whether its subscription has ended, and it only awaits the client's last acknowledgements.
+    pub(crate) is_draining: bool,
+    /// Whether the client has been told that the stream is no longer declared.
+    pub(crate) is_told_deleted: bool,
     /// The position after the last message handed to the session.
     pub(crate) position: StreamPosition,
     /// The SUBSCRIBE that waits for the first page, and its deadline.
@@ -55,6 +59,8 @@ impl StreamReader {
             subscription,
             name: Arc::clone(&source.name),
             is_consumer: source.is_queue,
+            is_draining: false,
+            is_told_deleted: false,
             position: source.position,
             suback: None,
             sequence: 0,
@@ -145,9 +151,15 @@ impl StreamReader {
         );
     }
 
+    pub(crate) fn awaits_acks(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
     /// Prepares the last request, and returns the packet IDs of the unacknowledged deliveries.
     pub(crate) fn stop(&mut self, outbound: &Outbound) -> Vec<PacketId> {
         self.collect_acks(outbound);
+        // A page that is on its way no longer counts.
+        self.sequence += 1;
         self.pages.clear();
         self.heartbeat_at = Instant::ZERO;
         self.in_flight.iter().map(|(id, ..)| *id).collect()

@@ -20,6 +20,10 @@ pub(crate) struct Readers {
     /// Those of connected clients, by requester ID.
     active: BTreeMap<u64, Box<StreamReader>>,
     due: BTreeSet<u64>,
+    /// Active consumers whose subscriptions have ended. They count towards the limits on subscriptions.
+    draining: BTreeSet<(SessionKey, u64)>,
+    /// Subscriptions whose stream or queue has been deleted at some time.
+    orphaned: BTreeSet<Key>,
     /// Readers that have yet to tell their leaders that they have stopped. Empty between calls.
     stopped: Vec<(u64, Box<StreamReader>)>,
 }
@@ -36,8 +40,9 @@ pub(super) struct Source {
 
 impl Readers {
     pub(crate) fn is_full(&self, session: SessionKey) -> bool {
-        self.sources.len() >= READERS_MAX
-            || self.sources.range(keys_of(session)).count() >= SESSION_READERS_MAX
+        let own = self.sources.range(keys_of(session)).count()
+            + self.draining.range(ids_of(session)).count();
+        self.sources.len() + self.draining.len() >= READERS_MAX || own >= SESSION_READERS_MAX
     }
 
     pub(crate) fn contains(&self, key: Key) -> bool {
@@ -63,7 +68,41 @@ impl Readers {
 
     /// Removes a subscription that has been stopped. Returns whether it was here.
     pub(crate) fn remove(&mut self, key: Key) -> bool {
+        self.orphaned.remove(&key);
         self.sources.remove(&key).is_some()
+    }
+
+    pub(crate) fn mark_orphaned(&mut self, key: Key) {
+        self.orphaned.insert(key);
+    }
+
+    pub(crate) fn is_orphaned(&self, key: Key) -> bool {
+        self.orphaned.contains(&key)
+    }
+
+    /// Detaches a consumer from its subscription, if it has unacknowledged deliveries.
+    pub(crate) fn drain(&mut self, key: Key) -> Option<&mut StreamReader> {
+        let awaits_acks = |id: &mut u64| self.active.get(id).is_some_and(|it| it.awaits_acks());
+        let id = self.sources.get_mut(&key)?.reader.take_if(awaits_acks)?;
+        self.draining.insert((key.0, id));
+        let reader = self.touch(id)?;
+        reader.is_draining = true;
+        Some(reader)
+    }
+
+    /// The requester IDs of a session's draining consumers.
+    pub(crate) fn draining_of(&self, session: SessionKey) -> Vec<u64> {
+        self.draining
+            .range(ids_of(session))
+            .map(|(_, id)| *id)
+            .collect()
+    }
+
+    pub(crate) fn stop_draining(&mut self, id: u64) -> Option<&mut StreamReader> {
+        let stopped = self.active.remove_entry(&id)?;
+        self.draining.remove(&(stopped.1.session, id));
+        self.stopped.push(stopped);
+        self.stopped.last_mut().map(|(_, it)| &mut **it)
     }
 
     /// The position of a subscription to a stream.
@@ -122,6 +161,7 @@ impl Readers {
             .sources
             .range(keys_of(session))
             .filter_map(|(_, it)| it.reader)
+            .chain(self.draining.range(ids_of(session)).map(|(_, id)| *id))
         {
             if let Some(reader) = self.active.get_mut(&id) {
                 self.due.insert(id);
@@ -163,4 +203,8 @@ impl Readers {
 
 const fn keys_of(session: SessionKey) -> RangeInclusive<Key> {
     (session, SubscriptionId::from_bits(0))..=(session, SubscriptionId::from_bits(u32::MAX))
+}
+
+const fn ids_of(session: SessionKey) -> RangeInclusive<(SessionKey, u64)> {
+    (session, 0)..=(session, u64::MAX)
 }

@@ -37,6 +37,7 @@ mod packet_trace;
 mod parking;
 mod publishing;
 mod queue_limits;
+mod queues;
 mod rates;
 mod real_clients;
 mod resume_acl;

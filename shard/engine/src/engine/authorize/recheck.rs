@@ -261,6 +261,18 @@ impl RecheckHandler<'_> {
             let Some(request) = self.request_for(key, entitlement, now) else {
                 continue;
             };
+            if let Entitlement::Subscription(id) = entitlement
+                && let AclRequest::Subscribe { qos, .. } = request
+                && let Some((named, _)) =
+                    clients.denied_source(&principal, self.router.index().target(id), qos)
+                && !clients
+                    .authorizer
+                    .policy()
+                    .is_still_valid(since, &principal, &named.intent())
+            {
+                checked.denied.push((entitlement, named));
+                continue;
+            }
             let action = request.intent();
             match clients.authorizer.policy().permit(&principal, &action) {
                 Permission::Allow => {}

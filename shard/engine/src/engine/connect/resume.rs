@@ -120,7 +120,12 @@ impl ResumeHandler<'_> {
                 filter,
                 qos: subscription.qos,
             };
-            let permission = if self.clients.authorizer.is_restricted() {
+            let denial = self
+                .clients
+                .denied_source(&principal, target, subscription.qos);
+            let permission = if let Some((_, denied)) = denial {
+                denied
+            } else if self.clients.authorizer.is_restricted() {
                 self.clients.authorizer.policy().permit(&principal, &action)
             } else {
                 Permission::Allow

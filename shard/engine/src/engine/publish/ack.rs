@@ -126,6 +126,10 @@ impl Engine {
                 self.clients.counters.messages_refused_queue_full += 1;
                 Some(self.refuse_over_limit(key, publish, limit::SUBSCRIBER_QUEUE, now, out))
             }
+            Block::FullQueue => {
+                self.clients.counters.messages_refused_queue_full += 1;
+                Some(self.refuse_over_limit(key, publish, limit::DECLARED_QUEUE, now, out))
+            }
             // A client that is behind itself must be read, or its acknowledgements would never arrive.
             Block::Pause if self.clients.backpressure.is_blocking(session) => None,
             Block::Pause => {

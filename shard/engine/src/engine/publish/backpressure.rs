@@ -138,7 +138,7 @@ impl BackpressureHandler<'_> {
             .collect()
     }
 
-    fn announce_block(&mut self, notice: &BlockNotice, out: &mut Outputs) {
+    pub(crate) fn announce_block(&mut self, notice: &BlockNotice, out: &mut Outputs) {
         let here = self.info.shard;
         let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
         for to in shards.filter(|to| *to != here) {

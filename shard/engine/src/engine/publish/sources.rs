@@ -10,7 +10,7 @@ use super::delayed::{DelayError, DelayedMessage};
 use super::job::Job;
 use crate::clients::EventClient;
 use crate::engine::Engine;
-use crate::interface::{AdminReply, ControlRequestId, Outputs, PublishRequest, Retaining};
+use crate::interface::{AdminReply, Block, ControlRequestId, Outputs, PublishRequest, Retaining};
 use crate::key::{InternalKey, SessionKey};
 use crate::limits::DELAYED_QUEUED_BYTES_MAX;
 use crate::persistence::Watermarks;
@@ -177,6 +177,14 @@ impl Engine {
             if let Some(buffer) = self.refusing_buffer(&message, None, now) {
                 self.clients.counters.messages_dropped += 1;
                 reply = AdminReply::BufferFull(taken, (*buffer).into());
+                break;
+            }
+            if message.qos != Qos::AtMostOnce
+                && self.clients.backpressure.block_of(message.topic) == Some(Block::FullQueue)
+            {
+                self.clients.counters.messages_dropped += 1;
+                self.clients.counters.messages_refused_queue_full += 1;
+                reply = AdminReply::QueueFull(taken);
                 break;
             }
             let key = self.internal.push(message.to_message().into(), Vec::new());

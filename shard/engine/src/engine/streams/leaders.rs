@@ -13,6 +13,7 @@ use crate::clients::to_record;
 use crate::engine::{Engine, Restored};
 use crate::interface::{Interested, Outputs, RingMessage, StreamRpc};
 use crate::routing::Request;
+use crate::settings::dead_letter_owner;
 use crate::streams::limits::{LEASE_RECOVERY, UNDECLARED_RETENTION, UNDECLARED_STORING};
 use crate::streams::{Leader, Log};
 
@@ -145,12 +146,10 @@ impl Engine {
         filter: Option<&TopicFilter>,
         out: &mut Outputs,
     ) -> Option<()> {
-        let leader = self
-            .clients
-            .streams
-            .leaders
-            .at(index)
-            .filter(|it| it.filter.as_ref() != filter)?;
+        let leader =
+            self.clients.streams.leaders.at(index).filter(|it| {
+                it.filter.as_ref() != filter && dead_letter_owner(&it.name).is_none()
+            })?;
         let session = leader.log.number;
         if let Some(old) = leader.filter.take() {
             self.clients.store.push(Operation::DropSubscription {
@@ -269,7 +268,10 @@ impl Engine {
     ) -> Option<()> {
         let leader = self.clients.streams.leaders.at(index)?;
         let (name, partition) = (Arc::clone(&leader.name), leader.log.number.partition());
-        for message in leader.take_dead_letters(now, &mut self.clients.store) {
+        let has_dead_letter_queues = self.cluster.has_dead_letter_queues();
+        for message in
+            leader.take_dead_letters(has_dead_letter_queues, now, &mut self.clients.store)
+        {
             self.publish_dead_letter(partition, message);
         }
         if self.clients.streams.unconfirmed > 0 || !self.cluster.serves_partition(partition) {
@@ -291,6 +293,7 @@ impl Engine {
                 self.route_stream_rpc(None, rpc, out);
             }
         }
+        self.run_queue(index, out);
         Some(())
     }
 

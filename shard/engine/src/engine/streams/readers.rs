@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_topics::{GroupId, Mark, Presence, SubscriptionId};
 use store_model::StreamPosition;
-use wire_message::Instant;
+use wire_message::{FilterTarget, Instant};
 use wire_mqtt::{PacketId, ReasonCode};
 
 use crate::engine::Engine;
@@ -12,7 +12,7 @@ use crate::interface::{Interested, Outputs, StreamBody, StreamRpc};
 use crate::key::{ConnectionKey, SessionKey, SubscribeKey};
 use crate::limits::TRANSACTION_OPERATIONS_MAX;
 use crate::routing::Request;
-use crate::streams::StreamReader;
+use crate::streams::{StreamReader, named_group};
 
 /// The deliveries that are stored atomically with one position. Each takes up to two operations.
 const DELIVERIES_PER_POSITION: usize = TRANSACTION_OPERATIONS_MAX / 2 - 1;
@@ -70,8 +70,44 @@ impl Engine {
 
     /// Returns whether an ended subscription has read a stream or queue.
     pub(crate) fn remove_reader(&mut self, key: SessionKey, id: SubscriptionId) -> bool {
+        let clients = &mut self.clients;
+        // The client may still acknowledge what it has been sent, [v5 3.10.4-3].
+        if let Some(session) = clients.sessions.get(key)
+            && session
+                .connection
+                .is_some_and(|it| clients.connections.contains(it))
+            && let Some(reader) = clients.streams.readers.drain((key, id))
+        {
+            reader.stop(&session.outbound);
+            self.wake_streams();
+        }
         self.stop_reader(key, id);
         self.clients.streams.readers.remove((key, id))
+    }
+
+    /// The subscriptions that an UNSUBSCRIBE means by the name of a deleted stream or queue, whose filter is unknown.
+    #[cold]
+    pub(crate) fn orphaned_readers(&self, key: SessionKey, text: &str) -> Vec<String> {
+        let (Some((name, own)), Some(session)) =
+            (named_group(text), self.clients.sessions.get(key))
+        else {
+            return Vec::new();
+        };
+        let streams = &self.clients.streams;
+        let ids = self.clients.groups_of(key).into_iter();
+        ids.filter_map(|id| {
+            let target @ FilterTarget::Shared(group, filter) = self.router.index().target(id)
+            else {
+                return None;
+            };
+            let is_orphaned =
+                streams.readers.is_orphaned((key, id)) || streams.catalog.is_deleted(target);
+            let filter = filter.as_str();
+            let is_named = group.as_str() == name
+                && (own.is_none() || own == filter.strip_prefix(session.mount()));
+            (is_orphaned && is_named).then(|| format!("$share/{name}/{filter}"))
+        })
+        .collect()
     }
 
     /// Stops the readers of a session whose connection has ended.
@@ -79,6 +115,19 @@ impl Engine {
         for id in self.clients.groups_of(key) {
             self.stop_reader(key, id);
         }
+        for id in self.clients.streams.readers.draining_of(key) {
+            self.stop_draining(key, id);
+        }
+    }
+
+    fn stop_draining(&mut self, key: SessionKey, id: u64) -> Option<()> {
+        self.wake_streams();
+        let reader = self.clients.streams.readers.stop_draining(id)?;
+        let outbound = &mut self.clients.sessions.get_mut(key)?.outbound;
+        for packet_id in reader.stop(outbound) {
+            outbound.puback(packet_id);
+        }
+        Some(())
     }
 
     fn stop_reader(&mut self, key: SessionKey, id: SubscriptionId) -> Option<()> {
@@ -122,6 +171,7 @@ impl Engine {
 
     /// Turns the consumers of deleted queues into shared subscriptions, and with `is_adding` also the reverse.
     pub(super) fn convert_groups(&mut self, is_adding: bool, out: &mut Outputs) {
+        let mut denied = Vec::new();
         let mut next = SubscriptionId::from(GroupId::from_bits(0));
         while let Some((id, Some(target))) = self.router.index().first_from(next)
             && let Some(group) = id.group()
@@ -141,17 +191,28 @@ impl Engine {
             });
             for (key, interested) in changed.collect::<Vec<_>>() {
                 if self.remove_reader(key, id) {
+                    self.clients.streams.readers.mark_orphaned((key, id));
                     self.interest_handler()
                         .announce(&interested, Request::Ignored, out);
                 } else if is_adding {
                     self.interest_handler().withdraw(&interested, out);
                     self.add_reader(key, id, StreamPosition::default());
                     self.start_reader(key, id, None);
+                    let (target, subscription) = (
+                        self.router.index().target(id),
+                        self.router.subscription(id, key),
+                    );
+                    let denial = subscription
+                        .and_then(|it| self.clients.denied_source_of(key, target, it.qos));
+                    denied.extend(denial.map(|_| key));
                 }
             }
             if !has_source {
                 self.router.index_mut().set_routed(group, true);
             }
+        }
+        for key in denied {
+            self.force_recheck(key, self.clients.now, out);
         }
     }
 
@@ -179,7 +240,12 @@ impl Engine {
             let suback = reader
                 .suback
                 .take_if(|(_, deadline)| is_resolved || now >= *deadline);
+            let is_drained = reader.is_draining
+                && !(reader.awaits_acks() && self.clients.sessions.contains(session));
             self.clients.streams.readers.put_back(id, reader);
+            if is_drained {
+                self.stop_draining(session, id);
+            }
             if let Some((subscribe, _)) = suback {
                 if !is_resolved && let Some(connection) = self.clients.connection_of(session) {
                     self.disconnect_because(
@@ -199,8 +265,11 @@ impl Engine {
     fn deliver_pages(&mut self, reader: &mut StreamReader, out: &mut Outputs) -> Option<usize> {
         let (key, id) = (reader.session, reader.subscription);
         let (mut scratch, mut count) = (Vec::new(), DELIVERIES_PER_POSITION);
-        let options = self.router.subscription(id, key)?;
         reader.collect_acks(&self.clients.sessions.get(key)?.outbound);
+        if reader.is_draining {
+            return None;
+        }
+        let options = self.router.subscription(id, key)?;
         while core::mem::take(&mut count) == DELIVERIES_PER_POSITION {
             let before = reader.position;
             self.clients.store.journal_mut().begin();

@@ -42,10 +42,16 @@ impl Engine {
         let mut codes = Vec::new();
         for text in unsubscribe.filters {
             let named = self.clients.name(session, text, RewriteAction::Subscribe);
-            let code = match FilterTarget::parse(&named) {
+            let mut code = match FilterTarget::parse(&named) {
                 Err(_) => ReasonCode::TopicFilterInvalid,
                 Ok(target) => self.unsubscribe(session, target, unsubscribe.user_properties, out),
             };
+            if code == ReasonCode::NoSubscriptionExisted {
+                for named in self.orphaned_readers(session, text) {
+                    let target = FilterTarget::parse(&named).expect("an indexed filter is valid");
+                    code = self.unsubscribe(session, target, unsubscribe.user_properties, out);
+                }
+            }
             codes.push(code);
         }
         let ended = codes.iter().filter(|code| **code == ReasonCode::Success);

@@ -1,5 +1,6 @@
 //! Sending the requests and replies of streams between nodes.
 
+use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, PartitionId, Service};
 use store_model::stream_client;
 
@@ -15,6 +16,13 @@ impl Cluster {
             .is_none_or(|(state, id)| state.serves(PartitionId(id)))
     }
 
+    pub(crate) fn has_dead_letter_queues(&self) -> bool {
+        self.replicated.as_ref().is_none_or(|state| {
+            let map = state.store.map();
+            map.is_some_and(|it| it.level() >= FeatureLevel::DEAD_LETTER_QUEUES)
+        })
+    }
+
     /// Sends on a channel, by default to the stream's leader. A full channel drops pages, which are requested again.
     pub(crate) fn send_stream_frame(
         &mut self,
@@ -25,7 +33,9 @@ impl Cluster {
         let state = self.replicated.as_deref_mut()?;
         let partition = state.partition_of(stream_client(&rpc.name).as_str());
         let to = to.or_else(|| state.leader(partition, info.shard))?;
-        if state.channels.has_room(to) || !matches!(rpc.body, StreamBody::Page(_)) {
+        if state.channels.has_room(to)
+            || !matches!(rpc.body, StreamBody::Page(_) | StreamBody::Append(_))
+        {
             state.channels.send(to, Service::Stream, |frame| {
                 rpc.encode(info.clock, frame);
             });

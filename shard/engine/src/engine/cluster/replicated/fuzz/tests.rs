@@ -205,6 +205,13 @@ fn page() -> StreamBody {
     })
 }
 
+fn append() -> StreamBody {
+    let StreamBody::Page(page) = page() else {
+        unreachable!("it is a page");
+    };
+    StreamBody::Append(page.records)
+}
+
 fn report() -> StreamBody {
     StreamBody::Report(StreamStats {
         first: 4,
@@ -244,6 +251,8 @@ fn stream_frames_match_their_samples() {
         ),
         ("leave", StreamBody::Leave),
         ("poll", poll()),
+        ("append", append()),
+        ("settle", StreamBody::Settle(4, vec![5, 7])),
         ("purge", StreamBody::Purge),
         ("stats", StreamBody::Stats),
         ("page", page()),
@@ -256,6 +265,8 @@ fn stream_frames_match_their_samples() {
         StreamBody::Fetch(_),
         StreamBody::Leave,
         StreamBody::Poll(_),
+        StreamBody::Append(_),
+        StreamBody::Settle(..),
         StreamBody::Purge,
         StreamBody::Stats,
         StreamBody::Page(_),
