@@ -37,10 +37,11 @@ const PUBLISH_ROUTES: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
 const RULE_TEST: &str = "/api/v5/rule_test";
 
 /// Downloads of password hashes or of messages in bulk, which viewers may not read.
-const EXPORTS: [&str; 5] = [
+const EXPORTS: [&str; 6] = [
     "/api/v5/actions/{id}/dead_letters/download",
     "/api/v5/authentication/{id}/export_users",
     "/api/v5/data/files/{filename}",
+    "/api/v5/queue/{name}/dead_letters",
     "/api/v5/queue/{name}/messages",
     "/api/v5/stream/{name}/messages",
 ];

@@ -42,8 +42,8 @@ pub use running::{
     WatchArguments,
 };
 pub use streams::{
-    QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange, StreamSettings,
-    StreamsCommand,
+    QueueDeadLettersCommand, QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange,
+    StreamSettings, StreamsCommand,
 };
 pub use users::{PasswordHash, UsersCommand};
 

@@ -42,10 +42,20 @@ pub(crate) fn run(
             "Replayed",
         ),
     };
+    print_change(&reply, done, is_json, out)
+}
+
+/// Prints the result of a replay or a purge.
+pub(crate) fn print_change(
+    reply: &str,
+    done: &str,
+    is_json: bool,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
     if is_json {
         return Ok(writeln!(out, "{reply}")?);
     }
-    let reply: Value = serde_json::from_str(&reply).unwrap_or_default();
+    let reply: Value = serde_json::from_str(reply).unwrap_or_default();
     let (count, remaining) = (&reply["count"], &reply["remaining"]);
     Ok(writeln!(out, "{done}: {count}. Remaining: {remaining}.")?)
 }

@@ -55,8 +55,8 @@ pub use cli::{ImportArguments, MigrateArguments, OtherBroker};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use cli::{OnePlugin, PluginsCommand};
 pub use cli::{
-    QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange, StreamSettings,
-    StreamsCommand,
+    QueueDeadLettersCommand, QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange,
+    StreamSettings, StreamsCommand,
 };
 pub use clients::{clients, subscriptions};
 pub use cluster::cluster;

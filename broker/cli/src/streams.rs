@@ -7,8 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::broker::{Broker, CliError, Query, encoded, outcome};
+use crate::dead_letters::print_change;
 use crate::{
-    Outcome, QueuesCommand, StreamCommand, StreamName, StreamRange, StreamSettings, StreamsCommand,
+    Outcome, QueueDeadLettersCommand, QueuesCommand, StreamCommand, StreamName, StreamRange,
+    StreamSettings, StreamsCommand,
 };
 
 /// Runs a command about streams.
@@ -58,12 +60,26 @@ pub fn queues(
             body["max_deliveries"] = json!(queue.max_deliveries);
             body["dead_letter_topic"] = json!(queue.dead_letter_topic);
             body["is_ordered"] = json!(queue.ordered);
+            // Nulls are left out, because a broker of 0.3.0 refuses unknown fields.
+            let delivery = [
+                ("ack_timeout", json!(queue.ack_timeout)),
+                ("prefetch", json!(queue.prefetch)),
+                ("retry_delay", json!(queue.retry_delay)),
+                ("max_retry_delay", json!(queue.max_retry_delay)),
+                ("overflow", json!(queue.overflow)),
+                ("dead_letter_ttl", json!(queue.dead_letter_ttl)),
+                ("max_dead_letter_bytes", json!(queue.max_dead_letter_bytes)),
+            ];
+            for (name, value) in delivery.into_iter().filter(|(_, it)| !it.is_null()) {
+                body[name] = value;
+            }
             run.declare(
                 &queue.stream.target,
                 &body,
                 matches!(command, QueuesCommand::Add(_)),
             )
         }
+        QueuesCommand::DeadLetters(command) => run.dead_letters(command),
         QueuesCommand::Shared(command) => run.shared(command),
     };
     outcome(done, errors)
@@ -132,12 +148,24 @@ impl Run<'_> {
                     .request("DELETE", &format!("{path}/messages"), "")
                     .map(drop)
             }
-            StreamCommand::Read { range, limit } => self.read(range, *limit),
+            StreamCommand::Read { range, limit } => self.read(range, "messages", *limit),
             StreamCommand::Show(target) => {
                 let (broker, path) = self.locate(target)?;
                 Ok(writeln!(self.out, "{:#}", broker.read(&path)?)?)
             }
         }
+    }
+
+    fn dead_letters(self, command: &QueueDeadLettersCommand) -> Result<(), CliError> {
+        use QueueDeadLettersCommand as C;
+        let (target, method, suffix, done) = match command {
+            C::List { range, limit } => return self.read(range, "dead_letters", *limit),
+            C::Purge(target) => (target, "DELETE", "", "Deleted"),
+            C::Replay(target) => (target, "POST", "/replay", "Replayed"),
+        };
+        let (broker, path) = self.locate(target)?;
+        let reply = broker.request(method, &format!("{path}/dead_letters{suffix}"), "")?;
+        print_change(&reply, done, target.broker.json, self.out)
     }
 
     fn list(self, broker: &Broker, is_json: bool) -> Result<(), CliError> {
@@ -170,13 +198,13 @@ impl Run<'_> {
         })
     }
 
-    fn read(self, range: &StreamRange, limit: usize) -> Result<(), CliError> {
+    fn read(self, range: &StreamRange, list: &str, limit: usize) -> Result<(), CliError> {
         let (broker, path) = self.locate(&range.target)?;
         let mut query = Query::default();
         query.add("start", Some(&range.start));
         query.add("end", range.end.map(|end| end.to_string()).as_deref());
         query.add("topic", range.topic.as_deref());
-        broker.rows(&format!("{path}/messages"), &query, limit, |row| {
+        broker.rows(&format!("{path}/{list}"), &query, limit, |row| {
             if range.target.broker.json {
                 return writeln!(self.out, "{row}");
             }

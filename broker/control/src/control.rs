@@ -25,7 +25,7 @@ use crate::http::{self, CorsPolicy};
 use crate::monitoring::{AlarmLimits, Alarms, MetricHistory, MonitoringSettings};
 use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
-use crate::tasks::{publisher, sampler, warnings};
+use crate::tasks::{publisher, queue_alarms, sampler, warnings};
 
 /// The settings with which the control plane starts.
 pub struct ControlSettings {
@@ -153,6 +153,7 @@ impl Control {
         shared.archives.schedule.watch(shared.store.as_ref());
         warnings::start(&shared);
         sampler::start(&shared);
+        queue_alarms::start(&shared);
         let broker = BrokerHandle::new(Arc::clone(&shared));
         let router = LazyRouter::new(Box::new(|| http::router(broker, settings.guard)));
         Ok(Self::serve(

@@ -2,5 +2,6 @@
 
 mod discard_log;
 pub(crate) mod publisher;
+pub(crate) mod queue_alarms;
 pub(crate) mod sampler;
 pub(crate) mod warnings;

@@ -1,5 +1,6 @@
 //! Streams and queues. Each handler is described for streams, and also serves the same route for queues.
 
+mod dead_letters;
 mod declaration;
 mod messages;
 mod replay;
@@ -13,6 +14,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use broker_config::{check_stream_name, stream_key};
 use broker_control::BrokerHandle;
+use futures_util::future::join;
 use serde::Serialize;
 use serde_json::Value;
 use shard_engine::{StreamDefinition, StreamQuery, StreamReply};
@@ -33,7 +35,13 @@ pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
         routes!(show_stream, change_stream, delete_stream),
         routes!(messages::read_stream, messages::purge_stream),
     ];
-    let mut router = OpenApiRouter::new().routes(routes!(replay::replay_stream));
+    let mut router = OpenApiRouter::new()
+        .routes(routes!(replay::replay_stream))
+        .routes(routes!(
+            dead_letters::list_queue_dead_letters,
+            dead_letters::purge_queue_dead_letters
+        ))
+        .routes(routes!(dead_letters::replay_queue_dead_letters));
     for route in shared {
         router = router.routes(for_queues(route.clone())).routes(route);
     }
@@ -80,6 +88,19 @@ impl Kind {
         stream.queue.is_some() == self.is_queue
     }
 
+    /// Level 1 only: removes the settings that its nodes cannot read, which must have their defaults.
+    fn document(self, broker: &BrokerHandle, mut document: Value) -> Result<Value, Problem> {
+        if !self.is_queue {
+            return Ok(document);
+        }
+        match declaration::remove_defaults(&mut document) {
+            Some(field) if !dead_letters::are_supported(broker) => Err(Problem::bad_request(
+                format!("`{field}` needs feature level 2; upgrade all nodes first"),
+            )),
+            Some(_) | None => Ok(document),
+        }
+    }
+
     fn find(self, broker: &BrokerHandle, name: &str) -> Result<StreamDefinition, Problem> {
         let all = broker.streams();
         match all.iter().find(|it| &*it.name == name && self.includes(it)) {
@@ -111,11 +132,18 @@ pub(crate) async fn list_streams(
         Ok(rest.map(|it| (Box::from(&*it.name), it.clone())).collect())
     })?;
     let rows: Vec<_> = rows.into_iter().map(|(_, stream)| stream).collect();
-    let stats = broker.stream_stats(&rows).await;
+    let letters: Vec<_> = rows
+        .iter()
+        .filter_map(StreamDefinition::dead_letters)
+        .collect();
+    let (stats, letters) = join(broker.stream_stats(&rows), broker.stream_stats(&letters)).await;
+    let mut letters = letters.into_iter();
     let data = rows
         .iter()
         .zip(stats)
-        .map(|(stream, stats)| Stream::new(stream, stats))
+        .map(|(stream, stats)| {
+            Stream::new(stream, stats).with_dead_letters(letters.next().flatten())
+        })
         .collect();
     Ok(Json(StreamList { data, meta }))
 }
@@ -127,7 +155,7 @@ pub(crate) async fn list_streams(
 pub(crate) async fn create_stream(
     documents: Documents,
     kind: Kind,
-    Body(stream): Body<Stream>,
+    Body(mut stream): Body<Stream>,
 ) -> Result<Json<Stream>, Problem> {
     let (broker, name) = (
         documents.context.broker.clone(),
@@ -135,6 +163,9 @@ pub(crate) async fn create_stream(
     );
     check_stream_name(&name)
         .map_err(|why| Problem::bad_request(["`name`", why.as_str()].join(" ")))?;
+    if kind.is_queue && dead_letters::are_supported(&broker) {
+        stream.prefer_refusing();
+    }
     let editing = documents.integration.edit().await;
     if broker.streams().iter().any(|it| *it.name == name) {
         return Err(Problem::name_taken(format!(
@@ -144,7 +175,7 @@ pub(crate) async fn create_stream(
     documents
         .set(
             stream_key(&name, kind.is_queue),
-            &stream.merge_into(Value::Null),
+            &kind.document(&broker, stream.merge_into(Value::Null))?,
         )
         .await?;
     drop(editing);
@@ -163,7 +194,13 @@ pub(crate) async fn show_stream(
         StreamReply::Stats(stats) => Some(stats),
         StreamReply::Page(_) | StreamReply::Unavailable | StreamReply::Unknown => None,
     };
-    Ok(Json(Stream::new(&stream, stats)))
+    let letters = stream.dead_letters().filter(|_| stats.is_some());
+    let letters = broker
+        .stream_stats(letters.as_slice())
+        .await
+        .pop()
+        .flatten();
+    Ok(Json(Stream::new(&stream, stats).with_dead_letters(letters)))
 }
 
 /// Change a stream
@@ -185,7 +222,10 @@ pub(crate) async fn change_stream(
         ));
     }
     documents
-        .set(stream_key(&name, kind.is_queue), &stream.merge_into(former))
+        .set(
+            stream_key(&name, kind.is_queue),
+            &kind.document(&broker, stream.merge_into(former))?,
+        )
         .await?;
     drop(editing);
     show_stream(broker, kind, PathParams(name)).await

@@ -32,9 +32,30 @@ pub enum QueuesCommand {
     Add(QueueSettings),
     /// Change the limits and delivery settings of a queue
     Set(QueueSettings),
+    /// Manage the messages that have reached the delivery limit
+    #[command(subcommand)]
+    DeadLetters(QueueDeadLettersCommand),
     /// The commands that streams have too.
     #[command(flatten)]
     Shared(StreamCommand),
+}
+
+/// What to do with the dead letters of a queue.
+#[derive(Debug, Subcommand)]
+pub enum QueueDeadLettersCommand {
+    /// Print the oldest messages
+    List {
+        /// Which messages.
+        #[command(flatten)]
+        range: StreamRange,
+        /// Maximum number of messages
+        #[arg(long, default_value_t = 100)]
+        limit: usize,
+    },
+    /// Delete all messages
+    Purge(StreamName),
+    /// Move the messages back to the queue
+    Replay(StreamName),
 }
 
 /// A command for streams and queues alike.
@@ -97,10 +118,10 @@ pub struct StreamSettings {
     /// Delete messages after this time, or `infinity`; initially `7d`
     #[arg(long, value_name = "DURATION")]
     pub max_age: Option<String>,
-    /// Delete the oldest messages beyond this size, such as `10GB`; initially `infinity`
+    /// Limit on the size of the messages, such as `10GB`; initially `infinity`
     #[arg(long, value_name = "SIZE")]
     pub max_bytes: Option<String>,
-    /// Delete the oldest messages beyond this number; initially `infinity`
+    /// Limit on the number of messages; initially `infinity`
     #[arg(long, value_name = "NUMBER")]
     pub max_messages: Option<String>,
     /// Keep only the last message of each key
@@ -120,10 +141,31 @@ pub struct QueueSettings {
     /// Failed deliveries after which a message is a dead letter; initially 20
     #[arg(long, value_name = "NUMBER")]
     pub max_deliveries: Option<u32>,
-    /// Publish dead letters to this topic instead of dropping them
+    /// Publish dead letters to this topic instead of keeping them
     #[arg(long, value_name = "TOPIC")]
     pub dead_letter_topic: Option<String>,
     /// Deliver a message only when the earlier ones with its key are settled
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub ordered: Option<bool>,
+    /// Deliver a message again if it is not acknowledged in this time; initially `30s`
+    #[arg(long, value_name = "DURATION")]
+    pub ack_timeout: Option<String>,
+    /// Unacknowledged deliveries per consumer; initially 32
+    #[arg(long, value_name = "NUMBER")]
+    pub prefetch: Option<u16>,
+    /// First delay before a failed message is delivered again; initially `1s`
+    #[arg(long, value_name = "DURATION")]
+    pub retry_delay: Option<String>,
+    /// The delay doubles up to this; initially `1m`
+    #[arg(long, value_name = "DURATION")]
+    pub max_retry_delay: Option<String>,
+    /// At a limit: `refuse_publisher`, the default if `add` sets one, or `drop_oldest`
+    #[arg(long, value_name = "POLICY")]
+    pub overflow: Option<String>,
+    /// Delete dead letters after this time; initially `14d`
+    #[arg(long, value_name = "DURATION")]
+    pub dead_letter_ttl: Option<String>,
+    /// Delete the oldest dead letters beyond this size; initially `256MB`
+    #[arg(long, value_name = "SIZE")]
+    pub max_dead_letter_bytes: Option<String>,
 }

@@ -122,7 +122,9 @@ impl Shared {
         let snapshot = self.snapshot().await;
         let mut all = metrics::of_snapshot(&snapshot);
         all.push(metrics::of_alarms(&self.alarms.active()));
-        let streams = Arc::clone(&read_locked(&self.streams));
+        let declared = Arc::clone(&read_locked(&self.streams));
+        let mut streams = declared.to_vec();
+        streams.extend(declared.iter().filter_map(StreamDefinition::dead_letters));
         let stats = self.dispatcher.stream_stats(&streams).await;
         all.extend(metrics::of_streams(&streams, &stats, wall_time()));
         all.extend(metrics::of_providers(&*self.access.providers().await));

@@ -49,3 +49,20 @@ test("a queue is edited, and an unknown depth or a failure never looks empty", a
   await expect(button(page, "重试")).toBeVisible();
   await expect(page.getByRole("table")).toHaveCount(0);
 });
+
+test("a queue's dead letters are shown and replayed", async ({ page, broker }) => {
+  await broker.api("POST", "/queues", { name: "jobs", topic_filter: "j/#", max_deliveries: 1, ack_timeout: "1s" });
+  const worker = await broker.connect();
+  await worker.publishAsync("j/a", "hard job", { qos: 1 });
+  // The client acknowledges a message only when this handler calls back.
+  worker.handleMessage = () => void worker.end(true);
+  await worker.subscribeAsync("$queue/jobs", { qos: 1 });
+  await expect.poll(() => broker.api("GET", "/queue/jobs")).toMatchObject({ stats: { stored_dead_letters: 1 } });
+  await open(page, broker, "/streams?tab=queues");
+  await button(page, "Dead letters").click();
+  await expect(page.getByText("hard job")).toBeVisible();
+  await button(page, "Replay").click();
+  await answer(page, "Replay", "Move the dead letters (1) back to the queue?");
+  await expect(page.getByText("Replayed: 1. Remaining: 0.")).toBeVisible();
+  await expect(page.getByText("hard job")).toHaveCount(0);
+});

@@ -68,6 +68,10 @@ def test_each_mistake_and_limit_is_refused_by_name(broker):
         "limits": [{"max_shard_message_count": 0}, {"max_shard_message_bytes": "5B"}],
         "key_expression": ["payload.id", "nth(0, tokens(message.topic, '/'))"],
         "max_deliveries": [0],
+        "ack_timeout": ["10ms", "soon"],
+        "prefetch": [0, 257],
+        "retry_delay": ["0s", "2m"],
+        "overflow": ["block"],
         "dead_letter_topic": ["t/dead", "dead/#", "$SYS/dead"],
         "dispatch_strategy": ["sticky"],
     }.items():

@@ -7,6 +7,7 @@ import pytest
 
 import wire
 from bridges import ok
+from broker import until
 from replicated import connect, form
 from streams import await_stats, declare, fill, numbers, stored, subscriber
 from test_api import run
@@ -56,6 +57,30 @@ def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
     ok(one, "DELETE", "/stream/s0/messages")
     ok(one, "DELETE", "/stream/s1")
     assert [row["stats"]["messages"] for row in ok(other, "GET", "/streams")["data"]] == [0] + [301] * 6
+
+
+def test_dead_letters_and_refusals_cross_nodes(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle)
+    until(lambda: all(ok(it, "GET", "/cluster")["features"]["level"] >= 2 for it in nodes), "the level rises")
+    for name in range(4):
+        path, node = f"/queue/q{name}", nodes[name % 3]
+        declare(node, "queue", f"q{name}", f"t{name}/#", max_deliveries=1, limits={"max_shard_message_count": 4})
+        fill(node, 3, prefix=f"t{name}")
+        worker = subscriber(nodes[0], f"$queue/q{name}")
+        for _ in range(3):
+            worker.send(wire.ack(wire.PUBACK, worker.expect(wire.PUBLISH).packet_id, 0x80))
+        worker.disconnect()
+        await_stats(node, path, messages=0, stored_dead_letters=3, readers=0)
+        fill(node, 3, 5, prefix=f"t{name}")
+        assert ok(nodes[1], "POST", f"{path}/dead_letters/replay") == {"count": 2, "remaining": 1}
+        assert stored(nodes[2], path) == numbers(3, 5) + numbers(2)
+    alarms = {"mq_full:q0", "mq_dead_letters:q0"}
+    until(lambda: alarms <= {it["name"] for it in ok(nodes[0], "GET", "/alarms")["data"]}, "the alarms are raised", 40)
+    publishers = [node.client() for node in nodes]
+    until(lambda: all(it.publish("t0/0", "", 1).code == 0x97 for it in publishers), "every node refuses")
+    ok(nodes[0], "PUT", "/queue/q0", {"limits": {"max_shard_message_count": 100_000}})
+    until(lambda: all(it.publish("t0/0", "", 1).code == 0 for it in publishers), "every node accepts")
+    await_stats(nodes[0], "/queue/q0", dropped=0)
 
 
 @pytest.mark.slow

@@ -3,7 +3,11 @@
 import pytest
 
 import wire
+from bridges import call, ok
+from broker import until
 from streams import await_stats, declare, fill, numbers, shard_count, stored, subscriber, user  # noqa: F401
+from test_access import NOT_AUTHORIZED, Files
+from test_api import run
 from test_persistence import again
 from test_session import kept
 
@@ -96,3 +100,62 @@ def test_only_unsettled_messages_come_again_after_kill_9(broker):
     assert worker.payloads(6) == numbers(1, 12, 2)
     await_stats(broker, QUEUE, messages=0)
     worker.quiet()
+
+
+def test_dead_letters_are_listed_replayed_within_the_limit_and_purged(broker):
+    declare(broker, "queue", max_deliveries=1)
+    fill(broker, 300)
+    worker = subscriber(broker, "$queue/s")
+    assert [refuse(worker).payload for _ in range(300)] == numbers(300)
+    await_stats(broker, QUEUE, messages=0, stored_dead_letters=300)
+    worker.disconnect()
+    lines = run(broker, "queues", "dead-letters", "list", "s", "--limit", "999").splitlines()
+    assert [line.split()[-1].encode() for line in lines] == numbers(300)
+    run(broker, "queues", "set", "s", "--max-messages", "290")
+    assert run(broker, "queues", "dead-letters", "replay", "s") == "Replayed: 290. Remaining: 10.\n"
+    assert stored(broker, QUEUE) == numbers(290)
+    assert broker.metrics()['skein_stream_stored_dead_letters{name="s",type="queue"}'] == 10
+    assert run(broker, "queues", "dead-letters", "purge", "s") == "Deleted: 10. Remaining: 0.\n"
+    worker = subscriber(broker, "$queue/s")
+    assert user(refuse(worker))["delivery"] == "1"
+    await_stats(broker, QUEUE, stored_dead_letters=1)
+    ok(broker, "DELETE", QUEUE)
+    assert declare(broker, "queue")["stats"]["stored_dead_letters"] == 0
+
+
+def test_a_new_queue_with_a_limit_refuses_publishers(broker):
+    assert declare(broker, "queue", limits={"max_shard_message_count": 3})["overflow"] == "refuse_publisher"
+    fill(broker, 3)
+    await_stats(broker, QUEUE, messages=3)
+    publisher = broker.client()
+    assert publisher.publish("t/0", "refused", 1).code == 0x97
+    status, body = call(broker, "POST", "/publish", {"topic": "t/0", "payload": "refused", "qos": 1})
+    assert status == 503 and "a queue that stores the topic" in str(body)
+    assert stored(broker, QUEUE) == numbers(3)
+    run(broker, "queues", "set", "s", "--overflow", "drop_oldest")
+    until(lambda: publisher.publish("t/0", "3", 1).code == 0, "publishers are accepted")
+    await_stats(broker, QUEUE, messages=3, dropped=1)
+
+
+def test_the_acl_can_name_a_queue_or_a_stream(start, tmp_path):
+    topics = "allow user alice subscribe t/#\ndeny all\n"
+    files = Files(start, tmp_path, "allow user alice subscribe $queue/s\ndeny all subscribe $queue/#\n" + topics)
+    alice = files.client("alice")
+    assert alice.subscribe(("$share/other/t/#", 1)).code == 1
+    declare(files.broker, "queue")
+    declare(files.broker, "queue", "other")
+    until(lambda: not ok(files.broker, "GET", "/subscriptions")["data"], "the group's member is revoked")
+    for denied in ("$queue/other", "$queue/other/t/0", "$share/other/t/#"):
+        assert alice.subscribe((denied, 1)).code == NOT_AUTHORIZED
+    for allowed in ("$queue/s", "$stream/s", "$queue/t/#"):
+        assert alice.subscribe((allowed, 1)).code == 1
+    absent = files.client("alice", "absent", **kept(wire.V5))
+    assert absent.subscribe(("$queue/s", 1)).code == 1
+    absent.disconnect()
+    await_stats(files.broker, QUEUE, readers=2)
+    files.rules.write_text("deny all subscribe $queue/s,$stream/+\n" + topics)
+    files.reload()
+    absent = files.client("alice", "absent", **kept(wire.V5))
+    await_stats(files.broker, QUEUE, readers=0)
+    assert ok(files.broker, "GET", "/clients/absent/subscriptions") == []
+    assert files.client("op").subscribe(("$queue/s", 1)).code == 1

@@ -51,11 +51,11 @@ struct DeadLetterPage {
 
 /// The result of a replay or a purge
 #[derive(Serialize, ToSchema)]
-struct DeadLetterChange {
+pub(crate) struct DeadLetterChange {
     /// Messages that were replayed or deleted
-    count: u64,
+    pub(crate) count: u64,
     /// Messages that are in the queue now
-    remaining: u64,
+    pub(crate) remaining: u64,
 }
 
 /// Pagination parameters

@@ -172,6 +172,9 @@ async fn publish_all(
             .await;
         let (accepted, full) = match reply {
             Some(AdminReply::Published(accepted)) => (accepted, "the publish queue".to_owned()),
+            Some(AdminReply::QueueFull(accepted)) => {
+                (accepted, "a queue that stores the topic".to_owned())
+            }
             Some(AdminReply::BufferFull(accepted, name)) => {
                 (accepted, format!("the buffer of `{name}`"))
             }

@@ -71,6 +71,8 @@ enum AlarmCode {
     HighSystemMemoryUsage,
     MemoryLimit,
     MessagesDropped,
+    MqDeadLetters,
+    MqFull,
     NodeDown,
     Other,
     PartitionsUnderReplicated,

@@ -6,15 +6,16 @@ use broker_config::key_expression;
 use broker_config::value::{ByteCount, Interval};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use shard_engine::{StreamDefinition, StreamStats};
+use shard_engine::{QueueDefinition, StreamDefinition, StreamStats};
 use utoipa::ToSchema;
 
 use crate::request::{AuditNames, Audited, time};
 
 const INFINITY: &str = "infinity";
+const REFUSE_PUBLISHER: &str = "refuse_publisher";
 
 /// A stream or a queue
-#[derive(Deserialize, Serialize, ToSchema)]
+#[derive(Default, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Stream {
     /// Letters, digits, `_`, `-` and `.`. Required and immutable
@@ -32,12 +33,33 @@ pub(crate) struct Stream {
     /// Queues only: failed deliveries after which a message is a dead letter; 20 by default
     #[serde(skip_serializing_if = "Option::is_none")]
     max_deliveries: Option<u32>,
-    /// Queues only: where dead letters are published. Empty: they are dropped
+    /// Queues only: where dead letters are published. Empty: they are kept in its dead-letter queue
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter_topic: Option<String>,
     /// Queues only: a message waits until the earlier ones with its key are settled
     #[serde(skip_serializing_if = "Option::is_none")]
     is_ordered: Option<bool>,
+    /// Queues only: how long a consumer may leave its oldest delivery unacknowledged; `30s` by default
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ack_timeout: Option<String>,
+    /// Queues only: unacknowledged deliveries per consumer, from 1 to 256; 32 by default
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefetch: Option<u16>,
+    /// Queues only: the first delay before a failed message is delivered again; `1s` by default
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_delay: Option<String>,
+    /// Queues only: the delay doubles up to this; `1m` by default
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_retry_delay: Option<String>,
+    /// Queues only: `drop_oldest`, or `refuse_publisher`, the default if it is created with a limit and without `is_lastvalue`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overflow: Option<String>,
+    /// Queues only: older dead letters are deleted; `14d` by default
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dead_letter_ttl: Option<String>,
+    /// Queues only: beyond this size, the oldest dead letters are deleted; `256MB` by default
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_dead_letter_bytes: Option<Value>,
     /// Queues only: `random` and `least_inflight` are accepted, and mean `round_robin`
     #[serde(skip_serializing_if = "Option::is_none")]
     dispatch_strategy: Option<String>,
@@ -45,7 +67,7 @@ pub(crate) struct Stream {
     stats: Option<StreamState>,
 }
 
-/// Totals beyond which the oldest messages are deleted
+/// Totals beyond which the oldest messages are deleted, or a queue refuses publishers
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StreamLimits {
@@ -73,7 +95,10 @@ pub(crate) struct StreamState {
     /// Messages that consumers have not acknowledged yet
     unsettled: u64,
     redeliveries: u64,
+    /// Messages that have ever reached the delivery limit
     dead_letters: u64,
+    /// Messages in the dead-letter queue now. Null for a stream, or while that is unknown
+    stored_dead_letters: Option<u64>,
     /// Messages deleted by retention, and those at quality of service 0 that an overloaded store did not take
     dropped: u64,
 }
@@ -115,6 +140,54 @@ impl Stream {
             is_ordered: queue.map(|it| it.is_ordered),
             dispatch_strategy: queue.map(|_| "round_robin".to_owned()),
             stats: stats.map(StreamState::from),
+            ..queue.map(Self::of_delivery).unwrap_or_default()
+        }
+    }
+
+    /// The settings of a queue that need feature level 2.
+    fn of_delivery(queue: &QueueDefinition) -> Self {
+        let interval = |time: Duration| {
+            Some(if time < Duration::MAX {
+                Interval(time).to_string()
+            } else {
+                INFINITY.into()
+            })
+        };
+        let overflow = if queue.refuses_publishers {
+            REFUSE_PUBLISHER
+        } else {
+            "drop_oldest"
+        };
+        Self {
+            ack_timeout: interval(queue.ack_timeout),
+            prefetch: Some(queue.prefetch),
+            retry_delay: interval(queue.retry_delay),
+            max_retry_delay: interval(queue.retry_delay_max),
+            overflow: Some(overflow.into()),
+            dead_letter_ttl: interval(queue.dead_letter_age_max),
+            max_dead_letter_bytes: Some(match queue.dead_letter_bytes_max {
+                u64::MAX => INFINITY.into(),
+                bytes => ByteCount(bytes).to_string().into(),
+            }),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn with_dead_letters(mut self, letters: Option<StreamStats>) -> Self {
+        if let Some(stats) = &mut self.stats {
+            stats.stored_dead_letters = letters.map(|it| it.messages);
+        }
+        self
+    }
+
+    /// Makes a new queue with a limit refuse publishers, unless it must keep taking the updates of its keys.
+    pub(super) fn prefer_refusing(&mut self) {
+        let limits = self
+            .limits
+            .iter()
+            .flat_map(|it| [&it.max_shard_message_count, &it.max_shard_message_bytes]);
+        if limits.flatten().any(|it| it != INFINITY) && self.is_lastvalue != Some(true) {
+            self.overflow.get_or_insert_with(|| REFUSE_PUBLISHER.into());
         }
     }
 
@@ -143,9 +216,21 @@ impl From<StreamStats> for StreamState {
             unsettled: stats.unsettled,
             redeliveries: stats.redeliveries,
             dead_letters: stats.dead_letters,
+            stored_dead_letters: None,
             dropped: stats.dropped,
         }
     }
+}
+
+/// Removes the settings of feature level 2 that have their defaults, and returns one of the others.
+pub(super) fn remove_defaults(document: &mut Value) -> Option<String> {
+    let defaults = Stream::of_delivery(&QueueDefinition::default()).merge_into(Value::Null);
+    let fields = document.as_object_mut()?;
+    fields.retain(|name, value| defaults.get(name) != Some(&*value));
+    fields
+        .keys()
+        .find(|name| defaults.get(name.as_str()).is_some())
+        .cloned()
 }
 
 /// Merges objects at any depth, and skips fields that are null.

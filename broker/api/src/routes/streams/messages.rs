@@ -73,7 +73,7 @@ impl Range {
     }
 }
 
-fn no_leader() -> Problem {
+pub(super) fn no_leader() -> Problem {
     Problem::unavailable("the leader of the stream or queue did not answer; try again")
 }
 
@@ -82,7 +82,7 @@ fn no_leader() -> Problem {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RangeQuery {
-    /// `earliest` (the default), `latest`, an offset, an RFC 3339 time, Unix microseconds, or an age such as `-1h`
+    /// `earliest` (the default), `latest`, an offset, an RFC 3339 or Unix time, or an age such as `-1h`
     start: Option<String>,
     /// The offset before which to stop
     end: Option<u64>,
@@ -125,12 +125,20 @@ pub(crate) async fn read_stream(
     Parameters(query): Parameters<RangeQuery>,
 ) -> Result<Json<StreamMessages>, Problem> {
     kind.find(&broker, &name)?;
+    read_messages(&broker, &name, query).await
+}
+
+pub(super) async fn read_messages(
+    broker: &BrokerHandle,
+    name: &str,
+    query: RangeQuery,
+) -> Result<Json<StreamMessages>, Problem> {
     let limit = PageSpec::<Cursor>::new(None, None, query.limit)?.limit;
     let start = query.cursor.or(query.start);
     let mut range = Range::new(start.as_deref(), query.end, query.topic.as_deref())?;
     let (mut data, mut bytes, started) = (Vec::new(), 0, Instant::now());
     loop {
-        let page = range.read(&broker, &name, limit - data.len()).await?;
+        let page = range.read(broker, name, limit - data.len()).await?;
         for record in page.records {
             bytes += record.message.cost_bytes();
             data.push(StreamMessage {

@@ -24,7 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) struct ReplayRequest {
     /// The stream's name
     stream: String,
-    /// `earliest` (the default), an offset, an RFC 3339 time, Unix microseconds, or an age such as `-1h`
+    /// `earliest` (the default), an offset, an RFC 3339 or Unix time, or an age such as `-1h`
     start: Option<String>,
     /// The offset before which to stop; by default the current end
     end: Option<u64>,

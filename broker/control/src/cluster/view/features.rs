@@ -2,7 +2,7 @@
 
 use core::fmt::Write as _;
 
-use cluster_link::Release;
+use cluster_link::{FeatureLevel, Release};
 use serde::Serialize;
 
 use crate::cluster::RefusedNode;
@@ -40,6 +40,12 @@ impl NodeFeatures {
 }
 
 impl FeaturesView {
+    /// Whether the level lets queues keep dead letters.
+    #[must_use]
+    pub const fn has_dead_letter_queues(&self) -> bool {
+        self.level >= FeatureLevel::DEAD_LETTER_QUEUES.0
+    }
+
     pub(super) fn text(&self) -> String {
         let mut text = format!("feature level: {}", self.level);
         let highest = self.nodes.iter().map(|it| it.max_feature_level).max();

@@ -1,6 +1,6 @@
 //! The metrics of streams and queues. Every node reports the values of the whole cluster.
 
-use shard_engine::{StreamDefinition, StreamStats};
+use shard_engine::{StreamDefinition, StreamStats, dead_letter_owner};
 use store_model::UnixMillis;
 
 use super::family::{Families, Family, Kind};
@@ -65,9 +65,21 @@ pub fn of_streams(
     now: UnixMillis,
 ) -> Vec<Family> {
     let mut all = Families::default();
+    let help = "Messages in the dead-letter queue";
+    all.family("skein_stream_stored_dead_letters", Kind::Gauge, help);
+    let mut declared = Vec::new();
+    for (stream, stats) in streams.iter().zip(stats) {
+        match (dead_letter_owner(&stream.name), stats) {
+            (Some(name), Some(stats)) => {
+                all.sample(&[("name", name), ("type", "queue")], stats.messages);
+            }
+            (Some(_), None) => {}
+            (None, _) => declared.push((stream, stats)),
+        }
+    }
     let help = "1 if the leader of the stream or queue responded in time";
     all.family("skein_stream_up", Kind::Gauge, help);
-    for (stream, stats) in streams.iter().zip(stats) {
+    for (stream, stats) in &declared {
         all.sample(&labels(stream), stats.is_some());
     }
     for (name, help, value) in SERIES {
@@ -77,7 +89,7 @@ pub fn of_streams(
             Kind::Gauge
         };
         all.family(format!("skein_stream_{name}"), kind, help);
-        for (stream, stats) in streams.iter().zip(stats) {
+        for (stream, stats) in &declared {
             if let Some(stats) = stats {
                 all.sample(&labels(stream), value(stats, now));
             }

@@ -23,6 +23,8 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
     t("Memory limit reached"),
     t("Memory use is near node.max_memory. Refused requests: {refused}.", args),
   ],
+  mq_dead_letters: [t("Queue has dead letters"), t("Correct the cause, then replay or purge the dead letters.")],
+  mq_full: [t("Queue refuses publishers"), t("Add consumers, or raise the queue's limits.")],
   queue_full: [t("Queue full"), t("A session's queue overflowed. Occurrences: {times}.", args)],
   clients_congested: [t("Clients congested"), t("Clients that read too slowly: {clients}.", args)],
   waiting_full: [

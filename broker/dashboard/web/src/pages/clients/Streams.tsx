@@ -1,17 +1,17 @@
 import { TextInput } from "@mantine/core";
 import { useDebouncedValue } from "@mantine/hooks";
-import { Eraser, Eye } from "lucide-react";
+import { Eraser, Eye, MailX } from "lucide-react";
 import { useState } from "react";
-import { api, type Schemas } from "../../api/client";
+import { api, send, url, type Schemas } from "../../api/client";
 import { LIVE, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
-import { Add, confirm, Delete, Edit, IconCommand } from "../../ui/controls";
+import { Add, Command, confirm, Delete, Edit, IconCommand } from "../../ui/controls";
 import { useTabs } from "../../ui/filters";
 import { bytes, count, duration, time } from "../../ui/format";
 import { Card, Mono, Page, Status } from "../../ui/layout";
-import { openDialog } from "../../ui/overlays";
+import { approve, notify, openDialog, perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { Payload, payloadPreview } from "../../ui/Payload";
 import { QueryTable, type Column } from "../../ui/Table";
@@ -28,7 +28,7 @@ const fields = (kind: Kind, fixed: boolean): Field[] => [
     label: t("Size limit"),
     required: true,
     initial: "infinity",
-    help: t("Such as 10GB. Beyond a limit, the oldest messages are deleted."),
+    help: kind === "queue" ? t("Such as 10GB.") : t("Such as 10GB. Beyond a limit, the oldest messages are deleted."),
   },
   { name: "limits.max_shard_message_count", label: t("Message limit"), required: true, initial: "infinity" },
   {
@@ -43,17 +43,35 @@ const fields = (kind: Kind, fixed: boolean): Field[] => [
 ];
 
 const queueFields = (): Field[] => [
+  {
+    name: "overflow",
+    label: t("At a limit"),
+    required: true,
+    initial: "refuse_publisher",
+    options: [
+      { value: "refuse_publisher", label: t("Refuse publishers") },
+      { value: "drop_oldest", label: t("Delete the oldest messages") },
+    ],
+  },
+  { name: "ack_timeout", label: t("Acknowledgement timeout"), required: true, initial: "30s" },
+  { name: "prefetch", label: t("Prefetch per consumer"), kind: "number", required: true, initial: 32 },
   { name: "is_ordered", label: t("Deliver in order per key"), kind: "switch" },
   { name: "max_deliveries", label: t("Delivery limit"), kind: "number", required: true, initial: 20 },
-  { name: "dead_letter_topic", label: t("Dead-letter topic"), help: t("If empty, dead letters are dropped.") },
+  { name: "dead_letter_topic", label: t("Dead-letter topic"), help: t("If empty, dead letters are kept for replay.") },
+  { name: "retry_delay", label: t("First retry delay"), initial: "1s", advanced: true },
+  { name: "max_retry_delay", label: t("Longest retry delay"), initial: "1m", advanced: true },
+  { name: "dead_letter_ttl", label: t("Dead-letter lifetime"), initial: "14d", advanced: true },
+  { name: "max_dead_letter_bytes", label: t("Dead-letter queue size"), initial: "256MB", advanced: true },
 ];
 
-function Messages({ kind, name }: { kind: Kind; name: string }) {
+const DEAD_LETTERS = "/queue/{name}/dead_letters";
+
+function Messages({ route, name }: { route: `/${Kind}/{name}/messages` | typeof DEAD_LETTERS; name: string }) {
   const [inputs, setInputs] = useState<{ start?: string; topic?: string }>({});
   const [range] = useDebouncedValue(inputs, 250);
   const [shown, show] = useState<number>();
   const { byCursor, pager } = usePaging(range);
-  const messages = useGet(`/${kind}/{name}/messages`, { path: { name }, query: { ...range, ...byCursor } });
+  const messages = useGet(route, { path: { name }, query: { ...range, ...byCursor } });
   const input = (key: keyof typeof inputs, label: string, placeholder: string) => (
     <TextInput
       className="grow"
@@ -75,7 +93,7 @@ function Messages({ kind, name }: { kind: Kind; name: string }) {
         }
         columns={[
           [t("Offset"), (row) => row.offset, "number"],
-          [t("Published at"), (row) => time(row.publish_at)],
+          [route === DEAD_LETTERS ? t("Time") : t("Published at"), (row) => time(row.publish_at)],
           [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
           [
             t("Payload"),
@@ -89,6 +107,28 @@ function Messages({ kind, name }: { kind: Kind; name: string }) {
         )}
       />
       {pager(messages)}
+    </>
+  );
+}
+
+function DeadLetters({ name }: { name: string }) {
+  const path = url`/queue/${name}/dead_letters`;
+  const total = useGet("/queue/{name}", { path: { name } }, { every: LIVE }).data?.stats?.stored_dead_letters;
+  const n = count(total ?? undefined);
+  async function replay() {
+    await approve(t("Replay"), t("Move the dead letters ({n}) back to the queue? Correct the cause first.", { n }));
+    const result = await send<Schemas["DeadLetterChange"]>("POST", `${path}/replay`);
+    notify(t("Replayed: {n}. Remaining: {remaining}.", { n: count(result.count), remaining: count(result.remaining) }));
+  }
+  const purge = () =>
+    confirm(t("Purge"), t("Delete all dead letters ({n})? This cannot be undone.", { n }), () => send("DELETE", path));
+  return (
+    <>
+      <div className="row">
+        <Command primary label={t("Replay")} disabled={!total} onClick={() => perform(replay)} />
+        <Command label={t("Purge")} disabled={!total} onClick={purge} />
+      </div>
+      <Messages route={DEAD_LETTERS} name={name} />
     </>
   );
 }
@@ -113,8 +153,15 @@ function Controls({ kind, stream }: { kind: Kind; stream: Stream }) {
       <IconCommand
         label={t("Browse")}
         icon={<Eye />}
-        onClick={() => openDialog(name, <Messages kind={kind} name={name} />, 960)}
+        onClick={() => openDialog(name, <Messages route={`/${kind}/{name}/messages`} name={name} />, 960)}
       />
+      {kind === "queue" && (
+        <IconCommand
+          label={t("Dead letters")}
+          icon={<MailX />}
+          onClick={() => openDialog(t("Dead letters of {name}", { name }), <DeadLetters name={name} />, 960)}
+        />
+      )}
       <Edit onClick={edit} />
       <IconCommand label={t("Purge")} icon={<Eraser />} onClick={purge} />
       <Delete
@@ -175,7 +222,7 @@ export function Streams() {
             ...(isQueue
               ? [
                   figure(t("Redeliveries"), (it) => count(it.redeliveries)),
-                  figure(t("Dead letters"), (it) => count(it.dead_letters)),
+                  figure(t("Dead letters"), (it) => count(it.stored_dead_letters ?? undefined)),
                 ]
               : []),
             figure(t("Dropped"), (it) => count(it.dropped)),
