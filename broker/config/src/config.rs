@@ -72,11 +72,11 @@ section! {
         /// Payload schemas for rules.
         schema_registry: SchemaRegistryConfig,
         /// A connection to an external system, which actions and sources use.
-        connectors: TypedDocuments => AtRunTime,
+        connectors: TypedDocuments,
         /// Writes the output of rules through a connector.
-        actions: TypedDocuments => AtRunTime,
+        actions: TypedDocuments,
         /// Reads messages for rules through a connector.
-        sources: TypedDocuments => AtRunTime,
+        sources: TypedDocuments,
         /// WebAssembly plugins.
         plugins: PluginsConfig,
         /// gRPC hook servers.

@@ -48,7 +48,6 @@ pub(crate) fn key(declaration: &Declaration, path: &str, kind: String) -> Key {
         kind,
         default: declaration.default.to_owned(),
         range: declaration.range.map(|range| range.replace("..", " to ")),
-        applies: declaration.applies,
         about: declaration
             .about
             .split_whitespace()
@@ -157,14 +156,14 @@ impl<T: Section> Field for Vec<T> {
 
 /// Declares a section: its struct, its reference entries and its reader in one place.
 ///
-/// `name: Type = "default" in "low..high" => AtRunTime;` where all but name and type are optional;
+/// `name: Type = "default"; in "low..high",` where all but name and type are optional;
 /// fields that hold sections have no default of their own.
 macro_rules! section {
     (
         $(#[doc = $about:literal])*
         pub struct $name:ident {$(
             $(#[doc = $doc:literal])*
-            $field:ident: $type:ty $(= $default:literal)? $(=> $applies:ident)? $(; in $range:literal)?,
+            $field:ident: $type:ty $(= $default:literal)? $(; in $range:literal)?,
         )*}
     ) => {
         $(#[doc = $about])*
@@ -178,7 +177,7 @@ macro_rules! section {
         impl $crate::field::Section for $name {
             fn keys(path: &str, keys: &mut Vec<$crate::Key>) {
                 $(<$type as $crate::field::Field>::keys(
-                    &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($applies)?], [$($range)?]),
+                    &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($range)?]),
                     path,
                     keys,
                 );)*
@@ -190,7 +189,7 @@ macro_rules! section {
             ) -> Self {
                 let section = Self {$(
                     $field: <$type as $crate::field::Field>::read(
-                        &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($applies)?], [$($range)?]),
+                        &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($range)?]),
                         fields.remove($crate::field::key_name(stringify!($field))),
                         decoder,
                     ),
@@ -226,19 +225,16 @@ macro_rules! section {
 
 /// The [`Declaration`] that a line of [`section!`] stands for.
 macro_rules! declaration {
-    ($field:ident, [$($doc:literal)*], [$($default:literal)?], [$($applies:ident)?], [$($range:literal)?]) => {
+    ($field:ident, [$($doc:literal)*], [$($default:literal)?], [$($range:literal)?]) => {
         $crate::key::Declaration {
             name: $crate::field::key_name(stringify!($field)),
             about: concat!($($doc, "\n"),*),
             default: concat!($($default)?),
             range: $crate::field::declaration!(@range $($range)?),
-            applies: $crate::field::declaration!(@applies $($applies)?),
         }
     };
     (@range) => { None };
     (@range $range:literal) => { Some($range) };
-    (@applies) => { $crate::Applies::AtStart };
-    (@applies $applies:ident) => { $crate::Applies::$applies };
 }
 
 pub(crate) use {declaration, section};

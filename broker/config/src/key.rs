@@ -1,16 +1,5 @@
 //! Key metadata, from which the reference page is generated.
 
-/// When a changed value takes effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Applies {
-    /// When the broker starts.
-    AtStart,
-    /// When the broker starts, and again at a SIGHUP.
-    AtReload,
-    /// Immediately, when it is changed through the API.
-    AtRunTime,
-}
-
 /// A declared key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
@@ -22,8 +11,6 @@ pub struct Key {
     pub default: String,
     /// The allowed range, if any.
     pub range: Option<String>,
-    /// When a change takes effect.
-    pub applies: Applies,
     /// The description.
     pub about: String,
 }
@@ -35,7 +22,6 @@ pub(crate) struct Declaration {
     pub(crate) about: &'static str,
     pub(crate) default: &'static str,
     pub(crate) range: Option<&'static str>,
-    pub(crate) applies: Applies,
 }
 
 /// Why keys need a restart, by prefix. The first match applies.

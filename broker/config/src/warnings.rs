@@ -6,16 +6,18 @@ use crate::value::Interval;
 use crate::{Config, Finding, Origin};
 
 /// The durations in documents, whose fields other components declare.
-const DURATIONS: [&str; 13] = [
+const DURATIONS: [&str; 15] = [
     "auto_reconnect",
     "batch_time",
     "connect_timeout",
+    "dead_letter_ttl",
     "health_check_interval",
     "health_check_timeout",
     "interval",
     "keepalive",
     "max_wait_time",
     "metadata_request_timeout",
+    "reject_after",
     "request_timeout",
     "request_ttl",
     "session_expiry_interval",

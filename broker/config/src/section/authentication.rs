@@ -11,58 +11,58 @@ section! {
     /// One authenticator. The first that recognizes a client decides.
     pub struct AuthenticationConfig {
         /// Enable this authenticator.
-        enable: bool = "true" => AtReload,
+        enable: bool = "true",
         /// Condition that a client must meet for this authenticator to apply; other clients go to the next one. Example: `"clientid ~
         /// 'gw-.*' and peerhost in ('10.0.0.0/8')"`. Variables: `clientid`, `username`, `peerhost`, `listener`, `protocol`,
         /// `cert_common_name`, `cert_subject`, `cert_san`, `cert_fingerprint` and `client_attrs.<name>`. Empty: no condition.
-        precondition: String = "" => AtReload,
+        precondition: String = "",
         /// Listeners that use this authenticator, such as `ssl:default`. A listener that is named here uses only the authenticators that
         /// name it. Empty: all listeners that no authenticator names.
-        listeners: List<String> = "" => AtReload,
+        listeners: List<String> = "",
         /// Authentication mechanism. `password_based`: a password, checked against `backend`. `scram`: SCRAM challenge-response (MQTT 5.0;
         /// `backend` must be `file`, `built_in_database` or `http`). `jwt`: a signed JSON Web Token. `cinfo`: no credentials; `checks`
         /// decide from client information.
-        mechanism: Mechanism = "password_based" => AtReload,
+        mechanism: Mechanism = "password_based",
         /// Checks for `mechanism = cinfo`. The first matching check decides; if none matches, the next authenticator is tried.
         checks: Vec<CheckConfig>,
         /// Where credentials are looked up: a user `file`, the `built_in_database` (managed with `skein users` and the API), an `http`
         /// service, a database, or an `ldap` directory.
-        backend: PasswordBackend = "file" => AtReload,
+        backend: PasswordBackend = "file",
         /// User file with one user per line, as printed by `skein users hash`. Required for `backend = file`.
-        file: String = "" => AtReload,
+        file: String = "",
         /// File of users to load into the built-in database at the first start, in a format that `skein users import` accepts. Ignored once
         /// the database has, or has had, users.
-        bootstrap_file: String = "" => AtReload,
+        bootstrap_file: String = "",
         /// Whether users in `file` or the built-in database are identified by user name or client ID.
-        user_id_type: UserIdType = "username" => AtReload,
+        user_id_type: UserIdType = "username",
         /// CONNECT field that carries the JWT. With `username`, the claim `sub` becomes the client's user name.
-        from: TokenField = "password" => AtReload,
+        from: TokenField = "password",
         /// File with the HMAC secret that verifies tokens, at least 32 bytes. `mechanism = jwt` requires this, `public_key_file` or
         /// `endpoint`.
-        secret_file: String = "" => AtReload,
+        secret_file: String = "",
         /// The HMAC secret itself, in place of `secret_file`.
-        secret: Secret => AtReload,
+        secret: Secret,
         /// Whether the secret is base64-encoded.
-        secret_base64_encoded: bool = "false" => AtReload,
+        secret_base64_encoded: bool = "false",
         /// Public key (PEM) that verifies tokens: RSA, ECDSA (P-256, P-384) or Ed25519.
-        public_key_file: String = "" => AtReload,
+        public_key_file: String = "",
         /// The public key (PEM) itself, in place of `public_key_file`.
-        public_key: String = "" => AtReload,
+        public_key: String = "",
         /// JWKS URL, such as `https://id.example.org/keys`. Requests use the headers and certificates of `http`.
-        endpoint: String = "" => AtReload,
+        endpoint: String = "",
         /// JWKS refresh interval. A token with an unknown key ID triggers an earlier refresh.
-        refresh_interval: Interval = "5m" => AtReload; in "10s..1d",
+        refresh_interval: Interval = "5m"; in "10s..1d",
         /// What to do with a client that sends no token: try the next authenticator (`ignore`), or refuse it (`deny`).
-        on_missing_jwt: OnMissing = "ignore" => AtReload,
+        on_missing_jwt: OnMissing = "ignore",
         /// Required claims and their values, such as `{sub = "${username}", aud = mqtt}`. The only placeholders are `${clientid}` and
         /// `${username}`. If a token's `aud` is a list, one member must match. Without `aud` here, tokens for any audience are accepted.
-        verify_claims: Pairs = "" => AtReload,
+        verify_claims: Pairs = "",
         /// How far a token's `nbf` may be in the future, to allow for clock skew.
-        nbf_leeway: Interval = "30s" => AtReload; in "0s..10m",
+        nbf_leeway: Interval = "30s"; in "0s..10m",
         /// Name of the claim that contains the client's ACL rules.
-        acl_claim_name: String = "acl" => AtReload,
+        acl_claim_name: String = "acl",
         /// Disconnect a client when its token expires.
-        disconnect_after_expire: bool = "true" => AtReload,
+        disconnect_after_expire: bool = "true",
         /// The server, for `backend = http`.
         http: HttpConfig,
         /// The database, for `backend = postgresql`, `mysql`, `mongodb` or `redis`.
@@ -80,9 +80,9 @@ section! {
     /// One check of the `cinfo` mechanism.
     pub struct CheckConfig {
         /// Condition in the syntax of `precondition`, such as `"clientid ~ 'gw-.*' and cert_common_name == clientid"`. Required.
-        is_match: String = "" => AtReload,
+        is_match: String = "",
         /// Result if the condition matches: accept the client (`allow`), refuse it (`deny`), or try the next authenticator (`ignore`).
-        result: Verdict = "ignore" => AtReload,
+        result: Verdict = "ignore",
     }
 }
 
@@ -91,7 +91,7 @@ section! {
     pub struct AuthenticationSettingsConfig {
         /// Allow anonymous clients: those with neither user name nor password, and all clients while `authentication` is empty. `loopback`
         /// allows only local clients. `auto`: `loopback` while `authentication` is empty, otherwise `false`.
-        allow_anonymous: AnonymousClients = "auto" => AtReload,
+        allow_anonymous: AnonymousClients = "auto",
         /// Number of password hashing threads; each checks about 20 Argon2id passwords per second. A second pool of the same size runs
         /// fast checks, such as JWT verification. `auto`: one hashing thread per CPU, within the CPU quota and memory limit, and one
         /// thread for fast checks.

@@ -8,12 +8,12 @@ section! {
     /// Publish and subscribe permissions. Without `sources`, everything is allowed.
     pub struct AuthorizationConfig {
         /// Decision when no ACL rule matches. Without `sources`, everything is allowed.
-        no_match: Permission = "deny" => AtReload,
+        no_match: Permission = "deny",
         /// What to do when a publish or subscribe is denied: refuse only that operation (`ignore`), or `disconnect` the client.
-        deny_action: DenyAction = "ignore" => AtReload,
+        deny_action: DenyAction = "ignore",
         /// Which denied subscriptions are granted, and receive only the permitted messages: those that are allowed but for
         /// `exceptions` among their topics, or `all`. Shared subscriptions are always refused.
-        filter_subscriptions: FilterSubscriptions = "never" => AtReload,
+        filter_subscriptions: FilterSubscriptions = "never",
         /// Include the listener's `mountpoint` in the topics that ACL rules and backends see. Otherwise they see topics as the client sent
         /// them.
         include_mountpoint: bool = "false",
@@ -28,13 +28,13 @@ section! {
     /// Caches backend decisions per connection, action, topic and QoS.
     pub struct AuthorizationCacheConfig {
         /// Cache the decisions of authorization backends per connection, action, topic and QoS. Local ACL rules need no cache.
-        enable: bool = "true" => AtReload,
+        enable: bool = "true",
         /// Maximum number of cached decisions per client. Beyond that, the backend is queried each time.
-        max_size: u32 = "8192" => AtReload; in "1..8192",
+        max_size: u32 = "8192"; in "1..8192",
         /// Time to live of a cached decision.
-        ttl: Interval = "1m" => AtReload; in "1s..1d",
+        ttl: Interval = "1m"; in "1s..1d",
         /// Topic filters whose decisions are never cached, such as `"payments/#"`.
-        excludes: List<String> = "" => AtReload,
+        excludes: List<String> = "",
     }
 }
 
@@ -42,14 +42,14 @@ section! {
     /// One source of rules.
     pub struct AuthorizationSourceConfig {
         /// Enable this ACL source.
-        enable: bool = "true" => AtReload,
+        enable: bool = "true",
         /// Type of the ACL source: an ACL `file`, the `built_in_database` (managed with `skein rules` and the API), an `http` service, a
         /// database, or an `ldap` directory.
-        r#type: SourceType = "file" => AtReload,
+        r#type: SourceType = "file",
         /// Path of the ACL file. `type = file` requires this or `rules`.
-        path: String = "" => AtReload,
+        path: String = "",
         /// Content of an ACL file, in place of `path`.
-        rules: String = "" => AtReload,
+        rules: String = "",
         /// The server, for `type = http`.
         http: HttpConfig,
         /// The database, for `type = postgresql`, `mysql`, `mongodb` or `redis`.
@@ -65,6 +65,6 @@ section! {
     /// The ban file.
     pub struct BannedConfig {
         /// File of banned clients, users and networks. Empty: none.
-        file: String = "" => AtReload,
+        file: String = "",
     }
 }

@@ -7,16 +7,16 @@ section! {
     /// Timeout, connection pool, failure policy and cache of a backend.
     pub struct BackendRequestsConfig {
         /// Request timeout of the backend.
-        timeout: Interval = "2s" => AtReload; in "10ms..1m",
+        timeout: Interval = "2s"; in "10ms..1m",
         /// Connection pool size: the maximum number of concurrent requests to the backend. Further requests wait.
-        pool_size: u16 = "8" => AtReload; in "1..256",
+        pool_size: u16 = "8"; in "1..256",
         /// What to do when the backend is unreachable or times out: `deny` the request, or try the next authenticator or ACL source
         /// (`ignore`). A query that the backend rejects always denies.
-        no_answer: OnMissing = "deny" => AtReload,
+        no_answer: OnMissing = "deny",
         /// Time to live of cached backend responses. The cache key includes the password, except for user records from a database. Refused
         /// logins are never cached. `0s` disables the cache.
-        cache_ttl: Interval = "0s" => AtReload; in "0s..1d",
+        cache_ttl: Interval = "0s"; in "0s..1d",
         /// Maximum number of cached backend responses.
-        cache_max: u32 = "10000" => AtReload; in "1..10000000",
+        cache_max: u32 = "10000"; in "1..10000000",
     }
 }

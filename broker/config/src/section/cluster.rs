@@ -18,13 +18,13 @@ section! {
         advertise: String = "",
         /// Seed nodes for discovery, such as `["10.0.0.1:7946", "skein.example.org:7946"]`. The list may include this node and nodes that
         /// are down. A name may resolve to several addresses.
-        seeds: List<String> = "" => AtReload,
+        seeds: List<String> = "",
         /// DNS SRV records for node discovery, such as `_skein._tcp.example.org`. They are resolved every 30 seconds, like the names in
         /// `seeds`.
-        seeds_srv: List<String> = "" => AtReload,
+        seeds_srv: List<String> = "",
         /// File of seed nodes: one host name or address with its port per line; `#` starts a comment. Reloaded when it changes. While it is
         /// missing or invalid, its last valid content applies.
-        seeds_file: String = "" => AtReload,
+        seeds_file: String = "",
         /// How long a node with seeds waits at its first start for the cluster's settings, users, ACL rules and bans. Meanwhile it is
         /// not ready and refuses clients. The first node of a new cluster waits the full time. `0s`: serve at once, even if no
         /// seed answers.
@@ -64,15 +64,15 @@ section! {
     pub struct ClusterTlsConfig {
         /// This node's certificate (PEM), followed by its intermediate CAs. Enables mutual TLS 1.3 between nodes, in addition to the
         /// cluster key. It must be valid for server authentication; its names are not checked.
-        certfile: String = "" => AtReload,
+        certfile: String = "",
         /// Private key (PEM) of the certificate, unencrypted.
-        keyfile: String = "" => AtReload,
+        keyfile: String = "",
         /// CA bundle (PEM) used to verify other nodes.
-        cacertfile: String = "" => AtReload,
+        cacertfile: String = "",
         /// Certificate revocation lists (CRLs) of all CAs. If any is set, a node whose certificate no CRL covers is refused.
-        crlfiles: List<String> = "" => AtReload,
+        crlfiles: List<String> = "",
         /// Require TLS on all links between nodes. Set it to `false` while you enable TLS on a running cluster: links to nodes without a
         /// valid certificate are then encrypted with the cluster key.
-        required: bool = "true" => AtReload,
+        required: bool = "true",
     }
 }

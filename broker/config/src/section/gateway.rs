@@ -100,14 +100,14 @@ section! {
     pub struct GatewaySettings {
         /// Enable the gateway. Its `listeners.<kind>.<name>` take the keys of MQTT listeners, and its `authentication` takes those of
         /// MQTT's authenticator chain: see [Gateways](gateways.md).
-        enable: bool = "true" => AtReload,
+        enable: bool = "true",
         /// Mount point for those of its listeners that have none. `${endpoint_name}` is another name for `${clientid}`. The default for
         /// `lwm2m` is `lwm2m/${endpoint_name}/`.
-        mountpoint: String = "" => AtReload,
+        mountpoint: String = "",
         /// How long the state of a UDP or DTLS peer is kept while it is not connected, and the time limit for its DTLS handshake.
-        idle_timeout: Interval = "30s" => AtReload; in "1s..1h",
+        idle_timeout: Interval = "30s"; in "1s..1h",
         /// Accepted for compatibility with EMQX. Gateways always count.
-        enable_stats: bool = "true" => AtReload,
+        enable_stats: bool = "true",
     }
 }
 
@@ -256,7 +256,7 @@ fn gateway(number: usize, node: Node, decoder: &mut Decoder) -> GatewayConfig {
     {
         node.content = Content::List(vec![node.clone()]);
     }
-    let declared = declaration!(authentication, [], [], [], []);
+    let declared = declaration!(authentication, [], [], []);
     let mut authentication: Vec<AuthenticationConfig> = Field::read(&declared, chain, decoder);
     let shared = ListenerGateway {
         number,

@@ -19,7 +19,7 @@ section! {
         /// read. Behind a trusted proxy, the address that it reports counts. Unix socket clients count as `127.0.0.1`.
         access_rules: List<AccessRule> = "allow all",
         /// Require authentication. If `false`, any client that reaches the listener may connect.
-        enable_authn: bool = "true" => AtReload,
+        enable_authn: bool = "true",
         /// Accepted MQTT versions. Other clients are refused with 0x84, Unsupported Protocol Version, or return code 1 before MQTT 5.0.
         mqtt_versions: List<MqttVersion> = "3.1, 3.1.1, 5.0",
         /// Maximum number of concurrent connections. Excess connections are closed immediately.

@@ -7,7 +7,7 @@ section! {
     /// The log.
     pub struct LogConfig {
         /// Minimum log level. `PUT /log/level` changes it at run time.
-        level: LogLevel = "info" => AtRunTime,
+        level: LogLevel = "info",
         /// Log format: `text`, or `json` with one object per line.
         format: LogFormat = "text",
         /// Standard error.

@@ -105,8 +105,8 @@ section! {
     pub struct ClientAttributeConfig {
         /// Expression that computes the value, such as `"nth(1, tokens(username, '-'))"`. The attribute stays unset if an input is missing
         /// or the value exceeds 256 bytes. Required.
-        expression: String = "" => AtReload,
+        expression: String = "",
         /// Name of the attribute: letters, digits, `_` and `-`. Required.
-        set_as_attr: String = "" => AtReload,
+        set_as_attr: String = "",
     }
 }

@@ -12,7 +12,7 @@ section! {
         data_dir: String = "data",
         /// This node's share of a cluster's partitions, relative to other nodes: weight 3 means three times as many as weight 1. It is
         /// also its share of the connections after `skein cluster rebalance`.
-        weight: u16 = "1" => AtReload; in "1..100",
+        weight: u16 = "1"; in "1..100",
         /// This node's rack or availability zone. The replicas of a partition go to different racks where possible.
         rack: String = "",
         /// `core` nodes store partitions, and up to five of them vote on the [cluster's configuration](cluster-management.md). A

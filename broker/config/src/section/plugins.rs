@@ -7,7 +7,7 @@ section! {
     /// WebAssembly plugins.
     pub struct PluginsConfig {
         /// An installed plugin; hooks are called in this order. `skein plugins` maintains the list. See [Plugins](plugins.md).
-        installed: DocumentList => AtRunTime,
+        installed: DocumentList,
     }
 }
 
@@ -15,6 +15,6 @@ section! {
     /// gRPC hook servers.
     pub struct ExhookConfig {
         /// A server that implements `emqx.exhook.v2`; servers are called in this order. See [ExHook](exhook.md).
-        servers: DocumentList => AtRunTime,
+        servers: DocumentList,
     }
 }

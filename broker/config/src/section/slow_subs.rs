@@ -9,16 +9,16 @@ section! {
     /// Records slow deliveries for `skein slow`.
     pub struct SlowSubsConfig {
         /// Record slow deliveries. `skein slow` lists them together with the subscribers that are slow right now.
-        enable: bool = "false" => AtReload,
+        enable: bool = "false",
         /// Latency above which a subscriber counts as slow.
-        threshold: Interval = "500ms" => AtReload; in "100ms..1d",
+        threshold: Interval = "500ms"; in "100ms..1d",
         /// How long a record is kept.
-        expire_interval: Interval = "5m" => AtReload; in "1s..1d",
+        expire_interval: Interval = "5m"; in "1s..1d",
         /// Maximum number of records, each for one client and topic. The slowest are kept.
-        top_k_num: u16 = "10" => AtReload; in "1..1000",
+        top_k_num: u16 = "10"; in "1..1000",
         /// Which latency is measured: until the message is sent (`internal`), from sending to its acknowledgement (`response`), or both
         /// (`whole`).
-        stats_type: SlowTime = "whole" => AtReload,
+        stats_type: SlowTime = "whole",
     }
 }
 

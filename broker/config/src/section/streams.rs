@@ -14,9 +14,9 @@ section! {
     /// Stored messages that every reader can replay.
     pub struct StreamsConfig {
         /// A stream: `topic_filter` and its limits. Removing it deletes its messages. See [Streams and queues](streams.md).
-        declared: Declared<StreamConfig> => AtRunTime,
+        declared: Declared<StreamConfig>,
         /// Maximum number of streams. Streams and queues together are limited to 1000.
-        max_stream_count: u16 = "1000" => AtRunTime; in "0..1000",
+        max_stream_count: u16 = "1000"; in "0..1000",
     }
 }
 
@@ -24,9 +24,9 @@ section! {
     /// Stored messages that go to one consumer each.
     pub struct QueuesConfig {
         /// A queue: `topic_filter` and its limits. Removing it deletes its messages. See [Streams and queues](streams.md).
-        declared: Declared<QueueConfig> => AtRunTime,
+        declared: Declared<QueueConfig>,
         /// Maximum number of queues.
-        max_queue_count: u16 = "100" => AtRunTime; in "0..1000",
+        max_queue_count: u16 = "100"; in "0..1000",
     }
 }
 
