@@ -213,9 +213,6 @@ impl Reload {
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.check_streams(&loaded.config)?;
-        if loaded.config.log != self.config.log {
-            logging::check(&loaded.config.log, self.config.node.data_dir.as_ref())?;
-        }
         let (overrides, warnings) = (loaded.overrides.clone(), loaded.warnings.clone());
         let mut report = self.apply(loaded, None, Reread::Always, control).await?;
         startup_log::config_warnings(&overrides, &warnings);
@@ -266,6 +263,7 @@ impl Reload {
         }
         let log_level = config.log.level.to_string();
         let slow = config.slow_subs.settings();
+        set_log_outputs(&config).await?;
         if let Some(plans) = planned {
             let bound = self
                 .switch_listeners(plans, &engine, &access, control)
@@ -319,22 +317,18 @@ impl Reload {
         let changed = self.change_listeners(plans).await;
         if changed.is_err() {
             self.activate_access(control).await;
+            set_log_outputs(&self.config).await?;
         }
         changed
     }
 
-    /// Applies the settings of the log, the exporters, the shards, the alarms and the `$SYS` topics.
+    /// Applies the settings of the exporters, the shards, the alarms and the `$SYS` topics.
     async fn apply_settings(
         &mut self,
         config: &Config,
         engine: EngineSettings,
         control: &Control,
     ) -> anyhow::Result<()> {
-        if config.log != self.config.log {
-            let (log, data_dir) = (config.log.clone(), PathBuf::from(&config.node.data_dir));
-            tokio::task::spawn_blocking(move || logging::set_outputs(&log, &data_dir)).await??;
-        }
-        telemetry::apply(&self.config, config, control)?;
         if !Arc::ptr_eq(&engine.settings, &self.engine.settings) {
             control.change_settings(Arc::clone(&engine.settings)).await;
         }
@@ -346,7 +340,7 @@ impl Reload {
             let [heartbeat, metrics] = intervals.map(|limit| limit.finite().map(|it| it.0));
             control.set_sys_intervals(heartbeat, metrics);
         }
-        Ok(())
+        telemetry::apply(&self.config, config, control)
     }
 
     /// Applies the discovery, weight and TLS settings of the cluster.
@@ -381,6 +375,12 @@ impl Reload {
         changed?;
         Ok(bound)
     }
+}
+
+/// Changes the log's outputs on a blocking thread.
+async fn set_log_outputs(config: &Config) -> anyhow::Result<()> {
+    let (log, data_dir) = (config.log.clone(), PathBuf::from(&config.node.data_dir));
+    tokio::task::spawn_blocking(move || logging::set_outputs(&log, &data_dir)).await?
 }
 
 /// Drops `access` on a blocking thread, because freeing many users is slow.

@@ -81,6 +81,8 @@ impl fmt::Display for PendingRestore {
 pub(crate) struct RestoreSchedule {
     data_dir: PathBuf,
     pending: Mutex<Option<PendingRestore>>,
+    /// Held during a change. `pending` is not, so that its readers never wait for the disk.
+    changing: Mutex<()>,
 }
 
 impl RestoreSchedule {
@@ -107,6 +109,7 @@ impl RestoreSchedule {
         Self {
             data_dir: data_dir.to_owned(),
             pending: Mutex::new(pending),
+            changing: Mutex::default(),
         }
     }
 
@@ -126,23 +129,23 @@ impl RestoreSchedule {
 
     /// Makes `archive` the pending restore, in place of an earlier one.
     pub(super) fn set(&self, archive: &Path, restore: PendingRestore) -> io::Result<()> {
-        let mut pending = locked(&self.pending);
+        let _changing = locked(&self.changing);
         self.remove_files()?;
-        *pending = None;
+        *locked(&self.pending) = None;
         write_private(
             &self.data_dir.join(DESCRIPTION),
             &serde_json::to_vec(&restore)?,
         )?;
         fs::hard_link(archive, self.data_dir.join(restore.link()))?;
-        *pending = Some(restore);
+        *locked(&self.pending) = Some(restore);
         sync(&self.data_dir)
     }
 
     /// Cancels the pending restore, and returns whether there was one.
     pub(super) fn cancel(&self) -> io::Result<bool> {
-        let mut pending = locked(&self.pending);
+        let _changing = locked(&self.changing);
         self.remove_files()?;
-        Ok(pending.take().is_some())
+        Ok(locked(&self.pending).take().is_some())
     }
 
     /// Has `store` call [`Self::hold`] before it writes new data.
@@ -155,8 +158,8 @@ impl RestoreSchedule {
 
     /// Puts an unconfirmed restore on hold.
     pub(crate) fn hold(&self) {
-        let mut pending = locked(&self.pending);
-        let Some(restore) = pending.as_mut().filter(|it| it.yields_to_new_data()) else {
+        let _changing = locked(&self.changing);
+        let Some(mut restore) = self.pending().filter(PendingRestore::yields_to_new_data) else {
             return;
         };
         let link = self.data_dir.join(restore.link());
@@ -165,7 +168,8 @@ impl RestoreSchedule {
         match moved.and_then(|()| sync(&self.data_dir)) {
             Ok(()) => {
                 restore.on_hold = true;
-                warn_on_hold(restore);
+                warn_on_hold(&restore);
+                *locked(&self.pending) = Some(restore);
             }
             Err(error) => {
                 error!(code = "restore_not_held", %error, "Could not put a restore on hold; the next start may discard newer data");
