@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use store_model::{
     BodyKey, EntryKey, Family, FlightStage, MetaKey, Number, SessionKey, SessionPart, Source,
-    Stored,
+    Stored, StreamItem,
 };
 use thiserror::Error;
 use wire_message::Seed;
@@ -115,6 +115,7 @@ fn records<S: Source, W>(
         let (mut read_error, mut write_error) = (None, None);
         let walked = source.walk(family, &[], Bound::Unbounded, &mut |key, value| {
             let disposition = match Stored::decode(family, key, value) {
+                Ok(Stored::Stream(_, StreamItem::Index(_))) => return ControlFlow::Continue(()),
                 Ok(stored) => selector.classify(&stored),
                 Err(_) => Ok(Disposition::Damaged),
             };

@@ -36,6 +36,7 @@ mod source;
 mod stamp;
 mod stored;
 mod stream;
+mod topic_index;
 mod unix_millis;
 mod watermark_map;
 mod writer;
@@ -80,6 +81,7 @@ pub use stream::{
     StreamChunk, StreamPosition, StreamRead, StreamRecord, StreamScan, StreamStart, StreamSummary,
     StreamUpdate, StreamWrite, stream_client, stream_name,
 };
+pub use topic_index::{IndexBucket, IndexUpdate, SEGMENT_OFFSETS};
 pub use unix_millis::{UnixMillis, WallClock};
 pub use watermark_map::WatermarkMap;
 pub use writer::{Purged, Sink, Writer};

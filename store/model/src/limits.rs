@@ -50,3 +50,18 @@ pub const STREAM_SCAN_RECORDS_MAX: u64 = 8192;
 
 /// Bytes of those messages. Full: the same.
 pub const STREAM_SCAN_BYTES_MAX: u64 = 8 << 20;
+
+/// Leading levels of a topic that the topic index has terms for. Deeper levels of a wildcard filter select nothing.
+pub const INDEX_LEVELS_MAX: u64 = 16;
+
+/// Messages that a segment lists for one term. With more, a scan is faster, and the term is marked as frequent.
+pub const INDEX_POSTINGS_MAX: usize = 1024;
+
+/// A segment with fewer small messages is not indexed.
+pub const INDEX_MESSAGES_MIN: u64 = 32;
+
+/// Point lookups after which an indexed read begins no further segment. The next read continues.
+pub const INDEX_LOOKUPS_MAX: usize = 1024;
+
+/// Segments that one update of the index deletes. The next update continues.
+pub const INDEX_REMOVALS_MAX: usize = 256;

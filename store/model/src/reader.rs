@@ -4,6 +4,7 @@ mod log;
 mod oldest;
 mod scan;
 mod stream;
+mod topic_index;
 
 use core::ops::{Bound, ControlFlow};
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use wire_message::{ClientId, Message, TopicFilter};
 
-use crate::{Body, Number, StreamEntry, StreamHead, UnixMillis, WallClock};
+use crate::{Body, IndexUpdate, Number, StreamEntry, StreamHead, UnixMillis, WallClock};
 
 /// No client can have such an ID, because MQTT strings have no U+0000.
 const CLIENT_PREFIX: &str = "\0stream/";
@@ -173,6 +173,8 @@ pub struct StreamSummary {
 /// An atomic change to a stream.
 #[derive(Clone, Debug)]
 pub enum StreamWrite {
+    /// Changes the topic index. In a cluster, this needs feature level 2.
+    Index(Box<IndexUpdate>),
     /// Appends or replaces a message. Loading counts the messages that are newer than the head.
     Put(StreamRecord),
     /// Deletes messages and replaces the head.
@@ -215,6 +217,13 @@ pub enum StreamScan {
         /// Fewer messages than this have been found.
         messages: u64,
     },
+    /// The next messages that the topic index lacks.
+    Index {
+        /// The segments below this offset are obsolete.
+        oldest: u64,
+    },
+    /// The remaining messages of the next indexed segment. After the last one, it continues at offset 0.
+    Reindex,
     /// Messages to deliver.
     Records {
         /// Earlier ones are skipped, by binary search.
@@ -237,6 +246,8 @@ pub struct StreamChunk {
     pub removed: Vec<StreamSummary>,
     /// For [`StreamScan::Superseded`]: the last scanned message of each key.
     pub latest: Vec<StreamSummary>,
+    /// For [`StreamScan::Index`] and [`StreamScan::Reindex`].
+    pub index: Option<Box<IndexUpdate>>,
     /// The offset at which the scan has stopped.
     pub next: u64,
     /// The time of the first message from there on.

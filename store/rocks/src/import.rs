@@ -3,6 +3,7 @@
 mod discards;
 mod merge;
 mod read;
+pub(crate) mod streams;
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -90,7 +91,7 @@ pub enum ImportError {
 pub enum Existing {
     /// A session of the same client, or a retained message on the same topic, is an error.
     Keep,
-    /// The archive's data replaces the existing data.
+    /// The archive's data replaces the existing data, except that streams keep their messages.
     Replace,
 }
 
@@ -110,6 +111,8 @@ pub struct Imported {
     /// Dedup records skipped because their QoS 2 messages were only partly stored. A store with another seed cannot
     /// interpret them.
     pub receipts_left_out: u64,
+    /// Streams skipped because another stream of the same name has messages.
+    pub streams_left_out: u64,
 }
 
 /// Imports an archive into the store of a stopped broker, creating the store if necessary. The import is atomic: it
@@ -250,8 +253,9 @@ fn fill(
     }
     archive.finish()?;
     staging.finish().map_err(unpacking)?;
-    let imported = merge.finish(&mut group);
+    let mut imported = merge.finish(&mut group);
     database.write_synced(&group)?;
+    imported.streams_left_out = streams::merge_streams(&database)?;
     let check = database.check().check;
     if let Some(first) = check.findings.first() {
         let (count, first) = (check.wrong, Box::new(first.clone()));

@@ -45,6 +45,7 @@ pub(super) fn data_import(
             "messages_discarded": imported.discarded,
             "replaced": imported.replaced,
             "receipts_left_out": imported.receipts_left_out,
+            "streams_left_out": imported.streams_left_out,
             "numbers_raised_by": imported.added,
             "restored": state.restored,
             "kept": state.kept,
@@ -65,6 +66,13 @@ pub(super) fn data_import(
         }
         if !state.kept.is_empty() {
             writeln!(out, "kept, without --replace: {}", state.kept.join(", "))?;
+        }
+        if imported.streams_left_out > 0 {
+            let count = imported.streams_left_out;
+            writeln!(
+                out,
+                "{count} streams or queues left out: purge those of the same name, and import again"
+            )?;
         }
         if !lost.is_empty() {
             writeln!(out, "settings replaced or removed: {}", lost.join(", "))?;

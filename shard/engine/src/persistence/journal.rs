@@ -324,6 +324,9 @@ fn size_bytes(operation: &Operation) -> u64 {
         }
         Operation::Release(release) => return OPERATION_BYTES * release.positions.len() as u64,
         Operation::PutWill(will) => &will.message,
+        Operation::Stream(_, StreamWrite::Index(update)) => {
+            return OPERATION_BYTES + size_of_val(update.postings.as_slice()) as u64;
+        }
         Operation::Stream(_, StreamWrite::Put(record)) => &record.message,
         Operation::Stream(_, StreamWrite::Update(update)) => {
             return OPERATION_BYTES * (1 + update.removed.len() + update.latest.len()) as u64;

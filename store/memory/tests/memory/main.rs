@@ -14,3 +14,4 @@ mod retransmission;
 mod rig;
 mod script;
 mod steps;
+mod topic_index;

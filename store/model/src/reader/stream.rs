@@ -8,7 +8,7 @@ use crate::limits::{STREAM_PAGE_BYTES_MAX, STREAM_SCAN_BYTES_MAX, STREAM_SCAN_RE
 use crate::record::stream::{ENTRY, HEAD, LATEST, key_of};
 use crate::{
     Family, Number, Source, StreamChunk, StreamEntry, StreamHead, StreamItem, StreamRead,
-    StreamScan, StreamSummary, UnixMillis,
+    StreamRecord, StreamScan, StreamSummary, UnixMillis,
 };
 
 impl<S: Source> Reader<'_, S> {
@@ -35,19 +35,42 @@ impl<S: Source> Reader<'_, S> {
     }
 
     pub(super) fn stream(&mut self, read: &StreamRead) -> Result<StreamChunk, S::Error> {
-        let first = if let StreamScan::Records {
-            since: Some(since), ..
-        } = read.scan
-        {
-            self.offset_at(read, since)?
-        } else {
-            read.first
-        };
         let mut chunk = StreamChunk {
-            next: read.end.max(first),
+            next: read.first,
             ..StreamChunk::default()
         };
-        let (clock, mut scanned, mut scanned_bytes, mut page_bytes) = (self.clock, 0, 0, 0);
+        let mut end = read.end;
+        match &read.scan {
+            StreamScan::Index { oldest } => return self.extend_index(read, *oldest),
+            StreamScan::Reindex => return self.rebuild_index(read),
+            StreamScan::Records {
+                since,
+                filter,
+                count,
+            } => {
+                if let Some(since) = since {
+                    chunk.next = self.offset_at(read, *since)?;
+                }
+                if let Some(filter) = filter.as_ref().filter(|_| *count > 0) {
+                    end = self.search_index(read, (filter.as_ref(), *count), &mut chunk)?;
+                }
+            }
+            StreamScan::Expired { .. } | StreamScan::Superseded => {}
+        }
+        self.scan_stream(read, end, chunk)
+    }
+
+    /// Examines every message from `chunk.next` up to `end`.
+    fn scan_stream(
+        &mut self,
+        read: &StreamRead,
+        end: u64,
+        mut chunk: StreamChunk,
+    ) -> Result<StreamChunk, S::Error> {
+        let first = chunk.next;
+        chunk.next = end.max(first);
+        let mut page_bytes: u64 = chunk.records.iter().map(StreamRecord::size_bytes).sum();
+        let (clock, mut scanned, mut scanned_bytes) = (self.clock, 0, 0);
         self.walk_stream(read.stream, first, |entry| {
             let is_wanted = match read.scan {
                 StreamScan::Expired {
@@ -59,10 +82,11 @@ impl<S: Source> Reader<'_, S> {
                     chunk.records.len() < count && page_bytes < STREAM_PAGE_BYTES_MAX
                 }
                 StreamScan::Superseded => true,
+                StreamScan::Index { .. } | StreamScan::Reindex => false,
             };
             let is_at_limit =
                 scanned >= STREAM_SCAN_RECORDS_MAX || scanned_bytes >= STREAM_SCAN_BYTES_MAX;
-            if !is_wanted || is_at_limit || entry.offset >= read.end {
+            if !is_wanted || is_at_limit || entry.offset >= end {
                 (chunk.next, chunk.next_time) = (chunk.next.min(entry.offset), Some(entry.time));
                 return false;
             }
@@ -81,6 +105,7 @@ impl<S: Source> Reader<'_, S> {
                     }
                 }
                 StreamScan::Superseded => chunk.latest.push(summary),
+                StreamScan::Index { .. } | StreamScan::Reindex => {}
             }
             true
         })?;
@@ -125,7 +150,7 @@ impl<S: Source> Reader<'_, S> {
     }
 
     /// Visits the intact messages from an offset on, while `visit` returns true.
-    fn walk_stream(
+    pub(super) fn walk_stream(
         &mut self,
         stream: Number,
         first: u64,

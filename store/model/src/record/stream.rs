@@ -4,9 +4,10 @@
 //! session 8 | 0 | offset 8      a message
 //! session 8 | 1 | key hash 8    the key index of a last-value stream
 //! session 8 | 2 | zero 8        the head
+//! session 8 | 3 | bucket 1 | segment 7    the topic index
 //! ```
 //!
-//! The head sorts last, so that rewriting it does not make new tables overlap the old messages.
+//! The messages sort first, so that rewriting the other records does not make new tables overlap the old messages.
 
 use std::sync::Arc;
 
@@ -14,11 +15,17 @@ use rkyv::{Archive, Serialize};
 
 use super::body::BodyV1;
 use super::{Body, RecordError, archive, begin, finish, open};
-use crate::{DamageError, KeyError, Number, StreamRecord, StreamSummary, UnixMillis, WallClock};
+use crate::{
+    DamageError, Family, IndexBucket, KeyError, Number, Sink, StreamRecord, StreamSummary,
+    UnixMillis, WallClock,
+};
 
 pub(crate) const ENTRY: u8 = 0;
 pub(crate) const LATEST: u8 = 1;
 pub(crate) const HEAD: u8 = 2;
+const INDEX: u8 = 3;
+
+const SEGMENT_BITS: u32 = 56;
 
 /// A record of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +34,8 @@ pub enum StreamItem<'a> {
     Entry(StreamEntry<'a>),
     /// The stream's state.
     Head(StreamHead),
+    /// A part of the topic index. It is valid only under its stream's number, so archives leave it out.
+    Index(IndexBucket<'a>),
     /// The last message of a key, among the compacted ones.
     Latest(StreamSummary),
 }
@@ -150,7 +159,9 @@ impl<'a> StreamEntry<'a> {
         }
     }
 
-    pub(crate) fn summary(&self) -> StreamSummary {
+    /// Its offset, key hash and size.
+    #[must_use]
+    pub fn summary(&self) -> StreamSummary {
         let bytes =
             self.body.topic.as_str().len() + self.body.properties.len() + self.body.payload.len();
         StreamSummary {
@@ -174,11 +185,27 @@ impl<'a> StreamItem<'a> {
                 key.extend_from_slice(&key_of(stream, HEAD, 0));
                 write_words(key, head.words().map(|word| *word), value);
             }
+            Self::Index(index) => {
+                key.extend_from_slice(&index_key(stream, index.bucket, index.segment));
+                begin(1, value);
+                value.extend_from_slice(&index.end.to_be_bytes());
+                value.extend_from_slice(index.postings.as_flattened());
+                finish(key, value);
+            }
             Self::Latest(latest) => {
                 key.extend_from_slice(&key_of(stream, LATEST, latest.key));
                 write_words(key, [latest.offset, latest.bytes], value);
             }
         }
+    }
+
+    /// Deletes the whole topic index of a stream.
+    pub fn delete_index(stream: Number, sink: &mut impl Sink) {
+        sink.delete_range(
+            Family::Streams,
+            &key_of(stream, INDEX, 0),
+            &key_of(stream, INDEX + 1, 0),
+        );
     }
 
     pub(crate) fn read(key: &[u8], value: &'a [u8]) -> Result<(Number, Self), DamageError> {
@@ -196,6 +223,7 @@ impl<'a> StreamItem<'a> {
                 read_words(key, value, [&mut latest.offset, &mut latest.bytes])?;
                 Self::Latest(latest)
             }
+            (INDEX, suffix) => Self::Index(read_bucket(suffix, key, value)?),
             (HEAD, 0) => {
                 let mut head = StreamHead::default();
                 read_words(key, value, head.words())?;
@@ -214,6 +242,38 @@ pub(crate) fn key_of(stream: Number, kind: u8, suffix: u64) -> [u8; 17] {
         .copy_from_slice(&stream.0.to_be_bytes());
     key.split_at_mut(9).1.copy_from_slice(&suffix.to_be_bytes());
     key
+}
+
+pub(crate) fn index_key(stream: Number, bucket: u64, segment: u64) -> [u8; 17] {
+    key_of(stream, INDEX, (bucket << SEGMENT_BITS) | segment)
+}
+
+/// The segment in a key of bucket 0.
+pub(crate) fn segment_of(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(key.get(9..)?.try_into().ok()?))
+}
+
+fn read_bucket<'a>(
+    suffix: u64,
+    key: &[u8],
+    value: &'a [u8],
+) -> Result<IndexBucket<'a>, RecordError> {
+    let (version, content) = open(key, value)?;
+    if version != 1 {
+        return Err(RecordError::Version { version });
+    }
+    let (end, rest) = content
+        .split_first_chunk::<8>()
+        .ok_or(RecordError::Malformed)?;
+    let (postings, []) = rest.as_chunks::<4>() else {
+        return Err(RecordError::Malformed);
+    };
+    Ok(IndexBucket {
+        bucket: suffix >> SEGMENT_BITS,
+        segment: suffix % (1 << SEGMENT_BITS),
+        end: u64::from_be_bytes(*end),
+        postings,
+    })
 }
 
 fn write_words<const N: usize>(key: &[u8], words: [u64; N], out: &mut Vec<u8>) {

@@ -1,8 +1,9 @@
 //! Writing and deleting the records of streams.
 
 use super::{Sink, Writer};
-use crate::record::stream::{ENTRY, LATEST, key_of};
-use crate::{Family, Number, StreamItem, StreamWrite};
+use crate::record::stream::{ENTRY, LATEST, index_key, key_of};
+use crate::topic_index::BUCKETS;
+use crate::{Family, IndexBucket, IndexUpdate, Number, StreamItem, StreamWrite};
 
 impl Writer {
     #[inline(never)]
@@ -13,6 +14,7 @@ impl Writer {
         sink: &mut impl Sink,
     ) {
         match write {
+            StreamWrite::Index(update) => self.write_index(stream, update, sink),
             StreamWrite::Put(record) => {
                 self.put_item(stream, &StreamItem::Entry(record.entry(self.clock)), sink);
             }
@@ -27,6 +29,23 @@ impl Writer {
                     self.put_item(stream, &StreamItem::Latest(*latest), sink);
                 }
                 self.put_item(stream, &StreamItem::Head(update.head), sink);
+            }
+        }
+    }
+
+    fn write_index(&mut self, stream: Number, update: &IndexUpdate, sink: &mut impl Sink) {
+        for bucket in 0..BUCKETS {
+            for segment in &update.removed {
+                sink.delete(Family::Streams, &index_key(stream, bucket, *segment));
+            }
+            if !update.postings.is_empty() {
+                let record = IndexBucket {
+                    bucket,
+                    segment: update.segment,
+                    end: update.end,
+                    postings: &update.bucket(bucket),
+                };
+                self.put_item(stream, &StreamItem::Index(record), sink);
             }
         }
     }

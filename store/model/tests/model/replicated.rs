@@ -9,11 +9,11 @@ use std::sync::Arc;
 use scripts_golden::{Samples, assert_every_variant, check_decoder};
 use store_model::{
     Append, Body, BufferKey, DelayedKey, Enqueue, EntryPlace, Family, Flight, FlightStage, Home,
-    ImportItem, ImportRecord, ImportedSession, LogEncoder, LogEntry, Number, Operation, Origin,
-    ProducerKey, PutSequence, PutSubscription, PutWill, Queued, Receipt, Release, Stored,
-    StoredEntry, StoredSession, StoredSubscription, StoredWill, StreamHead, StreamItem,
-    StreamPosition, StreamRecord, StreamSummary, StreamUpdate, StreamWrite, Subscription, Ticket,
-    UnixMillis,
+    ImportItem, ImportRecord, ImportedSession, IndexUpdate, LogEncoder, LogEntry, Number,
+    Operation, Origin, ProducerKey, PutSequence, PutSubscription, PutWill, Queued, Receipt,
+    Release, Stored, StoredEntry, StoredSession, StoredSubscription, StoredWill, StreamHead,
+    StreamItem, StreamPosition, StreamRecord, StreamSummary, StreamUpdate, StreamWrite,
+    Subscription, Ticket, UnixMillis,
 };
 use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 use wire_mqtt::PacketId;
@@ -257,6 +257,18 @@ fn partition_operations() -> Vec<(&'static str, Operation)> {
         ("append", Operation::AppendAt(number, Box::new(append()))),
         ("release", Operation::Release(Box::new(release))),
         (
+            "stream-index",
+            Operation::Stream(
+                SESSION,
+                StreamWrite::Index(Box::new(IndexUpdate {
+                    removed: vec![1],
+                    segment: 2,
+                    end: 16_390,
+                    postings: vec![0x3_0001_4005],
+                })),
+            ),
+        ),
+        (
             "stream-put",
             Operation::Stream(SESSION, StreamWrite::Put(record())),
         ),
@@ -285,7 +297,7 @@ fn operations() -> Vec<(&'static str, Operation)> {
         Operation::PutSubscription(_), Operation::DropSubscription { .. },
         Operation::PutWill(_), Operation::DropWill { .. },
         Operation::Stream(_, StreamWrite::Put(_)), Operation::Stream(_, StreamWrite::Update(_)),
-        Operation::PutSequence(_)
+        Operation::Stream(_, StreamWrite::Index(_)), Operation::PutSequence(_)
         => except Operation::Append(_) | Operation::ApplyLog { .. }
             | Operation::BeginSnapshot { .. }
             | Operation::ClearPartition { .. } | Operation::DropRetained(_)

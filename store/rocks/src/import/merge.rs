@@ -6,7 +6,7 @@ use std::ops::{Bound, ControlFlow};
 use store_archive::renumber;
 use store_model::{
     Body, BodyKey, DelayedKey, Family, Number, Receipt, ReceiptKey, Refcount, SessionKey,
-    SessionPart, Sink, Source, Stored, StoredReceipt, UnixMillis, is_fully_stored,
+    SessionPart, Sink, Source, Stored, StoredReceipt, UnixMillis, is_fully_stored, stream_name,
 };
 
 use super::discards::ReplacedQueues;
@@ -145,6 +145,10 @@ impl<'a> Merge<'a> {
         if self.existing == Existing::Keep {
             let client = client.into();
             return Err(ImportError::Client { client });
+        }
+        if stream_name(client).is_some() {
+            // The two are merged when all records have been read.
+            return Ok(());
         }
         self.imported.replaced += 1;
         let operation = store_model::Operation::DropSession { session };

@@ -11,6 +11,7 @@ use tracing::warn;
 use wire_message::ShardId;
 
 use super::{ImportPhase, ImportSource};
+use crate::import::streams::merge_streams;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Database, Opened};
 
@@ -19,7 +20,7 @@ const FOR_GROUP: UnixMillis = UnixMillis(2);
 
 impl Database {
     /// Moves the sources of `data_dir` into this store, unpartitioned. Of two sessions of one client, loading keeps the
-    /// one that was written last.
+    /// one that was written last. Streams are merged.
     ///
     /// # Errors
     ///
@@ -67,6 +68,7 @@ impl Database {
             }
             writer.finish_group(&mut group);
             self.write_synced(&group).map_err(io::Error::other)?;
+            merge_streams(self).map_err(io::Error::other)?;
             opened.first = numbers.peek();
             drop(source);
             ImportSource::delete(&folder)?;

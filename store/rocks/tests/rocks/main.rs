@@ -34,3 +34,4 @@ mod rig;
 mod samples;
 #[path = "../../../memory/tests/memory/script.rs"]
 mod script;
+mod streams;
