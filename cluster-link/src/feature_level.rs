@@ -21,6 +21,9 @@ impl FeatureLevel {
     /// A queue moves its exhausted messages to a dead-letter queue, with the stream frames `Append` and `Settle`.
     pub const DEAD_LETTER_QUEUES: Self = Self(2);
 
+    /// Streams have stored metadata, epochs and a topic index, and their leaders take commands.
+    pub const STREAM_METADATA: Self = Self(2);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::MAP_DELTAS;
 }

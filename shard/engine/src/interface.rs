@@ -10,6 +10,7 @@ mod input;
 mod output;
 mod ring;
 mod stream;
+mod stream_metadata;
 mod trace;
 
 pub use self::admin::{
@@ -40,5 +41,11 @@ pub use self::ring::{
     Publish, RequestId, RetainedChunk, RetainedQuery, Retaining, RingMessage, RingReply,
 };
 pub(crate) use self::stream::{Fetch, Poll, StreamBody};
-pub use self::stream::{StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats};
+pub use self::stream::{
+    StreamCommand, StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats,
+};
+pub(crate) use self::stream_metadata::{Epoch, Retention};
+pub use self::stream_metadata::{
+    STREAM_GRACE_PERIOD, StoredStream, StreamIdentity, StreamMetadata, StreamMismatch,
+};
 pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget};

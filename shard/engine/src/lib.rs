@@ -48,9 +48,10 @@ pub use interface::{
     MessageView, MessagesOf, MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal,
     PageRequest, PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, Received,
     RefusalView, RequestId, RetainedChunk, RetainedPage, RetainedQuery, RetainedView, Retaining,
-    RingMessage, RingReply, RpcEnvelope, SampledDrop, SlowState, SlowView, StreamPage, StreamQuery,
-    StreamReply, StreamRpc, StreamStats, SubscriptionFilter, SubscriptionView, TopicCounts,
-    TraceEvent, TraceTarget,
+    RingMessage, RingReply, RpcEnvelope, STREAM_GRACE_PERIOD, SampledDrop, SlowState, SlowView,
+    StoredStream, StreamCommand, StreamIdentity, StreamMetadata, StreamMismatch, StreamPage,
+    StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter, SubscriptionView,
+    TopicCounts, TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{

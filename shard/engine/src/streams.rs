@@ -3,9 +3,12 @@
 mod catalog;
 mod codec;
 mod full;
+mod indexer;
 mod leader;
+mod lifecycle;
 pub(crate) mod limits;
 mod log;
+mod matches;
 mod properties;
 mod queue;
 mod reader;
@@ -19,14 +22,15 @@ use shard_replication::Endpoint;
 use shard_topics::SessionIndex;
 use wire_message::{Instant, ShardId};
 
-use crate::interface::{ControlRequestId, StreamBody, StreamRpc};
+use crate::interface::{ControlRequestId, StreamBody, StreamMismatch, StreamRpc};
 use crate::metrics::Counters;
 
 pub(crate) use self::catalog::{Catalog, is_stream_group, named_group};
 pub(crate) use self::full::FullQueues;
 pub(crate) use self::leader::Leader;
+pub(crate) use self::lifecycle::Lifecycle;
 pub(crate) use self::log::Log;
-pub(crate) use self::properties::{deletion_notice, delivery_of, gap_notice};
+pub(crate) use self::properties::{deletion_notice, delivery_of, gap_notice, tenant_of};
 pub(crate) use self::reader::StreamReader;
 pub(crate) use self::readers::Readers;
 
@@ -114,6 +118,16 @@ impl Leaders {
 
     pub(crate) fn indices(&self) -> Vec<SessionIndex> {
         self.by_index.keys().copied().collect()
+    }
+
+    /// The streams with messages that differ from the configuration.
+    pub(crate) fn mismatches(&self) -> Vec<(Arc<str>, StreamMismatch)> {
+        let mut all = Vec::new();
+        for leader in self.by_index.values().filter(|it| it.log.head.messages > 0) {
+            let found = leader.lifecycle.mismatches().into_iter();
+            all.extend(found.map(|it| (Arc::clone(&leader.name), it)));
+        }
+        all
     }
 
     pub(crate) fn next_due(&mut self) -> Option<SessionIndex> {

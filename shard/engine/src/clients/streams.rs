@@ -12,7 +12,7 @@ use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Discard;
 use crate::routing::{DeliveryOptions, Envelope};
-use crate::streams::{StreamReader, deletion_notice, delivery_of, gap_notice};
+use crate::streams::{StreamReader, deletion_notice, delivery_of, gap_notice, tenant_of};
 
 impl Clients {
     /// Appends a message to the stream that subscribes under `index`, unless it is a duplicate.
@@ -75,8 +75,11 @@ impl Clients {
             let retain = options.retain_as_published && message.retain();
             Delivery::new(message, qos, retain).with_subscription_ids(id.as_slice())
         };
-        if let Some(skipped) = reader.take_gap() {
-            let notice = gap_notice(&reader.name, session.mount(), skipped, now)?;
+        if let Some((skipped, is_reset)) = reader.take_gap() {
+            let skipped = self
+                .may_count(session.mount(), &reader.name)
+                .then_some(skipped);
+            let notice = gap_notice(&reader.name, session.mount(), (skipped, is_reset), now)?;
             self.send_delivery(key, connection, delivery(notice), now, out);
             return Some(());
         }
@@ -113,6 +116,13 @@ impl Clients {
             (None, false) => {}
         }
         Some(())
+    }
+
+    /// Whether a client may learn how many messages a stream has: a tenant only if they are all its own.
+    fn may_count(&self, mount: &str, name: &str) -> bool {
+        let tenant = tenant_of(mount).filter(|_| self.settings.tenant_attribute.is_some());
+        let stream = self.streams.catalog.find(name);
+        tenant.is_none() || tenant == stream.and_then(|it| tenant_of(it.filter.as_str()))
     }
 
     /// Sends a message leased from a queue. The queue keeps it until it is acknowledged, so the session does not store it.

@@ -1,6 +1,7 @@
 //! The engine's side of streams and queues: scheduling their work, and carrying requests and replies.
 
 mod leaders;
+mod lifecycle;
 mod queues;
 mod readers;
 
@@ -102,6 +103,18 @@ impl Engine {
                 self.route_stream_rpc(None, rpc, out);
             }
         }
+        if self.cluster.has_stream_metadata() {
+            for (name, requester, body) in self.clients.streams.readers.report_offline(now) {
+                let rpc = StreamRpc {
+                    name,
+                    shard: self.info.shard,
+                    requester,
+                    sequence: 0,
+                    body,
+                };
+                self.route_stream_rpc(None, rpc, out);
+            }
+        }
         self.clients.streams.is_ticking = is_used;
         if is_used {
             self.clients.schedule(now + TICK, TimerId::Streams);
@@ -118,7 +131,12 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<AdminReply> {
         let streams = &mut self.clients.streams;
-        if streams.catalog.find(&name).is_none() {
+        let is_known = if matches!(query, StreamQuery::Command(_)) {
+            self.info.store.is_some() && self.cluster.has_stream_metadata()
+        } else {
+            streams.catalog.find(&name).is_some()
+        };
+        if !is_known {
             return Some(AdminReply::Stream(Box::new(StreamReply::Unknown)));
         }
         if dead_letter_owner(&name).is_some() && !self.cluster.has_dead_letter_queues() {
@@ -142,6 +160,7 @@ impl Engine {
             StreamQuery::Append(records) => StreamBody::Append(records),
             StreamQuery::Settle(id, offsets) => StreamBody::Settle(id, offsets),
             StreamQuery::Stats => StreamBody::Stats,
+            StreamQuery::Command(command) => StreamBody::Command(command),
         };
         let rpc = StreamRpc {
             name,
@@ -154,6 +173,7 @@ impl Engine {
             rpc.requester,
             (id, self.clients.now + QUERY_TIMEOUT, rpc.clone()),
         );
+        self.arm_streams(self.clients.now + TICK);
         self.route_stream_rpc(None, rpc, out);
         None
     }
@@ -175,16 +195,27 @@ impl Engine {
         rpc: StreamRpc,
         out: &mut Outputs,
     ) {
-        let is_reply = matches!(rpc.body, StreamBody::Page(_) | StreamBody::Report(_));
+        let is_reply = matches!(
+            rpc.body,
+            StreamBody::Description(_) | StreamBody::Page(_) | StreamBody::Report(_)
+        );
+        let from = Requester {
+            channel,
+            shard: rpc.shard,
+            id: rpc.requester,
+        };
+        if let StreamBody::Command(command) = rpc.body
+            && self.leads_stream(&rpc.name)
+            && let Some(reply) = self.command_stream(&rpc.name, command, out)
+        {
+            return self.send_stream_reply(rpc.name, (from, 0, reply), out);
+        }
         if !is_reply && let Some(index) = self.clients.streams.leaders.find(&rpc.name) {
             if rpc.body == StreamBody::Purge {
                 self.purge_stream(index);
+                // It can adopt other immutable fields only before its next message.
+                self.reconcile_stream(index, out);
             }
-            let from = Requester {
-                channel,
-                shard: rpc.shard,
-                id: rpc.requester,
-            };
             if let Some(leader) = self.clients.streams.leaders.touch(index) {
                 leader.handle(
                     (from, rpc.sequence),
@@ -207,6 +238,8 @@ impl Engine {
         } else if let StreamBody::Report(stats) = rpc.body {
             self.handle_queue_report(&rpc.name, rpc.requester, &stats, out);
             self.finish_stream_query(rpc.requester, StreamReply::Stats(stats), out);
+        } else if let StreamBody::Description(stored) = rpc.body {
+            self.finish_stream_query(rpc.requester, StreamReply::Stored(stored), out);
         } else if let StreamBody::Page(page) = rpc.body {
             match self.clients.streams.readers.touch(rpc.requester) {
                 Some(reader) => reader.handle_page(rpc.sequence, page),

@@ -16,7 +16,7 @@ use super::control::OwnedPrincipal;
 use super::diagnostics::{Diagnostic, DropSample, RefusalView};
 use super::ring::RetainedQuery;
 use super::trace::TopicCounts;
-use super::{StreamQuery, StreamReply};
+use super::{StreamMismatch, StreamQuery, StreamReply};
 use crate::access::AclRequest;
 use crate::settings::SlowSettings;
 
@@ -81,6 +81,8 @@ pub enum AdminQuery {
     Slow(PageRequest<Duration>),
     /// A query about the stream or queue with this name. Answered with [`AdminReply::Stream`].
     Stream(Arc<str>, StreamQuery),
+    /// List the streams of this shard that differ from the configuration. Answered with [`AdminReply::StreamMismatches`].
+    StreamMismatches,
     /// Add a subscription for a client. Answered with [`AdminReply::Subscribed`].
     Subscribe(Box<AdminSubscription>),
     /// Subscriptions. Answered with [`AdminReply::Subscriptions`].
@@ -141,6 +143,8 @@ pub enum AdminReply {
     Stored(Box<Answer>, WallClock),
     /// The answer of a stream's leader.
     Stream(Box<StreamReply>),
+    /// The streams that differ from the configuration, by name.
+    StreamMismatches(Vec<(Arc<str>, StreamMismatch)>),
     /// The reason code that the client would get, or `None` if it is not on this shard.
     Subscribed(Option<ReasonCode>),
     /// A page of matching subscriptions.

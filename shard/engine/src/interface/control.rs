@@ -102,7 +102,7 @@ pub enum ControlInput {
     /// Replace the settings. A connection keeps its protocol limits, rewrite rules and automatic subscriptions. Zones must keep
     /// their numbers, and the queue priorities and the tenant attribute must not change.
     Settings(Arc<Settings>),
-    /// Replace the streams and queues. One that is no longer listed is deleted with its messages.
+    /// Replace the streams and queues. One that is no longer listed keeps its messages for a grace period.
     Streams(Arc<[StreamDefinition]>),
     /// Replace the trace targets. Matching packets are reported with [`ControlOutput::Traced`].
     Trace(Arc<[TraceTarget]>),

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use store_model::{StreamPosition, StreamRecord, StreamStart, UnixMillis};
 use wire_message::{ShardId, TopicFilter};
 
+use super::StoredStream;
+
 /// A query about one stream or queue. Any shard of any node forwards it to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamQuery {
@@ -25,6 +27,19 @@ pub enum StreamQuery {
     Settle(u64, Vec<u64>),
     /// Answered with [`StreamReply::Stats`] once the stream stores the publishes of all nodes.
     Stats,
+    /// Answered with [`StreamReply::Stored`], or with [`StreamReply::Unknown`] below feature level 2.
+    Command(StreamCommand),
+}
+
+/// An idempotent request about a stored stream, which need not be declared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamCommand {
+    /// Ends the grace period of lowered limits.
+    ApplyLimits,
+    /// Deletes the stream once its leader has no declaration of it. Answered after the commit.
+    Delete,
+    /// Changes nothing.
+    Describe,
 }
 
 /// The answer to a [`StreamQuery`].
@@ -34,6 +49,8 @@ pub enum StreamReply {
     Page(StreamPage),
     /// The current state.
     Stats(StreamStats),
+    /// What the store has under the name.
+    Stored(Option<Box<StoredStream>>),
     /// The leader has not answered in time, or too many queries are waiting.
     Unavailable,
     /// The name is not declared, the broker has no store, or the cluster's feature level is too low.
@@ -43,7 +60,7 @@ pub enum StreamReply {
 /// Consecutive messages of a stream. It may be short or empty although `next` is below `end`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamPage {
-    /// The stream's ID, which changes when it is deleted and declared again.
+    /// The stream's ID, which changes when it is deleted and declared again. For a subscription, the epoch is added.
     pub id: u64,
     /// The messages, by offset.
     pub records: Vec<StreamRecord>,
@@ -53,6 +70,8 @@ pub struct StreamPage {
     pub end: u64,
     /// The offsets between the requested one and this page that retention or a purge has removed.
     pub skipped: u64,
+    /// Whether the offsets from here on name other messages than the reader has had under them.
+    pub is_reset: bool,
 }
 
 /// The state of a stream or queue. Counters are stored with it.
@@ -70,7 +89,7 @@ pub struct StreamStats {
     pub oldest: UnixMillis,
     /// Connected readers and consumers.
     pub readers: u64,
-    /// The offsets that the slowest connected reader is behind; for a queue, the messages without a consumer.
+    /// The offsets that the slowest reader is behind, connected or not; for a queue, the messages without a consumer.
     pub lag: u64,
     /// Messages that consumers hold and have not settled.
     pub unsettled: u64,
@@ -108,6 +127,8 @@ pub(crate) enum StreamBody {
     Stats,
     Page(StreamPage),
     Report(StreamStats),
+    Command(StreamCommand),
+    Description(Option<Box<StoredStream>>),
 }
 
 /// Requests a page.
@@ -115,7 +136,7 @@ pub(crate) enum StreamBody {
 pub(crate) struct Fetch {
     pub(crate) position: StreamPosition,
     pub(crate) filter: Option<TopicFilter>,
-    /// With 0, a reader only reports its position.
+    /// With 0, a reader only reports its position. Without a filter, it is the slowest offline reader of a shard.
     pub(crate) count: usize,
     /// The offset that a subscription has delivered; `None` in an admin query.
     pub(crate) delivered: Option<u64>,

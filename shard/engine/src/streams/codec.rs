@@ -1,10 +1,13 @@
 //! The encoding of requests and replies between nodes: 64-bit big-endian integers, and lists with their length in front.
 
 use bytes::{Buf as _, BufMut as _};
-use store_model::{StreamEntry, StreamPosition, StreamRecord, WallClock};
+use store_model::{StreamEntry, StreamPosition, StreamRecord, UnixMillis, WallClock};
 use wire_message::{ShardId, TopicFilter};
 
-use crate::interface::{Fetch, Poll, StreamBody, StreamPage, StreamRpc, StreamStats};
+use crate::interface::{
+    Fetch, Poll, StoredStream, StreamBody, StreamCommand, StreamMetadata, StreamPage, StreamRpc,
+    StreamStats,
+};
 
 const FETCH: u64 = 0;
 const LEAVE: u64 = 1;
@@ -15,6 +18,13 @@ const PAGE: u64 = 5;
 const REPORT: u64 = 6;
 const APPEND: u64 = 16;
 const SETTLE: u64 = 17;
+
+// These need `FeatureLevel::STREAM_METADATA`.
+const APPLY_LIMITS: u64 = 32;
+const DELETE: u64 = 33;
+const DESCRIBE: u64 = 34;
+const DESCRIPTION: u64 = 35;
+const RESET_PAGE: u64 = 36;
 
 impl StreamRpc {
     pub(crate) fn encode(&self, clock: WallClock, out: &mut Vec<u8>) {
@@ -34,6 +44,14 @@ impl StreamRpc {
                 );
                 put_list(fetch.delivered.as_slice(), out);
             }
+            StreamBody::Command(StreamCommand::ApplyLimits) => out.put_u64(APPLY_LIMITS),
+            StreamBody::Command(StreamCommand::Delete) => out.put_u64(DELETE),
+            StreamBody::Command(StreamCommand::Describe) => out.put_u64(DESCRIBE),
+            StreamBody::Description(None) => out.put_u64(DESCRIPTION),
+            StreamBody::Description(Some(it)) => {
+                put(&[DESCRIPTION, it.messages, it.bytes, it.oldest.0], out);
+                put_bytes(it.metadata.encode().as_bytes(), out);
+            }
             StreamBody::Leave => out.put_u64(LEAVE),
             StreamBody::Poll(poll) => {
                 put(&[POLL, poll.id, poll.credit as u64], out);
@@ -45,7 +63,8 @@ impl StreamRpc {
             StreamBody::Purge => out.put_u64(PURGE),
             StreamBody::Stats => out.put_u64(STATS),
             StreamBody::Page(page) => {
-                put(&[PAGE, page.id, page.next, page.end, page.skipped], out);
+                let kind = if page.is_reset { RESET_PAGE } else { PAGE };
+                put(&[kind, page.id, page.next, page.end, page.skipped], out);
                 put_records(&page.records, clock, out);
             }
             StreamBody::Append(records) => {
@@ -90,6 +109,11 @@ fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
             },
             delivered: list(rest)?.pop(),
         }),
+        APPLY_LIMITS => StreamBody::Command(StreamCommand::ApplyLimits),
+        DELETE => StreamBody::Command(StreamCommand::Delete),
+        DESCRIBE => StreamBody::Command(StreamCommand::Describe),
+        DESCRIPTION if rest.is_empty() => StreamBody::Description(None),
+        DESCRIPTION => StreamBody::Description(Some(Box::new(stored_stream(rest)?))),
         LEAVE => StreamBody::Leave,
         POLL => StreamBody::Poll(Poll {
             id: read_u64(rest)?,
@@ -101,11 +125,12 @@ fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
         }),
         PURGE => StreamBody::Purge,
         STATS => StreamBody::Stats,
-        PAGE => StreamBody::Page(StreamPage {
+        kind @ (PAGE | RESET_PAGE) => StreamBody::Page(StreamPage {
             id: read_u64(rest)?,
             next: read_u64(rest)?,
             end: read_u64(rest)?,
             skipped: read_u64(rest)?,
+            is_reset: kind == RESET_PAGE,
             records: records(rest, clock)?,
         }),
         APPEND => StreamBody::Append(records(rest, clock)?),
@@ -118,6 +143,15 @@ fn body(rest: &mut &[u8], clock: WallClock) -> Option<StreamBody> {
             StreamBody::Report(stats)
         }
         _ => return None,
+    })
+}
+
+fn stored_stream(rest: &mut &[u8]) -> Option<StoredStream> {
+    Some(StoredStream {
+        messages: read_u64(rest)?,
+        bytes: read_u64(rest)?,
+        oldest: UnixMillis(read_u64(rest)?),
+        metadata: StreamMetadata::decode(text(rest)?)?,
     })
 }
 

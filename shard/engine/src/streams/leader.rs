@@ -1,22 +1,21 @@
 //! A stream on the shard that leads it: storing messages, retention and compaction.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use store_model::{
-    Number, StreamChunk, StreamHead, StreamPosition, StreamRecord, StreamScan, StreamStart,
-    UnixMillis,
-};
+use store_model::{Number, StreamChunk, StreamRecord, StreamScan, StreamStart, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, Qos, Seed, TopicFilter};
 
 use super::catalog::resolve_start;
+use super::indexer::Indexer;
+use super::lifecycle::{Lifecycle, Resume};
 use super::limits::{APPENDS_MAX, TRIM_STEP_MIN};
-use super::properties::{dead_letter, has_key, key_hash};
+use super::properties::{dead_letter, has_key, key_hash, tenant_of};
 use super::queue::Queue;
 use super::requests::Requests;
 use super::{Log, Replies, Requester};
-use crate::interface::{StreamBody, StreamStats};
+use crate::interface::{Fetch, StreamBody, StreamCommand, StreamStats};
 use crate::metrics::Discard;
 use crate::persistence::Persistence;
 use crate::settings::{StreamDefinition, dead_letter_owner};
@@ -24,19 +23,25 @@ use crate::settings::{StreamDefinition, dead_letter_owner};
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) name: Arc<str>,
-    /// `None` if it is stored but not declared.
+    /// The declaration as far as it applies; `None` if the stream is stored but not declared.
     pub(crate) definition: Option<Arc<StreamDefinition>>,
     /// The filter that it is subscribed to.
     pub(crate) filter: Option<TopicFilter>,
     pub(crate) loaded_at: Instant,
     pub(crate) log: Log,
+    pub(crate) lifecycle: Lifecycle,
+    /// Level 1 only: false while other nodes would not understand a topic index or a reset.
+    pub(crate) is_upgraded: bool,
+    indexer: Indexer,
+    /// The senders of commands, who wait until the stream is committed. A tick forgets them, since they repeat.
+    commands: BTreeSet<Requester>,
     requests: Requests,
     queue: Queue,
     /// The IDs of the latest requests to append.
     appends: VecDeque<u64>,
     replies: Replies,
     /// Maintenance jobs in round-robin order. One runs at a time, and the most recently started is last.
-    jobs: [Job; 3],
+    jobs: [Job; 4],
     maintenance: Maintenance,
     is_trim_due: bool,
     /// Why the latest scan of retention removes messages.
@@ -51,6 +56,7 @@ enum Job {
     Compact,
     /// Load more of a queue.
     Fill,
+    Index,
     Trim,
 }
 
@@ -71,11 +77,15 @@ impl Leader {
             filter: None,
             loaded_at: now,
             log,
+            lifecycle: Lifecycle::default(),
+            is_upgraded: false,
+            indexer: Indexer::default(),
+            commands: BTreeSet::new(),
             requests: Requests::default(),
             queue: Queue::new(dispatch_at),
             appends: VecDeque::new(),
             replies: Vec::new(),
-            jobs: [Job::Compact, Job::Fill, Job::Trim],
+            jobs: [Job::Compact, Job::Fill, Job::Index, Job::Trim],
             maintenance: Maintenance::Idle,
             is_trim_due: false,
             trim_reason: Discard::StreamRetention,
@@ -85,7 +95,9 @@ impl Leader {
 
     /// Continues without messages, under the number of a new session record.
     pub(crate) fn restart(&mut self, number: Number, store: &mut Persistence) {
+        self.log.discard_all(Discard::Purged);
         self.log.create(number, store);
+        self.indexer = Indexer::default();
         self.queue.clear();
         self.requests.cancel_read();
         self.maintenance = Maintenance::Idle;
@@ -115,7 +127,7 @@ impl Leader {
             head.dropped += 1;
             return;
         }
-        let record = StreamRecord {
+        let mut record = StreamRecord {
             offset: head.next,
             time: store.clock().at(now).max(head.newest),
             key: definition
@@ -124,6 +136,8 @@ impl Leader {
             failures: 0,
             message: Arc::new(message.to_message()),
         };
+        record.key ^= self.tenant_hash(&record.message);
+        self.requests.append(&record);
         let has_readers = self.has_readers();
         self.log.append(record, has_readers, store);
         if has_readers {
@@ -143,9 +157,14 @@ impl Leader {
                 } else {
                     head.next
                 };
+                record.key ^= self.tenant_hash(&record.message);
             }
         }
         (record.offset, record.time) = (record.offset.max(head.next), record.time.max(head.newest));
+        if id == head.id {
+            self.lifecycle.import(record.offset, head);
+        }
+        self.requests.append(&record);
         self.log.append(record, false, store);
     }
 
@@ -177,11 +196,18 @@ impl Leader {
         self.requests.report(from, self.log.head.next, now);
     }
 
+    /// What separates the keys of a message's tenant from those of others.
+    fn tenant_hash(&self, message: &Message) -> u64 {
+        let tenant =
+            tenant_of(message.topic().as_str()).filter(|_| self.lifecycle.has_tenant_keys());
+        tenant.map_or(0, |it| Seed(!self.log.head.id).hash(it.as_bytes()))
+    }
+
     fn has_readers(&self) -> bool {
         !self.requests.is_empty() || self.queue.consumers() > 0
     }
 
-    /// Takes a request. The caller has performed a purge already.
+    /// Takes a request. The caller has performed a purge or a command already.
     pub(crate) fn handle(
         &mut self,
         (from, sequence): (Requester, u64),
@@ -197,19 +223,7 @@ impl Leader {
             after = self.log.head.next;
         }
         match body {
-            StreamBody::Fetch(mut fetch) => {
-                let StreamHead { id, next, .. } = self.log.head;
-                resolve_start(&mut fetch.position, next);
-                if fetch.position.id == id
-                    && matches!(fetch.position.start, StreamStart::Offset(it) if it > next)
-                {
-                    // The stream was truncated, as by a restore. The next commit shows that this is no deposed leader.
-                    (fetch.position, after) = (StreamPosition::at(id, next), next + 1);
-                } else if fetch.position.id != 0 {
-                    after = 0;
-                }
-                self.requests.fetch((from, sequence), fetch, after, now);
-            }
+            StreamBody::Fetch(fetch) => self.fetch((from, sequence), fetch, after, now),
             StreamBody::Purge | StreamBody::Stats => self.requests.report(from, after, now),
             StreamBody::Poll(poll) => self.queue.poll((from, sequence), poll, now, &mut self.log),
             StreamBody::Append(records) => self.append_moved(from, records, now, store),
@@ -225,11 +239,42 @@ impl Leader {
                 self.requests.leave(from);
                 self.queue.leave(from, &mut self.log);
             }
-            StreamBody::Page(_) | StreamBody::Report(_) => {}
+            StreamBody::Command(command) => {
+                // The sender repeats a deletion until it has been performed.
+                let is_deleted =
+                    self.definition.is_none() && self.lifecycle.is_unused(&self.log.head);
+                if command != StreamCommand::Delete || is_deleted {
+                    self.commands.insert(from);
+                }
+            }
+            StreamBody::Description(_) | StreamBody::Page(_) | StreamBody::Report(_) => {}
         }
     }
 
+    /// Takes a request for a page, and moves it back if its offsets have been used again.
+    fn fetch(&mut self, from: (Requester, u64), mut fetch: Fetch, mut after: u64, now: Instant) {
+        let (head, mut reset) = (&self.log.head, None);
+        resolve_start(&mut fetch.position, head.next);
+        if let (id @ 1.., StreamStart::Offset(offset)) = (fetch.position.id, fetch.position.start) {
+            (reset, after) = match self.lifecycle.resume(id, offset, head) {
+                Resume::Intact => (None, 0),
+                Resume::Reset(first) => (Some(first), 0),
+                // The next commit shows that this is no deposed leader.
+                Resume::Ahead(first) => (Some(first), head.next + 1),
+            };
+        }
+        if let Some(first) = reset {
+            fetch.position.start = StreamStart::Offset(first);
+            fetch.delivered = fetch.delivered.and(reset);
+        }
+        let is_reset = reset.is_some() && self.is_upgraded;
+        self.requests
+            .fetch(from, fetch, (after, is_reset), head, now);
+    }
+
     pub(crate) fn tick(&mut self, now: Instant, store: &mut Persistence) {
+        self.commands.clear();
+        self.indexer.tick();
         self.requests.expire(now);
         let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
         let ack_timeout = queue.map_or(Duration::MAX, |it| it.ack_timeout);
@@ -284,10 +329,15 @@ impl Leader {
         now: Instant,
         store: &mut Persistence,
     ) -> Replies {
-        let (Some(committed), Some(definition)) =
-            (self.log.committed(store), self.definition.clone())
-        else {
+        let Some(committed) = self.log.committed(store) else {
             return Vec::new();
+        };
+        while let Some(to) = self.commands.pop_first() {
+            let stored = self.lifecycle.describe(&self.log.head).map(Box::new);
+            self.replies.push((to, 0, StreamBody::Description(stored)));
+        }
+        let Some(definition) = self.definition.clone() else {
+            return core::mem::take(&mut self.replies);
         };
         let head = &self.log.head;
         let end = if definition.is_last_value {
@@ -303,8 +353,12 @@ impl Leader {
             self.is_first_stale |= self.log.flush(Vec::new(), store);
             self.start_job(&definition, (end, committed), store.clock().at(now), store);
         }
-        self.requests
-            .serve(&self.log, end, store, &mut self.replies);
+        self.requests.serve(
+            &self.log,
+            (end, self.lifecycle.epoch()),
+            store,
+            &mut self.replies,
+        );
         // The answer to `Settle` must follow the deletion.
         if (self.queue.is_settling() || self.log.has_removed())
             && dead_letter_owner(&self.name).is_some()
@@ -332,6 +386,8 @@ impl Leader {
                     (end < committed).then_some(((end, committed), StreamScan::Superseded))
                 }
                 Job::Fill => self.queue.start_read(&definition.filter, &self.log),
+                Job::Index if !self.is_upgraded || store.journal().is_congested() => None,
+                Job::Index => self.indexer.next_read(&self.log.head, end),
                 Job::Trim => self
                     .excess(definition, end, wall)
                     .map(|scan| ((self.log.head.first, end), scan)),
@@ -413,9 +469,13 @@ impl Leader {
             bytes += removed.bytes;
         }
         let head = &mut self.log.head;
-        match self.jobs[2] {
+        match self.jobs[3] {
+            Job::Index => return self.indexer.handle_chunk(chunk, &mut self.log, store),
             Job::Fill => return self.queue.finish_read(chunk, &mut self.log),
-            Job::Compact => head.compacted = chunk.next,
+            Job::Compact => {
+                head.compacted = chunk.next;
+                self.log.discard(Discard::Superseded, count);
+            }
             Job::Trim => {
                 head.first = chunk.next;
                 head.oldest = chunk.next_time.unwrap_or(head.newest);
@@ -436,12 +496,7 @@ impl Leader {
             &self.log.head,
             self.queue.unsettled().min(self.log.head.messages),
         );
-        let slowest = self
-            .requests
-            .positions()
-            .min()
-            .unwrap_or(head.next)
-            .max(head.first);
+        let slowest = self.requests.slowest().unwrap_or(head.next).max(head.first);
         StreamStats {
             first: head.first,
             next: head.next,

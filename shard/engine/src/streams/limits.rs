@@ -50,6 +50,12 @@ pub(crate) const APPENDS_MAX: usize = 64;
 /// The messages or kibibytes that a step of retention must remove for the next to follow at once.
 pub(crate) const TRIM_STEP_MIN: u64 = 1024;
 
+/// Messages of a stream that its topic index lacks, and that readers scan. At the limit, the next tick indexes them.
+pub(crate) const UNINDEXED_MAX: u64 = 1024;
+
+/// Epochs that a stream remembers. Beyond that the oldest is forgotten, and a reuse of its offsets goes unnoticed.
+pub(crate) const EPOCHS_MAX: usize = 64;
+
 /// How often retention and timeouts are checked.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
 
@@ -67,6 +73,3 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a loaded stream stores messages without a declaration, which may be on its way.
 pub(crate) const UNDECLARED_STORING: Duration = Duration::from_mins(1);
-
-/// How long it keeps its messages.
-pub(crate) const UNDECLARED_RETENTION: Duration = Duration::from_hours(24);

@@ -67,6 +67,14 @@ impl Log {
         *self.discarded.entry(reason).or_default() += count;
     }
 
+    /// Reports all messages as discarded.
+    pub(crate) fn discard_all(&mut self, reason: Discard) {
+        self.discard(
+            reason,
+            self.head.messages.saturating_sub(self.removed.len() as u64),
+        );
+    }
+
     /// Continues without messages, under a new number.
     pub(super) fn create(&mut self, number: Number, store: &mut Persistence) {
         let next = self.head.next;

@@ -70,16 +70,24 @@ pub(super) fn dead_letter(
     own_message(topic, record.message.payload(), &properties, now)
 }
 
-/// Tells a reader that retention has overtaken it.
+/// The tenant that a topic, filter or mount point lies below, if tenants are isolated.
+pub(crate) fn tenant_of(topic: &str) -> Option<&str> {
+    Some(topic.strip_prefix("tenants/")?.split_once('/')?.0)
+}
+
+/// Tells a reader that retention has overtaken it, or that offsets are used again. `skipped` is `None` if the reader
+/// must not learn the number.
 pub(crate) fn gap_notice(
     name: &str,
     mount: &str,
-    skipped: u64,
+    (skipped, is_reset): (Option<u64>, bool),
     now: Instant,
 ) -> Option<Arc<Message>> {
+    let skipped = skipped.map_or_else(|| "null".to_owned(), |it| it.to_string());
+    let reset = if is_reset { ",\"reset\":true" } else { "" };
     let (topic, payload) = (
         format!("{mount}$stream/{name}/gap"),
-        format!("{{\"skipped\":{skipped}}}"),
+        format!("{{\"skipped\":{skipped}{reset}}}"),
     );
     Some(own_message(
         TopicRef::new(&topic).ok()?,

@@ -102,7 +102,11 @@ impl StreamReader {
 
     /// Moves the position up to the next message or gap.
     pub(crate) fn advance(&mut self) {
-        while let Some(page) = self.pages.front().filter(|it| it.skipped == 0) {
+        while let Some(page) = self
+            .pages
+            .front()
+            .filter(|it| it.skipped == 0 && !it.is_reset)
+        {
             self.position = StreamPosition::at(
                 page.id,
                 page.records.last().map_or(page.next, |it| it.offset),
@@ -114,9 +118,11 @@ impl StreamReader {
         }
     }
 
-    /// Takes the size of the gap before the next message.
-    pub(crate) fn take_gap(&mut self) -> Option<u64> {
-        Some(mem::take(&mut self.pages.front_mut()?.skipped)).filter(|it| *it > 0)
+    /// Takes the size of the gap before the next message, and whether offsets are used again.
+    pub(crate) fn take_gap(&mut self) -> Option<(u64, bool)> {
+        let page = self.pages.front_mut()?;
+        Some((mem::take(&mut page.skipped), mem::take(&mut page.is_reset)))
+            .filter(|it| *it != (0, false))
     }
 
     pub(crate) fn peek(&self) -> Option<&StreamRecord> {

@@ -5,11 +5,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use shard_topics::SubscriptionId;
-use store_model::StreamPosition;
+use store_model::{StreamPosition, StreamStart};
 use wire_message::{Instant, TopicFilter};
 
 use super::StreamReader;
-use super::limits::{READERS_MAX, SESSION_READERS_MAX};
+use super::limits::{HEARTBEAT, READERS_MAX, SESSION_READERS_MAX};
+use crate::interface::{Fetch, StreamBody};
 use crate::key::SessionKey;
 
 type Key = (SessionKey, SubscriptionId);
@@ -26,6 +27,9 @@ pub(crate) struct Readers {
     orphaned: BTreeSet<Key>,
     /// Readers that have yet to tell their leaders that they have stopped. Empty between calls.
     stopped: Vec<(u64, Box<StreamReader>)>,
+    /// The last reported offset of the slowest offline reader, by stream and the ID in the position.
+    offline: BTreeMap<(Arc<str>, u64), u64>,
+    report_at: Instant,
 }
 
 /// What a subscription reads.
@@ -181,6 +185,42 @@ impl Readers {
                 .map(|(id, _)| *id),
         );
         !self.active.is_empty()
+    }
+
+    /// The requests that tell leaders of offline readers, once per heartbeat, each with its stream and requester ID.
+    pub(crate) fn report_offline(&mut self, now: Instant) -> Vec<(Arc<str>, u64, StreamBody)> {
+        if now < self.report_at {
+            return Vec::new();
+        }
+        self.report_at = now + HEARTBEAT;
+        let former = core::mem::take(&mut self.offline);
+        for source in self
+            .sources
+            .values()
+            .filter(|it| it.reader.is_none() && !it.is_queue)
+        {
+            if let StreamStart::Offset(offset) = source.position.start {
+                let key = (Arc::clone(&source.name), source.position.id);
+                let slowest = self.offline.entry(key).or_insert(offset);
+                *slowest = offset.min(*slowest);
+            }
+        }
+        let gone = former
+            .into_keys()
+            .filter(|it| !self.offline.contains_key(it));
+        let mut requests: Vec<_> = gone
+            .map(|(name, id)| (name, id, StreamBody::Leave))
+            .collect();
+        for ((name, id), &offset) in &self.offline {
+            let fetch = Fetch {
+                position: StreamPosition::at(*id, offset),
+                filter: None,
+                count: 0,
+                delivered: Some(offset),
+            };
+            requests.push((Arc::clone(name), *id, StreamBody::Fetch(fetch)));
+        }
+        requests
     }
 
     /// The readers with work. They begin at a random one, so that those of one session share its window.

@@ -132,6 +132,9 @@ impl Engine {
             AdminQuery::Stream(name, query) => {
                 return self.query_stream(request_id, name, query, out);
             }
+            AdminQuery::StreamMismatches => {
+                AdminReply::StreamMismatches(self.clients.streams.leaders.mismatches())
+            }
             AdminQuery::TopicCounts => AdminReply::TopicCounts(self.trace_handler().topic_counts()),
             AdminQuery::Subscribe(request) => {
                 AdminReply::Subscribed(self.subscribe_client(&request, now, out))

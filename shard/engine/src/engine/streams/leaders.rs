@@ -1,21 +1,20 @@
-//! Creating, loading and deleting the streams that this shard leads.
+//! Creating, loading and running the streams that this shard leads.
 
 use std::sync::Arc;
 
 use shard_topics::{Mark, Presence, SessionIndex, Subscription};
 use store_model::{
-    Answer, Number, Operation, PutSession, PutSubscription, StoredSession, StreamHead,
-    stream_client, stream_name,
+    Answer, Number, Operation, PutSubscription, StoredSession, StreamHead, stream_name,
 };
 use wire_message::{FilterTarget, Instant, Message, Qos, ShardId, TopicFilter};
 
 use crate::clients::to_record;
 use crate::engine::{Engine, Restored};
-use crate::interface::{Interested, Outputs, RingMessage, StreamRpc};
+use crate::interface::{Interested, Outputs, RingMessage, StreamBody, StreamRpc};
 use crate::routing::Request;
 use crate::settings::dead_letter_owner;
-use crate::streams::limits::{LEASE_RECOVERY, UNDECLARED_RETENTION, UNDECLARED_STORING};
-use crate::streams::{Leader, Log};
+use crate::streams::limits::LEASE_RECOVERY;
+use crate::streams::{Leader, Lifecycle, Log, Requester};
 
 impl Engine {
     /// Loads a session record if it stands for a stream, and returns the updates for other shards.
@@ -27,7 +26,9 @@ impl Engine {
             stream_name(stored.client.as_str())?,
             **stored.stream.as_ref()?,
         );
-        let index = self.insert_stream(name.into(), stored.number, head);
+        let wall = self.clients.store.clock().at(self.clients.now);
+        let lifecycle = Lifecycle::load(stored, &head, wall);
+        let index = self.insert_stream(name.into(), stored.number, head, lifecycle);
         let filter = stored
             .subscriptions
             .first()
@@ -45,7 +46,13 @@ impl Engine {
         Some(others)
     }
 
-    fn insert_stream(&mut self, name: Arc<str>, number: Number, head: StreamHead) -> SessionIndex {
+    fn insert_stream(
+        &mut self,
+        name: Arc<str>,
+        number: Number,
+        head: StreamHead,
+        lifecycle: Lifecycle,
+    ) -> SessionIndex {
         let (shard, now) = (self.info.shard, self.clients.now);
         let may_be_leased = number.partition().is_some() && head.messages > 0;
         let dispatch_at = if may_be_leased {
@@ -53,12 +60,15 @@ impl Engine {
         } else {
             now
         };
-        let definition = self.clients.streams.catalog.find(&name).cloned();
+        let declared = self.clients.streams.catalog.find(&name);
+        let definition = declared.map(|it| lifecycle.effective(it));
+        let is_upgraded = self.cluster.has_stream_metadata();
         self.arm_streams(now);
         self.clients.streams.leaders.insert(|index| {
             let mut leader =
                 Leader::new(name, Log::new(shard, index, number, head), now, dispatch_at);
             leader.definition = definition;
+            (leader.lifecycle, leader.is_upgraded) = (lifecycle, is_upgraded);
             leader
         })
     }
@@ -69,7 +79,7 @@ impl Engine {
             id: self.rng.next() | 1,
             ..StreamHead::default()
         };
-        let index = self.insert_stream(name, Number(0), head);
+        let index = self.insert_stream(name, Number(0), head, Lifecycle::default());
         self.purge_stream(index);
         index
     }
@@ -90,18 +100,7 @@ impl Engine {
                 session: leader.log.number,
             });
         }
-        store.push(Operation::PutSession(Box::new(PutSession {
-            session,
-            client: stream_client(&name),
-            username: None,
-            mount: Box::default(),
-            expiry_s: u32::MAX,
-            detached_at: None,
-            epoch: 0,
-            is_arriving: false,
-            zone: Box::default(),
-            lane: None,
-        })));
+        store.push(leader.lifecycle.record(&name, session));
         if let Some(filter) = &leader.filter {
             store.push(put_filter(session, filter));
         }
@@ -109,38 +108,7 @@ impl Engine {
         Some(())
     }
 
-    /// Brings the streams that this shard leads in line with the declarations.
-    pub(crate) fn reconcile_streams(&mut self, out: &mut Outputs) {
-        let streams = &self.clients.streams;
-        let missing = streams
-            .catalog
-            .names()
-            .filter(|name| streams.leaders.find(name).is_none() && self.leads_stream(name));
-        for name in missing.cloned().collect::<Vec<_>>() {
-            self.create_stream(name);
-        }
-        for index in self.clients.streams.leaders.indices() {
-            let streams = &mut *self.clients.streams;
-            let Some(leader) = streams.leaders.at(index) else {
-                continue;
-            };
-            let age = self.clients.now.since(leader.loaded_at);
-            if let Some(definition) = streams.catalog.find(&leader.name).cloned() {
-                leader.definition = Some(Arc::clone(&definition));
-                self.set_stream_filter(index, Some(&definition.filter), out);
-            } else if leader.definition.is_some() || age >= UNDECLARED_RETENTION {
-                self.clients.store.push(Operation::DropSession {
-                    session: leader.log.number,
-                });
-                self.clients.store.journal_mut().request_sync();
-                self.unload_stream(index, out);
-            } else if age >= UNDECLARED_STORING {
-                self.set_stream_filter(index, None, out);
-            }
-        }
-    }
-
-    fn set_stream_filter(
+    pub(super) fn set_stream_filter(
         &mut self,
         index: SessionIndex,
         filter: Option<&TopicFilter>,
@@ -279,22 +247,31 @@ impl Engine {
         }
         let has_room = self.internal.has_room() && !self.clients.store.journal().is_overfull();
         let leader = self.clients.streams.leaders.at(index)?;
-        for (to, sequence, body) in leader.advance(has_room, now, &mut self.clients.store) {
-            let rpc = StreamRpc {
-                name: Arc::clone(&name),
-                shard: to.shard,
-                requester: to.id,
-                sequence,
-                body,
-            };
-            if to.channel.is_some() {
-                self.cluster.send_stream_frame(to.channel, &rpc, &self.info);
-            } else {
-                self.route_stream_rpc(None, rpc, out);
-            }
+        for reply in leader.advance(has_room, now, &mut self.clients.store) {
+            self.send_stream_reply(Arc::clone(&name), reply, out);
         }
         self.run_queue(index, out);
         Some(())
+    }
+
+    pub(super) fn send_stream_reply(
+        &mut self,
+        name: Arc<str>,
+        (to, sequence, body): (Requester, u64, StreamBody),
+        out: &mut Outputs,
+    ) {
+        let rpc = StreamRpc {
+            name,
+            shard: to.shard,
+            requester: to.id,
+            sequence,
+            body,
+        };
+        if to.channel.is_some() {
+            self.cluster.send_stream_frame(to.channel, &rpc, &self.info);
+        } else {
+            self.route_stream_rpc(None, rpc, out);
+        }
     }
 
     /// Stores a message ahead of its deletion from the queue, until its subscribers have it.

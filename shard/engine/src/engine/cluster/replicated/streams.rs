@@ -23,6 +23,16 @@ impl Cluster {
         })
     }
 
+    /// Whether streams may use the frames and records of [`FeatureLevel::STREAM_METADATA`].
+    pub(crate) fn has_stream_metadata(&self) -> bool {
+        self.replicated.as_ref().is_none_or(|state| {
+            state
+                .store
+                .map()
+                .is_some_and(|it| it.level() >= FeatureLevel::STREAM_METADATA)
+        })
+    }
+
     /// Sends on a channel, by default to the stream's leader. A full channel drops pages, which are requested again.
     pub(crate) fn send_stream_frame(
         &mut self,

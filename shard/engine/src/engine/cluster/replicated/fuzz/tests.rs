@@ -15,7 +15,9 @@ use super::super::proxy::codec::{ListenerIdentity, Open, Request, Response};
 use super::*;
 use crate::access::{Certificate, PeerProcess, TlsSuite, TransportInfo};
 use crate::engine::StreamInfo;
-use crate::interface::{Fetch, Poll, StreamBody, StreamPage, StreamStats};
+use crate::interface::{
+    Fetch, Poll, StoredStream, StreamBody, StreamCommand, StreamMetadata, StreamPage, StreamStats,
+};
 use crate::rules::BufferLevel;
 
 fn open(transport: TransportInfo) -> Request<'static> {
@@ -197,6 +199,7 @@ fn page() -> StreamBody {
         message: Arc::new(message(b"on")),
     };
     StreamBody::Page(StreamPage {
+        is_reset: false,
         id: 4,
         records: vec![record(5), record(6)],
         next: 7,
@@ -226,6 +229,33 @@ fn report() -> StreamBody {
         dead_letters: 13,
         dropped: 14,
     })
+}
+
+fn metadata_bodies() -> [(&'static str, StreamBody); 6] {
+    let stored = StoredStream {
+        metadata: StreamMetadata::decode("1 1 0 1 3 0 14 15 16 4 5 6 7 8 9\0site/#\0key").unwrap(),
+        messages: 1,
+        bytes: 2,
+        oldest: UnixMillis(3),
+    };
+    let reset = StreamPage {
+        is_reset: true,
+        ..StreamPage::default()
+    };
+    [
+        (
+            "apply-limits",
+            StreamBody::Command(StreamCommand::ApplyLimits),
+        ),
+        ("delete", StreamBody::Command(StreamCommand::Delete)),
+        ("describe", StreamBody::Command(StreamCommand::Describe)),
+        (
+            "description",
+            StreamBody::Description(Some(Box::new(stored))),
+        ),
+        ("description-empty", StreamBody::Description(None)),
+        ("page-reset", StreamBody::Page(reset)),
+    ]
 }
 
 #[test]
@@ -259,10 +289,13 @@ fn stream_frames_match_their_samples() {
         ("page-empty", StreamBody::Page(StreamPage::default())),
         ("report", report()),
     ];
+    bodies.extend(metadata_bodies());
     bodies.extend(starts.map(|(name, start)| (name, fetch(start, None, None))));
     assert_every_variant!(
         bodies.iter().map(|it| &it.1),
         StreamBody::Fetch(_),
+        StreamBody::Command(_),
+        StreamBody::Description(_),
         StreamBody::Leave,
         StreamBody::Poll(_),
         StreamBody::Append(_),
