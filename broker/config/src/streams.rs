@@ -68,33 +68,6 @@ impl Config {
         all.into()
     }
 
-    /// Checks that a running broker can go from these streams and queues to those of `next`.
-    ///
-    /// # Errors
-    ///
-    /// The first setting that would change although stored messages depend on it.
-    pub fn check_stream_changes(&self, next: &Self) -> Result<(), String> {
-        let former = self.stream_definitions();
-        for new in &*next.stream_definitions() {
-            let Some(old) = former.iter().find(|old| old.name == new.name) else {
-                continue;
-            };
-            let changes = [
-                ("", old.queue.is_some() != new.queue.is_some()),
-                (".topic_filter", old.filter != new.filter),
-                (".is_lastvalue", old.is_last_value != new.is_last_value),
-                (".key_expression", old.key != new.key),
-            ];
-            if let Some((field, _)) = changes.iter().find(|(_, is_changed)| *is_changed) {
-                let key = stream_key(&old.name, old.queue.is_some()) + field;
-                return Err(format!(
-                    "`{key}` can't be changed; delete the stream or queue first"
-                ));
-            }
-        }
-        Ok(())
-    }
-
     /// Reports each mistake with its key.
     pub(crate) fn check_streams(&self, mut report: impl FnMut(&str, &str)) {
         for (name, stream, dispatch) in self.declarations() {

@@ -20,7 +20,7 @@ use anyhow::{Context as _, anyhow, bail};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
 use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig};
-use broker_control::{ConfigAction, Control, ReloadRequest};
+use broker_control::{BrokerHandle, ConfigAction, Control, ReloadRequest};
 use broker_integration::{Catalog, Integration};
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
 use tokio::signal::unix::Signal;
@@ -50,6 +50,8 @@ pub(crate) struct Reload {
     /// The configuration last applied, including values that wait for a restart.
     config: Config,
     engine: EngineSettings,
+    /// Present once it runs.
+    broker: Option<BrokerHandle>,
     /// Authentication, authorization and bans.
     access: Access,
     api_keys: ApiKeys,
@@ -94,6 +96,7 @@ impl Reload {
             written: loaded.written.clone(),
             config: loaded.config.clone(),
             engine,
+            broker: None,
             access,
             api_keys,
             certificates,
@@ -117,6 +120,8 @@ impl Reload {
     ) -> ! {
         let streams = self.config.stream_definitions();
         control.broker().set_streams(streams).await;
+        self.broker = Some(control.broker());
+        tokio::spawn(control.broker().watch_streams());
         let mut ticker = tokio::time::interval(POLL_INTERVAL);
         loop {
             tokio::select! {
@@ -212,9 +217,10 @@ impl Reload {
         let changes = self.read_changes()?;
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
-        self.check_streams(&loaded.config)?;
+        let stream_warnings = self.check_streams(&loaded.config).await?;
         let (overrides, warnings) = (loaded.overrides.clone(), loaded.warnings.clone());
         let mut report = self.apply(loaded, None, Reread::Always, control).await?;
+        report.notes.extend(stream_warnings);
         startup_log::config_warnings(&overrides, &warnings);
         report
             .notes

@@ -7,6 +7,7 @@ mod replay;
 
 use core::convert::Infallible;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{FromRequestParts, MatchedPath};
@@ -17,7 +18,7 @@ use broker_control::BrokerHandle;
 use futures_util::future::join;
 use serde::Serialize;
 use serde_json::Value;
-use shard_engine::{StreamDefinition, StreamQuery, StreamReply};
+use shard_engine::{StreamCommand, StreamDefinition, StreamQuery, StreamReply, dead_letter_name};
 use utoipa::ToSchema;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
@@ -27,6 +28,9 @@ use crate::request::{Body, NamesQuery, PageMeta, Parameters, PathParams, Problem
 use crate::routes::context::Context;
 use crate::routes::documents::Documents;
 use crate::routes::node::configs::settings::{QUEUES, STREAMS};
+
+/// How often a command is sent, which together outlasts a failover.
+const COMMAND_ATTEMPTS: usize = 4;
 
 pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
     let shared: [UtoipaMethodRouter<BrokerHandle>; 4] = [
@@ -99,6 +103,50 @@ impl Kind {
             )),
             Some(_) | None => Ok(document),
         }
+    }
+
+    /// Waits until the leaders of a stream, or of a queue and its dead letters, have performed a command.
+    async fn command(
+        self,
+        broker: &BrokerHandle,
+        name: &str,
+        command: StreamCommand,
+    ) -> Result<(), Problem> {
+        let mut names = vec![Arc::<str>::from(name)];
+        names.extend(self.is_queue.then(|| dead_letter_name(name)));
+        let mut failures = 0;
+        while let Some(next) = names.last() {
+            let reply = broker
+                .query_stream(next, StreamQuery::Command(command))
+                .await;
+            if reply == StreamReply::Unavailable {
+                failures += 1;
+            } else {
+                names.pop();
+            }
+            if failures == COMMAND_ATTEMPTS {
+                return Err(Problem::unavailable(format!(
+                    "the declaration is changed, but the leader of `{name}` has not confirmed the change of its messages; repeat the request"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the store has a stream of this kind that is no longer declared.
+    async fn is_recoverable(self, broker: &BrokerHandle, name: &str) -> Result<bool, Problem> {
+        if check_stream_name(name).is_err() || broker.streams().iter().any(|it| &*it.name == name) {
+            return Ok(false);
+        }
+        let reply = broker
+            .query_stream(name, StreamQuery::Command(StreamCommand::Describe))
+            .await;
+        if reply == StreamReply::Unavailable {
+            return Err(messages::no_leader());
+        }
+        Ok(
+            matches!(reply, StreamReply::Stored(Some(it)) if it.metadata.identity.is_queue == self.is_queue),
+        )
     }
 
     fn find(self, broker: &BrokerHandle, name: &str) -> Result<StreamDefinition, Problem> {
@@ -192,7 +240,10 @@ pub(crate) async fn show_stream(
     let stream = kind.find(&broker, &name)?;
     let stats = match broker.query_stream(&name, StreamQuery::Stats).await {
         StreamReply::Stats(stats) => Some(stats),
-        StreamReply::Page(_) | StreamReply::Unavailable | StreamReply::Unknown => None,
+        StreamReply::Page(_)
+        | StreamReply::Stored(_)
+        | StreamReply::Unavailable
+        | StreamReply::Unknown => None,
     };
     let letters = stream.dead_letters().filter(|_| stats.is_some());
     let letters = broker
@@ -205,7 +256,7 @@ pub(crate) async fn show_stream(
 
 /// Change a stream
 ///
-/// Omitted fields keep their values.
+/// Omitted fields keep their values. Lower limits apply at once, also those that wait after a reload.
 #[utoipa::path(put, path = "/stream/{name}", tag = "Streams and queues", params(("name" = String, Path)), request_body = Stream, responses((status = 200, body = Stream)))]
 pub(crate) async fn change_stream(
     documents: Documents,
@@ -227,11 +278,15 @@ pub(crate) async fn change_stream(
             &kind.document(&broker, stream.merge_into(former))?,
         )
         .await?;
+    kind.command(&broker, &name, StreamCommand::ApplyLimits)
+        .await?;
     drop(editing);
     show_stream(broker, kind, PathParams(name)).await
 }
 
 /// Delete a stream and its messages
+///
+/// This also deletes one that is no longer declared. After 503, repeat the request.
 #[utoipa::path(delete, path = "/stream/{name}", tag = "Streams and queues", params(("name" = String, Path)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_stream(
     documents: Documents,
@@ -239,10 +294,14 @@ pub(crate) async fn delete_stream(
     PathParams(name): PathParams,
 ) -> Result<StatusCode, Problem> {
     let _editing = documents.integration.edit().await;
-    kind.find(&documents.context.broker, &name)?;
-    documents
-        .set(stream_key(&name, kind.is_queue), &Value::Null)
-        .await?;
+    let broker = &documents.context.broker;
+    if !kind.is_recoverable(broker, &name).await? {
+        kind.find(broker, &name)?;
+        documents
+            .set(stream_key(&name, kind.is_queue), &Value::Null)
+            .await?;
+    }
+    kind.command(broker, &name, StreamCommand::Delete).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

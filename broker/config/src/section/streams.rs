@@ -13,7 +13,7 @@ use crate::{Documents, Key};
 section! {
     /// Stored messages that every reader can replay.
     pub struct StreamsConfig {
-        /// A stream: `topic_filter` and its limits. Removing it deletes its messages. See [Streams and queues](streams.md).
+        /// A stream: `topic_filter` and its limits. Removing it deletes its messages after 24 hours. See [Streams and queues](streams.md).
         declared: Declared<StreamConfig>,
         /// Maximum number of streams. Streams and queues together are limited to 1000.
         max_stream_count: u16 = "1000"; in "0..1000",
@@ -23,7 +23,7 @@ section! {
 section! {
     /// Stored messages that go to one consumer each.
     pub struct QueuesConfig {
-        /// A queue: `topic_filter` and its limits. Removing it deletes its messages. See [Streams and queues](streams.md).
+        /// A queue: `topic_filter` and its limits. Removing it deletes its messages after 24 hours. See [Streams and queues](streams.md).
         declared: Declared<QueueConfig>,
         /// Maximum number of queues.
         max_queue_count: u16 = "100"; in "0..1000",

@@ -7,6 +7,7 @@ mod hooks;
 mod monitoring;
 mod preview;
 mod rules;
+mod stream_changes;
 mod streams;
 
 use core::convert::Infallible;

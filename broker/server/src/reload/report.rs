@@ -7,7 +7,7 @@ use broker_config::{Config, Listener};
 pub(super) struct Report {
     /// Listeners that were added, removed or changed.
     pub(super) changed: Vec<String>,
-    /// Overridden values of the file, and likely mistakes. Each gets a line.
+    /// Overridden values of the file, likely mistakes, and effects on stored messages. Each gets a line.
     pub(super) notes: Vec<String>,
     /// Keys that need a restart.
     pub(super) needs_restart: Vec<String>,

@@ -30,15 +30,17 @@ struct Validated {
 }
 
 impl Reload {
-    /// Refuses changes to streams and queues that the running shards cannot apply.
-    pub(super) fn check_streams(&self, next: &Config) -> anyhow::Result<()> {
+    /// Refuses changes to streams and queues that the running shards cannot apply, and returns warnings about the others.
+    pub(super) async fn check_streams(&self, next: &Config) -> anyhow::Result<Vec<String>> {
         let is_disabled = |it: &Effective| it.path == "store.enabled" && it.text == "false";
         if self.started.iter().any(is_disabled) && !next.stream_definitions().is_empty() {
             bail!("streams and queues require a restart with `store.enabled = true`");
         }
-        self.config
-            .check_stream_changes(next)
-            .map_err(anyhow::Error::msg)
+        let Some(broker) = &self.broker else {
+            return Ok(Vec::new());
+        };
+        let checked = broker.check_streams(&next.stream_definitions()).await;
+        checked.map_err(anyhow::Error::msg)
     }
 
     /// Changes the node's own values atomically.
@@ -128,7 +130,12 @@ impl Reload {
         // Validate before writing, because an invalid file would prevent the next start.
         let catalog = self.integration.prepare(&validated.loaded.config).await;
         let catalog = Some(catalog.map_err(anyhow::Error::msg)?);
-        let notes = changes::warnings(request, &validated.loaded);
+        let mut notes = changes::warnings(request, &validated.loaded);
+        // A node that catches up with its cluster may see a stream that was deleted and created again as
+        // one incompatible change, so only requests are checked.
+        if !request.values.is_empty() || request.restores.is_some() {
+            notes.extend(self.check_streams(&validated.loaded.config).await?);
+        }
         let text = validated.changes.to_string();
         write_private(&file, text.as_bytes())?;
         self.stored = Some((text, validated.changes));
@@ -174,7 +181,8 @@ impl Reload {
             pending_edits,
             ..
         } = self.validate(former, changes, request)?;
-        let notes = changes::warnings(request, &loaded);
+        let mut notes = changes::warnings(request, &loaded);
+        notes.extend(self.check_streams(&loaded.config).await?);
         let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
         self.read_keys(&config, Reread::IfChanged)?;
@@ -236,11 +244,6 @@ impl Reload {
             broker_config::load_incremental(&self.written, &changes, environment(), &self.config);
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
-        // A node that catches up with its cluster may see a stream that was deleted and created again as
-        // one incompatible change, so only requests are checked.
-        if !request.values.is_empty() {
-            self.check_streams(&loaded.config)?;
-        }
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let pending_edits = self.check_next_start(former, &changes, &loaded)?;

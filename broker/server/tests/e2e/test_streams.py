@@ -197,6 +197,21 @@ def test_tenants_read_only_below_their_mount_points(isolated, kind, source):  # 
         client.quiet()
 
 
+def test_keys_and_gap_notices_are_per_tenant(isolated):  # noqa: F811
+    broker = isolated({})
+    key = "nth(4, tokens(message.topic, '/'))"
+    declare(broker, topic_filter="tenants/+/t/#", is_lastvalue=True, key_expression=key)
+    declare(broker, name="own", topic_filter="tenants/acme/t/#")
+    acme, globex = (broker.client("c", **of(tenant)) for tenant in ("acme", "globex"))
+    for number, client in enumerate((acme, acme, globex)):
+        client.publish("t/pump", str(number), 1)
+    assert stored(broker) == numbers(1, 3)
+    for name, skipped in (("s", None), ("own", 2)):
+        ok(broker, "DELETE", f"/stream/{name}/messages")
+        acme.subscribe((f"$stream/{name}@0", 1))
+        assert json.loads(acme.message().payload) == {"skipped": skipped}
+
+
 def test_a_session_has_at_most_64_readers(broker):
     declare(broker)
     client = broker.client()

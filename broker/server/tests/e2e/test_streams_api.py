@@ -110,6 +110,10 @@ def test_the_file_of_the_guide_is_followed_and_reloaded(start):
     broker.text += "streams.declared.telemetry.limits.max_shard_message_count = 2\n"
     broker.config_file()
     broker.ask("PUT", "/config/reload", "", timeout=30)
+    broker.expect_log("stream_deletion_pending")
+    until(lambda: "stream_deletion_pending:telemetry" in str(ok(broker, "GET", "/alarms")), "the alarm is raised", 30)
+    assert stored(broker, "/stream/telemetry") == numbers(3)
+    run(broker, "streams", "set", "telemetry")
     await_stats(broker, "/stream/telemetry", messages=2, next_offset=3)
     ok(broker, "DELETE", "/queue/jobs")
     again(broker, False)
@@ -120,6 +124,22 @@ def test_the_file_of_the_guide_is_followed_and_reloaded(start):
         broker.ask("PUT", "/config/reload", "", timeout=30)
     broker.expect_log("can't be applied")
     assert b"can't be changed" in refused.value.read() and stored(broker, "/stream/telemetry") == numbers(1, 3)
+
+
+def test_a_rollback_names_the_messages_that_it_affects_and_can_be_undone(broker):
+    declare(broker, limits={"max_shard_message_count": 2})
+    ok(broker, "PUT", "/stream/s", {"limits": {"max_shard_message_count": 9}})
+    fill(broker, 5)
+    assert "the oldest of its 5 messages" in run(broker, "config", "rollback", "1", "--dry-run")
+    for options in (["--dry-run"], []):
+        assert "its 5 messages are deleted in 24 hours" in run(broker, "config", "rollback", "0", *options)
+    assert "topic_filter" in refusal(broker, "POST", "/streams", {"name": "s", "topic_filter": "u"})
+    broker.expect_log("stream_deletion_pending")
+    assert "`s` is recovered" in run(broker, "config", "rollback", "2") and stored(broker) == numbers(5)
+    run(broker, "config", "rollback", "0")
+    assert [call(broker, "DELETE", path)[0] for path in ("/queue/s", "/stream/s", "/stream/s")] == [404, 200, 404]
+    assert declare(broker, topic_filter="u")["stats"]["next_offset"] == 0
+    assert "can't be changed" in broker.cli("config", "rollback", "2", "--config", str(broker.config_file())).stderr
 
 
 def test_roles_and_scopes_apply_and_changes_are_audited(broker):

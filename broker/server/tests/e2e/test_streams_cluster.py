@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 import wire
-from bridges import ok
+from bridges import call, ok
 from broker import until
 from replicated import connect, form
 from streams import await_stats, declare, fill, numbers, stored, subscriber
@@ -24,6 +24,7 @@ def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
     for name in NAMES:
         declare(nodes[name % 3], "stream", f"s{name}")
         declare(nodes[name % 3], "queue", f"q{name}")
+        declare(nodes[name % 3], "queue", f"deleted{name}")
     for index, node in enumerate(nodes):
         fill(node, index * 5, index * 5 + 5)
     for name in NAMES:
@@ -44,7 +45,13 @@ def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
     # This one is published before the failover.
     publisher = one.client()
     publisher.send(wire.publish("t/0", "300", 1, 1))
+    for node in (one, other):
+        node.expect_log("stream_deletion_pending")
+    for name in NAMES:
+        until(lambda name=name: call(one, "DELETE", f"/queue/deleted{name}")[0] != 503, "it is deleted", 60)
     assert publisher.expect(wire.PUBACK, 40).code == 0
+    for name in NAMES:
+        assert declare(other, "queue", f"deleted{name}")["stats"]["next_offset"] == 0
     for name in NAMES:
         await_stats(other, f"/stream/s{name}", messages=301)
         assert stored(other, f"/stream/s{name}") == numbers(301)

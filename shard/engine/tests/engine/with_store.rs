@@ -46,6 +46,7 @@ mod sessions;
 mod stored;
 mod stored_queue;
 mod stored_quota;
+mod streams;
 mod subscribing;
 mod unread_responses;
 mod wills;

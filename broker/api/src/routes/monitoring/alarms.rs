@@ -88,6 +88,8 @@ enum AlarmCode {
     StoreFull,
     StoreNearlyFull,
     StoreSlow,
+    StreamConflict,
+    StreamDeletionPending,
     SubscriptionsRevoked,
     TooManyOpenFiles,
     WaitingFull,

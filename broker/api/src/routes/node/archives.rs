@@ -205,7 +205,11 @@ pub(crate) async fn schedule_restore(
         discard_newer: request.discard_newer.unwrap_or_default(),
         on_hold: false,
     };
-    let message = restore.to_string();
+    let mut message = restore.to_string();
+    if !broker.streams().is_empty() {
+        message += "\nStreams and queues keep their messages. If restored settings remove one or lower its limits, \
+                    an alarm is raised, and the messages are deleted after 24 hours.";
+    }
     broker.schedule_restore(restore).await?;
     Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
 }

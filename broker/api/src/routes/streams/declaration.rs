@@ -90,7 +90,7 @@ pub(crate) struct StreamState {
     oldest_age_ms: Option<u64>,
     /// Connected readers or consumers
     readers: u64,
-    /// Backlog of the slowest connected reader, or messages that wait for a consumer
+    /// Backlog of the slowest reader, also an offline one, or messages that wait for a consumer
     lag: u64,
     /// Messages that consumers have not acknowledged yet
     unsettled: u64,

@@ -14,7 +14,7 @@ impl BrokerHandle {
         Arc::clone(&read_locked(&self.0.streams))
     }
 
-    /// Replaces the declarations. A stream that is no longer among them is deleted with its messages.
+    /// Replaces the declarations. A stream that is no longer among them keeps its messages for a grace period.
     pub async fn set_streams(&self, all: Arc<[StreamDefinition]>) {
         if all != self.streams() {
             *write_locked(&self.0.streams) = Arc::clone(&all);

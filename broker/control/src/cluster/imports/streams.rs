@@ -71,7 +71,9 @@ async fn read(transfer: Transfer, map: MapId, name: Arc<str>, offset: u64) -> Op
         {
             match *reply {
                 StreamReply::Page(page) => return Some(page),
-                StreamReply::Stats(_) | StreamReply::Unknown => return None,
+                StreamReply::Stats(_) | StreamReply::Stored(_) | StreamReply::Unknown => {
+                    return None;
+                }
                 StreamReply::Unavailable => {}
             }
         }

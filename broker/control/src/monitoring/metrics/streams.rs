@@ -31,7 +31,7 @@ const SERIES: [Series; 10] = [
     }),
     (
         "lag_messages",
-        "Backlog of the slowest connected reader, or messages that wait for a consumer",
+        "Backlog of the slowest reader, also an offline one, or messages that wait for a consumer",
         |it, _| it.lag,
     ),
     (

@@ -46,6 +46,8 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
   ],
   restore_pending: [t("Restore pending"), t("Confirm or cancel it in Backups on that node.")],
   config_not_applied: [t("Configuration not applied"), args.reason],
+  stream_conflict: [t("Declaration not in force"), t("An immutable field differs from the stored one.")],
+  stream_deletion_pending: [t("Deletion pending"), t("A configuration change deletes messages within 24 hours.")],
   config_not_shared: [t("Configuration not shared"), t("This node has settings that the cluster does not have.")],
   node_down: [t("Node unreachable"), t("Check the node and the network to it.")],
   partitions_under_replicated: [
