@@ -97,7 +97,7 @@ pub trait Action: Sized + Send + Sync + 'static {
     /// The defaults for `resource_opts`.
     fn batching(&self) -> Batching;
 
-    /// Renders one output. It is called once per entry, however often the item is sent.
+    /// Renders one output. It is called for each attempt, and must give the same item each time.
     ///
     /// # Errors
     ///
@@ -158,6 +158,8 @@ pub enum Failure {
     /// The batch is sent again after a back-off, and the message becomes the action's status. Use it
     /// for unknown errors too: an item that keeps failing while others succeed is rejected.
     Retry(String),
+    /// Like `Retry`, but the target has said how long to wait. It is never held against an item.
+    Throttled(String, Duration),
     /// The target will never take one or more of the items.
     ///
     /// The batch is halved and sent again until the rejected items are alone. So the target should
@@ -167,6 +169,25 @@ pub enum Failure {
     ///
     /// Confirmed items are not sent again.
     Each(Vec<Result<(), Failure>>),
+}
+
+impl Failure {
+    /// Applies the `Retry-After` of an HTTP response to an error that is retried.
+    pub(crate) fn with_retry_after(self, wait: Option<Duration>) -> Self {
+        match (self, wait) {
+            (Self::Retry(message), Some(wait)) => Self::Throttled(message, wait),
+            (failure, _) => failure,
+        }
+    }
+
+    /// Whether an item got an error that may mean a broken connection.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Retry(_) => true,
+            Self::Rejected(_) | Self::Throttled(..) => false,
+            Self::Each(results) => results.iter().any(|it| matches!(it, Err(Self::Retry(_)))),
+        }
+    }
 }
 
 /// How to read messages from a server.

@@ -28,7 +28,7 @@ pub struct Entry {
 /// The size of a buffer, and its totals since the broker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {
-    /// Entries that are not yet released.
+    /// Entries that are not yet finished.
     pub entries: u64,
     /// Their bytes.
     pub bytes: u64,
@@ -38,10 +38,10 @@ pub struct Depth {
     pub dropped: u64,
 }
 
-/// The durable queue of an action. The broker appends; the action reads and releases.
+/// The durable queue of an action. The broker appends; the action reads entries, and finishes them in any order.
 #[async_trait]
 pub trait Buffer: Send + Sync {
-    /// The entries at `from` and after it, in order; 0 starts at the oldest.
+    /// The unfinished entries at `from` and after it, in order; 0 starts at the oldest.
     ///
     /// Waits until there is one, and returns the first even if it exceeds `max_bytes`. Cancel-safe.
     async fn read(
@@ -51,8 +51,11 @@ pub trait Buffer: Send + Sync {
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String>;
 
-    /// Declares all entries before the position `below` finished.
-    fn release(&self, below: u64);
+    /// Reads entries again, by ascending positions. It omits those that are finished or have passed to another node.
+    async fn fetch(&self, positions: &[u64]) -> Result<Vec<Entry>, String>;
+
+    /// Removes entries that have been read.
+    fn finish(&self, positions: &[u64]);
 
     /// Its size and totals.
     fn depth(&self) -> Depth;
@@ -60,11 +63,6 @@ pub trait Buffer: Send + Sync {
     /// Changes when entries that have been read pass to another node. `None` if that never happens.
     fn revocations(&self) -> Option<watch::Receiver<()>> {
         None
-    }
-
-    /// Whether an entry that has been read and not released has passed to another node.
-    fn is_revoked(&self, _position: u64) -> bool {
-        false
     }
 }
 

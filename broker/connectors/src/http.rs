@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_net::dial;
-use broker_net::http::{Endpoint, exchange};
+use broker_net::http::{Endpoint, exchange_with_retry_after};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -270,11 +270,13 @@ impl Action for Webhook {
             if let Some(body) = &request.body {
                 builder = builder.body(body.clone());
             }
-            let (status, body) = exchange(builder).await.map_err(Failure::Retry)?;
+            let (status, body, wait) = exchange_with_retry_after(builder)
+                .await
+                .map_err(Failure::Retry)?;
             let colon = if body.is_empty() { "" } else { ": " };
             let message = || format!("HTTP {status}{colon}{body}");
             if self.retry_statuses.contains(&status.as_u16()) {
-                return Err(Failure::Retry(message()));
+                return Err(Failure::Retry(message()).with_retry_after(wait));
             } else if !status.is_success() {
                 return Err(Failure::Rejected(message()));
             }

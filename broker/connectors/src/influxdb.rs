@@ -6,7 +6,7 @@ use core::num::NonZeroU8;
 use core::time::Duration;
 
 use async_trait::async_trait;
-use broker_net::http::{Endpoint, exchange};
+use broker_net::http::{Endpoint, exchange_with_retry_after};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 use serde::{Deserialize, Serialize};
@@ -178,8 +178,10 @@ impl Session {
         if let Some(token) = &target.token {
             request = request.header(AUTHORIZATION, token);
         }
-        let (status, body) = exchange(request).await.map_err(Failure::Retry)?;
-        classify(status, &body)
+        let (status, body, wait) = exchange_with_retry_after(request)
+            .await
+            .map_err(Failure::Retry)?;
+        classify(status, &body).map_err(|failure| failure.with_retry_after(wait))
     }
 }
 

@@ -3,7 +3,6 @@
 use core::any::Any;
 use core::convert::Infallible;
 use core::marker::PhantomData;
-use core::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -139,12 +138,7 @@ pub(crate) trait AnyAction: Send + Sync {
     /// An empty batch, to which `push` adds rendered items.
     fn no_items(&self) -> Box<AnyItems>;
     fn push(&self, items: &mut AnyItems, output: &Output<'_>, entry: &Entry) -> Result<(), String>;
-    async fn request(
-        &self,
-        connection: &AnyConnection,
-        items: &AnyItems,
-        range: Range<usize>,
-    ) -> Result<(), Failure>;
+    async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure>;
     async fn health(&self, connection: &AnyConnection) -> Result<(), String>;
 }
 
@@ -165,14 +159,9 @@ impl<A: Action> AnyAction for A {
         Ok(())
     }
 
-    async fn request(
-        &self,
-        connection: &AnyConnection,
-        items: &AnyItems,
-        range: Range<usize>,
-    ) -> Result<(), Failure> {
+    async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure> {
         let (connection, items) = (cast(&**connection), cast::<Vec<A::Item>>(items));
-        self.send(connection, &items[range]).await
+        self.send(connection, items).await
     }
 
     async fn health(&self, connection: &AnyConnection) -> Result<(), String> {

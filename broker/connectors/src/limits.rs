@@ -34,13 +34,18 @@ pub const INFLIGHT_MAX: usize = 1024;
 
 /// Entries of an action in memory, unless its batches wait and need more to fill.
 ///
-/// Full: the rest stays in the buffer until the oldest entry is finished.
+/// Full: the rest stays in the buffer until entries are finished or deferred.
 pub const WINDOW_ENTRIES: usize = 16 * 1024;
 
 /// Bytes of these entries, before rendering.
 ///
 /// Full: the rest stays in the buffer until entries are finished.
 pub const WINDOW_BYTES: usize = 8 << 20;
+
+/// Entries of failing clients that an action reads past, keeping only their positions.
+///
+/// Beyond it they take room in the window, and other clients wait until some are finished.
+pub const DEFERRED_MAX: usize = 500_000;
 
 /// Bytes of a status message.
 ///
@@ -58,7 +63,19 @@ pub const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// The longest pause before a retry or a reconnect.
 pub const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Later messages that a lane (one of an action's concurrent senders) tries between two pauses while its oldest message is rejected.
+/// The longest `Retry-After` that is honoured. A longer one is shortened to it.
+pub const RETRY_AFTER_MAX: Duration = Duration::from_mins(10);
+
+/// The time without a confirmed message after which an action assumes an outage, and limits its retries.
+pub const OUTAGE_AFTER: Duration = Duration::from_secs(10);
+
+/// The longest pause in an outage before a sender tries another client.
+pub const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// How long after a lost connection an action assumes that a message may close the next one too.
+pub const UNSTABLE_PERIOD: Duration = Duration::from_secs(30);
+
+/// Later messages of a client that are tried between two pauses in an outage, while its oldest message is rejected.
 ///
 /// Full: it goes on after the pause.
 pub const PROBES_MAX: u32 = 1024;
@@ -78,10 +95,10 @@ pub const STRIKES: u32 = 3;
 /// Full: the next rejection is final, unless the action holds its backlog.
 pub const LONE_REJECTION_WAIT: Duration = Duration::from_secs(1);
 
-/// How long an action remembers the last error that a poison message caused, and that its target fails at random.
+/// How long an action remembers that its target fails at random.
 ///
 /// Full: it needs new evidence.
-pub const EVIDENCE_LIFETIME: Duration = Duration::from_mins(10);
+pub const FLAKINESS_LIFETIME: Duration = Duration::from_mins(10);
 
 /// Requests that succeed after the batch size was halved.
 ///

@@ -5,7 +5,7 @@ mod partitioned;
 
 use core::ops::ControlFlow;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use async_trait::async_trait;
@@ -65,16 +65,14 @@ pub(crate) struct Queue {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Entries before this position are finished.
-    released_below: u64,
     /// The entries before this position have been read at least once.
     read_below: u64,
-    /// Position and charged bytes of those that are read and not finished.
-    unreleased: VecDeque<(u64, u64)>,
+    /// The charged bytes of those that are read and not finished, by position.
+    unreleased: BTreeMap<u64, u64>,
     /// Finished entries that the store still has.
     finished: Vec<Number>,
     /// The entries themselves, on a node without a store.
-    memory: VecDeque<Entry>,
+    memory: BTreeMap<u64, Entry>,
     next_in_memory: u64,
 }
 
@@ -125,7 +123,7 @@ impl Buffers {
         let mut state = lock(&queue.state);
         state.next_in_memory += 1;
         let entry = to_entry(state.next_in_memory, &append.entry());
-        state.memory.push_back(entry);
+        state.memory.insert(entry.position, entry);
         self.backing.appended.send_replace(());
     }
 
@@ -179,6 +177,54 @@ fn to_entry(position: u64, entry: &BufferEntry<'_>) -> Entry {
         rule: entry.rule.into(),
         output: Bytes::copy_from_slice(entry.output),
     }
+}
+
+/// The first positions that fit into a read, given each one's charged bytes. The very first always fits.
+fn first_within(
+    costs: impl Iterator<Item = (u64, u64)>,
+    max_entries: usize,
+    max_bytes: usize,
+) -> Vec<u64> {
+    let (mut positions, mut bytes) = (Vec::new(), 0);
+    for (position, cost) in costs.take(max_entries) {
+        bytes += cost - BufferLevel::cost(0);
+        if bytes > max_bytes as u64 && !positions.is_empty() {
+            break;
+        }
+        positions.push(position);
+    }
+    positions
+}
+
+/// Reads entries of one partition, given their positions and ascending numbers. Adjacent ones share a scan. It blocks.
+fn read_numbers(
+    store: &StoreHandle,
+    action: &str,
+    mut wanted: &[(u64, Number)],
+) -> Result<Vec<Entry>, String> {
+    let mut entries = Vec::with_capacity(wanted.len());
+    while let Some(&(_, position)) = wanted.first() {
+        let mut found = 0;
+        store.walk_buffer(BufferKey { action, position }, &mut |number, entry| {
+            if number != wanted[found].1 {
+                return ControlFlow::Break(());
+            }
+            // In a partition, the lowest byte only names the leader's shard.
+            let sequence = number.partition().map_or(number.0, |_| number.0 >> 8);
+            entries.push(Entry {
+                sequence,
+                ..to_entry(wanted[found].0, &or_empty(action, entry))
+            });
+            found += 1;
+            if found < wanted.len() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        wanted = &wanted[found.max(1)..];
+    }
+    Ok(entries)
 }
 
 impl Queue {
@@ -242,8 +288,61 @@ impl Queue {
         if self.is_partitioned() {
             return self.read_merged(from, max_entries, max_bytes).await;
         }
-        let from = from.max(lock(&self.state).released_below);
-        self.read_now(from, max_entries, max_bytes).await
+        // The store may still have finished entries, so those that have been read are found by their positions.
+        loop {
+            let (positions, is_all, unread) = {
+                let state = lock(&self.state);
+                let mut costs = state
+                    .unreleased
+                    .range(from..)
+                    .map(|(at, cost)| (*at, *cost));
+                let positions = first_within(costs.clone(), max_entries, max_bytes);
+                let is_all = costs.next_back().map(|it| it.0) == positions.last().copied();
+                (positions, is_all, from.max(state.read_below))
+            };
+            let mut entries = if positions.is_empty() {
+                Vec::new()
+            } else {
+                self.fetch(&positions).await?
+            };
+            let bytes: usize = entries.iter().map(|it| it.output.len()).sum();
+            if is_all && entries.len() < max_entries {
+                let room = max_bytes.saturating_sub(bytes);
+                let more = self
+                    .read_now(unread, max_entries - entries.len(), room)
+                    .await?;
+                if entries.is_empty() || more.first().is_some_and(|it| it.output.len() <= room) {
+                    entries.extend(more);
+                }
+            }
+            if is_all || !entries.is_empty() {
+                return Ok(entries);
+            }
+        }
+    }
+
+    /// Finishes the entries before the position `below` that have been read.
+    pub(crate) fn release(&self, below: u64) {
+        let positions: Vec<_> = if self.is_partitioned() {
+            let merge = lock(&self.partitioned.merge);
+            merge
+                .merged(0)
+                .map(|it| it.0)
+                .take_while(|it| *it < below)
+                .collect()
+        } else {
+            let state = lock(&self.state);
+            state.unreleased.range(..below).map(|it| *it.0).collect()
+        };
+        self.finish(&positions);
+    }
+
+    fn is_unfinished(&self, position: u64) -> bool {
+        if self.is_partitioned() {
+            lock(&self.partitioned.merge).location(position).is_some()
+        } else {
+            lock(&self.state).unreleased.contains_key(&position)
+        }
     }
 
     /// The entries from `from` on that are there now.
@@ -266,10 +365,9 @@ impl Queue {
         };
         let Some((store, _)) = self.backing.store.get().cloned() else {
             let memory = &lock(&self.state).memory;
-            let start = memory.partition_point(|entry| entry.position < from);
             _ = memory
-                .range(start..)
-                .try_for_each(|entry| take(&mut entries, entry.clone()));
+                .range(from..)
+                .try_for_each(|(_, entry)| take(&mut entries, entry.clone()));
             return Ok(entries);
         };
         let name = Arc::clone(&self.name);
@@ -304,16 +402,12 @@ impl Buffer for Queue {
         }
         let mut appended = self.backing.appended.subscribe();
         loop {
-            let (from, may_have_more) = {
+            let may_have_more = {
                 let state = lock(&self.state);
-                let from = from.max(state.released_below);
-                (
-                    from,
-                    from < state.read_below || self.level.entries() > state.unreleased.len() as u64,
-                )
+                from < state.read_below || self.level.entries() > state.unreleased.len() as u64
             };
             let entries = if may_have_more {
-                self.read_now(from, max_entries, max_bytes).await?
+                self.peek(from, max_entries, max_bytes).await?
             } else {
                 Vec::new()
             };
@@ -323,7 +417,7 @@ impl Buffer for Queue {
                     if entry.position >= state.read_below {
                         state
                             .unreleased
-                            .push_back((entry.position, BufferLevel::cost(entry.output.len())));
+                            .insert(entry.position, BufferLevel::cost(entry.output.len()));
                         state.read_below = entry.position + 1;
                     }
                 }
@@ -336,33 +430,51 @@ impl Buffer for Queue {
         }
     }
 
-    fn release(&self, below: u64) {
+    async fn fetch(&self, positions: &[u64]) -> Result<Vec<Entry>, String> {
+        let mut positions = positions.to_vec();
+        positions.retain(|it| self.is_unfinished(*it));
+        let entries = if self.is_partitioned() {
+            self.fetch_merged(positions.clone()).await?
+        } else if let Some((store, _)) = self.backing.store.get().cloned() {
+            let wanted: Vec<_> = positions.iter().map(|it| (*it, Number(*it))).collect();
+            let name = Arc::clone(&self.name);
+            blocking(move || read_numbers(&store, &name, &wanted)).await?
+        } else {
+            let memory = &lock(&self.state).memory;
+            positions
+                .iter()
+                .filter_map(|it| memory.get(it).cloned())
+                .collect()
+        };
+        positions.retain(|at| entries.binary_search_by_key(at, |it| it.position).is_err());
+        if positions.iter().any(|it| self.is_unfinished(*it)) {
+            return Err("an entry of the buffer is missing from the store".to_owned());
+        }
+        Ok(entries)
+    }
+
+    fn finish(&self, positions: &[u64]) {
         if self.is_partitioned() {
-            self.update(|merge| merge.release(below));
+            self.update(|merge| merge.release(positions));
             return self.backing.released.notify_one();
         }
         let state = &mut *lock(&self.state);
-        state.released_below = state.released_below.max(below.min(state.read_below));
-        let count = state
-            .unreleased
-            .partition_point(|(position, _)| *position < below);
-        let mut bytes = 0;
-        for (position, cost) in state.unreleased.drain(..count) {
-            bytes += cost;
-            if state.memory.pop_front().is_none() {
-                state.finished.push(Number(position));
+        let (mut count, mut bytes) = (0, 0);
+        for position in positions {
+            let Some(cost) = state.unreleased.remove(position) else {
+                continue;
+            };
+            (count, bytes) = (count + 1, bytes + cost);
+            if state.memory.remove(position).is_none() {
+                state.finished.push(Number(*position));
             }
         }
-        self.level.remove(count as u64, bytes);
+        self.level.remove(count, bytes);
         self.backing.released.notify_one();
     }
 
     fn revocations(&self) -> Option<watch::Receiver<()>> {
         Some(self.partitioned.revoked.subscribe())
-    }
-
-    fn is_revoked(&self, position: u64) -> bool {
-        self.is_partitioned() && !lock(&self.partitioned.merge).contains(position)
     }
 
     fn depth(&self) -> Depth {
@@ -422,6 +534,9 @@ mod tests {
         assert_eq!(queue.depth().entries, 2);
         assert_eq!(outputs(&queue.read(0, 10, 0).await.unwrap()), b"2");
         assert_eq!(outputs(&queue.read(0, 10, 100).await.unwrap()), b"23");
+        queue.finish(&[3]);
+        assert_eq!(outputs(&queue.read(0, 10, 100).await.unwrap()), b"2");
+        assert_eq!(outputs(&queue.fetch(&[1, 2, 3]).await.unwrap()), b"2");
         assert_eq!(queue.purge().await, 2);
         assert_eq!((queue.depth().entries, queue.depth().bytes), (0, 0));
     }

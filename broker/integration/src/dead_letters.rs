@@ -233,7 +233,9 @@ impl DeadLetters {
         let is_full = self.queue.depth().bytes >= self.policy.max_dead_letter_bytes / 10 * 8;
         let problem =
             dropped.map(|count| format!("dropped messages at its size or age limit: {count}"));
-        let problem = problem.or_else(|| is_full.then(|| "is nearly full".to_owned()))?;
+        let problem = problem.or_else(|| is_full.then(|| "is nearly full".to_owned()));
+        let count = self.count();
+        let problem = problem.or_else(|| (count > 0).then(|| format!("has messages: {count}")))?;
         Some(format!(
             "The dead-letter queue of {} {problem}",
             self.action

@@ -5,8 +5,10 @@ mod blocking;
 use core::error::Error as _;
 use core::time::Duration;
 use std::io::{self, ErrorKind};
+use std::time::SystemTime;
 
 use broker_values::{SettingError, Tls};
+use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 use rustls::ClientConfig;
 
@@ -115,13 +117,39 @@ pub fn client_builder(tls: ClientConfig) -> ClientBuilder {
 ///
 /// No response arrived. The message omits the URL, which may contain a token.
 pub async fn exchange(request: RequestBuilder) -> Result<(StatusCode, String), String> {
+    let (status, body, _) = exchange_with_retry_after(request).await?;
+    Ok((status, body))
+}
+
+/// Like [`exchange`], and also returns how long a `Retry-After` header asks to wait.
+///
+/// # Errors
+///
+/// No response arrived.
+pub async fn exchange_with_retry_after(
+    request: RequestBuilder,
+) -> Result<(StatusCode, String, Option<Duration>), String> {
     let response = request.send().await;
     let mut response = response.map_err(|error| describe(&error.without_url()))?;
     let mut body = Vec::new();
     // The status counts even if the body is cut short.
     _ = read_body(&mut response, &mut body, BODY_BYTES_MAX).await;
     let body = String::from_utf8_lossy(&body);
-    Ok((response.status(), body.trim().to_owned()))
+    let wait = retry_after(response.headers());
+    Ok((response.status(), body.trim().to_owned(), wait))
+}
+
+/// The delay in a `Retry-After` header, unless it is invalid or over. A date is compared with the server's own clock.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok();
+    let date = |name: HeaderName| httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok();
+    let wait = match seconds {
+        Some(seconds) => Duration::from_secs(seconds),
+        None => date(RETRY_AFTER)?
+            .duration_since(date(DATE).unwrap_or_else(SystemTime::now))
+            .ok()?,
+    };
+    (!wait.is_zero()).then_some(wait)
 }
 
 /// Appends the response body to `body`, until that has `bytes_max` bytes.
@@ -151,4 +179,26 @@ pub fn is_closed(error: &reqwest::Error) -> bool {
         socket.is_some_and(|it| CLOSED.contains(&it.kind()))
             || protocol.is_some_and(|it| it.is_incomplete_message() || it.is_canceled())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_on_the_clock_of_the_server() {
+        let seconds = |value: &str| {
+            let headers = [
+                (RETRY_AFTER, value),
+                (DATE, "Sat, 01 Jan 2000 10:00:00 GMT"),
+            ];
+            let headers = headers.map(|(name, value)| (name, value.parse().unwrap()));
+            retry_after(&HeaderMap::from_iter(headers)).map(|it| it.as_secs())
+        };
+        assert_eq!(seconds("7"), Some(7));
+        assert_eq!(seconds("Sat, 01 Jan 2000 10:01:30 GMT"), Some(90));
+        for ignored in ["0", "-1", "soon", "", "Sat, 01 Jan 2000 09:00:00 GMT"] {
+            assert_eq!(seconds(ignored), None, "{ignored}");
+        }
+    }
 }

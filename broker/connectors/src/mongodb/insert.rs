@@ -1,5 +1,7 @@
 //! The `MongoDB` action: one document per message.
 
+use std::hash::{BuildHasher as _, RandomState};
+
 use async_trait::async_trait;
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::{Bson, DateTime, Document, RawDocumentBuf};
@@ -62,6 +64,18 @@ impl Settings for MongoDbParameters {
 pub(crate) struct MongoDbAction {
     collection: Templated,
     document: JsonTemplate,
+    /// A random number, from which generated IDs count.
+    first_id: u64,
+}
+
+impl MongoDbAction {
+    /// An `_id` that is the same in each attempt: the entry's time, and a number that its position makes unique.
+    fn generate_id(&self, entry: &Entry) -> ObjectId {
+        let mut bytes = [0; 12];
+        bytes[..4].copy_from_slice(&(entry.created_ms / 1000).to_be_bytes()[4..]);
+        bytes[4..].copy_from_slice(&self.first_id.wrapping_add(entry.position).to_be_bytes());
+        ObjectId::from_bytes(bytes)
+    }
 }
 
 /// A document and its collection.
@@ -91,6 +105,7 @@ impl Action for MongoDbAction {
         Ok(Self {
             collection,
             document: document.map_err(|error| Error::new("payload_template", error))?,
+            first_id: RandomState::new().hash_one(0_u8),
         })
     }
 
@@ -98,14 +113,14 @@ impl Action for MongoDbAction {
         Batching::new(1000, 2)
     }
 
-    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<Insert, String> {
+    fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Insert, String> {
         let collection = self.collection.text(output)?;
         check_name(&collection)?;
         let members = serde_json::from_str(&self.document.render(output)?);
         let mut document = document(members.map_err(|error| error.to_string())?);
         let has_generated_id = !document.contains_key("_id");
         if has_generated_id {
-            document.insert("_id", ObjectId::new());
+            document.insert("_id", self.generate_id(entry));
         }
         let document = RawDocumentBuf::try_from(document).map_err(|error| error.to_string())?;
         if document.as_bytes().len() > DOCUMENT_BYTES_MAX {
@@ -229,6 +244,16 @@ mod tests {
             &action::<MongoDbAction>(&settings, &parameters).unwrap(),
             fields,
         )
+    }
+
+    #[test]
+    fn each_attempt_has_the_same_generated_id() {
+        let settings = json!({"parameters": {"server": "127.0.0.1"}, "database": "d"});
+        let [one, other] =
+            [(); 2].map(|()| action::<MongoDbAction>(&settings, &json!({})).unwrap());
+        let document = |action: &MongoDbAction| render(action, &json!({"v": 1})).unwrap().document;
+        assert_eq!(document(&one), document(&one));
+        assert_ne!(document(&one), document(&other));
     }
 
     #[test]

@@ -1,14 +1,13 @@
 //! Runs an action: reads its buffer, and distributes the entries over lanes by their keys.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::{OwnedMutexGuard, mpsc};
+use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::backoff::{Backoff, within};
+use super::backoff::{Backoff, pause_max, within};
 use super::connector::ConnectionSlot;
 use super::detector::PoisonDetector;
 use super::lane::Lane;
@@ -16,9 +15,8 @@ use super::metrics::Counters;
 use super::unit::{Health, shortened};
 use super::window::Window;
 use super::{Status, lock};
-use crate::Host;
-use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, WINDOW_BYTES, WINDOW_ENTRIES};
 use crate::plan::{ActionPlan, Dispatch};
+use crate::{Buffer, Host};
 
 /// The shortest time between two log events about the failed entries of one action.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,7 +27,10 @@ pub(super) struct Producer {
     pub(super) slot: Arc<ConnectionSlot>,
     pub(super) host: Arc<dyn Host>,
     pub(super) counters: Arc<Counters>,
-    pub(super) window: Arc<Window>,
+    pub(super) window: Window,
+    lanes: Box<[Lane]>,
+    /// One permit per concurrent request. Without one, a sender waits for its turn.
+    requests: Semaphore,
     /// The result of the action's own health check.
     health: Health,
     problems: Mutex<Problems>,
@@ -41,8 +42,8 @@ pub(super) struct Producer {
 /// What currently goes wrong in an action.
 #[derive(Default)]
 struct Problems {
-    /// Why each lane retries; `None` is the reader of the buffer.
-    retrying: BTreeMap<Option<usize>, String>,
+    /// Why the buffer cannot be read.
+    buffer_error: Option<String>,
     logged: Option<Instant>,
     last_failure: String,
 }
@@ -53,16 +54,20 @@ impl Producer {
         slot: Arc<ConnectionSlot>,
         host: &Arc<dyn Host>,
         counters: Arc<Counters>,
-        window: Arc<Window>,
+        buffer: Arc<dyn Buffer>,
     ) -> Self {
         let options = plan.options;
         let detector = PoisonDetector::new(options.hold_after_rejections, options.reject_after.0);
         Self {
+            window: Window::new(buffer, plan.batching),
+            lanes: (0..plan.batching.inflight)
+                .map(|_| Lane::new(&plan))
+                .collect(),
+            requests: Semaphore::new(plan.batching.inflight),
             plan,
             slot,
             host: Arc::clone(host),
             counters,
-            window,
             health: Health::default(),
             problems: Mutex::default(),
             detector: Mutex::new(detector),
@@ -85,43 +90,52 @@ impl Producer {
     async fn run_lanes(self: &Arc<Self>, run_guard: &Arc<OwnedMutexGuard<()>>) {
         let revoked = self.window.revoked();
         let mut tasks = JoinSet::new();
-        let lanes = (0..self.plan.batching.inflight).map(|index| {
-            // The window bounds these queues.
-            let (sender, queue) = mpsc::unbounded_channel();
-            let (lane, run_guard) = (
-                Lane::new(Arc::clone(self), index, queue),
-                Arc::clone(run_guard),
-            );
+        for index in 0..self.lanes.len() {
+            let (producer, run_guard) = (Arc::clone(self), Arc::clone(run_guard));
             tasks.spawn(async move {
                 let _run_guard = run_guard;
-                lane.run().await;
+                producer.lanes[index].run(&producer).await;
             });
-            sender
-        });
-        let lanes: Vec<_> = lanes.collect();
+        }
         tokio::select! {
-            () = self.distribute(&lanes) => {}
+            () = self.distribute() => {}
             () = revoked => {}
         }
         tasks.shutdown().await;
-        lock(&self.problems).retrying.clear();
+        for lane in &self.lanes {
+            lane.reset(&self.plan);
+        }
+        self.window.reset();
+        self.set_buffer_error(None);
     }
 
-    /// The action's own status, given that its connector is connected.
+    /// Waits until another request may be sent, or with `is_alone` until no other is in flight.
+    pub(super) async fn request_permit(&self, is_alone: bool) -> SemaphorePermit<'_> {
+        let all = u32::try_from(self.lanes.len()).expect("`inflight_window` is validated");
+        let permit = self
+            .requests
+            .acquire_many(if is_alone { all } else { 1 })
+            .await;
+        permit.expect("the semaphore is never closed")
+    }
+
+    /// The action's own status, given that its connector is connected. Retries count only while nothing succeeds.
     pub(super) fn status(&self) -> (Status, String) {
-        match lock(&self.problems).retrying.values().next() {
-            Some(reason) => (Status::Disconnected, reason.clone()),
+        let (period, now) = (pause_max(self.plan.header.health), self.started.elapsed());
+        let is_delivering = lock(&self.detector).has_confirmed_within(period, now);
+        let mut problem = lock(&self.problems).buffer_error.clone();
+        if problem.is_none() && !is_delivering {
+            problem = self.lanes.iter().find_map(Lane::problem);
+        }
+        match problem {
+            Some(reason) => (Status::Disconnected, shortened(&reason)),
             None => self.health.current(),
         }
     }
 
-    /// Records why `lane` retries, or that it no longer does.
-    pub(super) fn set_retrying(&self, lane: Option<usize>, reason: Option<&str>) {
-        let retrying = &mut lock(&self.problems).retrying;
-        match reason {
-            Some(reason) => retrying.insert(lane, shortened(reason)),
-            None => retrying.remove(&lane),
-        };
+    /// Records why the buffer cannot be read, or that it can.
+    pub(super) fn set_buffer_error(&self, reason: Option<&str>) {
+        lock(&self.problems).buffer_error = reason.map(str::to_owned);
     }
 
     /// The reason for the most recent failure of an entry.
@@ -141,38 +155,35 @@ impl Producer {
         }
     }
 
-    async fn distribute(&self, lanes: &[mpsc::UnboundedSender<crate::Entry>]) {
-        let batching = self.plan.batching;
-        // Batches that wait must be able to fill, while one more is being sent.
-        let waiting = if batching.time.is_zero() {
-            0
-        } else {
-            batching.inflight + 1
-        };
-        let entries = (batching.size * waiting).clamp(WINDOW_ENTRIES, 2 * BATCH_ENTRIES_MAX);
-        let bytes = (batching.bytes * waiting).clamp(WINDOW_BYTES, 2 * BATCH_BYTES_MAX);
-        let mut reader = self.window.reader(entries, bytes);
+    async fn distribute(&self) {
+        let mut by_lane: Vec<_> = self.lanes.iter().map(|_| Vec::new()).collect();
         let mut backoff = Backoff::new(self.plan.header.health);
-        let mut round_robin = 0;
+        let (mut from, mut round_robin) = (0, 0);
         loop {
             // During an outage, following each commit would only take CPU time from the shards.
             if self.plan.options.request_ttl.0.is_none() {
                 self.slot.connection().await;
             }
-            let result = reader.read().await;
-            self.set_retrying(None, result.as_ref().err().map(String::as_str));
-            let Ok(entries) = result else {
+            let result = self.window.read(from).await;
+            self.set_buffer_error(result.as_ref().err().map(String::as_str));
+            let Ok(messages) = result else {
                 backoff.pause().await;
                 continue;
             };
-            for entry in entries {
+            for message in messages {
+                from = message.position + 1;
                 round_robin += 1;
                 let key = match self.plan.options.dispatch_strategy {
-                    Dispatch::PerClientid => entry.key,
+                    Dispatch::PerClientid => message.key,
                     Dispatch::Random => round_robin,
                 };
-                let index = usize::try_from(key % lanes.len() as u64).unwrap_or_default();
-                _ = lanes[index].send(entry);
+                let index = usize::try_from(key % by_lane.len() as u64).unwrap_or_default();
+                by_lane[index].push(message);
+            }
+            for (lane, messages) in self.lanes.iter().zip(&mut by_lane) {
+                if !messages.is_empty() {
+                    lane.extend(core::mem::take(messages));
+                }
             }
             tokio::task::yield_now().await;
         }

@@ -1,17 +1,17 @@
 //! Keeps a connector connected, and shares its connection.
 
 use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::Status;
 use super::backoff::{Backoff, within};
 use super::unit::Health;
+use super::{Status, lock};
 use crate::contract::{Identity, SourceSettings};
 use crate::kind::AnyConnection;
-use crate::limits::{PAUSE_FIRST, PAUSE_MAX};
+use crate::limits::{PAUSE_FIRST, PAUSE_MAX, UNSTABLE_PERIOD};
 use crate::plan::{ConnectorPlan, Plan};
 
 /// A running connector, as its actions and sources see it.
@@ -22,6 +22,8 @@ pub(super) struct ConnectionSlot {
     connection: watch::Sender<Option<AnyConnection>>,
     check_requested: Notify,
     failed_connects: AtomicU64,
+    /// When the connection was last lost, unless connecting has failed since.
+    lost_at: Mutex<Option<Instant>>,
 }
 
 impl ConnectionSlot {
@@ -33,6 +35,7 @@ impl ConnectionSlot {
             connection: watch::Sender::new(None),
             check_requested: Notify::new(),
             failed_connects: AtomicU64::new(0),
+            lost_at: Mutex::default(),
         }
     }
 
@@ -75,6 +78,23 @@ impl ConnectionSlot {
         self.check_requested.notify_one();
     }
 
+    /// Whether the target has recently closed a connection although it is up. A message may be the cause.
+    pub(super) fn is_unstable(&self) -> bool {
+        lock(&self.lost_at).is_some_and(|at| at.elapsed() < UNSTABLE_PERIOD)
+    }
+
+    /// Asks for a health check. On an unstable connection it waits for the result, so that the next request does not fail too.
+    pub(super) async fn check_after_failure(&self, connection: &AnyConnection) {
+        self.request_check();
+        if self.is_unstable()
+            && within(PAUSE_MAX, self.plan.connector.health(connection))
+                .await
+                .is_err()
+        {
+            _ = timeout(PAUSE_MAX, self.lost(connection)).await;
+        }
+    }
+
     pub(super) async fn run(self: Arc<Self>, identity: Identity) {
         let options = self.plan.header.health;
         let mut backoff = Backoff::new(options);
@@ -88,6 +108,7 @@ impl ConnectionSlot {
                     self.connection.send_replace(Some(Arc::clone(&connection)));
                     let reason = self.watch(&connection).await;
                     self.connection.send_replace(None);
+                    *lock(&self.lost_at) = Some(Instant::now());
                     if since.elapsed() > PAUSE_MAX {
                         backoff = Backoff::new(options);
                     }
@@ -95,6 +116,7 @@ impl ConnectionSlot {
                 }
                 Err(reason) => {
                     self.failed_connects.fetch_add(1, Relaxed);
+                    *lock(&self.lost_at) = None;
                     reason
                 }
             };

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use crate::limits::{EVIDENCE_LIFETIME, LONE_REJECTION_WAIT, STRIKES};
+use crate::limits::{FLAKINESS_LIFETIME, LONE_REJECTION_WAIT, STRIKES};
 
 /// The recent history of an action's requests. Times are relative to the start of the action.
 #[derive(Debug, Default)]
@@ -16,10 +16,12 @@ pub(super) struct PoisonDetector {
     requests: u64,
     /// The latest request of which the target confirmed a message.
     confirmed: u64,
+    confirmed_at: Option<Duration>,
     /// Different messages that the target rejected since it last confirmed one.
     rejections: u32,
-    /// The kind of retried error that a message was last found to cause, and when.
-    known_error: Option<(String, Duration)>,
+    /// Different clients that got a `Retry-After` since then.
+    throttled_clients: usize,
+    throttled_until: Duration,
     /// The most strikes after which a message succeeded after all, and when.
     flakiness: (u32, Duration),
 }
@@ -27,20 +29,20 @@ pub(super) struct PoisonDetector {
 /// A request, with what was known when it was sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SentRequest {
-    pub(super) number: u64,
+    number: u64,
     confirmed: u64,
 }
 
-/// The failures of one message that was sent alone, or got an answer of its own.
+/// The failures of one message that was sent alone.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FailureHistory {
-    since: Duration,
-    strikes: u32,
+    pub(super) since: Duration,
+    pub(super) strikes: u32,
     /// The latest request when it last failed.
-    pub(super) failed_at: u64,
+    failed_at: u64,
+    /// Whether its last failure was a strike.
+    pub(super) is_strike: bool,
     pub(super) is_rejected: bool,
-    /// Whether later messages may be sent before it, to find out whether they succeed.
-    pub(super) allows_probes: bool,
 }
 
 impl PoisonDetector {
@@ -65,52 +67,63 @@ impl PoisonDetector {
     /// Records that the target confirmed a message, which may have failed before.
     pub(super) fn confirm(
         &mut self,
-        sent_request: SentRequest,
+        sent: SentRequest,
         history: Option<FailureHistory>,
         now: Duration,
     ) {
-        self.confirmed = self.confirmed.max(sent_request.number);
-        self.rejections = 0;
+        (self.confirmed, self.confirmed_at) = (self.confirmed.max(sent.number), Some(now));
+        (self.rejections, self.throttled_clients) = (0, 0);
         if let Some(history) = history.filter(|it| it.strikes >= self.flakiness(now)) {
             self.flakiness = (history.strikes, now);
         }
     }
 
-    /// Records that a message has failed with `answer`. `None`: the message is the cause.
+    /// Records that a message has failed alone.
     pub(super) fn fail(
         &mut self,
-        (sent_request, before): (SentRequest, Option<FailureHistory>),
-        (answer, is_rejected): (&str, bool),
+        sent: SentRequest,
+        before: Option<FailureHistory>,
+        is_rejected: bool,
         now: Duration,
-    ) -> Option<FailureHistory> {
-        let is_strike = before.is_some_and(|it| sent_request.confirmed > it.failed_at);
-        let mut history = FailureHistory {
+    ) -> FailureHistory {
+        // Errors that were retried are no evidence for a rejection.
+        let before = before.filter(|it| it.is_rejected || !is_rejected);
+        if is_rejected && before.is_none() {
+            self.rejections = self.rejections.saturating_add(1);
+        }
+        let is_strike = before.is_some_and(|it| sent.confirmed > it.failed_at);
+        FailureHistory {
             since: before.map_or(now, |it| it.since),
-            strikes: before.map_or(0, |it| it.strikes) + u32::from(is_strike),
+            strikes: before.map_or(0, |it| it.strikes.saturating_add(is_strike.into())),
             failed_at: self.requests,
+            is_strike,
             is_rejected,
-            allows_probes: true,
-        };
-        if is_rejected {
-            if !before.is_some_and(|it| it.is_rejected) {
-                self.rejections = self.rejections.saturating_add(1);
-                return (self.hold_after > 0).then_some(history);
-            }
-            let has_timed_out = self.evidence_wait(history, now) == Some(Duration::ZERO);
-            return (!is_strike && !has_timed_out).then_some(history);
         }
-        let known_error = self.known_error.as_ref();
-        let is_known_error =
-            known_error.is_some_and(|it| it.0 == kind(answer) && now < it.1 + EVIDENCE_LIFETIME);
-        let is_overdue = |wait| is_known_error || now >= history.since + wait;
-        history.allows_probes = self.reject_after.is_some_and(is_overdue);
+    }
+
+    /// Whether a message that has just failed is the cause. `follows_poison`: an earlier one of its client was.
+    pub(super) fn is_poison(
+        &self,
+        history: FailureHistory,
+        follows_poison: bool,
+        now: Duration,
+    ) -> bool {
+        if history.is_rejected {
+            let is_lone = !self.holds_backlog() && now >= history.since + LONE_REJECTION_WAIT;
+            return self.trusts_rejections() || history.is_strike || is_lone;
+        }
         // A target that fails at random, or limits the rate, gives strikes to any message.
-        let needed = 2 * self.flakiness(now) + if is_known_error { 1 } else { STRIKES };
-        if is_strike && history.allows_probes && history.strikes >= needed {
-            self.known_error = Some((kind(answer).to_owned(), now));
-            return None;
-        }
-        Some(history)
+        let strikes = history
+            .strikes
+            .saturating_sub(self.flakiness(now).saturating_mul(2));
+        let is_proven = follows_poison && strikes > 0 || history.is_strike && strikes >= STRIKES;
+        is_proven && self.is_suspect(history, now)
+    }
+
+    /// Whether a message was rejected, or has failed for `reject_after`. Later ones may then overtake it.
+    pub(super) fn is_suspect(&self, history: FailureHistory, now: Duration) -> bool {
+        let age = now.saturating_sub(history.since);
+        history.is_rejected || self.reject_after.is_some_and(|wait| age >= wait)
     }
 
     /// Whether another failure of this message would be a strike.
@@ -118,25 +131,36 @@ impl PoisonDetector {
         self.confirmed > history.failed_at
     }
 
-    /// Whether the target rejects everything, so that the backlog is held.
-    pub(super) const fn holds_backlog(&self) -> bool {
-        self.rejections >= self.hold_after
+    /// Whether every rejection is final.
+    pub(super) const fn trusts_rejections(&self) -> bool {
+        self.hold_after == 0
     }
 
-    /// How much longer a rejected message waits for evidence; `None` if there is no limit.
-    pub(super) fn evidence_wait(&self, history: FailureHistory, now: Duration) -> Option<Duration> {
-        let left = (history.since + LONE_REJECTION_WAIT).saturating_sub(now);
-        (history.is_rejected && !self.holds_backlog()).then_some(left)
+    /// Whether the target rejects everything, so that the backlog is held.
+    pub(super) const fn holds_backlog(&self) -> bool {
+        !self.trusts_rejections() && self.rejections >= self.hold_after
+    }
+
+    /// Whether the target has confirmed a message within `period`.
+    pub(super) fn has_confirmed_within(&self, period: Duration, now: Duration) -> bool {
+        self.confirmed_at.is_some_and(|at| now < at + period)
+    }
+
+    /// Records a `Retry-After` for further clients. One client's may be its own quota; the second in a row stops all.
+    pub(super) fn throttle(&mut self, clients: usize, until: Duration) {
+        self.throttled_clients += clients;
+        if self.throttled_clients > 1 {
+            self.throttled_until = self.throttled_until.max(until);
+        }
+    }
+
+    /// No request is sent before this time.
+    pub(super) const fn throttled_until(&self) -> Duration {
+        self.throttled_until
     }
 
     fn flakiness(&self, now: Duration) -> u32 {
         let (strikes, at) = self.flakiness;
-        strikes * u32::from(now < at + EVIDENCE_LIFETIME)
+        strikes * u32::from(now < at + FLAKINESS_LIFETIME)
     }
-}
-
-/// The first two words of an error, such as `HTTP 500`. The rest often quotes the message.
-fn kind(answer: &str) -> &str {
-    let end = answer.match_indices(' ').nth(1);
-    end.map_or(answer, |(at, _)| &answer[..at])
 }

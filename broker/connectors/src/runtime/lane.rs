@@ -1,308 +1,299 @@
-//! A lane sends one batch at a time, which keeps the entries of each key in order.
-//!
-//! Its [`Schedule`] makes the decisions.
+//! A lane sends the messages of some clients, each client's in one request at a time. Its [`Schedule`] makes the decisions.
 
 use core::cell::RefCell;
-use core::ops::Range;
+use core::mem::{replace, take};
 use core::time::Duration;
-use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
+use std::sync::Mutex;
 use std::time::SystemTime;
 
 use shard_rules::{Environment, Scratch};
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use super::action::Producer;
 use super::backoff::{pause_max, timed_out};
-use super::detector::SentRequest;
 use super::lock;
 use super::metrics::Counters;
-use super::schedule::{Schedule, Step, Verdict};
+use super::schedule::{Request, Schedule, Sender, Step, Verdict};
+use super::window::Message;
 use crate::contract::Failure;
 use crate::kind::{AnyConnection, AnyItems};
+use crate::plan::ActionPlan;
 use crate::{Entry, Rejection};
+
+/// Bytes of consecutive poison messages that share one write to the dead-letter queue.
+const REJECTED_BYTES: usize = 16 << 10;
 
 thread_local! {
     /// Templates use no randomness, so the seed does not matter.
     static SCRATCH: RefCell<Scratch> = RefCell::new(Scratch::new([1; 32]));
 }
 
+/// What the two senders of a lane share.
 pub(super) struct Lane {
-    producer: Arc<Producer>,
-    index: usize,
-    queue: UnboundedReceiver<Entry>,
-    /// An entry from the queue that begins the next batch.
-    held: Option<Entry>,
-    schedule: Schedule,
-    /// From the oldest batch with an unfinished entry on. The window bounds them.
-    batches: VecDeque<Batch>,
-    /// The connection of the last step, and how often connecting had failed by then.
-    connection: Option<(Weak<dyn core::any::Any + Send + Sync>, u64)>,
-    is_retrying: bool,
-}
-
-/// Rendered entries.
-struct Batch {
-    /// The schedule's number of the first entry.
-    first: usize,
-    entries: Vec<Entry>,
-    /// One item per entry.
-    items: Box<AnyItems>,
-    retried: Vec<bool>,
-}
-
-impl Batch {
-    /// The indexes of the entries with these numbers.
-    const fn indexes(&self, numbers: &Range<usize>) -> Range<usize> {
-        numbers.start - self.first..numbers.end - self.first
-    }
-
-    const fn end(&self) -> usize {
-        self.first + self.entries.len()
-    }
-
-    fn count_retried(&self, indexes: Range<usize>) -> u64 {
-        self.retried[indexes].iter().filter(|&&it| it).count() as u64
-    }
+    schedule: Mutex<Schedule>,
+    /// Indexed by [`Sender`].
+    changed: [Notify; 2],
 }
 
 impl Lane {
-    pub(super) fn new(
-        producer: Arc<Producer>,
-        index: usize,
-        queue: UnboundedReceiver<Entry>,
-    ) -> Self {
-        let plan = &producer.plan;
+    pub(super) fn new(plan: &ActionPlan) -> Self {
         Self {
-            schedule: Schedule::new(plan.batching.size, pause_max(plan.header.health)),
+            schedule: Mutex::new(empty_schedule(plan)),
+            changed: Default::default(),
+        }
+    }
+
+    /// Drops all messages. It must not be running.
+    pub(super) fn reset(&self, plan: &ActionPlan) {
+        *lock(&self.schedule) = empty_schedule(plan);
+    }
+
+    pub(super) fn extend(&self, messages: Vec<Message>) {
+        let mut schedule = lock(&self.schedule);
+        for message in messages {
+            schedule.push(message);
+        }
+        self.changed[Sender::Regular as usize].notify_one();
+    }
+
+    /// The last error, while messages wait for a retry.
+    pub(super) fn problem(&self) -> Option<String> {
+        lock(&self.schedule).problem().map(str::to_owned)
+    }
+
+    /// Runs until it is aborted.
+    pub(super) async fn run(&self, producer: &Producer) {
+        let driver = |sender| Driver {
             producer,
-            index,
-            queue,
-            held: None,
-            batches: VecDeque::new(),
-            connection: None,
-            is_retrying: false,
-        }
-    }
-
-    pub(super) async fn run(mut self) {
-        loop {
-            let Some(head) = self.schedule.head() else {
-                self.batches.clear();
-                self.set_retrying(None);
-                if self.take(self.producer.plan.batching.time).await.is_none() {
-                    return;
-                }
-                continue;
-            };
-            while self.batches[0].end() <= head.start {
-                self.batches.pop_front();
-            }
-            let batch = &self.batches[0];
-            let Range { start, end } = batch.indexes(&head);
-            let entries = &batch.entries[start..end];
-            let expired = entries.iter().take_while(|it| self.time_left(it).is_zero());
-            let expired = expired.count();
-            if expired > 0 {
-                let retried = batch.count_retried(start..start + expired);
-                self.producer.expire(&entries[..expired], retried).await;
-                self.schedule.expire(expired);
-                continue;
-            }
-            let time_left = self.time_left(&entries[0]);
-            let connection = timeout(time_left, self.producer.slot.connection()).await;
-            if let Ok(connection) = connection {
-                self.step(connection).await;
-            }
-        }
-    }
-
-    async fn step(&mut self, connection: AnyConnection) {
-        let current = (
-            Arc::downgrade(&connection),
-            self.producer.slot.failed_connects(),
-        );
-        match self.connection.replace(current.clone()) {
-            Some((_, failed)) if failed != current.1 => self.schedule.outage(),
-            Some((previous, _)) if !previous.ptr_eq(&current.0) => self.schedule.reconnected(),
-            Some(_) | None => {}
-        }
-        let has_more = self.held.is_some() || !self.queue.is_empty();
-        let now = self.producer.started.elapsed();
-        let step = self
-            .schedule
-            .next(has_more, &lock(&self.producer.detector), now);
-        match step {
-            Step::Send(numbers) => self.send(connection, numbers).await,
-            Step::ProbeAhead => self.probe_ahead(&connection).await,
-            Step::Take => _ = self.take(Duration::ZERO).await,
-            Step::Await(time) => {
-                drop(connection);
-                self.held = timeout(time, self.queue.recv()).await.ok().flatten();
-            }
-            Step::Pause(time, reason) => {
-                drop(connection);
-                self.set_retrying(Some(&reason));
-                sleep(time).await;
-            }
-        }
-    }
-
-    /// Takes a batch from the queue, which may wait `time` to fill. `None` if the queue is closed.
-    async fn take(&mut self, time: Duration) -> Option<()> {
-        let (size, bytes_max) = (
-            self.schedule.batch_size(),
-            self.producer.plan.batching.bytes,
-        );
-        let first = match self.held.take() {
-            Some(entry) => entry,
-            None => self.queue.recv().await?,
+            lane: self,
+            sender,
+            failed_connects: producer.slot.failed_connects(),
+            rejected: Rejected::default(),
         };
-        let deadline = Instant::now() + time;
-        let mut bytes = first.output.len();
-        let mut entries = vec![first];
-        while entries.len() < size && bytes < bytes_max {
-            let next = match self.queue.try_recv() {
-                Ok(entry) => Some(entry),
-                Err(_) if time.is_zero() => None,
-                Err(_) => timeout_at(deadline, self.queue.recv()).await.ok().flatten(),
-            };
-            let Some(entry) = next else { break };
-            bytes += entry.output.len();
-            if bytes > bytes_max {
-                self.held = Some(entry);
-            } else {
-                entries.push(entry);
+        tokio::join!(
+            driver(Sender::Regular).run(),
+            driver(Sender::Deferred).run()
+        );
+    }
+}
+
+fn empty_schedule(plan: &ActionPlan) -> Schedule {
+    Schedule::new(plan.batching, pause_max(plan.header.health))
+}
+
+/// Does the I/O of one sender.
+struct Driver<'a> {
+    producer: &'a Producer,
+    lane: &'a Lane,
+    sender: Sender,
+    /// How often connecting had failed before the last request.
+    failed_connects: u64,
+    rejected: Rejected,
+}
+
+/// Entries that have failed for good, and are not yet passed on.
+#[derive(Default)]
+struct Rejected {
+    rejections: Vec<Rejection>,
+    bytes: usize,
+    retried: u64,
+}
+
+impl Rejected {
+    fn push(&mut self, entry: Entry, reason: String, is_retried: bool) {
+        self.bytes += entry.output.len() + reason.len();
+        self.retried += u64::from(is_retried);
+        self.rejections.push(Rejection { entry, reason });
+    }
+}
+
+impl Driver<'_> {
+    async fn run(mut self) {
+        let producer = self.producer;
+        loop {
+            let step = lock(&self.lane.schedule).next(
+                self.sender,
+                &lock(&producer.detector),
+                producer.started.elapsed(),
+            );
+            let is_repeat = matches!(&step, Step::Send(request) if request.is_repeat());
+            if !is_repeat || self.rejected.bytes >= REJECTED_BYTES {
+                self.pass_on_rejected().await;
+            }
+            producer.window.wake_reader();
+            match step {
+                Step::Send(request) => self.serve(request).await,
+                Step::Wait(until) => {
+                    let changed = self.lane.changed[self.sender as usize].notified();
+                    match until.map(|it| it.saturating_sub(producer.started.elapsed())) {
+                        Some(time) => _ = timeout(time, changed).await,
+                        None => changed.await,
+                    }
+                }
             }
         }
-        let (batch, failed) = self.render(entries);
-        self.producer.reject(failed, 0).await;
-        if !batch.entries.is_empty() {
-            self.schedule.push(batch.first..batch.end());
-            self.batches.push_back(batch);
-        }
-        Some(())
     }
 
-    /// The next batch, and the entries that could not be rendered.
-    fn render(&self, mut entries: Vec<Entry>) -> (Batch, Vec<Rejection>) {
+    /// Sends a request, or gives it back to the schedule.
+    async fn serve(&mut self, mut request: Request) {
+        let (producer, sender) = (self.producer, self.sender);
+        let mut entries = self.load(&mut request).await;
+        let time_left = self.expire(&mut request, &mut entries).await;
+        let items = self.render(&mut request, &mut entries);
+        // A message that may close the connection is sent while no other is, so that no other is blamed.
+        let is_alone = request.is_repeat() && producer.slot.is_unstable();
+        let ready = async {
+            let permit = producer.request_permit(is_alone).await;
+            (permit, producer.slot.connection().await)
+        };
+        if !entries.is_empty()
+            && let Ok((_permit, connection)) = timeout(time_left, ready).await
+        {
+            let failed_connects = producer.slot.failed_connects();
+            if replace(&mut self.failed_connects, failed_connects) == failed_connects {
+                return self.send(&connection, request, entries, &*items).await;
+            }
+            self.update(|schedule, now| {
+                schedule.put_back(request, now);
+                schedule.outage(sender, now);
+            });
+        } else {
+            self.update(|schedule, now| schedule.put_back(request, now));
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn load(&self, request: &mut Request) -> Vec<Entry> {
+        let (producer, mut has_failed) = (self.producer, false);
+        loop {
+            let result = producer.window.load(request.messages()).await;
+            if replace(&mut has_failed, true) || result.is_err() {
+                producer.set_buffer_error(result.as_ref().err().map(String::as_str));
+            }
+            match result {
+                Ok(entries) => return entries,
+                Err(_) => sleep(pause_max(producer.plan.header.health)).await,
+            }
+        }
+    }
+
+    /// Finishes the entries that are older than `request_ttl`, and returns the time until the next one is.
+    async fn expire(&self, request: &mut Request, entries: &mut Vec<Entry>) -> Duration {
+        let Some(lifetime) = self.producer.plan.options.request_ttl.0 else {
+            return Duration::MAX;
+        };
+        let now = now_ms();
+        let time_left = |entry: &Entry| {
+            lifetime.saturating_sub(Duration::from_millis(now.saturating_sub(entry.created_ms)))
+        };
+        let (mut expired, mut retried) = (Vec::new(), 0);
+        retain(request, entries, |message, entry| {
+            let is_expired = time_left(entry).is_zero();
+            expired.extend(is_expired.then(|| entry.clone()));
+            retried += u64::from(is_expired && message.is_retried);
+            !is_expired
+        });
+        if !expired.is_empty() {
+            self.producer.expire(&expired, retried).await;
+        }
+        entries.iter().map(time_left).min().unwrap_or_default()
+    }
+
+    /// One item per entry. Entries that cannot be rendered are rejected.
+    fn render(&mut self, request: &mut Request, entries: &mut Vec<Entry>) -> Box<AnyItems> {
         let action = &self.producer.plan.action;
-        let (mut items, mut failed) = (action.no_items(), Vec::new());
+        let mut items = action.no_items();
         SCRATCH.with_borrow_mut(|scratch| {
             let environment = Environment::default();
-            entries.retain(|entry| {
+            retain(request, entries, |message, entry| {
                 let output = scratch.restore(&entry.output, &environment);
                 let output = output.map_err(|error| error.to_string());
                 let pushed = output.and_then(|output| action.push(&mut *items, &output, entry));
                 let Err(reason) = pushed else { return true };
-                let entry = entry.clone();
-                failed.push(Rejection { entry, reason });
+                self.rejected
+                    .push(entry.clone(), reason, message.is_retried);
                 false
             });
         });
-        let batch = Batch {
-            first: self.batches.back().map_or(0, Batch::end),
-            retried: vec![false; entries.len()],
-            entries,
-            items,
-        };
-        (batch, failed)
+        items
     }
 
-    async fn send(&mut self, connection: AnyConnection, numbers: Range<usize>) {
-        let at = self.batches.partition_point(|it| it.end() <= numbers.start);
-        let (sent_request, result) = {
-            let _inflight = Inflight::new(&self.producer.counters, numbers.len());
-            let batch = &self.batches[at];
-            self.request(&connection, batch, batch.indexes(&numbers))
-                .await
+    async fn send(
+        &mut self,
+        connection: &AnyConnection,
+        mut request: Request,
+        entries: Vec<Entry>,
+        items: &AnyItems,
+    ) {
+        let (producer, options) = (self.producer, &self.producer.plan.options);
+        let limit = options.request_timeout.0;
+        let limit = limit.min(options.request_ttl.0.unwrap_or(limit));
+        let sent = lock(&producer.detector).begin();
+        let result = {
+            let _inflight = Inflight::new(&producer.counters, entries.len());
+            timeout(limit, producer.plan.action.request(connection, items)).await
         };
-        drop(connection);
-        let (producer, batch) = (&*self.producer, &mut self.batches[at]);
-        let (sent, now) = ((numbers, sent_request), producer.started.elapsed());
-        let verdicts = self
-            .schedule
-            .settle(sent, result, &mut lock(&producer.detector), now);
-        let (mut rejections, mut rejected_retried, mut is_confirmed) = (Vec::new(), 0, false);
-        for (numbers, verdict) in verdicts {
-            let indexes = batch.indexes(&numbers);
-            let retried = batch.count_retried(indexes.clone());
-            let entries = &batch.entries[indexes.clone()];
+        let result = result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))));
+        let is_transient = result.as_ref().is_err_and(Failure::is_transient);
+        let retried: Vec<_> = request.messages().iter().map(|it| it.is_retried).collect();
+        let verdicts = self.update(|schedule, now| {
+            schedule.settle((request, sent), result, &mut lock(&producer.detector), now)
+        });
+        let (mut confirmed, mut confirmed_retried) = (Vec::with_capacity(entries.len()), 0);
+        for ((entry, is_retried), verdict) in entries.into_iter().zip(retried).zip(verdicts) {
             match verdict {
                 Verdict::Confirmed => {
-                    producer.confirm(entries, retried);
-                    is_confirmed = true;
+                    confirmed.push(entry);
+                    confirmed_retried += u64::from(is_retried);
                 }
-                Verdict::Rejected(reason) => {
-                    let entry = entries[0].clone();
-                    rejections.push(Rejection { entry, reason });
-                    rejected_retried += retried;
-                }
-                Verdict::Retried => {
-                    let first = entries.len() as u64 - retried;
-                    producer.counters.update(|it| it.retried += first);
-                    batch.retried[indexes].fill(true);
-                    producer.slot.request_check();
-                }
+                Verdict::Rejected(reason) => self.rejected.push(entry, reason, is_retried),
+                Verdict::Retried if !is_retried => producer.counters.update(|it| it.retried += 1),
+                Verdict::Retried | Verdict::Undecided => {}
             }
         }
-        let has_progress = is_confirmed || !rejections.is_empty();
-        producer.reject(rejections, rejected_retried).await;
-        if has_progress {
-            self.set_retrying(None);
+        if !confirmed.is_empty() {
+            producer.confirm(&confirmed, confirmed_retried);
+        }
+        if is_transient {
+            producer.slot.check_after_failure(connection).await;
         }
     }
 
-    /// Sends an entry from beyond the window, only to see whether the target takes it.
-    async fn probe_ahead(&mut self, connection: &AnyConnection) {
-        let interval = pause_max(self.producer.plan.header.health);
-        let entry = self.producer.window.probe_ahead(interval).await;
-        let (batch, _) = self.render(entry.into_iter().collect());
-        if batch.entries.is_empty() {
-            return;
-        }
-        let (sent_request, result) = self.request(connection, &batch, 0..1).await;
-        if result.is_ok() || result == Err(Failure::Each(vec![Ok(())])) {
-            lock(&self.producer.detector).confirm(
-                sent_request,
-                None,
-                self.producer.started.elapsed(),
-            );
-            self.schedule.probe_succeeded();
-        }
+    async fn pass_on_rejected(&mut self) {
+        let Rejected {
+            rejections,
+            retried,
+            ..
+        } = take(&mut self.rejected);
+        self.producer.reject(rejections, retried).await;
     }
 
-    async fn request(
-        &self,
-        connection: &AnyConnection,
-        batch: &Batch,
-        indexes: Range<usize>,
-    ) -> (SentRequest, Result<(), Failure>) {
-        let plan = &self.producer.plan;
-        let limit = plan.options.request_timeout.0;
-        let limit = limit.min(plan.options.request_ttl.0.unwrap_or(limit));
-        let sent_request = lock(&self.producer.detector).begin();
-        let request = plan.action.request(connection, &*batch.items, indexes);
-        let result = timeout(limit, request).await;
-        let result = result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))));
-        (sent_request, result)
-    }
-
-    fn set_retrying(&mut self, reason: Option<&str>) {
-        if core::mem::replace(&mut self.is_retrying, reason.is_some()) || reason.is_some() {
-            self.producer.set_retrying(Some(self.index), reason);
+    /// Changes the schedule, and wakes the other sender if that may have got work.
+    fn update<T>(&self, change: impl FnOnce(&mut Schedule, Duration) -> T) -> T {
+        let mut schedule = lock(&self.lane.schedule);
+        let result = change(&mut schedule, self.producer.started.elapsed());
+        if self.sender == Sender::Deferred {
+            self.lane.changed[Sender::Regular as usize].notify_one();
+        } else if schedule.has_deferred() {
+            self.lane.changed[Sender::Deferred as usize].notify_one();
         }
+        result
     }
+}
 
-    /// The time until `entry` expires.
-    fn time_left(&self, entry: &Entry) -> Duration {
-        let lifetime = self.producer.plan.options.request_ttl.0;
-        lifetime.map_or(Duration::MAX, |lifetime| {
-            let age = now_ms().saturating_sub(entry.created_ms);
-            lifetime.saturating_sub(Duration::from_millis(age))
-        })
-    }
+/// Keeps the messages of `request`, and their `entries`, for which `keep` is true.
+fn retain(
+    request: &mut Request,
+    entries: &mut Vec<Entry>,
+    mut keep: impl FnMut(&Message, &Entry) -> bool,
+) {
+    let mut all = take(entries).into_iter();
+    entries.reserve(all.len());
+    request.messages().retain(|message| {
+        let kept = all.next().filter(|entry| keep(message, entry));
+        kept.map(|entry| entries.push(entry)).is_some()
+    });
 }
 
 /// Counts entries as in flight until it is dropped.

@@ -1,344 +1,397 @@
 //! Decides what a lane sends next. It reads no clock and does no I/O.
 //!
-//! A batch that fails is halved. While the oldest message fails alone, later ones are sent one by
-//! one as *probes*, to give the [`PoisonDetector`] its evidence. If they fail too, everything stays queued.
+//! A batch that fails is halved. When a message fails alone, all messages of its client are *deferred*: they leave
+//! memory and the lane's queue, and a second sender retries them. The other clients go on.
 
+mod backlog;
+mod client;
 mod response;
 #[cfg(test)]
 mod tests;
 
-use core::ops::Range;
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet};
 
-use self::response::runs;
-use super::detector::{FailureHistory, PoisonDetector, SentRequest};
-use crate::contract::Failure;
-use crate::limits::{BATCHES_BEFORE_GROWTH, PAUSE_FIRST, PROBES_MAX, PROBES_RETRIED_MAX};
-
-/// Consecutive connection losses after sending the same message that make it a suspected cause.
-const LOST_CONNECTIONS: u32 = 3;
+use self::backlog::{Backlog, Batch};
+use self::client::DeferredClient;
+pub(super) use self::response::Verdict;
+use self::response::{Answer, verdicts};
+use super::detector::{PoisonDetector, SentRequest};
+use super::window::Message;
+use crate::contract::{Batching, Failure};
+use crate::limits::{OUTAGE_AFTER, OUTAGE_PAUSE_MAX, PAUSE_FIRST};
 
 /// How the status of an action begins while it holds its backlog.
 const HELD: &str = "the target rejects every message: ";
 
-/// What a lane does next. Its messages are numbered in the order in which it took them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    /// Send these messages, and call [`Schedule::settle`].
-    Send(Range<usize>),
-    /// Take another batch from the queue.
-    Take,
-    /// Wait this long for another message.
-    Await(Duration),
-    /// Try a message beyond the window, if there is one.
-    ProbeAhead,
-    /// Wait this long, and show why as the action's status.
-    Pause(Duration, String),
+/// The two senders of a lane. Each has one request at a time, and they never have messages of the same client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sender {
+    Regular,
+    Deferred,
 }
 
-/// What follows from a response for some of its messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Confirmed,
-    /// One message has failed for good, with this answer.
-    Rejected(String),
-    /// They are sent again after a transient error.
-    Retried,
+/// What a sender does next.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// Send it and call [`Schedule::settle`], or call [`Schedule::put_back`].
+    Send(Request),
+    /// Wait for a change of the schedule, at most until this time.
+    Wait(Option<Duration>),
+}
+
+/// Messages that are to be sent.
+#[derive(Debug)]
+pub(super) struct Request {
+    batch: Batch,
+    /// The deferred client that they belong to.
+    client: Option<u64>,
+    /// The index of its failed message that is repeated.
+    repeats: Option<usize>,
+}
+
+impl Request {
+    /// The sender removes those that it finishes without sending them.
+    pub(super) const fn messages(&mut self) -> &mut Vec<Message> {
+        &mut self.batch.messages
+    }
+
+    /// Whether it is one message that has failed alone before.
+    pub(super) const fn is_repeat(&self) -> bool {
+        self.repeats.is_some()
+    }
+}
+
+/// Slows a sender down while the target confirms nothing.
+#[derive(Debug, Default)]
+struct Pacing {
+    failed_at: Duration,
+    pause: Duration,
+}
+
+impl Pacing {
+    /// Doubles the pause, unless the target has confirmed a message since the previous failure.
+    fn fail(&mut self, detector: &PoisonDetector, pause_max: Duration, now: Duration) {
+        let elapsed = now.saturating_sub(self.failed_at);
+        self.failed_at = now;
+        self.pause = if detector.has_confirmed_within(elapsed, now) {
+            Duration::ZERO
+        } else {
+            (self.pause * 2)
+                .clamp(PAUSE_FIRST, OUTAGE_PAUSE_MAX)
+                .min(pause_max)
+        };
+    }
+
+    fn until(&self) -> Duration {
+        self.failed_at + self.pause
+    }
 }
 
 /// The unfinished messages of a lane.
 #[derive(Debug)]
 pub(super) struct Schedule {
-    size_max: usize,
     pause_max: Duration,
-    /// In order. The first is the *head*.
-    parts: VecDeque<Part>,
-    phase: Phase,
-    pause: Duration,
-    /// Why the head last failed.
-    answer: String,
-    /// The current batch size, and the batches that succeeded since it changed.
-    size: (usize, u32),
-    /// The first request with the head on the current connection.
-    head_request: Option<u64>,
-    lost_connections: u32,
-}
-
-/// Adjacent messages of one batch.
-#[derive(Clone, Debug)]
-struct Part {
-    range: Range<usize>,
-    /// The number of the batch's first message.
-    batch: usize,
-    /// How often it, or the part that it is half of, got an error that is retried.
-    failures: u32,
-    /// Of a single message that has failed.
-    history: Option<FailureHistory>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    Head,
-    /// With this much left of the round's budget.
-    Probe(u32),
-    ProbeAhead,
-    Pause,
-    /// The short pause after halving.
-    Halved,
+    /// A deferred client's messages in here are later than those in `deferred`, and follow them when their turn comes.
+    regular: Backlog,
+    /// By key. The window bounds it.
+    deferred: BTreeMap<u64, DeferredClient>,
+    /// When each deferred client goes on, except for the one that has a request.
+    due: BTreeSet<(Duration, u64)>,
+    regular_pacing: Pacing,
+    deferred_pacing: Pacing,
+    /// When the regular sender goes on with a batch that has failed.
+    batch_due: Duration,
+    problem: Option<String>,
 }
 
 impl Schedule {
-    pub(super) const fn new(size_max: usize, pause_max: Duration) -> Self {
+    pub(super) fn new(batching: Batching, pause_max: Duration) -> Self {
         Self {
-            size_max,
             pause_max,
-            parts: VecDeque::new(),
-            phase: Phase::Head,
-            pause: PAUSE_FIRST,
-            answer: String::new(),
-            size: (size_max, 0),
-            head_request: None,
-            lost_connections: 0,
+            regular: Backlog::new(batching),
+            deferred: BTreeMap::new(),
+            due: BTreeSet::new(),
+            regular_pacing: Pacing::default(),
+            deferred_pacing: Pacing::default(),
+            batch_due: Duration::ZERO,
+            problem: None,
         }
     }
 
-    /// The most messages that the next batch may have.
-    pub(super) const fn batch_size(&self) -> usize {
-        self.size.0
+    pub(super) fn push(&mut self, message: Message) {
+        self.regular.push(message);
     }
 
-    /// The oldest unfinished messages.
-    pub(super) fn head(&self) -> Option<Range<usize>> {
-        self.parts.front().map(|part| part.range.clone())
+    /// The last error, while messages wait for a retry.
+    pub(super) fn problem(&self) -> Option<&str> {
+        self.problem.as_deref()
     }
 
-    /// Adds a batch that is not empty.
-    pub(super) fn push(&mut self, range: Range<usize>) {
-        self.parts.push_back(Part {
-            batch: range.start,
-            range,
-            failures: 0,
-            history: None,
-        });
+    pub(super) fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
     }
 
-    /// Removes the first `count` messages of the head.
-    pub(super) fn expire(&mut self, count: usize) {
-        self.parts[0].range.start += count;
-        self.parts.pop_front_if(|head| head.range.is_empty());
-        self.restart();
-    }
-
-    /// The target was down, which explains all failures so far. Joins the parts of each batch.
-    pub(super) fn outage(&mut self) {
-        for part in core::mem::take(&mut self.parts) {
-            match self.parts.back_mut() {
-                Some(last) if last.batch == part.batch && last.range.end == part.range.start => {
-                    last.range.end = part.range.end;
-                }
-                _ => self.parts.push_back(Part {
-                    failures: 0,
-                    history: None,
-                    ..part
-                }),
-            }
-        }
-        self.restart();
-    }
-
-    /// The connection was lost, and the first attempt to connect succeeded.
-    pub(super) fn reconnected(&mut self) {
-        let Some(request) = self.head_request.take() else {
-            return;
-        };
-        // Probes that followed the head may have found the connection closed.
-        for part in self.parts.iter_mut().skip(1) {
-            part.history.take_if(|it| it.failed_at > request);
-        }
-        self.lost_connections += 1;
-        if self.lost_connections >= LOST_CONNECTIONS && self.may_probe() {
-            self.phase = Phase::Probe(1);
-        }
-    }
-
-    /// The next step while there is a head. `has_more`: the lane's queue is not empty.
     pub(super) fn next(
         &mut self,
-        has_more: bool,
+        sender: Sender,
         detector: &PoisonDetector,
         now: Duration,
     ) -> Step {
-        let head = self.parts[0].clone();
-        match (self.phase, head.history) {
-            (Phase::Probe(_), Some(it)) if !detector.has_evidence(it) => {
-                self.probe(has_more, detector.evidence_wait(it, now))
-            }
-            (Phase::Head | Phase::Probe(_), _) => Step::Send(head.range),
-            (Phase::ProbeAhead, _) => {
-                self.phase = Phase::Pause;
-                Step::ProbeAhead
-            }
-            (Phase::Halved, _) => {
-                self.phase = Phase::Head;
-                Step::Pause(PAUSE_FIRST.min(self.pause_max), self.answer.clone())
-            }
-            (Phase::Pause, history) => {
-                let pause = self.pause.min(self.pause_max);
-                (self.phase, self.pause) = (Phase::Head, pause * 2);
-                let is_held = history.is_some_and(|it| it.is_rejected) && detector.holds_backlog();
-                let prefix = if is_held { HELD } else { "" };
-                Step::Pause(pause, format!("{prefix}{}", self.answer))
-            }
+        if now < detector.throttled_until() {
+            return Step::Wait(Some(detector.throttled_until()));
+        }
+        match sender {
+            Sender::Regular => self.next_regular(now),
+            Sender::Deferred => self.next_deferred(detector, now),
         }
     }
 
-    /// Chooses a later message to send as a probe, or waits for one.
-    fn probe(&mut self, has_more: bool, evidence_wait: Option<Duration>) -> Step {
-        if let Some(at) = self.parts.iter().position(|it| it.history.is_none()) {
-            self.split(at, 1);
-            return Step::Send(self.parts[at].range.clone());
+    /// Takes back a request that was not sent.
+    pub(super) fn put_back(&mut self, request: Request, now: Duration) {
+        match (request.client, request.repeats) {
+            (Some(key), Some(index)) if request.batch.messages.is_empty() => {
+                self.client(key).remove(index);
+            }
+            (_, Some(_)) => {}
+            (client, None) => self.backlog(client).put_back(request.batch),
         }
-        match evidence_wait {
-            _ if has_more => return Step::Take,
-            Some(Duration::ZERO) => return Step::Send(self.parts[0].range.clone()),
-            Some(left) => return Step::Await(left),
-            None => {}
-        }
-        // The target may have recovered for all but the head.
-        let others = self.parts.iter().skip(1);
-        let oldest = others.min_by_key(|part| part.history.map(|it| it.failed_at));
-        let step;
-        (step, self.phase) = match oldest {
-            Some(part) => (Step::Send(part.range.clone()), Phase::ProbeAhead),
-            None => (Step::ProbeAhead, Phase::Pause),
-        };
-        step
+        self.resume(request.client, now, false);
     }
 
-    /// Takes the response to [`Step::Send`]. Messages without a verdict are sent again.
+    /// The target was unreachable, which explains all failures so far. `sender` must have no request.
+    pub(super) fn outage(&mut self, sender: Sender, now: Duration) {
+        match sender {
+            Sender::Regular => self.regular.forget_failures(),
+            Sender::Deferred => self.recover(|_| true, now),
+        }
+    }
+
+    /// Takes the response to a request, and returns a verdict for each of its messages.
     pub(super) fn settle(
         &mut self,
-        (range, sent_request): (Range<usize>, SentRequest),
+        (mut request, sent): (Request, SentRequest),
         result: Result<(), Failure>,
         detector: &mut PoisonDetector,
         now: Duration,
-    ) -> Vec<(Range<usize>, Verdict)> {
-        let at = self.parts.partition_point(|it| it.range.end <= range.start);
-        if at == 0 {
-            self.head_request.get_or_insert(sent_request.number);
+    ) -> Vec<Verdict> {
+        let (client, repeat) = (request.client, request.client.zip(request.repeats));
+        let history = repeat.map(|(key, index)| self.client(key).history(index));
+        let count = request.batch.messages.len();
+        let (mut verdicts, answer) = verdicts(count, result, detector.trusts_rejections());
+        let is_confirmed = verdicts.contains(&Verdict::Confirmed);
+        if is_confirmed {
+            detector.confirm(sent, history, now);
+            self.backlog(client).count_success();
         }
-        if matches!(result, Err(Failure::Rejected(_))) && range.len() > 1 {
-            self.split(at, range.len() / 2);
-            return Vec::new();
-        }
-        let sent = self.parts.remove(at).expect("only parts are sent");
-        let runs = runs(range, result);
-        let confirmed = runs.iter().rfind(|run| run.1.is_ok()).map(|run| run.0.end);
-        if confirmed.is_some() {
-            detector.confirm(sent_request, sent.history, now);
-            self.count_success();
-        }
-        let (mut verdicts, mut kept) = (Vec::new(), at);
-        for (range, result) in runs {
-            let Err((answer, is_rejected)) = result else {
-                verdicts.push((range, Verdict::Confirmed));
-                continue;
-            };
-            // A later success in the same request is evidence enough.
-            let is_final = is_rejected && confirmed.is_some_and(|end| end > range.end);
-            let needs_detector = !is_final && range.len() == 1;
-            let fail = || detector.fail((sent_request, sent.history), (&answer, is_rejected), now);
-            let history = needs_detector.then(fail).flatten();
-            if is_final || needs_detector && history.is_none() {
-                verdicts.push((range, Verdict::Rejected(answer)));
-                continue;
+        let Some(answer) = answer else {
+            if let Some((key, index)) = repeat {
+                self.client(key).remove(index);
             }
-            verdicts.extend((!is_rejected).then(|| (range.clone(), Verdict::Retried)));
-            let part = Part {
-                range,
-                batch: sent.batch,
-                failures: sent.failures.saturating_add(1),
-                history,
-            };
-            self.parts.insert(kept, part);
-            if kept == 0 {
-                self.answer = answer;
+            self.resume(client, now, is_confirmed);
+            // Nothing else succeeded while it failed, so that was an outage.
+            let history = history.filter(|_| is_confirmed && request.repeats == Some(0));
+            if history.is_some_and(|it| it.strikes == 0 && now >= it.since + OUTAGE_PAUSE_MAX) {
+                self.regular.forget_failures();
+                self.recover(|it| !it.has_strikes(), now);
             }
-            kept += 1;
+            return verdicts;
+        };
+        let mut each = verdicts.iter();
+        request.batch.messages.retain_mut(|message| {
+            let verdict = each.next();
+            message.is_retried |= verdict == Some(&Verdict::Retried);
+            matches!(verdict, Some(Verdict::Retried | Verdict::Undecided))
+        });
+        if let Some(wait) = answer.retry_after {
+            self.throttle(request, detector, now + wait);
+        } else if count > 1 {
+            self.fail_batch(request, &answer, detector, now);
+        } else if self.fail_message(&request, sent, &answer, detector, now) {
+            verdicts[0] = Verdict::Rejected(answer.text);
+            return verdicts;
         }
-        if at > 0 {
-            self.after_probe(&verdicts);
-        } else if kept > 0 {
-            self.after_failure();
-        } else if confirmed.is_some() && sent.history.is_some() {
-            self.outage();
-        } else {
-            self.restart();
+        if !answer.is_rejected {
+            self.problem = Some(answer.text);
+        } else if detector.holds_backlog() {
+            self.problem = Some(format!("{HELD}{}", answer.text));
         }
         verdicts
     }
 
-    /// The target has confirmed the message of [`Step::ProbeAhead`].
-    pub(super) const fn probe_succeeded(&mut self) {
-        (self.phase, self.pause) = (Phase::Head, PAUSE_FIRST);
-    }
-
-    fn count_success(&mut self) {
-        self.pause = PAUSE_FIRST;
-        self.size.1 += 1;
-        if self.size.1 == BATCHES_BEFORE_GROWTH {
-            self.size = ((self.size.0 * 2).min(self.size_max), 0);
+    fn next_regular(&mut self, now: Duration) -> Step {
+        let until = self.regular_pacing.until().max(self.batch_due);
+        if now < until {
+            return Step::Wait(Some(until));
         }
+        let batch = self.regular.take(now, |message| {
+            let Some(client) = self.deferred.get_mut(&message.key) else {
+                return Some(message);
+            };
+            client.backlog.push(message.deferred());
+            None
+        });
+        batch.map_or(Step::Wait(self.regular.deadline()), |batch| {
+            Step::Send(Request {
+                batch,
+                client: None,
+                repeats: None,
+            })
+        })
     }
 
-    fn after_probe(&mut self, verdicts: &[(Range<usize>, Verdict)]) {
-        // A target that may be overloaded gets fewer probes than one that rejects.
-        let cost = match verdicts {
-            [(_, Verdict::Confirmed)] => return self.probe_succeeded(),
-            [(_, Verdict::Retried)] => PROBES_MAX / PROBES_RETRIED_MAX,
-            _ => 1,
-        };
-        if let Phase::Probe(left) = self.phase {
-            let rest = left.checked_sub(cost).filter(|rest| *rest > 0);
-            self.phase = rest.map_or(Phase::Pause, Phase::Probe);
-        }
-    }
-
-    /// The head has failed, and stays.
-    fn after_failure(&mut self) {
-        let (count, failures) = (self.parts[0].range.len(), self.parts[0].failures);
-        // A batch is first repeated unchanged, so that a target can recognize the duplicate.
-        self.phase = if count > 1 && failures > 1 {
-            if failures == 2 && count > self.size.0 / 2 {
-                self.size = (self.size.0.div_ceil(2), 0);
+    fn next_deferred(&mut self, detector: &PoisonDetector, now: Duration) -> Step {
+        let pause_max = self.pause_max;
+        while let Some(&(due, key)) = self.due.first() {
+            let until = due.max(self.deferred_pacing.until());
+            if now < until {
+                return Step::Wait(Some(until));
             }
-            self.split(0, count / 2);
-            Phase::Halved
-        } else if self.may_probe() {
-            Phase::Probe(PROBES_MAX)
-        } else {
-            Phase::Pause
-        };
+            self.due.pop_first();
+            if let Some((batch, repeats)) = self.client(key).next(detector, now) {
+                return Step::Send(Request {
+                    batch,
+                    client: Some(key),
+                    repeats,
+                });
+            }
+            self.end_round(key, now);
+            if is_outage(detector, now) {
+                self.deferred_pacing.fail(detector, pause_max, now);
+            }
+        }
+        Step::Wait(None)
     }
 
-    fn may_probe(&self) -> bool {
-        let history = self.parts.front().and_then(|head| head.history);
-        history.is_some_and(|it| it.allows_probes)
-    }
-
-    /// Splits a part after `count` messages, if it has more.
-    fn split(&mut self, at: usize, count: usize) {
-        let mut rest = self.parts[at].clone();
-        rest.range.start += count;
-        if !rest.range.is_empty() {
-            self.parts[at].range.end = rest.range.start;
-            self.parts.insert(at + 1, rest);
+    /// Keeps a request until the end of its `Retry-After`, which is no evidence against its messages.
+    fn throttle(&mut self, request: Request, detector: &mut PoisonDetector, until: Duration) {
+        let messages = &request.batch.messages;
+        let keys: BTreeSet<_> = messages.iter().map(|it| it.key).collect();
+        if request.client.is_none() {
+            detector.throttle(keys.len(), until);
+        }
+        if !request.is_repeat() {
+            self.backlog(request.client).put_back(request.batch);
+        }
+        if let (Some(&key), 1) = (keys.first(), keys.len()) {
+            self.client(key).throttled_until = until;
+            self.end_round(key, Duration::ZERO);
         }
     }
 
-    const fn restart(&mut self) {
-        (self.phase, self.pause) = (Phase::Head, PAUSE_FIRST);
-        (self.head_request, self.lost_connections) = (None, 0);
+    fn fail_batch(
+        &mut self,
+        request: Request,
+        answer: &Answer,
+        detector: &PoisonDetector,
+        now: Duration,
+    ) {
+        self.backlog(request.client)
+            .fail(request.batch, answer.is_rejected);
+        let has_poison = request
+            .client
+            .is_some_and(|key| self.client(key).has_poison);
+        let due = if answer.is_rejected || has_poison && !is_outage(detector, now) {
+            now
+        } else {
+            now + PAUSE_FIRST.min(self.pause_max)
+        };
+        if request.client.is_none() {
+            self.batch_due = due;
+        }
+        self.resume(request.client, due, false);
     }
+
+    /// Returns whether a message that has failed alone is the cause. Otherwise it is kept for a retry.
+    fn fail_message(
+        &mut self,
+        request: &Request,
+        sent: SentRequest,
+        answer: &Answer,
+        detector: &mut PoisonDetector,
+        now: Duration,
+    ) -> bool {
+        let (message, is_rejected) = (&request.batch.messages[0], answer.is_rejected);
+        let client = self.client(message.key);
+        let before = request.repeats.map(|index| client.history(index));
+        let history = detector.fail(sent, before, is_rejected, now);
+        let is_poison = detector.is_poison(history, client.has_poison, now);
+        let mut due = now;
+        if is_poison {
+            client.has_poison |= !is_rejected;
+            if let Some(index) = request.repeats {
+                client.remove(index);
+            }
+        } else {
+            // A round in an outage is short, and is not interrupted: if the target recovered in between, a probe would overtake.
+            if request.client.is_some() && is_outage(detector, now) {
+                client.count_failed_probe(is_rejected);
+                due = Duration::ZERO;
+            }
+            client.keep(request.repeats, message, history);
+            if client.has_poison && history.is_strike && detector.is_suspect(history, now) {
+                client.rotate();
+            }
+        }
+        if request.client.is_none() && !is_rejected {
+            self.regular_pacing.fail(detector, self.pause_max, now);
+            self.end_round(message.key, now);
+        } else {
+            self.resume(Some(message.key), due, false);
+        }
+        is_poison
+    }
+
+    fn end_round(&mut self, key: u64, now: Duration) {
+        let pause_max = self.pause_max;
+        let client = self.client(key);
+        let due = client
+            .throttled_until
+            .max(now + client.end_round(pause_max));
+        self.due.insert((due, key));
+    }
+
+    /// Ends a request. A deferred client goes on at `due`, or with the regular sender if it has caught up.
+    fn resume(&mut self, client: Option<u64>, due: Duration, is_confirmed: bool) {
+        if let Some(key) = client {
+            let left = if is_confirmed { self.regular.size } else { 0 };
+            if !self.client(key).has_caught_up(left) {
+                self.due.insert((due, key));
+            } else if let Some(client) = self.deferred.remove(&key) {
+                self.regular.prepend(client.into_messages());
+            }
+        }
+        if self.deferred.is_empty() && !self.regular.has_failed_batch() {
+            self.problem = None;
+        }
+    }
+
+    /// Returns the clients that an outage has deferred to the regular sender, so that they share batches again.
+    fn recover(&mut self, is_explained: impl Fn(&DeferredClient) -> bool, now: Duration) {
+        let clients = self
+            .deferred
+            .extract_if(.., |_, it| it.throttled_until <= now && is_explained(it));
+        let mut messages: Vec<_> = clients.flat_map(|(_, it)| it.into_messages()).collect();
+        messages.sort_unstable_by_key(|it| it.position);
+        self.regular.prepend(messages.into_iter());
+        self.due.retain(|(_, key)| self.deferred.contains_key(key));
+        self.regular_pacing.pause = Duration::ZERO;
+    }
+
+    /// Defers a client, unless it is deferred already.
+    fn client(&mut self, key: u64) -> &mut DeferredClient {
+        let defer = || DeferredClient::new(self.regular.split_off(key));
+        self.deferred.entry(key).or_insert_with(defer)
+    }
+
+    fn backlog(&mut self, client: Option<u64>) -> &mut Backlog {
+        match client {
+            Some(key) => &mut self.client(key).backlog,
+            None => &mut self.regular,
+        }
+    }
+}
+
+fn is_outage(detector: &PoisonDetector, now: Duration) -> bool {
+    !detector.has_confirmed_within(OUTAGE_AFTER, now)
 }

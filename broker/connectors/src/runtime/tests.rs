@@ -1,7 +1,7 @@
 //! The runtime, with a scripted target and buffers in memory.
 
+use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use core::time::Duration;
-use std::collections::VecDeque;
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
@@ -32,18 +32,21 @@ struct Reachable;
 #[async_trait]
 impl Connector for Reachable {
     type Settings = Nothing;
-    type Connection = ();
+    /// Whether it is closed.
+    type Connection = AtomicBool;
 
     fn new(_: Nothing) -> Result<Self, Error> {
         Ok(Self)
     }
 
-    async fn connect(&self, _: &Identity) -> Result<(), String> {
-        Ok(())
+    async fn connect(&self, _: &Identity) -> Result<AtomicBool, String> {
+        Ok(AtomicBool::new(false))
     }
 
-    async fn check(&self, (): &()) -> Result<(), String> {
-        Ok(())
+    async fn check(&self, is_closed: &AtomicBool) -> Result<(), String> {
+        (!is_closed.load(Relaxed))
+            .then_some(())
+            .ok_or("closed".to_owned())
     }
 }
 
@@ -69,32 +72,46 @@ impl Action for Scripted {
         (text != "unfit").then_some(text).ok_or("unfit".to_owned())
     }
 
-    async fn send(&self, (): &(), items: &[String]) -> Result<(), Failure> {
+    async fn send(&self, is_closed: &AtomicBool, items: &[String]) -> Result<(), Failure> {
         tokio::task::yield_now().await;
+        is_closed.fetch_or(items.iter().any(|it| it == "closes"), Relaxed);
+        Connector::check(&Reachable, is_closed)
+            .await
+            .map_err(Failure::Retry)?;
+        if items[0] == "hangs" {
+            core::future::pending::<()>().await;
+        }
         lock(&self.0)(items)
     }
 }
 
 /// The queue with the number of entries ever appended, and the last position read.
 #[derive(Default)]
-struct Memory(watch::Sender<(VecDeque<Entry>, u64)>, Mutex<u64>);
+struct Memory(watch::Sender<(BTreeMap<u64, Entry>, u64)>, Mutex<u64>);
 
 #[async_trait]
 impl Buffer for Memory {
     async fn read(&self, from: u64, count: usize, _: usize) -> Result<Vec<Entry>, String> {
         let mut changes = self.0.subscribe();
-        let has_more =
-            |it: &(VecDeque<Entry>, u64)| it.0.back().is_some_and(|it| it.position >= from);
+        let has_more = |it: &(BTreeMap<u64, Entry>, u64)| it.0.range(from..).next().is_some();
         let state = changes.wait_for(has_more).await.unwrap();
-        let entries = state.0.iter().filter(|it| it.position >= from).take(count);
+        let entries = state.0.range(from..).map(|it| it.1).take(count);
         let entries: Vec<_> = entries.cloned().collect();
         *lock(&self.1) = entries.last().unwrap().position;
         Ok(entries)
     }
 
-    fn release(&self, below: u64) {
-        self.0
-            .send_modify(|state| while state.0.pop_front_if(|it| it.position < below).is_some() {});
+    async fn fetch(&self, positions: &[u64]) -> Result<Vec<Entry>, String> {
+        let state = self.0.borrow();
+        Ok(positions.iter().map(|it| state.0[it].clone()).collect())
+    }
+
+    fn finish(&self, positions: &[u64]) {
+        self.0.send_modify(|state| {
+            for position in positions {
+                state.0.remove(position).unwrap();
+            }
+        });
     }
 
     fn depth(&self) -> Depth {
@@ -170,14 +187,17 @@ impl Bench {
             });
             broker.buffer.0.send_modify(|(queue, appended)| {
                 *appended += 1;
-                queue.push_back(Entry {
-                    position: *appended,
-                    sequence: *appended,
-                    key,
-                    created_ms: now_ms(),
-                    rule: "r".into(),
-                    output: output.clone().into(),
-                });
+                queue.insert(
+                    *appended,
+                    Entry {
+                        position: *appended,
+                        sequence: *appended,
+                        key,
+                        created_ms: now_ms(),
+                        rule: "r".into(),
+                        output: output.clone().into(),
+                    },
+                );
             });
         }
         Self {
@@ -330,10 +350,42 @@ fn expired_entries_go_to_the_fallback_action() {
 }
 
 #[test]
-fn a_stuck_entry_bounds_the_window_and_a_change_repeats_nothing_finished() {
-    let total = WINDOW_ENTRIES + 100;
-    let others = (1..total).map(|_| (1, "other".to_owned()));
-    let bench = Bench::new([(0, "stuck".to_owned())].into_iter().chain(others));
+fn a_message_that_closes_the_connection_is_found_and_the_others_keep_their_order() {
+    let value = |n: u64| {
+        if n == 2 {
+            "closes".to_owned()
+        } else {
+            n.to_string()
+        }
+    };
+    let bench = Bench::new((0..20).map(|n| (0, value(n))));
+    bench.apply(
+        json!({"batch_size": 8, "reject_after": "100ms"}),
+        |_| Ok(()),
+    );
+    assert_eq!(bench.drained().failed, 1);
+    assert_eq!(
+        bench.confirmed(),
+        (0..20).filter(|n| *n != 2).map(value).collect::<Vec<_>>()
+    );
+}
+
+#[test]
+fn a_request_without_a_response_bounds_the_window() {
+    let bench = Bench::of(&vec!["hangs"; WINDOW_ENTRIES + 100]);
+    bench.apply(json!({}), |_| Ok(()));
+    // The first rate is computed after a second.
+    let read = || *lock(&bench.broker.buffer.1);
+    bench.until(|it| it.metrics.rate_max > 0.0 && read() >= WINDOW_ENTRIES as u64);
+    assert_eq!(read(), WINDOW_ENTRIES as u64);
+}
+
+#[test]
+fn a_stuck_client_holds_up_no_other_and_a_change_repeats_nothing_finished() {
+    // Each has more than a window, and they share a lane.
+    let (each, total) = (WINDOW_ENTRIES + 100, 2 * (WINDOW_ENTRIES + 100));
+    let client = |key, value: &str| vec![(key, value.to_owned()); each];
+    let bench = Bench::new([client(0, "stuck"), client(2, "other")].concat());
     let options = json!({"inflight_window": 2, "reject_after": "infinity"});
     bench.apply(
         options,
@@ -342,13 +394,16 @@ fn a_stuck_entry_bounds_the_window_and_a_change_repeats_nothing_finished() {
         },
     );
     let alarmed = || lock(&bench.broker.calls).contains(&"action:mqtt:a true".to_owned());
-    let report = bench.until(|it| it.metrics.success + 1 == WINDOW_ENTRIES as u64 && alarmed());
+    let report = bench.until(|it| it.metrics.success == each as u64 && alarmed());
     assert_eq!(
         (report.status, &*report.reason),
         (Status::Disconnected, "overloaded")
     );
-    assert_eq!(report.metrics.queuing + report.metrics.inflight, 101);
-    assert_eq!(*lock(&bench.broker.buffer.1), WINDOW_ENTRIES as u64);
+    assert_eq!(
+        report.metrics.queuing + report.metrics.inflight,
+        each as u64
+    );
+    assert_eq!(bench.broker.buffer.depth().entries, each as u64);
     bench.apply(json!({"inflight_window": 1}), |_| Ok(()));
     assert_eq!(bench.drained().success, total as u64);
     assert_eq!(bench.confirmed().len(), total);

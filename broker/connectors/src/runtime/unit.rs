@@ -14,12 +14,11 @@ use super::connector::ConnectionSlot;
 use super::metrics::Counters;
 use super::monitor::Observed;
 use super::source::Consumer;
-use super::window::Window;
 use super::{Metrics, lock};
 use crate::contract::Identity;
 use crate::limits::REASON_BYTES_MAX;
 use crate::plan::{ActionPlan, ConnectorPlan, Header, SourcePlan};
-use crate::{Depth, Host, Role};
+use crate::{Buffer, Depth, Host, Role};
 
 /// Whether a connector, an action or a source works.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -128,7 +127,7 @@ enum Worker {
 #[derive(Default)]
 struct InheritedState {
     counters: Arc<Counters>,
-    window: Option<Arc<Window>>,
+    buffer: Option<Arc<dyn Buffer>>,
     /// Held by the running task, so that a replacement starts after it has stopped.
     run_lock: Arc<tokio::sync::Mutex<()>>,
     /// The totals of the buffer when the metrics were reset.
@@ -151,10 +150,10 @@ impl Unit {
         let worker = match &task {
             Task::Connector(_) => Worker::Connector,
             Task::Action(plan) => {
-                let open = || Arc::new(Window::new(host.buffer(&plan.header.id)));
-                let window = Arc::clone(inherited.window.get_or_insert_with(open));
+                let open = || host.buffer(&plan.header.id);
+                let buffer = Arc::clone(inherited.buffer.get_or_insert_with(open));
                 let (plan, counters) = (Arc::clone(plan), Arc::clone(&inherited.counters));
-                let producer = Producer::new(plan, Arc::clone(&slot), host, counters, window);
+                let producer = Producer::new(plan, Arc::clone(&slot), host, counters, buffer);
                 Worker::Action(Arc::new(producer))
             }
             Task::Source(plan) => Worker::Source(Arc::new(Consumer {
@@ -243,7 +242,7 @@ impl Unit {
             };
         });
         inherited.baseline = inherited
-            .window
+            .buffer
             .as_ref()
             .map(|it| it.depth())
             .unwrap_or_default();
@@ -300,13 +299,13 @@ impl Unit {
     fn metrics(&self) -> Metrics {
         let InheritedState {
             counters,
-            window,
+            buffer,
             baseline,
             dead_letter_baseline,
             ..
         } = &self.inherited;
         // Entries are counted and finished under this lock, so the figures add up.
-        let (counted, depth) = counters.update(|it| (*it, window.as_ref().map(|it| it.depth())));
+        let (counted, depth) = counters.update(|it| (*it, buffer.as_ref().map(|it| it.depth())));
         let depth = depth.unwrap_or_default();
         let queue_full = depth.dropped.saturating_sub(baseline.dropped);
         let dead = self.dead_letters();

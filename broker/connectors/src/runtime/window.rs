@@ -1,91 +1,162 @@
-//! Which entries of a buffer are in memory, and which of them are finished.
+//! Bounds how much of a buffer an action has in memory.
 
-use core::time::Duration;
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::Arc;
 
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
 
-use super::lock;
-use crate::limits::WINDOW_BYTES;
-use crate::{Buffer, Depth, Entry};
+use crate::contract::Batching;
+use crate::limits::{
+    BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, DEFERRED_MAX, WINDOW_BYTES, WINDOW_ENTRIES,
+};
+use crate::{Buffer, Entry};
 
-/// How long [`Window::probe_ahead`] waits for the buffer.
-const PROBE_AHEAD_WAIT: Duration = Duration::from_secs(1);
+/// An unfinished entry. While it is deferred, only the buffer has its content.
+#[derive(Debug)]
+pub(super) struct Message {
+    pub(super) position: u64,
+    pub(super) key: u64,
+    bytes: u32,
+    pub(super) is_retried: bool,
+    content: Option<Box<Content>>,
+}
 
-/// The part of a buffer that has been read and not released.
-///
-/// Entries finish out of order, and the buffer releases only from its start. The window outlives a
-/// change of the action, so that finished entries are not sent again.
+/// An entry that takes room in the window until it is dropped.
+#[derive(Debug)]
+struct Content(Entry, Arc<Usage>);
+
+#[derive(Debug, Default)]
+struct Usage {
+    entries: AtomicUsize,
+    bytes: AtomicUsize,
+}
+
+impl Message {
+    /// A message without its content.
+    pub(super) fn new(position: u64, key: u64, bytes: usize) -> Self {
+        Self {
+            position,
+            key,
+            bytes: bytes.try_into().unwrap_or(u32::MAX),
+            is_retried: false,
+            content: None,
+        }
+    }
+
+    /// A copy without the content.
+    pub(super) const fn deferred(&self) -> Self {
+        Self {
+            content: None,
+            ..*self
+        }
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes as usize
+    }
+
+    pub(super) fn entry(&self) -> Option<&Entry> {
+        self.content.as_ref().map(|it| &it.0)
+    }
+}
+
+impl Drop for Content {
+    fn drop(&mut self) {
+        self.1.entries.fetch_sub(1, Relaxed);
+        self.1.bytes.fetch_sub(self.0.output.len(), Relaxed);
+    }
+}
+
+/// The entries of a buffer that have been read and are not finished.
 pub(super) struct Window {
     buffer: Arc<dyn Buffer>,
-    state: Mutex<State>,
-    freed: Notify,
-    /// Where [`Window::probe_ahead`] continues, and when it last read.
-    probe_cursor: tokio::sync::Mutex<(u64, Option<Instant>)>,
-}
-
-#[derive(Default)]
-struct State {
-    /// Positions in order, and whether each is finished. The first is never finished.
-    entries: VecDeque<(u64, bool)>,
-    finished: u64,
-    /// Bytes of the unfinished entries that the current reader has admitted.
-    bytes: usize,
-    released: u64,
-    /// Whether the reader waits for room.
-    is_full: bool,
-}
-
-/// Reads the unfinished entries of a window once, in order.
-pub(super) struct Reader<'a> {
-    window: &'a Window,
-    next: u64,
     entries_max: usize,
     bytes_max: usize,
+    /// Of those in memory.
+    usage: Arc<Usage>,
+    /// Including the deferred ones.
+    unfinished: AtomicUsize,
+    freed: Notify,
 }
 
 impl Window {
-    pub(super) fn new(buffer: Arc<dyn Buffer>) -> Self {
+    pub(super) fn new(buffer: Arc<dyn Buffer>, batching: Batching) -> Self {
+        // Batches that wait must be able to fill, while one more is being sent.
+        let waiting = if batching.time.is_zero() {
+            0
+        } else {
+            batching.inflight + 1
+        };
         Self {
             buffer,
-            state: Mutex::default(),
+            entries_max: (batching.size * waiting).clamp(WINDOW_ENTRIES, 2 * BATCH_ENTRIES_MAX),
+            bytes_max: (batching.bytes * waiting).clamp(WINDOW_BYTES, 2 * BATCH_BYTES_MAX),
+            usage: Arc::default(),
+            unfinished: AtomicUsize::new(0),
             freed: Notify::new(),
-            probe_cursor: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Starts at the oldest unfinished entry. What a former reader returned must have been dropped.
-    pub(super) fn reader(&self, entries_max: usize, bytes_max: usize) -> Reader<'_> {
-        let mut state = lock(&self.state);
-        state.bytes = 0;
-        state.entries.retain(|it| !self.buffer.is_revoked(it.0));
-        state.finished = state.entries.iter().filter(|it| it.1).count() as u64;
-        self.release_finished(&mut state);
-        Reader {
-            window: self,
-            next: state.released,
-            entries_max,
-            bytes_max,
-        }
+    /// Prepares for reading from the start. All messages must have been dropped.
+    pub(super) fn reset(&self) {
+        self.unfinished.store(0, Relaxed);
     }
 
-    /// Marks `entries` finished, and releases as much of the buffer as possible.
-    pub(super) fn finish(&self, entries: &[Entry]) {
-        let mut state = lock(&self.state);
-        for entry in entries {
-            if let Ok(at) = state.find(entry.position) {
-                state.entries[at].1 = true;
-                state.finished += 1;
-                state.bytes = state.bytes.saturating_sub(entry.output.len());
+    /// Waits for room in the window, and for entries from the position `from` on.
+    pub(super) async fn read(&self, from: u64) -> Result<Vec<Message>, String> {
+        let (count, bytes) = loop {
+            if let Some(room) = self.room() {
+                break room;
             }
+            self.freed.notified().await;
+        };
+        let entries = self.buffer.read(from, count, bytes).await?;
+        let bytes = entries.iter().map(|it| it.output.len()).sum();
+        self.unfinished.fetch_add(entries.len(), Relaxed);
+        self.usage.entries.fetch_add(entries.len(), Relaxed);
+        self.usage.bytes.fetch_add(bytes, Relaxed);
+        let message = |entry: Entry| {
+            let mut message = Message::new(entry.position, entry.key, entry.output.len());
+            message.content = Some(Box::new(Content(entry, Arc::clone(&self.usage))));
+            message
+        };
+        Ok(entries.into_iter().map(message).collect())
+    }
+
+    /// The entry of each message. Messages that have left the buffer are removed.
+    pub(super) async fn load(&self, messages: &mut Vec<Message>) -> Result<Vec<Entry>, String> {
+        let deferred = messages.iter().filter(|it| it.content.is_none());
+        let mut positions: Vec<_> = deferred.map(|it| it.position).collect();
+        let mut fetched = Vec::new();
+        if !positions.is_empty() {
+            positions.sort_unstable();
+            fetched = self.buffer.fetch(&positions).await?;
+            self.unfinished
+                .fetch_sub(positions.len() - fetched.len(), Relaxed);
         }
-        self.release_finished(&mut state);
+        let mut entries = Vec::with_capacity(messages.len());
+        messages.retain(|message| {
+            let found = fetched.binary_search_by_key(&message.position, |it| it.position);
+            let entry = message.entry().or(found.ok().map(|at| &fetched[at]));
+            entries.extend(entry.cloned());
+            entry.is_some()
+        });
+        Ok(entries)
+    }
+
+    /// Removes `entries` from the buffer.
+    pub(super) fn finish(&self, entries: &[Entry]) {
+        let positions: Vec<_> = entries.iter().map(|it| it.position).collect();
+        self.buffer.finish(&positions);
+        self.unfinished.fetch_sub(entries.len(), Relaxed);
+    }
+
+    /// Lets the reader go on if messages have been finished or deferred.
+    pub(super) fn wake_reader(&self) {
         self.freed.notify_one();
     }
 
-    /// Completes when entries pass to another node after this call. The reader must then be replaced.
+    /// Completes when entries pass to another node after this call. Reading must then start over.
     pub(super) fn revoked(&self) -> impl Future<Output = ()> + use<> {
         let revocations = self.buffer.revocations();
         async move {
@@ -98,99 +169,14 @@ impl Window {
         }
     }
 
-    fn release_finished(&self, state: &mut State) {
-        let before = state.released;
-        while let Some(&(position, true)) = state.entries.front() {
-            state.entries.pop_front();
-            state.finished -= 1;
-            state.released = position + 1;
-        }
-        if state.released != before {
-            self.buffer.release(state.released);
-        }
-    }
-
-    /// An entry beyond the end of a full window, a later one each time, and at most one per `interval`.
-    ///
-    /// It stays in the buffer. Without it, a window of rejected entries would hide all good ones.
-    pub(super) async fn probe_ahead(&self, interval: Duration) -> Option<Entry> {
-        let mut probe_cursor = self.probe_cursor.try_lock().ok()?;
-        let end = {
-            let state = lock(&self.state);
-            state.entries.back().filter(|_| state.is_full)?.0 + 1
-        };
-        if probe_cursor.1.is_some_and(|at| at.elapsed() < interval) {
-            return None;
-        }
-        let read = self
-            .buffer
-            .read(probe_cursor.0.max(end), 4096, WINDOW_BYTES);
-        // At the end of the buffer the read would wait, and the next one starts over.
-        let read = timeout(PROBE_AHEAD_WAIT, read)
-            .await
-            .ok()
-            .and_then(Result::ok);
-        let entry = read.and_then(|mut entries| entries.pop());
-        *probe_cursor = (
-            entry.as_ref().map_or(0, |it| it.position + 1),
-            Some(Instant::now()),
-        );
-        entry
-    }
-
-    /// The depth of the buffer, without the entries that are finished.
-    pub(super) fn depth(&self) -> Depth {
-        let state = lock(&self.state);
-        let mut depth = self.buffer.depth();
-        depth.entries = depth.entries.saturating_sub(state.finished);
-        depth
-    }
-}
-
-impl State {
-    fn find(&self, position: u64) -> Result<usize, usize> {
-        self.entries.binary_search_by_key(&position, |it| it.0)
-    }
-}
-
-impl Reader<'_> {
-    /// Waits for room in the window and for entries in the buffer. The result may be empty.
-    pub(super) async fn read(&mut self) -> Result<Vec<Entry>, String> {
-        let Window {
-            buffer,
-            state,
-            freed,
-            ..
-        } = self.window;
-        let (count, bytes) = loop {
-            if let Some(room) = self.room() {
-                break room;
-            }
-            freed.notified().await;
-        };
-        let mut entries = buffer.read(self.next, count, bytes).await?;
-        let mut state = lock(state);
-        entries.retain(|entry| {
-            self.next = entry.position + 1;
-            match state.find(entry.position) {
-                Ok(at) if state.entries[at].1 => return false,
-                Ok(_) => {}
-                Err(_) if entry.position < state.released => return false,
-                Err(at) => state.entries.insert(at, (entry.position, false)),
-            }
-            state.bytes += entry.output.len();
-            true
-        });
-        Ok(entries)
-    }
-
     /// How many entries and bytes to read. A backlog is not read in smaller parts than these.
     fn room(&self) -> Option<(usize, usize)> {
-        let mut state = lock(&self.window.state);
-        let (Ok(read) | Err(read)) = state.find(self.next);
-        let count = self.entries_max.saturating_sub(read).min(4096);
-        let bytes = self.bytes_max.saturating_sub(state.bytes).min(1 << 20);
-        state.is_full = count < 1024 || bytes < 1 << 18;
-        (!state.is_full).then_some((count, bytes))
+        let excess = self.unfinished.load(Relaxed).saturating_sub(DEFERRED_MAX);
+        let used = self.usage.entries.load(Relaxed).max(excess);
+        let count = self.entries_max.saturating_sub(used);
+        let bytes = self
+            .bytes_max
+            .saturating_sub(self.usage.bytes.load(Relaxed));
+        (count >= 1024 && bytes >= 1 << 18).then_some((count.min(4096), bytes.min(1 << 20)))
     }
 }

@@ -11,8 +11,8 @@ use store_model::Number;
 #[derive(Debug, Default)]
 pub(super) struct Merge {
     parts: BTreeMap<Number, Part>,
-    /// The merged entries that are not released, with their positions in the sequence.
-    unreleased: VecDeque<(u64, Location)>,
+    /// The merged entries that are not released, by their positions in the sequence.
+    unreleased: BTreeMap<u64, Location>,
     last_position: u64,
     entries: u64,
     bytes: u64,
@@ -68,7 +68,7 @@ impl Merge {
         if let Some(part) = self.parts.remove(&term) {
             self.entries -= part.entries;
             self.bytes -= part.bytes;
-            self.unreleased.retain(|(_, it)| it.term != term);
+            self.unreleased.retain(|_, it| it.term != term);
         }
         self.unreleased.len() < before
     }
@@ -108,7 +108,7 @@ impl Merge {
             && let Some((_, location)) = part.ahead.pop_front()
         {
             self.last_position += 1;
-            self.unreleased.push_back((self.last_position, location));
+            self.unreleased.insert(self.last_position, location);
             if part.ahead.is_empty() && part.unread > 0 {
                 break;
             }
@@ -118,26 +118,25 @@ impl Merge {
     }
 
     /// The merged entries from a position on.
-    pub(super) fn merged(&self, from: u64) -> impl ExactSizeIterator<Item = (u64, Location)> {
+    pub(super) fn merged(&self, from: u64) -> impl Iterator<Item = (u64, Location)> {
         self.unreleased
-            .range(self.unreleased.partition_point(|it| it.0 < from)..)
-            .copied()
+            .range(from..)
+            .map(|(position, it)| (*position, *it))
     }
 
     /// Whether there is an entry from a position on, merged or not.
     pub(super) fn has_entries(&self, from: u64) -> bool {
-        self.entries > self.unreleased.len() as u64 || self.merged(from).len() > 0
+        self.entries > self.unreleased.len() as u64 || self.merged(from).next().is_some()
     }
 
-    pub(super) fn contains(&self, position: u64) -> bool {
-        self.unreleased
-            .binary_search_by_key(&position, |it| it.0)
-            .is_ok()
+    /// Where a merged entry is stored, unless it is released.
+    pub(super) fn location(&self, position: u64) -> Option<Location> {
+        self.unreleased.get(&position).copied()
     }
 
-    /// Releases the merged entries before a position.
-    pub(super) fn release(&mut self, below: u64) {
-        while let Some((_, location)) = self.unreleased.pop_front_if(|it| it.0 < below) {
+    /// Releases merged entries.
+    pub(super) fn release(&mut self, positions: &[u64]) {
+        for location in positions.iter().filter_map(|it| self.unreleased.remove(it)) {
             let part = self
                 .parts
                 .get_mut(&location.term)
@@ -217,8 +216,8 @@ mod tests {
         index(&mut merge, TWO, &[2, 4]);
         merge.advance(10);
         assert!(merge.remove(ONE));
-        assert!(!merge.contains(1) && merge.contains(2));
-        merge.release(4);
+        assert!(merge.location(1).is_none() && merge.location(2).is_some());
+        merge.release(&[1, 2, 3]);
         assert_eq!(merge.take_finished(), [(TWO, vec![Number(2)])]);
         assert_eq!(merge.size(), (1, 10));
     }

@@ -2,7 +2,7 @@
 
 use core::ops::ControlFlow;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use broker_connectors::Entry;
@@ -12,7 +12,7 @@ use store_model::{BufferKey, Number};
 use tokio::sync::watch;
 
 use super::merge::{Location, Merge};
-use super::{Backing, Buffers, Queue, blocking, or_empty, to_entry};
+use super::{Backing, Buffers, Queue, blocking, first_within, read_numbers};
 use crate::limits::{READ_AHEAD_BYTES_MAX, READ_AHEAD_MAX};
 use crate::lock;
 
@@ -134,16 +134,35 @@ impl Queue {
         max_entries: usize,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
-        let reader = Reader {
+        let reader = self.reader()?;
+        blocking(move || {
+            reader.merge(from, max_entries)?;
+            let positions = {
+                let merge = lock(&reader.buffer.merge);
+                let costs = merge.merged(from).map(|(position, it)| (position, it.cost));
+                first_within(costs, max_entries, max_bytes)
+            };
+            // If one is gone, its term is about to end.
+            let entries = Some(reader.fetch(&positions)?);
+            Ok(entries
+                .filter(|it| it.len() == positions.len())
+                .unwrap_or_default())
+        })
+        .await
+    }
+
+    /// The entries at these ascending positions that the store has.
+    pub(super) async fn fetch_merged(&self, positions: Vec<u64>) -> Result<Vec<Entry>, String> {
+        let reader = self.reader()?;
+        blocking(move || reader.fetch(&positions)).await
+    }
+
+    fn reader(&self) -> Result<Reader, String> {
+        Ok(Reader {
             store: self.backing.store()?,
             action: Arc::clone(&self.name),
             buffer: Arc::clone(&self.partitioned),
-        };
-        blocking(move || {
-            reader.merge(from, max_entries)?;
-            reader.fetch(from, max_entries, max_bytes)
         })
-        .await
     }
 }
 
@@ -159,7 +178,7 @@ impl Reader {
     fn merge(&self, from: u64, count: usize) -> Result<(), String> {
         let (_indexing, merge) = (lock(&self.buffer.indexing), &self.buffer.merge);
         loop {
-            let missing = count.saturating_sub(lock(merge).merged(from).len());
+            let missing = count.saturating_sub(lock(merge).merged(from).take(count).count());
             if missing == 0 {
                 return Ok(());
             }
@@ -183,38 +202,19 @@ impl Reader {
             })
     }
 
-    /// Reads merged entries with one scan per partition. Returns none if one is gone: its term is about to end.
-    fn fetch(&self, from: u64, max_entries: usize, max_bytes: usize) -> Result<Vec<Entry>, String> {
-        let (mut by_term, mut bytes) = (BTreeMap::<_, VecDeque<_>>::new(), 0);
-        for (position, location) in lock(&self.buffer.merge).merged(from).take(max_entries) {
-            bytes += location.cost - BufferLevel::cost(0);
-            if bytes > max_bytes as u64 && !by_term.is_empty() {
-                break;
+    /// Reads merged entries, partition by partition.
+    fn fetch(&self, positions: &[u64]) -> Result<Vec<Entry>, String> {
+        let mut by_term = BTreeMap::<_, Vec<_>>::new();
+        let merge = lock(&self.buffer.merge);
+        for &position in positions {
+            if let Some(Location { term, number, .. }) = merge.location(position) {
+                by_term.entry(term).or_default().push((position, number));
             }
-            by_term
-                .entry(location.term)
-                .or_default()
-                .push_back((position, location.number));
         }
-        let (action, mut entries) = (&*self.action, Vec::new());
-        for mut wanted in by_term.into_values() {
-            let position = wanted[0].1;
-            self.store
-                .walk_buffer(BufferKey { action, position }, &mut |number, entry| {
-                    let Some((position, _)) = wanted.pop_front_if(|it| it.1 == number) else {
-                        return ControlFlow::Break(());
-                    };
-                    // In a partition, the lowest byte only names the leader's shard.
-                    let sequence = number.partition().map_or(number.0, |_| number.0 >> 8);
-                    entries.push(Entry {
-                        sequence,
-                        ..to_entry(position, &or_empty(action, entry))
-                    });
-                    continue_if(!wanted.is_empty())
-                })?;
-            if !wanted.is_empty() {
-                return Ok(Vec::new());
-            }
+        drop(merge);
+        let mut entries = Vec::new();
+        for wanted in by_term.values() {
+            entries.extend(read_numbers(&self.store, &self.action, wanted)?);
         }
         entries.sort_unstable_by_key(|entry| entry.position);
         Ok(entries)

@@ -79,6 +79,8 @@ def test_a_kill_loses_no_rejected_message(broker, target):
     until(lambda: payloads(broker), "the first is rejected", 40)
     broker.kill()
     broker.start()
+    # A confirmed message is not repeated, so another one shows that the target works.
+    publish(broker, "good")
     await_metrics(broker, ACTION, {"queuing": 0, "inflight": 0})
     assert set(payloads(broker)) == set(sent)
 
@@ -105,6 +107,23 @@ def test_a_message_that_keeps_failing_while_others_succeed_is_rejected(broker, t
     publish(broker, b"bad", *good)
     await_metrics(broker, ACTION, {"success": 10, "failed": 1})
     assert (target.bodies(10), payloads(broker)) == (good, ["bad"])
+
+
+def test_a_failing_client_holds_up_no_other_and_its_backlog_survives_a_restart(broker, target):
+    reject_bad(broker, target, {"inflight_window": 1, "reject_after": "infinity"})
+    target.status = lambda request: 500 if request.body.startswith(b"bad") else 200
+    # More than a window, with gaps where the other client's messages were.
+    bad = [b"bad%d" % number + bytes(900_000) for number in range(12)]
+    other = broker.client("other")
+    for payload in bad:
+        publish(broker, payload)
+        other.publish("t/1", "good", 1)
+    await_metrics(broker, ACTION, {"success": 12, "failed": 0})
+    again(broker, False)
+    await_status(broker, ACTION, "disconnected", "HTTP 500")
+    target.status = lambda _: 200
+    await_metrics(broker, ACTION, {"success": 12, "queuing": 0, "inflight": 0})
+    assert target.bodies(24) == [b"good"] * 12 + bad
 
 
 def test_a_window_full_of_rejected_messages_does_not_stop_the_action(broker, target):

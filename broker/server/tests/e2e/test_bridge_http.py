@@ -38,6 +38,8 @@ class Handler(BaseHTTPRequestHandler):
         if status == 200:
             self.server.accepted.append(request)
         self.send_response(status)
+        for name, value in self.server.headers.items():
+            self.send_header(name, value)
         self.send_header("content-length", "9")
         self.end_headers()
         self.wfile.write(b"my reason")
@@ -58,6 +60,7 @@ class Target(ThreadingHTTPServer):
         super().__init__((HOST, self.port), Handler, bind_and_activate=False)
         self.url = f"http://{HOST}:{self.port}"
         self.accepted = []
+        self.headers = {}
         self.status = lambda _: 200
         self.thread = None
 
@@ -148,6 +151,24 @@ def test_a_retried_request_is_one_success(broker, target):
     bridge(broker, target)
     broker.client("c").publish("t/1", "x", 1)
     await_metrics(broker, ACTION, {"success": 1, "failed": 0, "retried": 1, "retried.success": 1})
+
+
+def test_retry_after_pauses_its_client_and_no_other(broker, target):
+    attempts = []
+
+    def status(request):
+        attempts.append(request.body)
+        return 429 if request.body == b"limited" else 503 if attempts.count(b"other") < 5 else 200
+
+    target.status, target.headers = status, {"retry-after": "600"}
+    target.start()
+    bridge(broker, target, options={"inflight_window": 1})
+    broker.client("a").publish("t/1", "limited", 1)
+    await_status(broker, ACTION, "disconnected", "HTTP 429")
+    target.headers = {}
+    broker.client("b").publish("t/1", "other", 1)
+    await_metrics(broker, ACTION, {"success": 1, "queuing": 1})
+    assert attempts == [b"limited"] + [b"other"] * 5
 
 
 def test_a_changed_action_applies_to_its_backlog(broker, target):

@@ -1,39 +1,87 @@
-//! A response as runs of adjacent messages with the same result.
+//! What a response says about each message of a request.
 
-use core::ops::Range;
+use core::time::Duration;
 
 use crate::contract::Failure;
+use crate::limits::RETRY_AFTER_MAX;
 
-/// Messages, and for a failure its answer and whether that is a rejection.
-pub(super) type Run = (Range<usize>, Result<(), (String, bool)>);
+/// What follows from a response for one message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::runtime) enum Verdict {
+    Confirmed,
+    /// It has failed for good, with this answer.
+    Rejected(String),
+    /// It is sent again after a transient error.
+    Retried,
+    /// It is sent again to find the cause of a rejection.
+    Undecided,
+}
 
-/// Splits a batch's `result` into ranges of adjacent messages that all succeeded or all need a
-/// retry. Each individually rejected message gets its own range. A result for the whole batch gives
-/// one range.
-pub(super) fn runs(range: Range<usize>, result: Result<(), Failure>) -> Vec<Run> {
-    let simple = |result: Result<(), Failure>| {
-        result.map_err(|failure| match failure {
-            Failure::Rejected(answer) => (answer, true),
-            Failure::Retry(answer) => (answer, false),
-            Failure::Each(_) => ("the response does not match the request".to_owned(), false),
-        })
-    };
-    match result {
-        Err(Failure::Each(results)) if results.len() == range.len() => {
-            let runs = results.chunk_by(|one, other| {
-                use Failure::Retry;
-                matches!(
-                    (one, other),
-                    (Ok(()), Ok(())) | (Err(Retry(_)), Err(Retry(_)))
-                )
-            });
-            let mut end = range.start;
-            let runs = runs.map(|run| {
-                end += run.len();
-                (end - run.len()..end, simple(run[0].clone()))
-            });
-            runs.collect()
+/// Why some messages of a request are not finished.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) text: String,
+    pub(super) is_rejected: bool,
+    pub(super) retry_after: Option<Duration>,
+}
+
+impl Answer {
+    fn new(failure: Failure) -> Self {
+        let (text, is_rejected, retry_after) = match failure {
+            Failure::Rejected(text) => (text, true, None),
+            Failure::Retry(text) => (text, false, None),
+            Failure::Throttled(text, wait) => (text, false, Some(wait.min(RETRY_AFTER_MAX))),
+            Failure::Each(_) => (
+                "the response does not match the request".to_owned(),
+                false,
+                None,
+            ),
+        };
+        Self {
+            text,
+            is_rejected,
+            retry_after,
         }
-        result => vec![(range, simple(result))],
     }
+
+    const fn verdict(&self) -> Verdict {
+        if self.is_rejected {
+            Verdict::Undecided
+        } else {
+            Verdict::Retried
+        }
+    }
+}
+
+/// The verdicts for `count` messages, and the answer for those that are not finished. A transient error takes precedence.
+pub(super) fn verdicts(
+    count: usize,
+    result: Result<(), Failure>,
+    trusts_rejections: bool,
+) -> (Vec<Verdict>, Option<Answer>) {
+    let results = match result {
+        Ok(()) => return (vec![Verdict::Confirmed; count], None),
+        Err(Failure::Each(results)) if results.len() == count => results,
+        Err(failure) => {
+            let answer = Answer::new(failure);
+            return (vec![answer.verdict(); count], Some(answer));
+        }
+    };
+    let last_success = results.iter().rposition(Result::is_ok);
+    let (mut verdicts, mut unfinished) = (Vec::with_capacity(count), None::<Answer>);
+    for (index, result) in results.into_iter().enumerate() {
+        // A later success in the same request is evidence enough.
+        let is_final = trusts_rejections || Some(index) < last_success;
+        match result.map_err(Answer::new) {
+            Ok(()) => verdicts.push(Verdict::Confirmed),
+            Err(answer) if answer.is_rejected && is_final => {
+                verdicts.push(Verdict::Rejected(answer.text));
+            }
+            Err(answer) => {
+                verdicts.push(answer.verdict());
+                unfinished = unfinished.filter(|it| !it.is_rejected).or(Some(answer));
+            }
+        }
+    }
+    (verdicts, unfinished)
 }

@@ -1,5 +1,7 @@
 //! A schedule and its poison detector against a scripted target, in simulated time.
 
+use core::ops::Range;
+
 use super::*;
 use crate::limits::PAUSE_MAX;
 
@@ -10,9 +12,11 @@ struct Lane {
     schedule: Schedule,
     detector: PoisonDetector,
     now: Duration,
-    /// The messages that wait in its queue.
+    /// The messages that have not yet reached it.
     queue: Range<usize>,
-    requests: Vec<Range<usize>>,
+    /// The client of each message.
+    key: fn(usize) -> u64,
+    requests: Vec<Vec<usize>>,
     confirmed: Vec<usize>,
     rejected: Vec<usize>,
     status: Option<String>,
@@ -21,10 +25,11 @@ struct Lane {
 impl Lane {
     fn new(batch_size: usize, messages: usize) -> Self {
         Self {
-            schedule: Schedule::new(batch_size, PAUSE_MAX),
+            schedule: Schedule::new(Batching::new(batch_size, 1), PAUSE_MAX),
             detector: PoisonDetector::new(5, Some(Duration::from_secs(10))),
             now: Duration::ZERO,
             queue: 0..messages,
+            key: |_| 0,
             requests: Vec::new(),
             confirmed: Vec::new(),
             rejected: Vec::new(),
@@ -33,53 +38,89 @@ impl Lane {
     }
 
     /// Runs until all is finished, or until the first pause that ends after `time`.
-    fn run(&mut self, time: Duration, mut target: impl FnMut(Range<usize>) -> Result<(), Failure>) {
+    fn run(&mut self, time: Duration, mut target: impl FnMut(&[usize]) -> Result<(), Failure>) {
         let end = self.now + time;
-        while self.schedule.head().is_some() || !self.queue.is_empty() {
-            if !self.step(&mut target) && self.now >= end {
+        while let Some(until) = self.step(&mut target) {
+            let before = core::mem::replace(&mut self.now, until);
+            if until > before && until >= end {
                 return;
             }
-            assert!(self.requests.len() < 100_000, "it never pauses");
         }
     }
 
-    /// False after a pause.
-    fn step(&mut self, target: &mut impl FnMut(Range<usize>) -> Result<(), Failure>) -> bool {
-        let has_more = !self.queue.is_empty();
-        let step = match self.schedule.head() {
-            Some(_) => self.schedule.next(has_more, &self.detector, self.now),
-            None => Step::Take,
-        };
-        match step {
-            Step::Take => {
-                let end = self.queue.start + self.schedule.batch_size().min(self.queue.len());
-                self.schedule.push(self.queue.start..end);
-                self.queue.start = end;
-            }
-            Step::Send(range) => self.send(range.clone(), target(range)),
-            Step::Await(time) => self.now += time,
-            Step::ProbeAhead => {}
-            Step::Pause(time, reason) => {
-                (self.now, self.status) = (self.now + time, Some(reason));
-                return false;
+    /// Adds a message every `interval`, `count` times.
+    fn publish(
+        &mut self,
+        count: usize,
+        interval: Duration,
+        mut target: impl FnMut(&[usize]) -> Result<(), Failure>,
+    ) {
+        for _ in 0..count {
+            let end = self.now + interval;
+            self.queue.end += 1;
+            while self.now < end {
+                self.now = self.step(&mut target).unwrap_or(end).min(end).max(self.now);
             }
         }
-        true
     }
 
-    fn send(&mut self, range: Range<usize>, result: Result<(), Failure>) {
-        self.requests.push(range.clone());
+    /// Gives the senders their turns, and returns when the next one is due. The regular one also defers what follows a failure.
+    fn step(
+        &mut self,
+        target: &mut impl FnMut(&[usize]) -> Result<(), Failure>,
+    ) -> Option<Duration> {
+        for number in &mut self.queue {
+            self.schedule
+                .push(Message::new(number as u64, (self.key)(number), 1));
+        }
+        let mut due = Vec::new();
+        for sender in [Sender::Regular, Sender::Regular, Sender::Deferred] {
+            match self.schedule.next(sender, &self.detector, self.now) {
+                Step::Wait(until) => due.extend(until),
+                Step::Send(request) => {
+                    self.send(request, target);
+                    due.push(self.now);
+                }
+            }
+        }
+        due.into_iter().min().map(|it| it.max(self.now))
+    }
+
+    fn send(
+        &mut self,
+        mut request: Request,
+        target: &mut impl FnMut(&[usize]) -> Result<(), Failure>,
+    ) {
+        let messages = request.messages().iter();
+        let numbers: Vec<usize> = messages.map(|it| it.position.try_into().unwrap()).collect();
         self.now += Duration::from_millis(1);
-        let sent = (range, self.detector.begin());
-        for (range, verdict) in self
+        let (sent, result) = ((request, self.detector.begin()), target(&numbers));
+        let verdicts = self
             .schedule
-            .settle(sent, result, &mut self.detector, self.now)
-        {
+            .settle(sent, result, &mut self.detector, self.now);
+        for (&number, verdict) in numbers.iter().zip(verdicts) {
             match verdict {
-                Verdict::Confirmed => self.confirmed.extend(range),
-                Verdict::Rejected(_) => self.rejected.extend(range),
-                Verdict::Retried => {}
+                Verdict::Confirmed => self.confirmed.push(number),
+                Verdict::Rejected(_) => self.rejected.push(number),
+                Verdict::Retried | Verdict::Undecided => {}
             }
+        }
+        if let Some(problem) = self.schedule.problem() {
+            self.status = Some(problem.to_owned());
+        }
+        self.requests.push(numbers);
+        assert!(self.requests.len() < 100_000, "it never pauses");
+    }
+
+    /// Each client's messages have arrived in order.
+    #[track_caller]
+    fn assert_ordered(&self) {
+        let mut last = BTreeMap::new();
+        for &number in &self.confirmed {
+            assert!(
+                last.insert((self.key)(number), number) < Some(number),
+                "{number}"
+            );
         }
     }
 
@@ -104,8 +145,12 @@ fn retry() -> Failure {
 fn failing(
     failure: Failure,
     is_bad: impl Fn(usize) -> bool,
-) -> impl FnMut(Range<usize>) -> Result<(), Failure> {
-    move |mut range| (!range.any(&is_bad)).then_some(()).ok_or(failure.clone())
+) -> impl FnMut(&[usize]) -> Result<(), Failure> {
+    move |batch| {
+        (!batch.iter().any(|it| is_bad(*it)))
+            .then_some(())
+            .ok_or(failure.clone())
+    }
 }
 
 #[test]
@@ -149,8 +194,8 @@ fn a_target_that_fails_everything_gets_it_all_later_in_whole_batches() {
 #[test]
 fn an_answer_per_message_that_rejects_all_is_held_too() {
     let mut lane = Lane::new(100, 100);
-    lane.run(MINUTE, |range| {
-        Err(Failure::Each(vec![Err(rejected()); range.len()]))
+    lane.run(MINUTE, |batch| {
+        Err(Failure::Each(vec![Err(rejected()); batch.len()]))
     });
     lane.run(MINUTE, |_| Ok(()));
     lane.assert_finished([]);
@@ -203,24 +248,28 @@ fn rejections_without_a_later_message_are_final_until_there_are_too_many() {
 fn a_batch_that_is_too_slow_is_halved_and_the_size_recovers() {
     let mut lane = Lane::new(500, 5000);
     let mut timeouts = 0;
-    lane.run(MINUTE, |range| {
-        timeouts += usize::from(range.len() > 100);
-        (range.len() <= 100).then_some(()).ok_or_else(retry)
+    lane.run(MINUTE, |batch| {
+        timeouts += usize::from(batch.len() > 100);
+        (batch.len() <= 100).then_some(()).ok_or_else(retry)
     });
     lane.assert_finished([]);
-    assert_eq!(lane.requests[..3], [0..500, 0..500, 0..250]);
+    assert_eq!(
+        lane.requests[..3],
+        [0..500, 0..500, 0..250].map(Vec::from_iter)
+    );
     assert!(timeouts < 30, "{timeouts}");
     lane.queue.end = 20_000;
     lane.run(MINUTE, |_| Ok(()));
-    assert_eq!(lane.schedule.batch_size(), 500);
+    assert_eq!(lane.schedule.regular.size, 500);
 }
 
 #[test]
-fn an_error_that_messages_have_caused_is_judged_without_waiting() {
+fn after_its_first_poison_message_those_of_a_client_wait_concurrently() {
     let mut lane = Lane::new(1, 1000);
     lane.run(MINUTE, failing(retry(), |it| it % 10 == 0));
     lane.assert_finished((0..1000).step_by(10));
-    assert!(lane.now < Duration::from_secs(20), "{:?}", lane.now);
+    // Twice `reject_after`, and the pauses between rounds.
+    assert!((20..30).contains(&lane.now.as_secs()), "{:?}", lane.now);
 }
 
 #[test]
@@ -248,37 +297,25 @@ fn successes_of_other_lanes_are_evidence() {
 #[test]
 fn a_success_during_a_request_is_no_evidence_against_it() {
     let mut detector = PoisonDetector::new(1, None);
-    let fail =
-        |detector: &mut PoisonDetector, sent| detector.fail(sent, ("no", true), Duration::ZERO);
     let first = detector.begin();
-    let history = fail(&mut detector, (first, None));
+    let history = detector.fail(first, None, true, Duration::ZERO);
     // The target recovers between these two requests, and answers the second one first.
     let (again, other) = (detector.begin(), detector.begin());
     detector.confirm(other, None, Duration::ZERO);
-    assert!(fail(&mut detector, (again, history)).is_some());
-}
-
-#[test]
-fn a_message_that_closes_the_connection_is_found_and_the_others_keep_their_order() {
-    let (mut lane, mut is_closed) = (Lane::new(8, 20), false);
-    while lane.now < 2 * MINUTE && lane.confirmed.len() < 19 {
-        let pauses = !lane.step(&mut |range| {
-            is_closed |= range.contains(&2);
-            (!is_closed).then_some(()).ok_or_else(retry)
-        });
-        if pauses && core::mem::take(&mut is_closed) {
-            lane.schedule.reconnected();
-        }
-    }
-    lane.assert_finished([2]);
+    let history = detector.fail(again, Some(history), true, Duration::ZERO);
+    assert!(!detector.is_poison(history, false, Duration::ZERO));
 }
 
 #[test]
 fn after_an_outage_the_oldest_message_goes_first() {
     let mut lane = Lane::new(1, 50);
     lane.run(Duration::from_secs(15), |_| Err(retry()));
-    assert!(lane.step(&mut |_| Err(retry())), "a probe is next");
-    lane.schedule.outage();
+    assert_eq!(
+        lane.step(&mut |_| Err(retry())),
+        Some(lane.now),
+        "a probe is next"
+    );
+    lane.schedule.outage(Sender::Deferred, lane.now);
     lane.run(MINUTE, |_| Ok(()));
     lane.assert_finished([]);
 }
@@ -288,7 +325,91 @@ fn both_judgements_can_be_turned_off() {
     let mut lane = Lane::new(4, 20);
     lane.detector = PoisonDetector::new(0, None);
     lane.run(60 * MINUTE, failing(retry(), |it| it == 0));
-    assert!(lane.requests.iter().all(|range| range.start == 0));
+    assert!(lane.requests.iter().all(|batch| batch[0] == 0));
     lane.run(MINUTE, |_| Err(rejected()));
     lane.assert_finished(0..20);
+}
+
+#[test]
+fn a_burst_of_bad_messages_delays_no_other_client_and_drains_faster_than_they_publish() {
+    const BAD: usize = 10_000;
+    for (failure, size) in [
+        (retry(), 1),
+        (rejected(), 1),
+        (retry(), 100),
+        (rejected(), 100),
+    ] {
+        let mut lane = Lane::new(size, BAD);
+        lane.key = |it| if it < BAD { 0 } else { 1 + it as u64 % 5 };
+        for count in 1..=40 {
+            lane.publish(
+                1,
+                Duration::from_secs(2),
+                failing(failure.clone(), |it| it < BAD),
+            );
+            assert_eq!(lane.confirmed.len(), count);
+        }
+        assert_eq!(lane.rejected.len(), BAD);
+    }
+}
+
+#[test]
+fn a_short_partial_outage_after_a_poison_message_rejects_nothing() {
+    let (mut lane, mut random) = (Lane::new(1, 0), 1_u32);
+    let interval = Duration::from_millis(10);
+    lane.key = |it| it as u64 % 50;
+    lane.publish(1500, interval, failing(retry(), |it| it == 0));
+    assert_eq!(lane.rejected, [0]);
+    lane.publish(500, interval, |_| {
+        random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        (random >> 31 == 0).then_some(()).ok_or_else(retry)
+    });
+    lane.run(MINUTE, |_| Ok(()));
+    assert_eq!((lane.confirmed.len(), lane.rejected.len()), (1999, 1));
+    lane.assert_ordered();
+}
+
+#[test]
+fn an_outage_with_many_clients_gets_few_requests_and_ends_in_whole_batches() {
+    let mut lane = Lane::new(100, 5000);
+    lane.key = |it| it as u64 % 500;
+    lane.run(20 * MINUTE, |_| Err(retry()));
+    assert!(lane.requests.len() < 6 * 20 * 60, "{}", lane.requests.len());
+    lane.requests.clear();
+    lane.run(MINUTE, |_| Ok(()));
+    assert_eq!(lane.confirmed.len(), 5000);
+    assert!(lane.requests.len() < 60, "{}", lane.requests.len());
+    lane.assert_ordered();
+}
+
+fn throttled(wait: Duration) -> Failure {
+    Failure::Throttled("HTTP 429".to_owned(), wait)
+}
+
+#[test]
+fn retry_after_for_one_client_stops_only_that_client_and_is_no_evidence() {
+    let mut lane = Lane::new(1, 0);
+    lane.key = |it| it as u64 % 2;
+    lane.publish(
+        590,
+        Duration::from_secs(1),
+        failing(throttled(MINUTE), |it| it % 2 == 0),
+    );
+    assert_eq!((lane.confirmed.len(), lane.requests.len()), (295, 295 + 10));
+    lane.run(MINUTE, |_| Ok(()));
+    assert_eq!(lane.confirmed.len(), 590);
+    lane.assert_ordered();
+}
+
+#[test]
+fn retry_after_for_two_clients_stops_all_for_a_limited_time() {
+    for (size, requests) in [(1, 2), (10, 1)] {
+        let mut lane = Lane::new(size, 100);
+        lane.key = |it| it as u64 % 20;
+        lane.run(MINUTE, |_| Err(throttled(Duration::MAX)));
+        assert_eq!((lane.requests.len(), lane.now.as_secs()), (requests, 600));
+        lane.run(MINUTE, |_| Ok(()));
+        assert_eq!(lane.confirmed.len(), 100);
+        lane.assert_ordered();
+    }
 }
