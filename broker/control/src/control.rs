@@ -134,6 +134,7 @@ impl Control {
             shards,
             store: settings.store,
             metrics_sources: Mutex::default(),
+            outcomes_sources: Mutex::default(),
             streams: RwLock::default(),
             checkpoints: settings.checkpoints,
             archives: Archives::new(data_dir.as_deref()),

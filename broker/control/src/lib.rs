@@ -56,12 +56,14 @@ pub use cluster_link::NodeId;
 pub use control::{Control, ControlSettings, StartError};
 pub use files::write_private;
 pub use http::CorsPolicy;
-pub use monitoring::{Alarm, AlarmLimits, MonitoringSettings, metrics, status, sys_topics};
+pub use monitoring::{
+    Alarm, AlarmLimits, MonitoringSettings, Outcomes, Severity, metrics, status, sys_topics,
+};
 pub use process::ProcessMetrics;
 pub use rng::random_bytes;
 pub use shard_tls::CertificateSummary;
 pub use shards::{
-    LoopMetrics, Mailboxes, Node, ShardMetrics, Snapshot, TraceEvents, TraceSender,
+    LoopMetrics, Mailboxes, Node, NotReady, ShardMetrics, Snapshot, TraceEvents, TraceSender,
     default_memory_budget,
 };
 pub use store_rocks::{CLUSTER_STATE, prepare_to_join};

@@ -7,7 +7,9 @@ mod settings;
 pub mod status;
 pub mod sys_topics;
 
-pub use self::alarms::{Alarm, AlarmLimits};
-pub(crate) use self::alarms::{Alarms, Observation};
+pub use self::alarms::{Alarm, AlarmLimits, Outcomes, Severity};
+pub(crate) use self::alarms::{
+    Alarms, FailureRate, FailureRates, Observation, client_outcomes, find_example,
+};
 pub(crate) use self::history::{FAST_INTERVAL, MetricHistory, Writer};
 pub use self::settings::MonitoringSettings;

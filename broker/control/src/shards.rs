@@ -12,4 +12,4 @@ pub(crate) use self::live_access::LiveAccess;
 pub use self::mailbox::Mailboxes;
 pub use self::memory_limit::default_memory_budget;
 pub use self::packet_trace::{TraceEvents, TraceSender};
-pub use self::snapshot::{LoopMetrics, Node, ShardMetrics, Snapshot};
+pub use self::snapshot::{LoopMetrics, Node, NotReady, ShardMetrics, Snapshot};

@@ -411,6 +411,7 @@ async fn an_alarm_is_published_and_exported() {
         monitoring: MonitoringSettings {
             data_dir: None,
             alarms: Some(AlarmLimits {
+                failure_rate: 5,
                 cpu: 101,
                 memory: 101,
                 // Always exceeded.

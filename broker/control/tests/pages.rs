@@ -58,6 +58,8 @@ fn snapshot() -> Snapshot {
     let started = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     Snapshot {
         restore: None,
+        not_ready: None,
+        critical_alarms: Vec::new(),
         node: Node {
             name: "n\"1\"\\".to_owned(),
             kernel: "6.1".to_owned(),

@@ -124,6 +124,12 @@ impl Integration {
         broker.add_metrics(Box::new(move || {
             weak.upgrade().map(families).unwrap_or_default()
         }));
+        let weak = Arc::downgrade(shared);
+        let outcomes =
+            |shared: Arc<Shared>| crate::outcomes::all(&shared.catalog(), &shared.bridges);
+        broker.add_outcomes(Box::new(move || {
+            weak.upgrade().map(outcomes).unwrap_or_default()
+        }));
         self.plugins().start(&broker);
         _ = shared.broker.set(broker);
         tokio::spawn(reports::follow_registrations(self.clone()));

@@ -23,6 +23,7 @@ mod integration;
 mod leadership;
 pub mod limits;
 mod metrics;
+mod outcomes;
 mod replay;
 mod reports;
 mod system;

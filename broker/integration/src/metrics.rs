@@ -122,6 +122,13 @@ impl RuleState {
         lock(&self.history).errors.iter().cloned().collect()
     }
 
+    pub(crate) fn last_error(&self) -> Option<String> {
+        lock(&self.history)
+            .errors
+            .front()
+            .map(|it| it.error.clone())
+    }
+
     pub(crate) fn add_error(&self, error: RuleError) {
         let errors = &mut lock(&self.history).errors;
         errors.truncate(ERRORS_MAX - 1);

@@ -364,6 +364,7 @@ pub(crate) const fn alarm_limits(config: &AlarmsConfig) -> AlarmLimits {
         cpu: config.cpu as u64,
         memory: config.memory as u64,
         open_files: config.open_files as u64,
+        failure_rate: config.failure_rate as u64,
         store_latency: config.store_latency.0,
         certificate_expiry: config.certificate_expiry.0,
     }

@@ -48,4 +48,4 @@ pub(crate) use self::stream_metadata::{Epoch, Retention};
 pub use self::stream_metadata::{
     STREAM_GRACE_PERIOD, StoredStream, StreamIdentity, StreamMetadata, StreamMismatch,
 };
-pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget};
+pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget, TracedPublish};

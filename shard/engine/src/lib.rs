@@ -51,7 +51,7 @@ pub use interface::{
     RingMessage, RingReply, RpcEnvelope, STREAM_GRACE_PERIOD, SampledDrop, SlowState, SlowView,
     StoredStream, StreamCommand, StreamIdentity, StreamMetadata, StreamMismatch, StreamPage,
     StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter, SubscriptionView,
-    TopicCounts, TraceEvent, TraceTarget,
+    TopicCounts, TraceEvent, TraceTarget, TracedPublish,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{

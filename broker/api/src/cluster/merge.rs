@@ -25,6 +25,8 @@ pub(super) enum Merge {
     First,
     /// Objects of metrics are summed, and arrays with a row per node are concatenated.
     Metrics,
+    /// The counts of an access preview are summed, and the first examples are kept.
+    Preview,
     /// Samples with the same timestamp are summed.
     History,
     /// Each node's own row, which is its first, replaces what this node knows of it.
@@ -49,8 +51,14 @@ pub(super) enum Merge {
 
 impl Merge {
     /// Adjusts a response after a node failed to answer: a session that was not found is reported
-    /// as unknown.
+    /// as unknown, and each step of a history as incomplete.
     pub(super) fn mark_incomplete(self, merged: &mut Value) {
+        if self == Self::History {
+            let steps = merged.as_array_mut().into_iter().flatten();
+            for step in steps.filter_map(Value::as_object_mut) {
+                step.insert("incomplete".to_owned(), 1.into());
+            }
+        }
         if self == Self::Why && merged["node"].is_null() {
             let message = "Its state is unknown: a node that may have its session did not answer.";
             merged["now"] = json!([message]);
@@ -65,6 +73,7 @@ impl Merge {
                 Self::First => {}
                 Self::Metrics if first.is_array() => append_rows(first, other),
                 Self::Metrics => add(first, other),
+                Self::Preview => merge_preview(first, other),
                 Self::History => {
                     merge_by_identity(first, other, &["time_stamp"], add);
                     sort(first, |step| step["time_stamp"].as_u64(), usize::MAX);
@@ -120,6 +129,17 @@ impl Merge {
             }
         }
     }
+}
+
+fn merge_preview(first: &mut Value, mut other: Value) {
+    if let (Some(examples), Some(more)) = (
+        first.get_mut("denied_publishes"),
+        other.get_mut("denied_publishes"),
+    ) {
+        append_rows(examples, more.take());
+        sort(examples, |it| it["clientid"].to_string(), DROP_EXAMPLES_MAX);
+    }
+    add(first, other);
 }
 
 fn append_rows(rows: &mut Value, more: Value) {

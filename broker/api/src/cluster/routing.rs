@@ -38,7 +38,7 @@ pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
         | ["mqtt", "delayed", "messages", "{node}", _] => FanOut::NamedInPath,
         _ if is_get => query_fan_out(&segments, query),
         ["actions", _, "dead_letters", ..] => FanOut::Broadcast(Merge::Metrics),
-        ["authorization", "preview"] => FanOut::Gather(Merge::Metrics),
+        ["authorization", "preview"] => FanOut::Gather(Merge::Preview),
         ["trace", ..] => FanOut::Broadcast(Merge::Traces),
         ["clients", "kickout", "bulk"]
         | ["alarms" | "slow_subscriptions"]

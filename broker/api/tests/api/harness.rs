@@ -106,6 +106,7 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
         monitoring: MonitoringSettings {
             data_dir: None,
             alarms: Some(AlarmLimits {
+                failure_rate: 5,
                 cpu: 101,
                 memory: 101,
                 // Always raises the alarm.

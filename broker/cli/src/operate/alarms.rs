@@ -36,8 +36,8 @@ pub(super) fn alarms(
         write!(out, "{}", node("NODE"))?;
         writeln!(
             out,
-            "{:<19} {:>9} {:<26} MESSAGE",
-            "SINCE (UTC)", "SECONDS", "ALARM"
+            "{:<19} {:>9} {:<8} {:<26} MESSAGE",
+            "SINCE (UTC)", "SECONDS", "SEVERITY", "ALARM"
         )?;
     }
     for alarm in alarms {
@@ -60,9 +60,11 @@ fn line(alarm: &Value) -> String {
     let text = |name: &str| alarm[name].as_str().unwrap_or_default();
     let since = to_second(text("activate_at"));
     format!(
-        "{:<19} {:>9} {:<26} {}",
+        "{:<19} {:>9} {:<8} {:<26} {}",
         since,
         alarm["duration"].as_u64().unwrap_or_default() / 1000,
+        // A node of version 0.3.0 reports none.
+        alarm["severity"].as_str().unwrap_or("-"),
         text("name"),
         text("message")
     )
@@ -77,8 +79,8 @@ mod tests {
     #[test]
     fn an_alarm_is_formatted_as_a_row() {
         let alarm = json!({"activate_at": "2026-02-28T23:59:50.125+00:00", "duration": 61_900,
-            "name": "ring_full", "message": "too busy"});
-        let expected = "2026-02-28 23:59:50        61 ring_full                  too busy";
+            "name": "ring_full", "severity": "warning", "message": "too busy"});
+        let expected = "2026-02-28 23:59:50        61 warning  ring_full                  too busy";
         assert_eq!(line(&alarm), expected);
     }
 }

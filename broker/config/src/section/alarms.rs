@@ -14,6 +14,9 @@ section! {
         /// Open files, in percent of the broker's limit, that raise an alarm. Each TCP connection uses one. The alarm clears 10 points
         /// lower.
         open_files: u8 = "85"; in "1..100",
+        /// Share of failed connects, publishes, deliveries, rule inputs or action messages, in percent, that raises an alarm.
+        /// It clears at half of that.
+        failure_rate: u8 = "5"; in "1..100",
         /// Group commit latency of the store, at the 99th percentile, that raises an alarm.
         store_latency: Interval = "1s"; in "1ms..1m",
         /// How long a client may have more than `tcp_options.high_watermark` unsent before an alarm is raised. A client that reads nothing

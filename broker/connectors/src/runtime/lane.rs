@@ -141,6 +141,9 @@ impl Driver<'_> {
         let mut entries = self.load(&mut request).await;
         let time_left = self.expire(&mut request, &mut entries).await;
         let items = self.render(&mut request, &mut entries);
+        if !request.is_repeat() {
+            self.pass_on_rejected().await;
+        }
         // A message that may close the connection is sent while no other is, so that no other is blamed.
         let is_alone = request.is_repeat() && producer.slot.is_unstable();
         let ready = async {

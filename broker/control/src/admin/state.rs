@@ -21,13 +21,16 @@ use crate::backup::{Archive, ArchiveError, Archives, Checkpoint, CheckpointError
 use crate::clock::wall_time;
 use crate::cluster::Cluster;
 use crate::monitoring::metrics::{self, Family};
-use crate::monitoring::{Alarms, MetricHistory};
+use crate::monitoring::{Alarms, MetricHistory, Outcomes};
 use crate::process;
-use crate::shards::{DispatcherHandle, LiveAccess, Node, Snapshot};
+use crate::shards::{DispatcherHandle, LiveAccess, Node, NotReady, Snapshot};
 use crate::sync::{locked, read_locked};
 
 /// Returns the metrics of a component.
 pub type MetricsSource = Box<dyn Fn() -> Vec<Family> + Send + Sync>;
+
+/// Returns the outcomes of the operations of a component.
+pub type OutcomesSource = Box<dyn Fn() -> Vec<Outcomes> + Send + Sync>;
 
 /// The state that the control plane's tasks share.
 ///
@@ -64,6 +67,7 @@ pub(crate) struct Components {
     pub(crate) shards: usize,
     pub(crate) store: Option<StoreHandle>,
     pub(crate) metrics_sources: Mutex<Vec<MetricsSource>>,
+    pub(crate) outcomes_sources: Mutex<Vec<OutcomesSource>>,
     pub(crate) streams: RwLock<Arc<[StreamDefinition]>>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) archives: Archives,
@@ -110,6 +114,8 @@ impl Shared {
             peaks: Gauges::default(),
             discards: locked(&self.discards).clone(),
             ready: self.takes_clients(),
+            not_ready: self.not_ready(),
+            critical_alarms: self.alarms.critical(),
         };
         let mut peaks = locked(&self.peaks);
         peaks.raise(&snapshot.gauges());
@@ -122,6 +128,7 @@ impl Shared {
         let snapshot = self.snapshot().await;
         let mut all = metrics::of_snapshot(&snapshot);
         all.push(metrics::of_alarms(&self.alarms.active()));
+        all.push(metrics::of_critical_alarms(snapshot.critical_alarms.len()));
         let declared = Arc::clone(&read_locked(&self.streams));
         let mut streams = declared.to_vec();
         streams.extend(declared.iter().filter_map(StreamDefinition::dead_letters));
@@ -156,9 +163,26 @@ impl Shared {
 
     /// Whether load balancers should send clients here.
     pub(crate) fn takes_clients(&self) -> bool {
-        self.is_ready()
-            && self.cluster.get().is_none_or(Cluster::is_ready)
-            && !self.has_store_failed()
+        self.not_ready().is_none()
+    }
+
+    /// Why they should not.
+    pub(crate) fn not_ready(&self) -> Option<NotReady> {
+        let cluster = self.cluster.get();
+        let (code, message) = if self.has_store_failed() {
+            (
+                "store_failed",
+                "The store has failed. Check the disk and the log, then restart the broker."
+                    .to_owned(),
+            )
+        } else if !self.is_ready() {
+            ("starting", "The broker is starting or stopping.".to_owned())
+        } else if cluster.is_some_and(|it| !it.is_ready()) {
+            ("draining", "The node is being drained.".to_owned())
+        } else {
+            return None;
+        };
+        Some(NotReady { code, message })
     }
 
     pub(crate) fn has_store_failed(&self) -> bool {

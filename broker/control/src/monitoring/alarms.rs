@@ -3,8 +3,11 @@
 //! Each sample is evaluated into conditions (`alarms/conditions.rs`). The table (`alarms/table.rs`) activates an alarm when a
 //! condition stays bad, and clears it when it stays good. Alarms are persisted, so that they can be inspected after a crash.
 
+mod client_outcomes;
 mod conditions;
 mod damage;
+mod failure_rates;
+mod severity;
 mod table;
 
 use std::collections::BTreeMap;
@@ -27,8 +30,12 @@ use crate::files::write_private;
 use crate::process::{self, MachineMetrics};
 use crate::sync::locked;
 
+pub(crate) use client_outcomes::{client_outcomes, find_example};
 pub use conditions::AlarmLimits;
 pub(crate) use conditions::Observation;
+pub use failure_rates::Outcomes;
+pub(crate) use failure_rates::{FailureRate, FailureRates};
+pub use severity::Severity;
 pub use table::Alarm;
 
 /// The file in the data directory that persists the alarms.
@@ -94,7 +101,11 @@ impl Alarms {
     }
 
     /// Evaluates all conditions, and returns the `$SYS` messages for the alarms that were activated or cleared.
-    pub(crate) fn evaluate(&self, observation: &Observation<'_>) -> Vec<SysMessage> {
+    pub(crate) fn evaluate(
+        &self,
+        observation: &Observation<'_>,
+        rates: Vec<FailureRate>,
+    ) -> Vec<SysMessage> {
         let limits = locked(&self.limits);
         let Some(limits) = &*limits else {
             return Vec::new();
@@ -105,6 +116,11 @@ impl Alarms {
         let now = observation.now.now.duration_since(SystemTime::UNIX_EPOCH);
         let now = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         let mut conditions = conditions(observation, machines, &certificates, limits);
+        conditions.extend(
+            rates
+                .into_iter()
+                .map(|it| it.condition(limits.failure_rate)),
+        );
         conditions.extend(self.damage.condition());
         conditions.extend(
             locked(&self.external)
@@ -130,9 +146,20 @@ impl Alarms {
         changed.iter().map(|alarm| announce(alarm, node)).collect()
     }
 
-    /// The active alarms.
+    /// The active alarms, the critical ones first.
     pub(crate) fn active(&self) -> Vec<Alarm> {
-        locked(&self.table).active()
+        let mut active = locked(&self.table).active();
+        active.sort_by_key(Alarm::severity);
+        active
+    }
+
+    /// The names of the active critical alarms.
+    pub(crate) fn critical(&self) -> Vec<Box<str>> {
+        let critical = self
+            .active()
+            .into_iter()
+            .filter(|it| it.severity() == Severity::Critical);
+        critical.map(|it| it.name).collect()
     }
 
     /// The cleared alarms, newest first.
@@ -183,16 +210,16 @@ fn read(file: &Path) -> AlarmTable {
 
 /// Logs that an alarm was activated or cleared, and returns its `$SYS` message.
 fn announce(alarm: &Alarm, node: &str) -> SysMessage {
-    let (name, message) = (&alarm.name, &alarm.message);
+    let (name, message, severity) = (&alarm.name, &alarm.message, alarm.severity().name());
     let event = if alarm.until.is_none() {
-        warn!(code = "alarm_begun", %name, what = message, "Alarm activated");
+        warn!(code = "alarm_begun", %name, severity, what = message, "Alarm activated");
         "activate"
     } else {
         info!(code = "alarm_over", %name, what = message, "Alarm cleared");
         "deactivate"
     };
     let payload = json!({
-        "name": name, "message": message, "details": alarm.details,
+        "name": name, "severity": severity, "message": message, "details": alarm.details,
         "activate_at": alarm.since, "deactivate_at": alarm.until,
     });
     SysMessage {

@@ -91,6 +91,19 @@ pub fn of_alarms(alarms: &[Alarm]) -> Family {
     }
 }
 
+/// The number of active critical alarms.
+pub(crate) fn of_critical_alarms(count: usize) -> Family {
+    Family {
+        name: "skein_critical_alarms".to_owned(),
+        kind: Kind::Gauge,
+        help: "Active alarms with the severity critical".to_owned(),
+        samples: vec![Sample {
+            labels: Vec::new(),
+            value: SampleValue::Integer(count as u64),
+        }],
+    }
+}
+
 /// The Prometheus name of a counter with this dotted name.
 #[must_use]
 pub fn counter_name(dotted: &str) -> String {

@@ -16,6 +16,7 @@ pub fn text(snapshot: &Snapshot) -> String {
     let mut lines = vec![
         line("node", &node.name),
         public_text(snapshot.ready),
+        problems(snapshot),
         line("version", &node.version),
         line("uptime", &duration(snapshot.uptime())),
         line(
@@ -41,6 +42,19 @@ pub fn text(snapshot: &Snapshot) -> String {
     }
     lines.extend(snapshot.restore.iter().map(|it| line("restore", it)));
     lines.concat()
+}
+
+/// Why the node is not ready, and its critical alarms.
+fn problems(snapshot: &Snapshot) -> String {
+    let reason = snapshot
+        .not_ready
+        .iter()
+        .map(|it| line("reason", &it.message));
+    let alarms = snapshot
+        .critical_alarms
+        .iter()
+        .map(|it| line("critical", it));
+    reason.chain(alarms).collect()
 }
 
 /// Whether a listener uses TLS records, which kernel TLS could encrypt. QUIC has no records.
@@ -95,6 +109,8 @@ pub fn json(snapshot: &Snapshot) -> String {
     let object = json!({
         "node": node.name,
         "ready": snapshot.ready,
+        "not_ready": snapshot.not_ready.as_ref().map(|it| json!({"code": it.code, "message": it.message})),
+        "critical_alarms": snapshot.critical_alarms,
         "version": node.version,
         "kernel": node.kernel,
         "kernel_tls": node.kernel_tls,

@@ -169,6 +169,7 @@ mod tests {
             packets: vec![0; EVENTS_BYTES_MAX - 1],
             topic: None,
             acl_trace: None,
+            publish: None,
             missed: 0,
         });
         let try_send = || (0..5).filter(|_| sender.try_send(&event)).count();

@@ -111,6 +111,19 @@ pub struct Snapshot {
     pub peaks: Gauges,
     /// Whether the broker accepts clients. False until all listeners are open, and during shutdown.
     pub ready: bool,
+    /// Why it does not.
+    pub not_ready: Option<NotReady>,
+    /// The names of the active critical alarms.
+    pub critical_alarms: Vec<Box<str>>,
+}
+
+/// Why load balancers should send no clients to this node.
+#[derive(Clone, Debug)]
+pub struct NotReady {
+    /// The machine-readable cause.
+    pub code: &'static str,
+    /// The cause and its remedy.
+    pub message: String,
 }
 
 impl Snapshot {

@@ -1,5 +1,6 @@
 //! The task that samples the broker for the metric history and the alarms.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -8,8 +9,11 @@ use super::discard_log::DiscardLog;
 use crate::admin::Shared;
 use crate::cluster::Cluster;
 use crate::monitoring::history::difference;
-use crate::monitoring::{FAST_INTERVAL, Observation, Writer};
+use crate::monitoring::{
+    FAST_INTERVAL, FailureRate, FailureRates, Observation, Writer, client_outcomes, find_example,
+};
 use crate::shards::Snapshot;
+use crate::sync::locked;
 
 /// Starts the task.
 pub(crate) fn start(shared: &Arc<Shared>) {
@@ -20,6 +24,7 @@ async fn run(shared: Arc<Shared>) {
     let mut before: Option<Snapshot> = None;
     let mut since = Instant::now();
     let mut writer = Writer::default();
+    let (mut rates, started) = (FailureRates::default(), Instant::now());
     let mut discard_log = DiscardLog::default();
     loop {
         shared.history.next().await;
@@ -28,7 +33,8 @@ async fn run(shared: Arc<Shared>) {
             continue;
         }
         let now = shared.snapshot().await;
-        check_alarms(&shared, before.as_ref(), &now).await;
+        let failing = failure_rates(&shared, &mut rates, &now, started.elapsed()).await;
+        check_alarms(&shared, before.as_ref(), &now, failing).await;
         // The sums would be too low without every shard. The next sample covers this interval too.
         if !now.is_complete() {
             continue;
@@ -43,8 +49,36 @@ async fn run(shared: Arc<Shared>) {
     }
 }
 
+/// The operations that fail, each with an example.
+async fn failure_rates(
+    shared: &Shared,
+    rates: &mut FailureRates,
+    now: &Snapshot,
+    at: Duration,
+) -> Vec<FailureRate> {
+    let mut all = client_outcomes(&now.counters());
+    all.extend(
+        locked(&shared.outcomes_sources)
+            .iter()
+            .flat_map(|source| source()),
+    );
+    let mut failing = rates.update(all, at);
+    for rate in &mut failing {
+        if rate.example.is_none() && now.is_complete() {
+            rate.example =
+                find_example(rate, &shared.dispatcher, shared.shard_ids().collect()).await;
+        }
+    }
+    failing
+}
+
 /// Evaluates the alarms and publishes their changes.
-async fn check_alarms(shared: &Shared, before: Option<&Snapshot>, now: &Snapshot) {
+async fn check_alarms(
+    shared: &Shared,
+    before: Option<&Snapshot>,
+    now: &Snapshot,
+    rates: Vec<FailureRate>,
+) {
     let restore = now.restore.as_ref().map(ToString::to_string);
     shared.alarms.set_external("restore_pending", restore);
     let cluster = shared.cluster.get().map(Cluster::view);
@@ -53,7 +87,7 @@ async fn check_alarms(shared: &Shared, before: Option<&Snapshot>, now: &Snapshot
         now,
         cluster: cluster.as_ref(),
     };
-    for message in shared.alarms.evaluate(&observation) {
+    for message in shared.alarms.evaluate(&observation, rates) {
         shared.dispatcher.publish(message.to_message()).await;
     }
 }

@@ -5,7 +5,7 @@ import { answer, button, expectAccessible, field, fill, listen, open, save, setU
 
 test("authentication is turned on, and a new user can connect to another node of three", async ({ page, brokers }) => {
   const nodes = [brokers(), brokers(), brokers()];
-  const [first, , third] = nodes;
+  const [first, second, third] = nodes;
   await startCluster(nodes);
   const outcome = (node: Broker, login = {}) =>
     node.connect(login).then(
@@ -47,9 +47,11 @@ test("authentication is turned on, and a new user can connect to another node of
     await expect.poll(async () => (await first.api("GET", "/cluster")).nodes.length).toBe(2);
     await expect(replicas.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
     await expect(page.getByText("Not balanced")).toBeVisible();
+    await expect(page.getByText("At least 2 of 3 copies")).toBeVisible();
     await expectAccessible(page);
     await page.goto(first.url);
     await expect(page.getByText("2 of 3 nodes are up")).toBeVisible();
+    await expect(page.getByText("The charts are incomplete")).toBeVisible();
     await expect(page.getByRole("row", { name: /^n2/ })).toContainText("Unreachable");
     await expect(page.locator(".banner", { hasText: "n2" })).toHaveCount(1);
     await page.goto(`${first.url}/counters`);
@@ -60,6 +62,15 @@ test("authentication is turned on, and a new user can connect to another node of
     await page.goto(`${first.url}/authentication`);
     await button(page, "Delete").click();
     await answer(page, "Delete", "The counts are lower bounds.", "Cancel");
+  });
+
+  await test.step("without a majority, the last node is not green and says why", async () => {
+    await second.kill();
+    await page.goto(first.url);
+    await expect(page.getByRole("alert").filter({ hasText: "Node not ready" })).toContainText("No majority");
+    await page.getByRole("link", { name: "Node not ready" }).click();
+    await expect(replicas.getByRole("row", { name: /^n0/ })).toContainText("Not ready");
+    await expect(page.getByRole("row", { name: /^n0 This node/ })).toContainText("Not readyNo majority");
   });
 });
 
@@ -84,7 +95,7 @@ test("ACL changes cut off nothing until their effect was shown, and the tester f
   await save(page);
   await expect(page.getByRole("cell", { name: "open/#" })).toBeVisible();
   await button(page, "Enable the rules").click();
-  await answer(page, "Apply", "revoked1 / 2Clients that would lose one1 / 1", "Cancel");
+  await answer(page, "Apply", "revoked1 / 2Affected clients1 / 1", "Cancel");
   await client.publishAsync("closed/1", "", { qos: 1 });
   expect(await topics()).toEqual(["closed/1", "open/1"]);
   await button(page, "Enable the rules").click();

@@ -181,6 +181,6 @@ test("access keys show whom they would cut off, also when they are reset", async
     .getByRole("button", { name: "Reset" })
     .click();
   await answer(page, "Reset", "authorization.no_match");
-  await answer(page, "Apply", "revoked2 / 2Clients that would lose one1 / 2", "Cancel");
+  await answer(page, "Apply", "revoked2 / 2Affected clients1 / 2", "Cancel");
   expect((await broker.api("GET", "/subscriptions")).data).toHaveLength(2);
 });

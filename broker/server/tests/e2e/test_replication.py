@@ -24,6 +24,7 @@ from replicated import (
     wait_until_replicated,
 )
 from test_cluster_management import group, settle
+from test_queues import wait_for_alarm
 
 pytestmark = pytest.mark.skein
 
@@ -248,6 +249,10 @@ def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
         client.send(wire.connect(wire.V5, name, **PERSISTENT))
     assert [client.expect(wire.CONNACK).code for client in clients] == [SERVER_UNAVAILABLE] * 3
     assert publisher.expect(wire.PUBACK).code == QUOTA_EXCEEDED
+    for name in names:
+        assert "unavailable" in alone.get(f"/api/v5/clients/{name}/why")
+    wait_for_alarm(alone, "node_not_ready/no_majority")
+    assert "No majority" in alone.cli("status", "--config", str(alone.config_file())).stdout
 
     returning.start()
     for name in names:

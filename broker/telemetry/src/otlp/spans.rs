@@ -158,6 +158,7 @@ mod tests {
             packets,
             topic: Some(topic.to_owned()),
             acl_trace: None,
+            publish: None,
             missed: 0,
         }
     }

@@ -7,6 +7,9 @@ use store_model::UnixMillis;
 use wire_message::{TopicFilter, TopicName};
 use wire_mqtt::Version;
 
+use super::OwnedPrincipal;
+use crate::access::AclRequest;
+
 /// What a packet trace covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TraceTarget {
@@ -19,6 +22,8 @@ pub enum TraceTarget {
     Counted(TopicFilter),
     /// Like [`Self::Topic`], but only packets from clients, so that fan-out does not use up the rate limit.
     Published(TopicFilter),
+    /// Every publish from a client, as the ACL sees it and without its packet.
+    Publishers,
     /// Only the packets that this ACL rule decides: see [`crate::Access::is_decided_by`].
     Rule(Box<str>),
     /// Only PUBLISH packets, in either direction, whose topic with its mount point matches.
@@ -32,7 +37,11 @@ impl TraceTarget {
         match self {
             Self::Address(traced) => *traced == address,
             Self::Client(traced) => **traced == *client,
-            Self::Counted(_) | Self::Published(_) | Self::Rule(_) | Self::Topic(_) => false,
+            Self::Counted(_)
+            | Self::Published(_)
+            | Self::Publishers
+            | Self::Rule(_)
+            | Self::Topic(_) => false,
         }
     }
 
@@ -42,13 +51,16 @@ impl TraceTarget {
         if let Some(acl_trace) = &event.acl_trace {
             return matches!(self, Self::Rule(rule) if *rule == acl_trace.rule);
         }
+        if event.publish.is_some() {
+            return *self == Self::Publishers;
+        }
         match (self, &event.topic) {
             (Self::Published(filter), Some(topic)) => {
                 event.is_from_client && filter.as_ref().matches(topic.as_ref())
             }
             (Self::Topic(filter), Some(topic)) => filter.as_ref().matches(topic.as_ref()),
             (Self::Address(_) | Self::Client(_), None) => self.is(&event.client, event.peer.ip()),
-            (Self::Counted(_) | Self::Rule(_), _)
+            (Self::Counted(_) | Self::Publishers | Self::Rule(_), _)
             | (Self::Published(_) | Self::Topic(_), None)
             | (Self::Address(_) | Self::Client(_), Some(_)) => false,
         }
@@ -74,9 +86,29 @@ pub struct TraceEvent {
     pub topic: Option<TopicName>,
     /// The rule's decision in an ACL trace. `packets` is then a single packet.
     pub acl_trace: Option<AclTrace>,
+    /// The publish in a trace of publishers. `packets` is then empty.
+    pub publish: Option<Box<TracedPublish>>,
     /// The number of events dropped by the rate limit since the previous one.
     pub missed: u64,
 }
+
+/// What the ACL needs to decide about a publish.
+#[derive(Clone, Debug)]
+pub struct TracedPublish {
+    /// The publisher.
+    pub principal: OwnedPrincipal,
+    /// Its request, after topic rewrite.
+    pub request: AclRequest,
+}
+
+/// Grants can't be compared, so the client ID stands for the identity.
+impl PartialEq for TracedPublish {
+    fn eq(&self, other: &Self) -> bool {
+        self.principal.client == other.principal.client && self.request == other.request
+    }
+}
+
+impl Eq for TracedPublish {}
 
 /// A traced ACL rule's decision about a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]

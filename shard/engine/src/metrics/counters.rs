@@ -167,6 +167,8 @@ counters! {
     messages_dropped_expired = "messages.dropped.expired",
     /// Internal messages, such as wills and system messages, dropped because their queue was full.
     messages_dropped_backlog_full = "messages.dropped.backlog_full",
+    /// Messages that a plugin or an ExHook server chose to drop.
+    messages_dropped_filtered = "messages.dropped.filtered",
     /// Messages accepted for delayed publication.
     messages_delayed = "messages.delayed",
     /// Deliveries to clients, excluding retransmissions.

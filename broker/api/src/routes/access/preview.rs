@@ -1,7 +1,9 @@
 //! The effect that a change of access control would have on connected clients.
 
+mod publishers;
+
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -16,8 +18,9 @@ use shard_engine::{
 };
 use tokio::time::Instant;
 use utoipa::ToSchema;
-use wire_message::ShardId;
+use wire_message::{ClientId, ShardId};
 
+use self::publishers::{PublishImpact, Publishers};
 use super::List;
 use super::acl::OwnRules;
 use super::candidate::{self, AccessEdit};
@@ -25,7 +28,7 @@ use crate::auth::Scope;
 use crate::request::{Audited, Body, ErrorCode, Problem, run_blocking, time};
 use crate::routes::context::Context;
 
-/// Time limit for examining the clients of a node. The shards that are unfinished by then are counted as incomplete.
+/// Time limit for examining the clients of a node, and for sampling their publishes. The shards that are unfinished by then are counted as incomplete.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An unsaved change of access control
@@ -110,7 +113,7 @@ pub(crate) struct AccessImpact {
     subscriptions: u64,
     /// Subscriptions that would be revoked
     revoked_subscriptions: u64,
-    /// Clients that would lose at least one subscription
+    /// Clients that would lose a subscription, or are among `denied_publishers`
     affected_clients: u64,
     /// Subscriptions about which an external source or a hook would decide
     undecided_subscriptions: u64,
@@ -120,6 +123,8 @@ pub(crate) struct AccessImpact {
     unverified_clients: u64,
     /// Shards that were not examined completely. Unless it is 0, the counts are lower bounds
     incomplete_shards: u64,
+    #[serde(flatten)]
+    publishes: PublishImpact,
 }
 
 /// Compares two policies, client by client.
@@ -130,14 +135,38 @@ struct Comparison {
     values: Vec<(String, Value)>,
     deadline: Instant,
     impact: AccessImpact,
+    /// The clients that would lose a subscription. The deadline bounds them.
+    affected: BTreeSet<ClientId>,
 }
 
 impl Comparison {
+    /// Examines the connected clients, and meanwhile samples publishes.
+    async fn run(mut self, broker: &BrokerHandle) -> AccessImpact {
+        let (before, after) = (Arc::clone(&self.before), Arc::clone(&self.after));
+        let sample = Publishers::sample(broker, &*before, &*after, self.deadline);
+        let scan = async {
+            for shard in broker.shards() {
+                let is_complete = self.scan(broker, shard).await;
+                self.impact.incomplete_shards += u64::from(!is_complete);
+            }
+        };
+        let (publishers, ()) = tokio::join!(sample, scan);
+        if publishers.is_none() {
+            self.impact.incomplete_shards = broker.shards().count() as u64;
+        }
+        let publishers = publishers.unwrap_or_default();
+        AccessImpact {
+            affected_clients: self.affected.union(&publishers.denied).count() as u64,
+            publishes: publishers.into_impact(),
+            ..self.impact
+        }
+    }
+
     /// Examines the clients of a shard, and returns whether it has seen all of them.
     async fn scan(&mut self, broker: &BrokerHandle, shard: ShardId) -> bool {
         let mut from = ListCursor::default();
         // A client can span pages, and must be counted once.
-        let (mut previous, mut is_affected) = (None, false);
+        let mut previous = None;
         while Instant::now() < self.deadline {
             let query = AdminQuery::Access(PageRequest {
                 from,
@@ -150,12 +179,10 @@ impl Comparison {
             };
             for row in page.rows {
                 if previous.as_ref() != Some(&row.principal.client) {
-                    is_affected = false;
                     self.count_client(&row.principal.principal());
                 }
-                if self.count_subscriptions(&row) && !is_affected {
-                    is_affected = true;
-                    self.impact.affected_clients += 1;
+                if self.count_subscriptions(&row) {
+                    self.affected.insert(row.principal.client.clone());
                 }
                 previous = Some(row.principal.client);
             }
@@ -241,9 +268,9 @@ impl Comparison {
     }
 }
 
-/// Count the connected clients and subscriptions that a change would cut off
+/// Count the connected clients, subscriptions and publishers that a change would cut off
 ///
-/// Nothing is saved, and no backend is asked about a client. Publishing, wills and offline sessions are not considered.
+/// Nothing is saved, and no backend is asked about a client. Publishes are sampled for two seconds. Wills and offline sessions are not considered.
 #[utoipa::path(post, path = "/authorization/preview", tag = "Access", request_body = AccessChange, responses((status = 200, body = AccessImpact)))]
 pub(crate) async fn preview_access(
     context: Context,
@@ -274,17 +301,13 @@ pub(crate) async fn preview_access(
         Ok(chain.with_hooks(Arc::<Policy>::clone(&chain.policy)))
     })
     .await?;
-    let mut comparison = Comparison {
+    let comparison = Comparison {
         before: before.with_hooks(Arc::<Policy>::clone(&before.policy)),
         after,
         values,
         deadline: Instant::now() + SCAN_TIMEOUT,
         impact: AccessImpact::default(),
+        affected: BTreeSet::new(),
     };
-    for shard in context.broker.shards() {
-        if !comparison.scan(&context.broker, shard).await {
-            comparison.impact.incomplete_shards += 1;
-        }
-    }
-    Ok(Json(comparison.impact))
+    Ok(Json(comparison.run(&context.broker).await))
 }

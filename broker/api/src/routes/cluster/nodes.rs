@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use broker_control::{Authenticated, BrokerHandle, MemberState, MemberView, Snapshot};
+use broker_control::{Authenticated, BrokerHandle, MemberState, MemberView, NotReady, Snapshot};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -31,6 +31,11 @@ enum NodeStatus {
 #[derive(Serialize, ToSchema)]
 #[schema(as = NodeFigures)]
 struct NodeMetrics {
+    /// Why load balancers should send no clients to it; missing while it is ready
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_ready: Option<NotReadyView>,
+    /// The names of its critical alarms
+    critical_alarms: Vec<Box<str>>,
     version: &'static str,
     /// The I/O backend in use: `io_uring` or `epoll`
     io: &'static str,
@@ -58,6 +63,22 @@ struct NodeMetrics {
     load15: f64,
 }
 
+/// Why a node is not ready
+#[derive(Serialize, ToSchema)]
+#[schema(as = NotReady)]
+struct NotReadyView {
+    /// Such as `starting`, `draining`, `no_majority`, `store_stalled` or `wrong_clock`
+    code: &'static str,
+    /// The cause and its remedy
+    message: String,
+}
+
+impl From<NotReady> for NotReadyView {
+    fn from(NotReady { code, message }: NotReady) -> Self {
+        Self { code, message }
+    }
+}
+
 impl From<&Snapshot> for Node {
     fn from(snapshot: &Snapshot) -> Self {
         let gauges = snapshot.gauges();
@@ -67,6 +88,8 @@ impl From<&Snapshot> for Node {
             // A node that responds is running, even during an evacuation.
             status: NodeStatus::Running,
             more: Some(NodeMetrics {
+                not_ready: snapshot.not_ready.clone().map(Into::into),
+                critical_alarms: snapshot.critical_alarms.clone(),
                 version: snapshot.node.version,
                 io: snapshot.node.io.name(),
                 uptime: u64::try_from(snapshot.uptime().as_millis()).unwrap_or(u64::MAX),
@@ -121,6 +144,9 @@ pub(crate) struct StatusView {
     /// Only for requests with an API key
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
+    /// Only for requests with an API key
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_ready: Option<NotReadyView>,
     #[serde(rename = "node_status")]
     status: NodeStatus,
 }
@@ -137,7 +163,15 @@ pub(crate) async fn status(
         (StatusCode::SERVICE_UNAVAILABLE, NodeStatus::Stopped)
     };
     let node = is_authenticated.map(|_| broker.node().name);
-    (code, Json(StatusView { node, status }))
+    let not_ready = node.as_ref().and(broker.not_ready()).map(Into::into);
+    (
+        code,
+        Json(StatusView {
+            node,
+            not_ready,
+            status,
+        }),
+    )
 }
 
 /// Health check for load balancers that were set up for EMQX: 503 while the node is drained. Needs no key
@@ -181,7 +215,7 @@ pub(crate) struct ClusterSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     configuration: Option<broker_control::ConfigGroup>,
-    /// The partitions' `count`, `replicas`, `leaderless`, `under_replicated`, `catching_up` and `balanced`, and for each of the `nodes` its `leaders`, `replicas` and `in_sync`; missing without a partition map
+    /// The partitions' `count`, `replicas`, `leaderless`, `under_replicated`, `in_sync_min`, `catching_up` and `balanced`, and for each of the `nodes` its `leaders`, `replicas` and `in_sync`; missing without a partition map
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     partitions: Option<broker_control::PartitionsView>,

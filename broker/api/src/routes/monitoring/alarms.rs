@@ -36,7 +36,9 @@ pub(crate) struct AlarmView {
     /// Such as `high_cpu_usage` or `node_down/b`
     name: Box<str>,
     code: AlarmCode,
-    /// `details` as text, the `subject` that follows the code in `name`, and the `reason` of a failure
+    /// `critical`: clients are refused, or messages are lost or not processed. Otherwise `warning`
+    severity: &'static str,
+    /// `details` as text, the `subject` that follows the code in `name`, the `reason` of a failure, and the top `cause` of a failure rate
     args: BTreeMap<String, String>,
     /// The most recent description
     message: String,
@@ -57,13 +59,16 @@ enum AlarmCode {
     AccessConfigOverridden,
     Action,
     ActionBuffer,
+    ActionFailing,
     BackendDown,
     CertificateExpires,
     ClientsCongested,
     ConfigNotApplied,
     ConfigNotShared,
     Connector,
+    ConnectsFailing,
     DeadLetters,
+    DeliveriesFailing,
     Exhook,
     ExhookUnfiltered,
     HighCpuUsage,
@@ -74,12 +79,15 @@ enum AlarmCode {
     MqDeadLetters,
     MqFull,
     NodeDown,
+    NodeNotReady,
     Other,
     PartitionsUnderReplicated,
     Plugin,
+    PublishesFailing,
     QueueFull,
     RestorePending,
     RingFull,
+    RuleFailing,
     ShardOverloaded,
     ShardSilent,
     Source,
@@ -87,6 +95,7 @@ enum AlarmCode {
     StoreFailed,
     StoreFull,
     StoreNearlyFull,
+    StoreRolledBack,
     StoreSlow,
     StreamConflict,
     StreamDeletionPending,
@@ -122,7 +131,13 @@ fn classify(alarm: &Alarm) -> (AlarmCode, BTreeMap<String, String>) {
     if let Some(subject) = parts.next() {
         args.insert("subject".to_owned(), subject.to_owned());
     }
-    if code.has_reason() {
+    let causes = alarm
+        .details
+        .iter()
+        .filter_map(|(name, count)| Some((count, name.strip_prefix("failed.")?)));
+    let cause = causes.max().map(|it| it.1);
+    args.extend(cause.map(|it| ("cause".to_owned(), it.to_owned())));
+    if code.has_reason() || cause.is_some() {
         let (_, reason) = alarm.message.split_once(": ").unwrap_or_default();
         args.insert("reason".to_owned(), reason.to_owned());
     }
@@ -135,6 +150,7 @@ impl AlarmView {
         let until = alarm.until.map(|until| time::text(UnixMillis(until)));
         Self {
             node: node.to_owned(),
+            severity: alarm.severity().name(),
             name: alarm.name,
             code,
             args,

@@ -135,6 +135,7 @@ async fn current(broker: &BrokerHandle) -> Result<Json<Current>, Problem> {
 /// Show the metric history, for up to seven days
 ///
 /// The oldest interval comes first. Intervals in which the broker was not running are missing.
+/// If a node of the cluster does not answer, its past is missing too, and each interval has `incomplete` set to 1.
 #[utoipa::path(get, path = "/monitor", tag = "Figures", params(MonitorQuery), responses((status = 200, body = [Step])))]
 pub(crate) async fn monitor(
     broker: BrokerHandle,

@@ -6,9 +6,16 @@ use shard_engine::Discard;
 use super::BrokerHandle;
 use crate::monitoring::metrics::{Family, emqx};
 use crate::process;
+use crate::shards::NotReady;
 use crate::sync::locked;
 
 impl BrokerHandle {
+    /// Why the broker is not ready, if it is not.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<NotReady> {
+        self.0.not_ready()
+    }
+
     /// Counts acknowledged messages that `holder` removes without delivering them.
     pub fn discard(&self, reason: Discard, count: u64, holder: &str) {
         locked(&self.0.discards).record(reason, count, holder);

@@ -9,7 +9,7 @@ use tokio::sync::{broadcast, mpsc};
 use wire_message::ShardId;
 
 use super::BrokerHandle;
-use crate::admin::state::MetricsSource;
+use crate::admin::state::{MetricsSource, OutcomesSource};
 use crate::monitoring::Alarm;
 use crate::sync::locked;
 
@@ -44,6 +44,11 @@ impl BrokerHandle {
     /// Reports a component's problem, or clears it with `None`. The alarm follows at the next check.
     pub fn set_alarm(&self, name: &str, message: Option<String>) {
         self.0.alarms.set_external(name, message);
+    }
+
+    /// Adds operations whose failure rates raise alarms.
+    pub fn add_outcomes(&self, source: OutcomesSource) {
+        locked(&self.0.outcomes_sources).push(source);
     }
 
     /// Subscribes to alarms being activated and cleared.

@@ -22,8 +22,10 @@ pub struct PartitionsView {
     pub replicas: usize,
     /// Partitions without a reachable leader.
     pub leaderless: usize,
-    /// Partitions that lack an in-sync copy.
+    /// Partitions with a replica that is not in sync.
     pub under_replicated: usize,
+    /// The fewest in-sync replicas that a partition has.
+    pub in_sync_min: usize,
     /// Replicas on live nodes that are not in sync yet.
     pub catching_up: usize,
     /// Whether all nodes are live, all replicas are in sync, and nothing is left to move or import.
@@ -136,6 +138,11 @@ impl PartitionsView {
             under_replicated: count(&|it| {
                 it.isr.intersection(live).count() < replicas.min(it.replicas.len())
             }),
+            in_sync_min: map
+                .partitions()
+                .map(|(_, it)| it.isr.intersection(live).count())
+                .min()
+                .unwrap_or(0),
             catching_up: nodes
                 .iter()
                 .filter(|it| it.live)
@@ -162,6 +169,13 @@ impl PartitionsView {
                 "not balanced"
             }
         );
+        if self.under_replicated > 0 {
+            let (in_sync, replicas) = (self.in_sync_min, self.replicas);
+            _ = writeln!(
+                text,
+                "  each has at least {in_sync} of {replicas} copies in sync"
+            );
+        }
         for node in &self.nodes {
             let NodePartitions {
                 name,

@@ -25,6 +25,8 @@ pub struct AlarmLimits {
     pub memory: u64,
     /// Open files, in percent of the process's limit.
     pub open_files: u64,
+    /// The share of failures of an operation, in percent. The alarm clears at half of it.
+    pub failure_rate: u64,
     /// The 99th percentile of group commit latency. The alarm clears at half of it.
     pub store_latency: Duration,
     /// The remaining validity of a certificate.
@@ -344,10 +346,10 @@ fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
     let partitions = observation.cluster.and_then(|it| it.partitions.as_ref());
     let copies = partitions.map(|it| {
         let count = it.under_replicated as u64;
-        let message = format!("{count} of {} partitions lack an in-sync copy", it.count);
+        let message = format!("{count} of {} partitions are under-replicated; each has at least {} of {} copies in sync", it.count, it.in_sync_min, it.replicas);
         let condition =
             Condition::new("partitions_under_replicated", State::of(count > 0), message);
-        condition.with("partitions", count).sustained()
+        condition.with("partitions", count).with("in_sync", it.in_sync_min as u64).with("replicas", it.replicas as u64).sustained()
     });
     backends.chain(nodes).chain(copies).collect()
 }

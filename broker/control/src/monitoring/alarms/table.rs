@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use store_model::UnixMillis;
 
 use super::conditions::{Condition, State};
+use super::severity::Severity;
 
 /// Maximum number of cleared alarms kept. Full: the oldest is dropped.
 const PAST_MAX: usize = 1000;
@@ -27,6 +28,14 @@ pub struct Alarm {
     pub since: u64,
     /// When it was cleared; `None` while it is active.
     pub until: Option<u64>,
+}
+
+impl Alarm {
+    /// Its severity, which follows from its kind: the name without the subject.
+    #[must_use]
+    pub fn severity(&self) -> Severity {
+        Severity::of(self.name.split(['/', ':']).next().unwrap_or_default())
+    }
 }
 
 /// All alarms.

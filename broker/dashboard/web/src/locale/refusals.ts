@@ -83,6 +83,8 @@ const causes = (): Record<Schemas["RefusalCause"], [title: string, remedy: strin
   ],
 });
 
+export const refusalTitle = (cause: string): string | undefined => causes()[cause as Schemas["RefusalCause"]]?.[0];
+
 /** A newer node may report a cause that is unknown here. */
 export const describeRefusal = (row: Schemas["Refusal"]): [string, string] =>
   causes()[row.cause] ?? [row.message, row.remedy];

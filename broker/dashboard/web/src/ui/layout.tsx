@@ -101,6 +101,7 @@ export function healthOf(status?: string): [Tone, string] {
     failing: ["bad", t("Failing")],
     degraded: ["warn", t("Has failures")],
     inconsistent: ["warn", t("Differs between nodes")],
+    not_ready: ["bad", t("Not ready")],
     unreachable: ["bad", t("Unreachable")],
     checking: ["muted", t("Checking")],
     disabled: ["muted", t("Disabled")],

@@ -75,7 +75,8 @@ impl Tracer {
     pub(super) fn new(targets: Arc<[TraceTarget]>, previous: Option<&Self>) -> Option<Box<Self>> {
         let is_topic = |it: &_| matches!(it, TraceTarget::Counted(_) | TraceTarget::Topic(_));
         let has_deliveries = targets.iter().any(is_topic);
-        let is_inbound = |it: &TraceTarget| matches!(it, TraceTarget::Published(_));
+        let is_inbound =
+            |it: &TraceTarget| matches!(it, TraceTarget::Published(_) | TraceTarget::Publishers);
         (!targets.is_empty()).then(|| {
             Box::new(Self {
                 has_topics: has_deliveries || targets.iter().any(is_inbound),
@@ -208,6 +209,7 @@ impl TracedClient {
             packets,
             topic: None,
             acl_trace: None,
+            publish: None,
             missed: 0,
         }
     }
@@ -225,6 +227,10 @@ impl Budget {
             return;
         }
         self.sent_bytes += event.packets.len();
+        if event.publish.is_some() {
+            let topic = event.topic.as_ref().map_or(0, |it| it.as_str().len());
+            self.sent_bytes += size_of::<TraceEvent>() + event.client.len() + topic;
+        }
         event.missed = core::mem::take(&mut self.missed);
         let seen = ControlOutput::Traced(Box::new(event));
         out.actions.push(Output::Control(Box::new(seen)));

@@ -148,6 +148,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
+        self.clients.counters.messages_dropped_filtered += u64::from(!reason.is_error());
         if !reason.is_error() || publish.qos == Qos::AtMostOnce || self.is_v5(key) {
             return self.refuse_publish(key, publish, reason, out);
         }

@@ -12,6 +12,7 @@ use crate::process::ProcessMetrics;
 use crate::shards::{LoopMetrics, Node, ShardMetrics};
 
 const LIMITS: AlarmLimits = AlarmLimits {
+    failure_rate: 5,
     cpu: 90,
     memory: 85,
     open_files: 80,
@@ -57,6 +58,8 @@ fn healthy() -> Sampled {
 fn snapshot() -> Snapshot {
     Snapshot {
         restore: None,
+        not_ready: None,
+        critical_alarms: Vec::new(),
         node: Node {
             name: "n".to_owned(),
             version: "0",

@@ -1,12 +1,13 @@
 import { Link } from "react-router";
 import { api, send, type Json } from "../../api/client";
-import { refresh, useDocument, useGet } from "../../api/queries";
+import { LIVE, refresh, useDocument, useGet } from "../../api/queries";
 import { canWrite } from "../../api/session";
 import { Form } from "../../forms/Form";
 import { keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Command } from "../../ui/controls";
-import { Banner, Card, Page } from "../../ui/layout";
+import { count } from "../../ui/format";
+import { Banner, Card, Figures, Page } from "../../ui/layout";
 import { notify, perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { aclSources } from "./backends";
@@ -15,6 +16,20 @@ import { approveChange, sourceChain, SOURCES } from "./impact";
 import { TopicTester } from "./testers";
 
 const SETTINGS = "/authorization/settings";
+
+/** Rules in files and in the built-in database are counted only here, because the shards decide about them. */
+function Totals() {
+  const all = useDocument<Record<string, number>>("/metrics?aggregate=true", { every: LIVE }).data;
+  return (
+    <Figures
+      items={[
+        [t("Allowed in total"), count(all?.["authorization.allow"])],
+        [t("Denied in total"), count(all?.["authorization.deny"])],
+        [t("No rule matched"), count(all?.["authorization.nomatch"])],
+      ]}
+    />
+  );
+}
 
 export function Authorization() {
   const list = useGet(SOURCES);
@@ -49,6 +64,7 @@ export function Authorization() {
       {!!list.data?.sources.length && !list.data.sources.some(({ enable }) => enable) && (
         <Banner tone="warn">{t("No ACL source is enabled, so every client may use every topic.")}</Banner>
       )}
+      {!!list.data?.sources.length && <Totals />}
       <Card flush>
         <Loaded query={list}>
           {({ sources }) => (

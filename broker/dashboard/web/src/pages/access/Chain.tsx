@@ -92,6 +92,7 @@ function Measured({ path, counter }: { path: string; counter?: string }) {
   const query = useDocument<Measurements>(`${path}/status`, { every: LIVE });
   const data = query.error ? undefined : query.data;
   if (!counter) return <Health {...(data && stateOf(data))} />;
+  if (data && !data.metrics) return <span className="muted">{t("See totals")}</span>;
   const value = data?.metrics?.[counter];
   return value && ["failed", "deny"].includes(counter) ? (
     <Link to="/audit?tab=denial">{count(value)}</Link>

@@ -2,7 +2,7 @@
 import { ApiError, messageOf, send, type Schemas } from "../../api/client";
 import { t } from "../../locale/translate";
 import { count } from "../../ui/format";
-import { Banner, Facts } from "../../ui/layout";
+import { Banner, Facts, Mono } from "../../ui/layout";
 import { approve } from "../../ui/overlays";
 
 export const SOURCES = "/authorization/sources";
@@ -14,6 +14,7 @@ const isPartial = (impact: Impact) => impact.incomplete_shards > 0 || !!impact.f
 function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessChange"] }) {
   const keys = Object.keys(change.values ?? {});
   const isLogin = !!change.authenticator || keys.some((key) => !key.startsWith("authorization."));
+  const undecided = impact.undecided_subscriptions + impact.undecided_publishers;
   const loss = (n: number, tone = "bad") => <b className={n > 0 ? tone : undefined}>{count(n)}</b>;
   return (
     <>
@@ -38,7 +39,7 @@ function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessCha
           </p>
         </>
       )}
-      {(!isLogin || impact.revoked_subscriptions + impact.undecided_subscriptions > 0) && (
+      {(!isLogin || impact.affected_clients + undecided > 0) && (
         <>
           <Facts
             items={[
@@ -49,17 +50,28 @@ function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessCha
                 </>,
               ],
               [
-                t("Clients that would lose one"),
+                t("Affected clients"),
                 <>
-                  {loss(impact.affected_clients)} / {count(impact.clients)}
+                  {loss(impact.affected_clients)} / {count(Math.max(impact.clients, impact.affected_clients))}
                 </>,
               ],
-              [t("An external source decides"), loss(impact.undecided_subscriptions, "warn")],
+              [
+                t("Publishers that would be denied"),
+                <>
+                  {loss(impact.denied_publishers)} / {count(impact.publishers)}
+                </>,
+              ],
+              [t("An external source decides"), loss(undecided, "warn")],
             ]}
           />
+          {impact.denied_publishes.map(({ clientid, topic }) => (
+            <div key={clientid}>
+              <Mono>{`${clientid} → ${topic}`}</Mono>
+            </div>
+          ))}
           <p className="muted">
             {t("A revoked subscription does not come back until its client subscribes again.")}{" "}
-            {t("The change also applies to publishing and to offline sessions, which are not counted here.")}
+            {t("Publishers are sampled for two seconds. Silent ones and offline sessions are not counted.")}
           </p>
         </>
       )}
@@ -70,7 +82,8 @@ function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessCha
 /** Asks, unless there is neither a connected client nor a warning. */
 export async function approveChange(change: Schemas["AccessChange"], warning?: string, verb = t("Apply")) {
   const effect = await send<Impact>("POST", "/authorization/preview", change).then(
-    (impact) => (impact.clients > 0 || isPartial(impact)) && <Counts impact={impact} change={change} />,
+    (impact) =>
+      (impact.clients + impact.publishers > 0 || isPartial(impact)) && <Counts impact={impact} change={change} />,
     (error: unknown) => {
       // An invalid change cannot be saved either, but a busy broker must not prevent a valid one.
       if (error instanceof ApiError && error.status < 500) throw error;

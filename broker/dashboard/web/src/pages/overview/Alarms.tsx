@@ -13,8 +13,10 @@ import { QueryTable } from "../../ui/Table";
 /** The page that has the cause. */
 export function alarmPage({ code, args }: Schemas["Alarm"]) {
   const subject = args?.subject ?? "";
-  if (["action", "action_buffer", "dead_letters"].includes(code)) return url`/actions/detail?id=${subject}`;
+  if (["action", "action_buffer", "action_failing", "dead_letters"].includes(code))
+    return url`/actions/detail?id=${subject}`;
   if (["messages_dropped", "queue_full", "waiting_full", "subscriptions_revoked"].includes(code)) return "/drops";
+  if (code === "rule_failing") return url`/rules/editor?id=${subject}`;
   const pages: Partial<Record<typeof code, string>> = {
     backend_down: subject.startsWith("gateway")
       ? "/gateways"
@@ -24,14 +26,20 @@ export function alarmPage({ code, args }: Schemas["Alarm"]) {
     certificate_expires: "/certificates",
     clients_congested: "/clients?sort=mqueue_len",
     connector: "/connectors",
+    connects_failing: "/refusals",
+    deliveries_failing: "/drops",
     exhook: "/plugins",
     node_down: "/nodes",
+    node_not_ready: "/nodes",
     partitions_under_replicated: "/nodes",
     plugin: "/plugins",
+    publishes_failing: "/drops",
     source: "/sources",
   };
   return pages[code];
 }
+
+export const alarmTone = ({ severity }: Schemas["Alarm"]) => (severity === "critical" ? "bad" : "warn");
 
 function Name({ alarm }: { alarm: Schemas["Alarm"] }) {
   const page = alarmPage(alarm);
@@ -68,7 +76,7 @@ export function Alarms() {
               t("Name"),
               (row) => (
                 <>
-                  <Status tone={activated ? "warn" : "muted"}>{describeAlarm(row).title}</Status>
+                  <Status tone={activated ? alarmTone(row) : "muted"}>{describeAlarm(row).title}</Status>
                   <Name alarm={row} />
                 </>
               ),
@@ -83,6 +91,7 @@ export function Alarms() {
               ),
               "wrap",
             ],
+            [t("Severity"), (row) => (row.severity === "critical" ? t("Critical") : t("Warning"))],
             [t("Node"), (row) => row.node],
             [t("Time"), (row) => time(row.activate_at)],
             [t("Duration"), (row) => duration(row.duration), "number"],

@@ -7,6 +7,7 @@ import { bytes, count, duration } from "../../ui/format";
 import { Banner, Card, Health, Mono, Page, Tags } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { QueryTable, Table } from "../../ui/Table";
+import { NodeHealth } from "./NodeHealth";
 import { Partitions, type PartitionSummary } from "./Partitions";
 
 export function NodeTable() {
@@ -24,7 +25,7 @@ export function NodeTable() {
             </>
           ),
         ],
-        [t("Status"), (row) => <Health status={row.node_status === "stopped" ? "unreachable" : row.node_status} />],
+        [t("Status"), (row) => <NodeHealth node={row} />, "wrap"],
         [t("Version"), (row) => row.version],
         [t("I/O backend"), (row) => row.io],
         [t("Uptime"), (row) => duration(row.uptime)],

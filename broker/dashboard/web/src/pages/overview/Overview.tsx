@@ -6,7 +6,7 @@ import { useTabs } from "../../ui/filters";
 import { bytes, count, duration } from "../../ui/format";
 import { Banner, Card, CodeBlock, Figures, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
-import { alarmPage } from "./Alarms";
+import { alarmPage, alarmTone } from "./Alarms";
 import { Chart } from "./Chart";
 import { resample, type Step } from "./history";
 import { Load } from "./Load";
@@ -97,7 +97,7 @@ export function Overview() {
         <Banner tone="warn">{t("The alarms are unknown: {reason}", { reason: error.message })}</Banner>
       )}
       {[...alarms.values()].map((alarm) => (
-        <Banner key={alarm.name} tone="warn">
+        <Banner key={alarm.name} tone={alarmTone(alarm)}>
           <Link to={alarmPage(alarm) ?? "/alarms"}>
             <b>{describeAlarm(alarm).title}</b>
           </Link>
@@ -118,6 +118,11 @@ export function Overview() {
                 ["CPU", `${now.cpu_use}%`, bytes(now.memory_used)],
               ]}
             />
+            {history.data?.some((step) => step.incomplete) && (
+              <Banner tone="warn">
+                {t("The charts are incomplete: they lack the history of the nodes that do not answer.")}
+              </Banner>
+            )}
             <Loaded query={history}>{(steps) => <History steps={steps} />}</Loaded>
             <Load others={nodes.filter((other) => other !== node)} />
             <Card flush title={t("Nodes")}>

@@ -8,9 +8,11 @@ use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
 use wire_mqtt::{Frame, Packet, PacketType, Side, frame};
 
 use super::{TraceContext, TracedClient, Tracer};
-use crate::clients::Clients;
-use crate::interface::{Outputs, TopicCounts, TraceTarget};
+use crate::access::AclRequest;
+use crate::clients::{Clients, rewrite_and_mount, split_prefix};
+use crate::interface::{Outputs, OwnedPrincipal, TopicCounts, TraceTarget, TracedPublish};
 use crate::key::ConnectionKey;
+use crate::settings::{RewriteAction, Settings};
 
 /// A client whose packets are decoded for their topics.
 #[derive(Debug)]
@@ -18,6 +20,8 @@ pub(super) struct MountedClient {
     client: TracedClient,
     /// Its mount point: the prefix of its topics within the broker.
     mount: Box<str>,
+    /// Its identity, if publishers are traced.
+    principal: Option<OwnedPrincipal>,
 }
 
 impl Tracer {
@@ -50,10 +54,19 @@ impl Tracer {
         while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
             let (packet, more) = rest.split_at(size as usize);
             rest = more;
-            let Some((topic, qos)) = mounted.decode(clients, key, is_from_client, packet) else {
+            let Some((topic, qos, retain)) = mounted.decode(clients, key, is_from_client, packet)
+            else {
                 continue;
             };
             self.count(topic.as_ref(), qos, is_from_client);
+            if is_from_client
+                && let Some(publish) =
+                    mounted.for_acl(clients.settings_at(key), &topic, qos, retain)
+            {
+                let mut event = mounted.client.event(context, true, Vec::new());
+                (event.topic, event.publish) = (Some(topic.clone()), Some(Box::new(publish)));
+                self.budget.send(event, context.now, out);
+            }
             if self.is_traced(topic.as_ref(), is_from_client) {
                 let mut event = mounted
                     .client
@@ -74,7 +87,15 @@ impl Tracer {
             version: connection.version,
         };
         let mount = session.mount().into();
-        Some(MountedClient { client, mount })
+        let publisher = connection
+            .session
+            .filter(|_| self.targets.contains(&TraceTarget::Publishers));
+        let principal = publisher.and_then(|it| clients.principal(it));
+        Some(MountedClient {
+            client,
+            mount,
+            principal,
+        })
     }
 
     /// Counts a publish wherever its topic is counted.
@@ -99,20 +120,48 @@ impl Tracer {
             TraceTarget::Address(_)
             | TraceTarget::Client(_)
             | TraceTarget::Counted(_)
+            | TraceTarget::Publishers
             | TraceTarget::Rule(_) => false,
         })
     }
 }
 
 impl MountedClient {
-    /// Topic and QoS of a packet, if it is a PUBLISH.
+    /// A publish to the `mounted` topic as the ACL sees it, if publishers are traced.
+    fn for_acl(
+        &self,
+        settings: &Settings,
+        mounted: &TopicName,
+        qos: Qos,
+        retain: bool,
+    ) -> Option<TracedPublish> {
+        let principal = self.principal.clone()?;
+        let (who, sent) = (principal.principal(), &mounted.as_str()[self.mount.len()..]);
+        let client = (who.client, who.username.unwrap_or(""));
+        let named = rewrite_and_mount(
+            &settings.rewrite,
+            &self.mount,
+            sent,
+            RewriteAction::Publish,
+            client,
+        );
+        let (_, topic) = split_prefix(&named);
+        let topic = settings
+            .acl_topic(topic, &self.mount)
+            .unwrap_or(topic)
+            .into();
+        let request = AclRequest::Publish { topic, qos, retain };
+        Some(TracedPublish { principal, request })
+    }
+
+    /// Topic, QoS and retain flag of a packet, if it is a PUBLISH.
     fn decode(
         &self,
         clients: &Clients,
         key: ConnectionKey,
         is_from_client: bool,
         packet: &[u8],
-    ) -> Option<(TopicName, Qos)> {
+    ) -> Option<(TopicName, Qos, bool)> {
         if PacketType::of(*packet.first()?) != Some(PacketType::Publish) {
             return None;
         }
@@ -138,7 +187,7 @@ impl MountedClient {
             "" => topic,
             mount => TopicName::try_from(&*format!("{mount}{}", topic.as_str())).ok()?,
         };
-        Some((topic, publish.qos))
+        Some((topic, publish.qos, publish.retain))
     }
 }
 

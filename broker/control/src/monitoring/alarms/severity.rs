@@ -1,0 +1,68 @@
+//! How urgent each kind of alarm is.
+
+/// The kinds that are [`Severity::Critical`].
+const CRITICAL: &[&str] = &[
+    "action_failing",
+    "backend_down",
+    "connects_failing",
+    "deliveries_failing",
+    "exhook_unfiltered",
+    "memory_limit",
+    "messages_dropped",
+    "mq_full",
+    "node_not_ready",
+    "publishes_failing",
+    "rule_failing",
+    "shard_overloaded",
+    "shard_silent",
+    "store_damaged",
+    "store_failed",
+    "store_full",
+    "stream_conflict",
+    "waiting_full",
+];
+
+/// How urgent an alarm is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Clients are refused, or messages are lost or not processed.
+    Critical,
+    /// Clients are served, but something needs attention.
+    Warning,
+}
+
+impl Severity {
+    /// The severity of a kind of alarm.
+    pub(super) fn of(kind: &str) -> Self {
+        if CRITICAL.contains(&kind) {
+            Self::Critical
+        } else {
+            Self::Warning
+        }
+    }
+
+    /// The machine-readable name.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guide_lists_exactly_the_critical_alarms() {
+        let guide = include_str!("../../../../docs/guide/operating.md");
+        let row = guide
+            .lines()
+            .find_map(|it| it.strip_prefix("| `critical` |"))
+            .unwrap();
+        let listed: Vec<_> = row.split('`').skip(1).step_by(2).collect();
+        assert_eq!(listed, CRITICAL);
+    }
+}
