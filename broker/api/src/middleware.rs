@@ -332,7 +332,7 @@ async fn run_audited(
     let target = target[..target.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
     let response = run_authorized(&caller, path, request, next).await;
     let (key, status) = (&caller.name, response.status());
-    if status.is_success() && changes_database(path) {
+    if status.is_success() && changes_database(path) && !target.contains("dry_run=true") {
         auth.broker.hold_restore().await;
     }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");

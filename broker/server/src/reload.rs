@@ -16,7 +16,7 @@ use core::mem;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
 use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig};
