@@ -54,6 +54,8 @@ impl Fixture {
             ..Settings::default()
         };
         let mut broker = Broker::stored(settings, 2, disk);
+        // The harness does not return the slots of its rings.
+        broker.set_room(1 << 20);
         broker.advance(SECOND);
         let publisher = broker.client(Version::V5, "publisher");
         Self {
