@@ -192,7 +192,7 @@ fn a_new_member_gets_what_the_last_one_has_left_unacknowledged() {
     let new = broker.subscriber("new", GROUP, Qos::AtLeastOnce);
     assert_eq!(drain(&mut broker, new), numbers(900));
     let slow = broker.connect(&expiring("slow", 10));
-    assert_eq!(broker.take(slow), Vec::<String>::new());
+    assert_eq!(broker.take(slow).len(), 1, "only CONNACK");
     assert_eq!(broker.gauge(|it| it.waiting_bytes + it.queued_messages), 0);
 }
 

@@ -225,11 +225,12 @@ impl BacklogHandler<'_> {
     }
 
     /// Offers a group's messages to its connected members. `leaving` of the members in `route` have ended since.
-    pub(crate) fn handle_route(&mut self, group: u64, leaving: u32, route: &PinnedRoute) {
+    /// A lone shard has no route, and knows all members itself.
+    pub(crate) fn handle_route(&mut self, group: u64, leaving: u32, route: Option<&PinnedRoute>) {
         let now = self.clients.now;
         let (members, connected) = self.members(group, route);
         let members = members.saturating_sub(leaving);
-        if members == 0 && self.cluster.lists_all_groups(route) {
+        if members == 0 && route.is_none_or(|it| self.cluster.lists_all_groups(it)) {
             return self.release_ended(group);
         }
         self.release_drained(group);
@@ -252,7 +253,19 @@ impl BacklogHandler<'_> {
     }
 
     /// The number of a group's members, and the shards where some may be connected.
-    fn members(&self, group: u64, route: &PinnedRoute) -> (u32, Vec<Address>) {
+    fn members(&self, group: u64, route: Option<&PinnedRoute>) -> (u32, Vec<Address>) {
+        let Some(route) = route else {
+            let (index, shard) = (self.router.index(), self.info.shard);
+            let group = index.group_by_hash(group).map(|id| index.group(id));
+            let members = group.map_or(0, |it| it.members().len());
+            let here = group
+                .filter(|it| it.online() > 0)
+                .map(|_| Address { node: None, shard });
+            return (
+                u32::try_from(members).unwrap_or(u32::MAX),
+                here.into_iter().collect(),
+            );
+        };
         let groups = route.pending.route().groups.iter();
         let shards = groups
             .filter(|it| it.hash == group)
@@ -260,13 +273,7 @@ impl BacklogHandler<'_> {
         let (mut members, mut connected) = (0, Vec::new());
         for one in shards {
             members += one.online + one.offline;
-            // The routes of a lone shard do not track presence.
-            let is_connected = if one.shard == self.info.shard {
-                !online_members(self.router, group).is_empty()
-            } else {
-                one.online > 0
-            };
-            if is_connected {
+            if one.online > 0 {
                 connected.extend(self.cluster.addresses_of(one.shard));
             }
         }

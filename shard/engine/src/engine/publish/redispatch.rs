@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_link::link::{Backlog, Rpc};
 use shard_topics::{GroupRoute, PendingRoute};
 use store_model::Answer;
-use wire_message::{Instant, ShardId};
+use wire_message::{Instant, ShardId, TopicName};
 
 use super::group_backlog::{Holder, PageRequest, Planned, PullStep, STEPS_MAX, Signal};
 use crate::clients::Redispatch;
@@ -116,10 +116,19 @@ impl Engine {
                 self.redispatch(message, group, removal);
             }
         }
-        for (topic, waiter) in queries {
-            self.query_route(&topic, waiter, true, out);
+        for (group, topic, leaving) in queries {
+            self.find_members(group, &topic, leaving, out);
         }
         true
+    }
+
+    /// Looks up the members of a group that matches `topic`, of which `leaving` end right afterwards.
+    fn find_members(&mut self, group: u64, topic: &TopicName, leaving: u32, out: &mut Outputs) {
+        if self.info.versions.is_alone() {
+            self.backlog_handler().handle_route(group, leaving, None);
+        } else {
+            self.query_route(topic, RouteWaiter::Backlog { group, leaving }, true, out);
+        }
     }
 
     pub(crate) fn group_backlog_timer(&mut self, now: Instant, out: &mut Outputs) {
@@ -148,12 +157,7 @@ impl Engine {
             let Some((group, topic)) = self.group_backlog.next_due(now) else {
                 break;
             };
-            self.query_route(
-                &topic,
-                RouteWaiter::Backlog { group, leaving: 0 },
-                true,
-                out,
-            );
+            self.find_members(group, &topic, 0, out);
         }
         self.backlog_handler().rearm();
     }

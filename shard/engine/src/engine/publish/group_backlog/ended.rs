@@ -13,7 +13,6 @@ use wire_message::{ClientId, FilterTarget, TopicName};
 use super::{BacklogHandler, GroupBacklog, Holder, START_DELAY};
 use crate::key::SessionKey;
 use crate::metrics::Discard;
-use crate::routing::RouteWaiter;
 
 /// The zone that marks the record of an ended session. No real zone has this name.
 const ENDED_ZONE: &str = "\0ended";
@@ -67,13 +66,13 @@ impl GroupBacklog {
 impl BacklogHandler<'_> {
     /// Keeps the stored queue of a session that ends, if it may hold messages of groups.
     ///
-    /// Returns the route queries that tell whether these groups have other members. They must precede the withdrawal
-    /// of its subscriptions.
+    /// Returns each of these groups, a topic that it matches, and 1 if the session is still a member. Their members must be
+    /// looked up before its subscriptions are withdrawn.
     pub(crate) fn keep_queue(
         &mut self,
         key: SessionKey,
         reason: Discard,
-    ) -> Vec<(TopicName, RouteWaiter)> {
+    ) -> Vec<(u64, TopicName, u32)> {
         let groups = self.group_backlog.holders.groups_of(Holder::Session(key));
         let session = self.clients.sessions.get(key);
         let Some(session) = session.filter(|it| it.is_stored() && !groups.is_empty()) else {
@@ -89,7 +88,7 @@ impl BacklogHandler<'_> {
             let holders = &mut self.group_backlog.holders;
             holders.replace(group, Holder::Session(key), Holder::Ended(number));
             let topic = holders.group(group).map(|it| it.topic.clone());
-            queries.extend(topic.map(|it| (it, RouteWaiter::Backlog { group, leaving })));
+            queries.extend(topic.map(|it| (group, it, leaving)));
         }
         queries
     }
