@@ -256,7 +256,7 @@ pub(crate) async fn show_stream(
 
 /// Change a stream
 ///
-/// Omitted fields keep their values. Lower limits apply at once, also those that wait after a reload.
+/// Omitted fields keep their values. Lower limits apply at once. A request that changes nothing confirms those that wait after a reload.
 #[utoipa::path(put, path = "/stream/{name}", tag = "Streams and queues", params(("name" = String, Path)), request_body = Stream, responses((status = 200, body = Stream)))]
 pub(crate) async fn change_stream(
     documents: Documents,
@@ -266,7 +266,8 @@ pub(crate) async fn change_stream(
 ) -> Result<Json<Stream>, Problem> {
     let broker = documents.context.broker.clone();
     let editing = documents.integration.edit().await;
-    let former = Stream::new(&kind.find(&broker, &name)?, None).merge_into(Value::Null);
+    let before = kind.find(&broker, &name)?;
+    let former = Stream::new(&before, None).merge_into(Value::Null);
     if stream.name.as_ref().is_some_and(|other| *other != name) {
         return Err(Problem::bad_request(
             "the name of a stream or queue can't be changed",
@@ -278,8 +279,11 @@ pub(crate) async fn change_stream(
             &kind.document(&broker, stream.merge_into(former))?,
         )
         .await?;
-    kind.command(&broker, &name, StreamCommand::ApplyLimits)
-        .await?;
+    let after = kind.find(&broker, &name)?;
+    if after == before || after.lowers_limits(&before) {
+        kind.command(&broker, &name, StreamCommand::ApplyLimits)
+            .await?;
+    }
     drop(editing);
     show_stream(broker, kind, PathParams(name)).await
 }

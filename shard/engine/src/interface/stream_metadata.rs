@@ -104,11 +104,16 @@ impl StreamIdentity {
 }
 
 impl StreamDefinition {
-    /// Whether one of the limits that delete messages is lower than in `former`.
+    /// Whether one of the limits that delete messages is lower than in `former`, also for dead letters.
     #[must_use]
     pub fn lowers_limits(&self, former: &Self) -> bool {
         let own = Retention::of(self);
-        own.widest(Retention::of(former)) != own
+        let dead_letters = |it: &Self| it.dead_letters().as_ref().map(Retention::of);
+        let mut pairs = dead_letters(self)
+            .zip(dead_letters(former))
+            .into_iter()
+            .chain([(own, Retention::of(former))]);
+        pairs.any(|(new, old)| new.widest(old) != new)
     }
 }
 

@@ -127,16 +127,13 @@ impl Leader {
             head.dropped += 1;
             return;
         }
-        let mut record = StreamRecord {
+        let record = StreamRecord {
             offset: head.next,
             time: store.clock().at(now).max(head.newest),
-            key: definition
-                .filter(|it| !it.is_last_value || has_key(&it.key, message))
-                .map_or(head.next, |it| key_hash(&it.key, message, Seed(head.id))),
+            key: self.key_of(message),
             failures: 0,
             message: Arc::new(message.to_message()),
         };
-        record.key ^= self.tenant_hash(&record.message);
         self.requests.append(&record);
         let has_readers = self.has_readers();
         self.log.append(record, has_readers, store);
@@ -150,15 +147,7 @@ impl Leader {
         let head = &self.log.head;
         if id != head.id {
             record.offset = head.next;
-            if let Some(definition) = &self.definition {
-                let message = Message::as_ref(&record.message);
-                record.key = if !definition.is_last_value || has_key(&definition.key, &message) {
-                    key_hash(&definition.key, &message, Seed(head.id))
-                } else {
-                    head.next
-                };
-                record.key ^= self.tenant_hash(&record.message);
-            }
+            record.key = self.key_of(&Message::as_ref(&record.message));
         }
         (record.offset, record.time) = (record.offset.max(head.next), record.time.max(head.newest));
         if id == head.id {
@@ -196,11 +185,26 @@ impl Leader {
         self.requests.report(from, self.log.head.next, now);
     }
 
-    /// What separates the keys of a message's tenant from those of others.
-    fn tenant_hash(&self, message: &Message) -> u64 {
-        let tenant =
-            tenant_of(message.topic().as_str()).filter(|_| self.lifecycle.has_tenant_keys());
-        tenant.map_or(0, |it| Seed(!self.log.head.id).hash(it.as_bytes()))
+    /// The key hash of the next message. One without a key gets its offset.
+    fn key_of(&self, message: &MessageRef<'_>) -> u64 {
+        let head = &self.log.head;
+        let declared = self
+            .definition
+            .as_ref()
+            .map(|it| (&it.key, it.is_last_value));
+        let stored = self
+            .lifecycle
+            .identity()
+            .map(|it| (&it.key, it.is_last_value));
+        let Some((key, _)) = stored
+            .or(declared)
+            .filter(|&(key, is_last_value)| !is_last_value || has_key(key, message))
+        else {
+            return head.next;
+        };
+        let tenant = tenant_of(message.topic.as_str()).filter(|_| self.lifecycle.has_tenant_keys());
+        key_hash(key, message, Seed(head.id))
+            ^ tenant.map_or(0, |it| Seed(!head.id).hash(it.as_bytes()))
     }
 
     fn has_readers(&self) -> bool {

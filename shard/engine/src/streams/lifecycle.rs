@@ -189,6 +189,10 @@ impl Lifecycle {
         })
     }
 
+    pub(super) fn identity(&self) -> Option<&StreamIdentity> {
+        self.metadata.as_ref().map(|it| &it.identity)
+    }
+
     pub(super) fn has_tenant_keys(&self) -> bool {
         self.metadata.as_ref().is_some_and(|it| it.has_tenant_keys)
     }

@@ -118,7 +118,7 @@ mod tests {
     fn append(matches: &mut Matches, offset: u64, topic: &str) -> Vec<u64> {
         let mut woken = Vec::new();
         matches.append(offset, TopicRef::new(topic).unwrap(), |it| {
-            woken.push(it.id)
+            woken.push(it.id);
         });
         woken.sort_unstable();
         woken

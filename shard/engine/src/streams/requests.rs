@@ -75,7 +75,7 @@ impl Requests {
     pub(super) fn append(&mut self, record: &StreamRecord) {
         if let Some(matches) = &mut self.matches {
             matches.append(record.offset, record.message.topic(), |it| {
-                _ = self.parked.insert(it)
+                self.parked.insert(it);
             });
         }
     }

@@ -58,6 +58,7 @@ impl Fixture {
             ..Settings::default()
         };
         let mut broker = Broker::stored(settings, 2, disk);
+        broker.set_room(1 << 30);
         broker.advance(SECOND);
         Self(broker)
     }

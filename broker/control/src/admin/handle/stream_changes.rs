@@ -96,6 +96,7 @@ impl Change {
             return Ok(());
         };
         let identity = match (reply, &self.old) {
+            (_, Some(old)) if StreamIdentity::of(old).conflict(new).is_none() => return Ok(()),
             (StreamReply::Stored(Some(it)), _) if it.messages > 0 => it.metadata.identity.clone(),
             (_, Some(old)) => StreamIdentity::of(old),
             (_, None) => return Ok(()),
@@ -109,6 +110,8 @@ impl Change {
     fn warning(&self, name: &str, reply: &StreamReply) -> Option<String> {
         let stored = if let StreamReply::Stored(stored) = reply {
             Some(stored.as_ref().filter(|it| it.messages > 0)?)
+        } else if dead_letter_owner(name).is_some() {
+            return None;
         } else {
             None
         };
