@@ -544,3 +544,17 @@ proptest! {
         prop_assert!(try_emqx(&text).err().is_none_or(|error| error.starts_with("error: ")));
     }
 }
+
+#[test]
+fn caches_and_backend_failures_are_explained() {
+    let result = emqx(
+        "authorization.cache { max_size = 32000, ttl = 5m }
+         authentication_settings { ignore_backend_failures = true, node_cache.enable = true }",
+    );
+    result.assert_has(&json!({"authorization.cache": {"max_size": 8192, "ttl": "5m"}}));
+    result.assert_notes(&[
+        "differs: authorization.cache.max_size:",
+        "dropped: authentication_settings.ignore_backend_failures: clients are refused",
+        "dropped: authentication_settings.node_cache: every login",
+    ]);
+}

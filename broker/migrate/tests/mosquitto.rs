@@ -252,3 +252,9 @@ fn implicit_addresses_and_client_ids_are_noted() {
         "differs: connection c: its client ID",
     ]);
 }
+
+#[test]
+fn a_password_beside_a_certificate_is_noted() {
+    mosquitto("password_file /p\nlistener 1\ncertfile /c\nkeyfile /k\ncafile /ca\nrequire_certificate true\nuse_identity_as_username true")
+        .assert_notes(&["differs: listeners.ssl.default: a password"]);
+}

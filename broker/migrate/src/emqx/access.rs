@@ -21,6 +21,9 @@ const AUTHORIZATION: &[Row] = &[
     ("node_cache", Drop("see `questions.cache_ttl`")),
 ];
 
+/// The largest `authorization.cache.max_size`. A larger one is reduced to it.
+const CACHE_SIZE_MAX: u64 = 8192;
+
 const DEFAULT_ACL_FILE: &str = "${EMQX_ETC_DIR}/acl.conf";
 
 /// The effect of the file that EMQX 5.8 installs.
@@ -77,7 +80,29 @@ pub(super) fn translate(root: &mut Section, all: AuthScopes, paths: &Paths<'_>, 
         "exceptions",
         "authorization",
     );
+    if section.get("cache")["max_size"].as_u64() > Some(CACHE_SIZE_MAX) {
+        let mut cache = section.take_section("cache");
+        draft.differs(
+            &cache.key("max_size"),
+            &format!("reduced to {CACHE_SIZE_MAX}"),
+        );
+        cache.insert("max_size", CACHE_SIZE_MAX);
+        section.insert("cache", cache.fields);
+    }
     apply(AUTHORIZATION, &section, "authorization", draft);
+}
+
+fn authentication_settings(mut settings: Section, draft: &mut Draft) {
+    if settings.take_flag("ignore_backend_failures") == Some(true) {
+        let why = "clients are refused while a backend is down: see `questions.no_answer`";
+        draft.lost(&settings.key("ignore_backend_failures"), why);
+    }
+    if flag(&settings.get("node_cache")["enable"]) == Some(true) {
+        settings.take("node_cache");
+        let why = "every login reaches its backend, unless you set `questions.cache_ttl`";
+        draft.lost(&settings.key("node_cache"), why);
+    }
+    draft.drop_rest(&settings, "see `questions.cache_ttl`");
 }
 
 fn enabled(mut entries: Vec<Section>, draft: &mut Draft) -> Vec<Section> {
@@ -107,10 +132,7 @@ fn authentication(
     draft: &mut Draft,
 ) -> bool {
     let general = chain(root.take_list("authentication"), paths, draft);
-    draft.drop_rest(
-        &root.take_section("authentication_settings"),
-        "see `questions.cache_ttl`",
-    );
+    authentication_settings(root.take_section("authentication_settings"), draft);
     let mut gateways = Vec::new();
     for (name, entries) in all.gateways {
         gateways.push((name, chain(entries, paths, draft)));

@@ -12,6 +12,14 @@ use crate::emqx::syntax::read;
 
 pub(super) fn translate(listeners: &[ListenerAuth], draft: &mut Draft) {
     authentication(listeners, draft);
+    if listeners.iter().any(|it| it.password_file.is_some()) {
+        for listener in listeners.iter().filter(|it| it.has_identity) {
+            // Not set here, because it admits more than Mosquitto does.
+            let how = "a password that a client sends beside its certificate or key is checked, not ignored. \
+                `enable_authn = false` ignores it, but also admits a trusted certificate without a name";
+            draft.differs(&listener.key, how);
+        }
+    }
     let files: BTreeSet<_> = listeners.iter().map(|it| it.acl_file.as_deref()).collect();
     if files.iter().all(Option::is_none) {
         return;
