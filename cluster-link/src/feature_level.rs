@@ -17,6 +17,10 @@ impl FeatureLevel {
 
     /// The consensus log holds the changes of the partition map, instead of the commands that cause them.
     pub const MAP_DELTAS: Self = Self(2);
+    /// A partition with too few live replicas gets another at once, and a leader can resign.
+    pub const SELF_HEALING: Self = Self(2);
+    /// Copies and withdrawals of wills are addressed to partitions, and proxies report why a connection ends.
+    pub const WILL_UPDATES: Self = Self(2);
 
     /// A queue moves its exhausted messages to a dead-letter queue, with the stream frames `Append` and `Settle`.
     pub const DEAD_LETTER_QUEUES: Self = Self(2);

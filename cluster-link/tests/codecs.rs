@@ -45,6 +45,7 @@ fn delivery_tags_match_their_samples() {
         ("delay", tag(all, shard, 5, to(Purpose::Delay(6)))),
         ("group", tag(all, assignments, 5, to(Purpose::Group))),
         ("buffer", tag(all, shard, 5, to(Purpose::Buffer(6)))),
+        ("will", tag(all, shard, 5, to(Purpose::Will))),
     ];
     assert_every_variant!(
         tags.map(|it| it.1.target),
@@ -52,7 +53,8 @@ fn delivery_tags_match_their_samples() {
         Target::Offer { .. },
         Target::Partition(_, Purpose::Delay(_)),
         Target::Partition(_, Purpose::Group),
-        Target::Partition(_, Purpose::Buffer(_))
+        Target::Partition(_, Purpose::Buffer(_)),
+        Target::Partition(_, Purpose::Will)
     );
     for (name, tag) in tags {
         let payload = Payload::Interest(ShardId(3), Content::Confirm(tag));

@@ -1,6 +1,7 @@
 //! A node's handle on the replicated configuration.
 
 mod controller;
+mod exclusions;
 mod maintenance;
 mod recovery;
 mod running;
@@ -105,6 +106,7 @@ pub(crate) struct Shared {
     /// Runs discovery and the controller.
     task: OnceLock<AbortHandle>,
     reports: controller::Inbox,
+    exclusions: exclusions::Exclusions,
 }
 
 impl fmt::Debug for Consensus {
@@ -141,6 +143,7 @@ impl Consensus {
             is_retired: AtomicBool::new(false),
             task: OnceLock::new(),
             reports: controller::Inbox::default(),
+            exclusions: exclusions::Exclusions::default(),
         }));
         let Shared {
             folder,
@@ -213,10 +216,7 @@ impl Consensus {
                 self.ask_leader::<()>(|| MemberRequest::Adopt(offer.clone()))
                     .await,
             ),
-            (Ok(Request::Report(report)), _) => {
-                self.0.reports.push(*report);
-                json::<_, String>(Ok(()))
-            }
+            (Ok(Request::Report(report)), _) => json::<_, String>(Ok(self.receive_report(*report))),
             (Ok(_), _) => Err("this node is not that member".to_owned()),
         };
         serde_json::to_vec(&response).unwrap_or_default()

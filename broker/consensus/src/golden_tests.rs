@@ -150,6 +150,10 @@ fn commands_and_log_entries_match_their_samples() {
         ("abandon", json!({"Abandon": node(1)})),
         ("imported", json!({"Imported": node(1)})),
         (
+            "resign",
+            json!({"Resign": [1, {"member": member(), "epoch": 2}]}),
+        ),
+        (
             "change-isr",
             json!({"ChangeIsr": {"partition": 1, "revision": 2, "isr": [node(3)]}}),
         ),
@@ -162,6 +166,7 @@ fn commands_and_log_entries_match_their_samples() {
         Command::Remove(_),
         Command::Abandon(_),
         Command::Imported(_),
+        Command::Resign(..),
         Command::ChangeIsr { .. }
     );
     let payloads = [

@@ -44,6 +44,7 @@ fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report
         registration,
         store_failed: false,
         stopping: false,
+        health: None,
         release_rate: 0,
         unreachable: BTreeSet::new(),
     };

@@ -32,7 +32,7 @@ mod upgrade;
 mod view;
 
 use core::net::SocketAddr;
-use core::sync::atomic::Ordering;
+
 use core::time::Duration;
 use std::io;
 use std::path::PathBuf;
@@ -66,6 +66,7 @@ pub use self::evacuation::{EvacuationError, EvacuationOrder, EvacuationState, Ev
 pub use self::join::{JoinError, Joined};
 pub use self::level::RefusedNode;
 pub use self::nodes::DepartureError;
+pub use self::readiness::Unready;
 pub(crate) use self::replica::APPLIED;
 pub use self::rpc::FromNode;
 pub use self::seeds::{Discovery, read_seeds};
@@ -305,7 +306,22 @@ impl Cluster {
     /// Whether this node can serve persistent clients, and is not being evacuated or rebalanced.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.nodes.is_ready.load(Ordering::Relaxed) && self.evacuations.view().is_none()
+        self.unready().is_none() && self.evacuations.view().is_none()
+    }
+
+    /// Why this node can't serve persistent clients, if it can't.
+    #[must_use]
+    pub fn unready(&self) -> Option<Unready> {
+        *self.nodes.unready.borrow()
+    }
+
+    /// Whether this node has found in the last hour that its data directory is an old copy.
+    #[must_use]
+    pub fn was_rolled_back(&self) -> bool {
+        self.nodes
+            .rolled_back_at
+            .borrow()
+            .is_some_and(|at| at.elapsed() < Duration::from_hours(1))
     }
 
     /// Replaces the discovery settings. Known members are kept.

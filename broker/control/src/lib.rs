@@ -50,7 +50,7 @@ pub use cluster::{
     Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, ConfigGroup, DepartureError,
     Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FeaturesView,
     FromNode, JoinError, Joined, MemberState, MemberView, NodeFeatures, NodePartitions,
-    PartitionsView, RefusedNode, TlsFailure, find_older_node, read_seeds,
+    PartitionsView, RefusedNode, TlsFailure, Unready, find_older_node, read_seeds,
 };
 pub use cluster_link::NodeId;
 pub use control::{Control, ControlSettings, StartError};

@@ -82,6 +82,8 @@ fn replication(config: &Config) -> ReplicatedMode {
         replicas: config.cluster.replicas.into(),
         failover_timeout: config.cluster.failover_timeout.0,
         session_wait: config.cluster.session_wait.0,
+        will_grace_s: u32::try_from(config.cluster.will_grace.0.as_millis().div_ceil(1000))
+            .unwrap_or(u32::MAX),
         log_bytes_max: config.cluster.max_kept_bytes.0,
     }
 }

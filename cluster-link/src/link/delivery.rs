@@ -47,6 +47,8 @@ pub enum Purpose {
     Group,
     /// Add it to an action's buffer.
     Buffer(u64),
+    /// Apply the update of a will that its payload holds.
+    Will,
 }
 
 /// A shard's progress in adopting a partition map.
@@ -121,6 +123,7 @@ impl Target {
             Self::Partition(id, Purpose::Delay(due)) => [1, id.into(), due],
             Self::Partition(id, Purpose::Group) => [2, id.into(), 0],
             Self::Partition(id, Purpose::Buffer(buffer)) => [3, id.into(), buffer],
+            Self::Partition(id, Purpose::Will) => [4, id.into(), 0],
         })
     }
 
@@ -135,6 +138,7 @@ impl Target {
             1 => Self::Partition(id, Purpose::Delay(argument)),
             2 => Self::Partition(id, Purpose::Group),
             3 => Self::Partition(id, Purpose::Buffer(argument)),
+            4 => Self::Partition(id, Purpose::Will),
             _ => return None,
         })
     }

@@ -280,7 +280,7 @@ impl Clients {
         encode_ack(kind, id, reason, connection.version, &mut out.bytes);
         self.counters.count_ack(kind);
         let waiting = match kind {
-            AckKind::Puback => |length| QueuedPacket::Puback(None, length),
+            AckKind::Puback => QueuedPacket::Puback,
             AckKind::Pubcomp | AckKind::Pubrec | AckKind::Pubrel => QueuedPacket::Bytes,
         };
         self.sent(key, waiting, start, out);

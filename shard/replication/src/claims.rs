@@ -129,6 +129,12 @@ impl ClaimTable {
         }
     }
 
+    /// Whether any shard holds a client ID.
+    #[must_use]
+    pub fn is_held(&self, client: u64) -> bool {
+        self.claims.get(client).is_some()
+    }
+
     /// Removes and returns any claim to a client ID.
     pub fn revoke(&mut self, client: u64) -> Option<(Endpoint, Claim)> {
         let (slot, number) = self.claims.remove(client)?;

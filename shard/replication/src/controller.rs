@@ -1,5 +1,7 @@
 //! The failure detector that runs on the leader of the consensus group.
 
+mod health;
+
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_link::NodeId;
 use wire_message::Instant;
 
+use self::health::HealthMonitor;
 use crate::map::{Command, PartitionMap, Registration, encoding};
+
+pub use self::health::{Health, Stalls};
 
 /// What every node sends the controller, several times per failover timeout.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -24,6 +29,26 @@ pub struct Heartbeat {
     /// The rate, in moves per second, at which the balancer may move leaders and replicas off this
     /// node without waiting for its periodic round. Zero disables that.
     pub release_rate: u16,
+    /// Level 1 only: 0.3.0 sends none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<Health>,
+}
+
+/// Why the controller keeps a running node out of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub enum Exclusion {
+    /// Its store takes no writes.
+    StoreFailed,
+    /// Its store does not complete its syncs or reads.
+    StoreStalled,
+    /// It does not apply new versions of the map.
+    MapStalled,
+    /// A partition that it leads does not commit.
+    CommitsStalled,
+    /// Its clock differs from those of most nodes.
+    WrongClock,
+    /// It cannot reach a live node.
+    CutOff,
 }
 
 impl Heartbeat {
@@ -43,6 +68,8 @@ pub struct Controller {
     started: Instant,
     /// The latest of each node, for one failover timeout.
     heartbeats: BTreeMap<NodeId, (Instant, Heartbeat)>,
+    monitor: HealthMonitor,
+    exclusions: BTreeMap<NodeId, Exclusion>,
 }
 
 impl Controller {
@@ -53,6 +80,8 @@ impl Controller {
             failover_timeout,
             started: now,
             heartbeats: BTreeMap::new(),
+            monitor: HealthMonitor::new(failover_timeout),
+            exclusions: BTreeMap::new(),
         }
     }
 
@@ -63,6 +92,9 @@ impl Controller {
         let known = self.heartbeats.get(&member.node);
         let order = |it: &Heartbeat| (it.registration.member.incarnation, it.stopping);
         if known.is_none_or(|(_, it)| order(it) <= order(&heartbeat)) {
+            if let Some(health) = heartbeat.health {
+                self.monitor.record(member, health, now);
+            }
             self.heartbeats.insert(member.node, (now, heartbeat));
         }
     }
@@ -71,7 +103,8 @@ impl Controller {
     pub fn reconcile(&mut self, map: &PartitionMap, now: Instant, out: &mut Vec<Command>) {
         self.heartbeats
             .retain(|_, (received, _)| now.since(*received) < self.failover_timeout);
-        let healthy = self.healthy(map);
+        self.exclude(map, now);
+        let healthy: Vec<_> = self.remaining().collect();
         let has_waited = now.since(self.started) >= self.failover_timeout;
         for member in map.live_nodes().map(|node| node.member) {
             let can_judge = has_waited || self.heartbeats.contains_key(&member.node);
@@ -100,22 +133,59 @@ impl Controller {
         rates.filter(|(_, rate)| *rate > 0).collect()
     }
 
-    /// Nodes with a working store that all reach each other. Of the two ends of a broken link, the one with fewer broken
-    /// links stays, or else the one that is live already, so that the choice does not flap.
-    fn healthy(&self, map: &PartitionMap) -> Vec<&Heartbeat> {
+    /// The nodes that the last [`Self::reconcile`] has excluded.
+    #[must_use]
+    pub const fn exclusions(&self) -> &BTreeMap<NodeId, Exclusion> {
+        &self.exclusions
+    }
+
+    /// The nodes that are neither stopping nor excluded.
+    fn remaining(&self) -> impl Iterator<Item = &Heartbeat> {
         let reported = self.heartbeats.values().map(|(_, heartbeat)| heartbeat);
-        let working = reported.filter(|heartbeat| !heartbeat.store_failed && !heartbeat.stopping);
-        let mut candidates: Vec<_> = working.clone().collect();
+        reported.filter(|it| !it.stopping && !self.exclusions.contains_key(&it.node()))
+    }
+
+    fn exclude(&mut self, map: &PartitionMap, now: Instant) {
+        let failed = self
+            .heartbeats
+            .iter()
+            .filter(|(_, (_, it))| it.store_failed);
+        self.exclusions = failed
+            .map(|(id, _)| (*id, Exclusion::StoreFailed))
+            .collect();
+        let holders = map.replica_holders();
+        let working = self.remaining().map(|it| it.registration.member).collect();
+        self.exclusions
+            .extend(self.monitor.judge(map, &working, &holders, now));
+        for node in self.cut_off(map, &holders) {
+            self.exclusions.insert(node, Exclusion::CutOff);
+        }
+    }
+
+    /// One end of each broken link. The end with replicas stays, or else the one with fewer broken links to nodes like
+    /// itself, or else the one that is live already, so that the choice does not flap.
+    fn cut_off(&self, map: &PartitionMap, holders: &BTreeSet<NodeId>) -> Vec<NodeId> {
+        let is_empty = |it: &Heartbeat| !holders.contains(&it.node());
+        let mut candidates: Vec<_> = self.remaining().collect();
         candidates.sort_by_cached_key(|candidate| {
-            let broken = working.clone().filter(|it| it.is_cut_off_from(candidate));
-            (broken.count(), !map.is_live(candidate.registration.member))
+            let alike = self
+                .remaining()
+                .filter(|it| is_empty(it) == is_empty(candidate));
+            let broken = alike.filter(|it| it.is_cut_off_from(candidate));
+            (
+                is_empty(candidate),
+                broken.count(),
+                !map.is_live(candidate.registration.member),
+            )
         });
-        let mut healthy: Vec<&Heartbeat> = Vec::new();
+        let (mut connected, mut cut_off) = (Vec::<&Heartbeat>::new(), Vec::new());
         for candidate in candidates {
-            if !healthy.iter().any(|it| it.is_cut_off_from(candidate)) {
-                healthy.push(candidate);
+            if connected.iter().any(|it| it.is_cut_off_from(candidate)) {
+                cut_off.push(candidate.node());
+            } else {
+                connected.push(candidate);
             }
         }
-        healthy
+        cut_off
     }
 }

@@ -40,3 +40,9 @@ pub(crate) const SNAPSHOTS_MAX: usize = 4;
 
 /// Replicas, and leaders, that a round of balancing begins to move. Full: the next round continues.
 pub(crate) const MOVES_PER_ROUND_MAX: usize = 8;
+
+/// The difference between two clocks, in milliseconds, beyond which the node in the minority is excluded.
+pub(crate) const CLOCK_SKEW_MAX_MS: u64 = 60_000;
+
+/// How often the exclusion of a node that stalls again doubles. Further relapses do not lengthen it.
+pub(crate) const RELAPSES_MAX: u32 = 7;

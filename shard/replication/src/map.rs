@@ -193,6 +193,7 @@ impl PartitionMap {
         match command {
             Command::Register(registration) => self.register(registration),
             Command::MarkFailed(member) => self.mark_failed(member),
+            Command::Resign(partition, leader) => self.resign(partition, leader),
             Command::Remove(node) => self.remove(node),
             Command::Abandon(node) => self.abandon(node),
             Command::Imported(node) => self.importing.take(&node).map(drop).ok_or(MapError::Stale),
@@ -252,6 +253,24 @@ impl PartitionMap {
             .entry(member.node)
             .and_modify(|node| node.failed = true);
         self.update_partitions_of(member.node, |partition| partition.demote(member.node));
+        Ok(())
+    }
+
+    fn resign(&mut self, id: PartitionId, leader: Leader) -> Result<(), MapError> {
+        let partition = self.partition(id).ok_or(MapError::UnknownPartition(id))?;
+        // Level 1 only: the leader is replaced because it commits nothing.
+        if partition.leader != Some(leader) || self.level < FeatureLevel::SELF_HEALING {
+            return Err(MapError::Stale);
+        }
+        self.mark_failed(leader.member)?;
+        let node = leader.member.node;
+        self.update_partitions_of(node, |partition| {
+            if partition.isr.iter().any(|it| *it != node) {
+                partition.discard_copy(node);
+            }
+        });
+        // Even as the last in-sync replica: a follower is known to have more.
+        self.partitions[usize::from(id.0)].discard_copy(node);
         Ok(())
     }
 

@@ -139,6 +139,13 @@ impl Replica {
         }
     }
 
+    /// The commit index, if this replica leads and should be able to advance it.
+    pub(crate) fn pending_commit(&self) -> Option<LogIndex> {
+        let is_due = self.log.committed() < self.log.last()
+            && matches!(&self.role, Role::Leader(it) if it.has_live_isr());
+        is_due.then(|| self.log.committed())
+    }
+
     /// The entry before the first stored one.
     pub(crate) fn trimmed(&self) -> LogId {
         self.log.id(self.log.trimmed())

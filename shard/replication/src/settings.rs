@@ -16,6 +16,8 @@ pub struct ReplicationSettings {
     pub failover_timeout: Duration,
     /// How long a CONNECT waits for its partition's leader.
     pub session_wait: Duration,
+    /// The seconds for which a will waits when the cluster itself has ended a stored session's connection.
+    pub will_grace_s: u32,
     /// The applied log that a node keeps for absent or lagging followers, divided evenly among the partitions.
     pub log_bytes_max: u64,
     /// Shared by the shards.

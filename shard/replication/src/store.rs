@@ -11,6 +11,7 @@ mod pending;
 mod recovery;
 mod retention;
 mod snapshots;
+mod stalls;
 mod tail;
 
 use core::iter::once;
@@ -31,6 +32,7 @@ use self::compaction::UnsyncedChunk;
 use self::disk::Disk;
 use self::recovery::Purpose;
 use self::snapshots::Snapshots;
+use self::stalls::StallMeter;
 use self::tail::{Tail, send_message};
 use crate::channel::{Channels, Endpoint, MalformedFrame};
 use crate::codec;
@@ -72,6 +74,7 @@ pub struct ReplicatedStore {
     encoder: LogEncoder,
     disk: Disk<Purpose>,
     has_failed: bool,
+    stall_meter: StallMeter,
     commits: Commits,
     /// The last batch of the local store with unreplicated operations.
     last_local: LocalBatch,
@@ -98,6 +101,8 @@ struct Slot {
     term: Option<Term>,
     /// Whether the store holds part of a snapshot.
     is_incomplete: bool,
+    /// Whether the last read of its sessions has failed.
+    has_failed_load: bool,
     /// The last [`Partition::history`](crate::Partition::history) that the log was checked against.
     history: Version,
 }
@@ -132,6 +137,7 @@ impl ReplicatedStore {
             encoder: LogEncoder::new(clock),
             disk: Disk::new(),
             has_failed: false,
+            stall_meter: StallMeter::default(),
             commits: Commits::default(),
             last_local: LocalBatch::default(),
             last_discard: LocalBatch::default(),

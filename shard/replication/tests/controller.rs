@@ -10,6 +10,7 @@ fn heartbeat(number: u8, unreachable: &[u8]) -> Heartbeat {
         registration: registration(number),
         store_failed: false,
         stopping: false,
+        health: None,
         release_rate: 0,
         unreachable: unreachable.iter().copied().map(id).collect(),
     }

@@ -17,6 +17,7 @@ pub struct Will {
     expiry_s: Option<u32>,
     delay_s: u32,
     record: Option<NonZeroU64>,
+    copy: Option<NonZeroU64>,
 }
 
 impl Will {
@@ -30,6 +31,7 @@ impl Will {
             expiry_s,
             delay_s,
             record: None,
+            copy: None,
         }
     }
 
@@ -42,6 +44,32 @@ impl Will {
     /// Sets what [`Self::record`] returns.
     pub const fn set_record(&mut self, number: Option<NonZeroU64>) {
         self.record = number;
+    }
+
+    /// The number of the copy that a cluster keeps in place of [`Self::record`].
+    #[must_use]
+    pub const fn copy(&self) -> Option<NonZeroU64> {
+        self.copy
+    }
+
+    /// Sets what [`Self::copy`] returns.
+    pub const fn set_copy(&mut self, number: Option<NonZeroU64>) {
+        self.copy = number;
+    }
+
+    /// The time of its CONNECT.
+    #[must_use]
+    pub fn received_at(&self) -> Instant {
+        self.message.as_ref().received_at
+    }
+
+    /// Raises the delay to `delay_s`. Returns whether it was shorter.
+    pub const fn defer(&mut self, delay_s: u32) -> bool {
+        let is_shorter = self.delay_s < delay_s;
+        if is_shorter {
+            self.delay_s = delay_s;
+        }
+        is_shorter
     }
 
     /// When it is to be published: the connection was lost at `now`, and the session ends at

@@ -49,6 +49,9 @@ section! {
         /// How long a connecting client waits for the leader of its partition. A persistent client is then refused with 0x88, and a clean
         /// one is admitted.
         session_wait: Interval = "5s"; in "3s..10m",
+        /// How long the will of a persistent client waits when the cluster itself ends its connection: by a move, a failover or a stop.
+        /// The will is dropped if the client returns in that time. `0s`: it is published at once.
+        will_grace: Interval = "30s"; in "0s..1h",
         /// Maximum bytes of the replication log that this node keeps for absent followers. A follower that is further behind gets a snapshot.
         max_kept_bytes: ByteCount = "1GB"; in "1MB..1024GB",
         /// Server Reference sent to MQTT 5.0 clients when this node is drained (`skein cluster evacuate`), such as

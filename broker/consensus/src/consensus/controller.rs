@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use cluster_link::{FeatureLevel, NodeId};
 use openraft::ReadPolicy;
-use shard_replication::{Balancer, Controller, PartitionMap};
+use shard_replication::{Balancer, Controller, Exclusion, PartitionMap};
 use tokio::time::{Instant as TokioInstant, sleep, timeout};
 use wire_message::Instant;
 
@@ -51,14 +51,30 @@ impl Consensus {
                 copy.proposals = core::mem::take(&mut proposals);
             }
             if voter == self.0.settings.node {
-                self.0.reports.push(copy);
+                self.0
+                    .exclusions
+                    .handle_reply(voter, self.receive_report(copy));
             } else {
-                let (host, request) = (Arc::clone(&self.0.host), Request::Report(Box::new(copy)));
+                let (shared, request) = (Arc::clone(&self.0), Request::Report(Box::new(copy)));
                 tokio::spawn(async move {
-                    _ = call::<()>(&*host, &voter, &request, ATTEMPT_TIME).await;
+                    if let Ok(reason) = call(&*shared.host, &voter, &request, ATTEMPT_TIME).await {
+                        shared.exclusions.handle_reply(voter, reason);
+                    }
                 });
             }
         }
+    }
+
+    /// Why the controller has marked this running node as failed, if it has.
+    #[must_use]
+    pub fn exclusion(&self) -> Option<Exclusion> {
+        self.0.exclusions.own()
+    }
+
+    pub(super) fn receive_report(&self, report: Report) -> Option<Exclusion> {
+        let node = report.heartbeat.registration.member.node;
+        self.0.reports.push(report);
+        self.0.exclusions.decided(node)
     }
 }
 
@@ -88,6 +104,12 @@ pub(super) async fn run(consensus: Consensus) {
             balancer = Balancer::new(settings.failover_timeout);
         }
         (previous, previous_map) = (now, map_id);
+        let led = current
+            .as_ref()
+            .filter(|_| voter.as_ref().is_some_and(|it| it.is_leader()));
+        let mut decided = controller.exclusions().clone();
+        decided.retain(|id, _| led.is_some_and(|it| it.map.live_node(*id).is_none()));
+        shared.exclusions.set_decided(decided);
         let Some(running) = voter else {
             continue;
         };

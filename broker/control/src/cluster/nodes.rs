@@ -52,8 +52,10 @@ pub(super) struct Nodes {
     known_peers: watch::Sender<Vec<KnownPeer>>,
     /// Whether the seeds are resolved, and name no other node.
     pub(super) is_only_seed: AtomicBool,
-    /// Whether this node can serve persistent clients.
-    pub(super) is_ready: AtomicBool,
+    /// Why this node cannot serve persistent clients, if so.
+    pub(super) unready: watch::Sender<Option<super::Unready>>,
+    /// When a shard last found that its log lacks committed entries.
+    pub(super) rolled_back_at: watch::Sender<Option<std::time::Instant>>,
     /// Ends the pause between two heartbeats.
     pub(super) report_now: Notify,
     table: Mutex<Table>,
@@ -120,7 +122,8 @@ impl Nodes {
             detached: watch::Sender::default(),
             known_peers: watch::Sender::default(),
             is_only_seed: AtomicBool::new(false),
-            is_ready: AtomicBool::new(false),
+            unready: watch::Sender::new(Some(super::Unready::Starting)),
+            rolled_back_at: watch::Sender::new(None),
             report_now: Notify::new(),
             table: Mutex::new(Table {
                 weight,

@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 use broker_consensus::{Consensus, Report};
+use cluster_link::FeatureLevel;
 use shard_replication::{Command, Heartbeat};
 use shard_runtime::StoreHandle;
 use tokio::time::timeout;
+use tracing::error;
 
 use self::follower::MapFollower;
 use super::imports::Imports;
@@ -60,7 +62,11 @@ impl Partitions {
     /// Spawns the tasks, which end with the runtime.
     pub(super) fn start(self, nodes: &Arc<Nodes>, consensus: &Consensus, gate: JoinGate) {
         tokio::spawn(Arc::clone(&self.follower).run(Arc::clone(nodes), consensus.clone()));
-        tokio::spawn(readiness::run(Arc::clone(nodes), self.failover_timeout));
+        tokio::spawn(readiness::run(
+            Arc::clone(nodes),
+            consensus.clone(),
+            self.failover_timeout,
+        ));
         tokio::spawn(self.report(Arc::clone(nodes), consensus.clone(), gate));
     }
 
@@ -74,6 +80,7 @@ impl Partitions {
                 .and_then(|it| it.state.partitions.clone());
             let removals = nodes.removals_for_map();
             let mut proposals: Vec<_> = self.proposals.try_iter().chain(removals).collect();
+            note_resignation(&mut proposals, &nodes);
             let mut importing = self.imports.former_members();
             if self.imports.is_pending() || follows.is_some() && current.is_none() {
                 importing.insert(own);
@@ -92,6 +99,7 @@ impl Partitions {
                     store_failed: self.store.refuses_writes(),
                     stopping: false,
                     release_rate: 0,
+                    health: Some(nodes.health(follows.is_some())),
                     unreachable: nodes.unreachable_for(self.failover_timeout),
                 }),
                 proposals,
@@ -110,5 +118,30 @@ impl Partitions {
         let peers = nodes.known_peers().borrow().clone();
         let is_alone = !self.waits_for_seeds || nodes.is_only_seed.load(Ordering::Relaxed);
         nodes.has_left() || peers.iter().any(|it| it.is_up) || peers.is_empty() && is_alone
+    }
+}
+
+/// Reports that a leader on this node lacks committed entries.
+fn note_resignation(proposals: &mut Vec<Command>, nodes: &Nodes) {
+    let is_resignation = |it: &Command| matches!(it, Command::Resign(..));
+    if !proposals.iter().any(is_resignation) {
+        return;
+    }
+    if nodes
+        .rolled_back_at
+        .send_replace(Some(std::time::Instant::now()))
+        .is_none()
+    {
+        error!(
+            code = "store_rolled_back",
+            "The store lacks committed data; this node catches up from the others"
+        );
+    }
+    // Level 1 only: 0.3.0 would reject the whole report.
+    if nodes
+        .map()
+        .is_none_or(|it| it.level() < FeatureLevel::SELF_HEALING)
+    {
+        proposals.retain(|it| !is_resignation(it));
     }
 }

@@ -24,6 +24,7 @@ pub(crate) fn join(node: usize, engine: &mut Engine, out: &mut Outputs) -> Memor
         partitions: PARTITIONS,
         failover_timeout: Duration::from_secs(3),
         session_wait: Duration::from_secs(5),
+        will_grace_s: 30,
         log_bytes_max: 1 << 24,
         generation: NodeGeneration::default(),
     });

@@ -1,11 +1,15 @@
 //! Session state that only a cluster needs, stored separately so that a single node uses no memory
 //! for it.
 
-use std::collections::BTreeMap;
+use core::num::NonZeroU64;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use shard_replication::ClaimNumber;
+use shard_session::Will;
+use wire_message::{ClientId, PublisherId};
 
+use super::Session;
 use super::delivery_filter::DeliveryFilter;
 use crate::interface::Evacuation;
 use crate::key::SessionKey;
@@ -20,6 +24,16 @@ pub(crate) struct ClusterSessions {
     filter: DeliveryFilter,
     /// Whether the outbox holds messages, which the fast path would overtake.
     has_outbox: bool,
+    /// At most one for each copy that this shard has made.
+    ended_wills: VecDeque<EndedWill>,
+}
+
+/// A will whose copy is yet to be deleted from its partition.
+#[derive(Debug)]
+pub(crate) struct EndedWill {
+    pub(crate) client: ClientId,
+    pub(crate) number: NonZeroU64,
+    publisher: PublisherId,
 }
 
 impl ClusterSessions {
@@ -38,6 +52,28 @@ impl ClusterSessions {
 
     pub(crate) fn take_claim_number(&mut self, key: SessionKey) -> Option<ClaimNumber> {
         self.claim_numbers.remove(&key.index())
+    }
+
+    /// Notes that a session's will is being published or discarded.
+    pub(crate) fn end_will(&mut self, session: &Session, will: &Will) {
+        if let Some(number) = will.copy() {
+            self.ended_wills.push_back(EndedWill {
+                client: session.client.clone(),
+                number,
+                publisher: session.publisher,
+            });
+        }
+    }
+
+    pub(crate) fn has_ended_wills(&self) -> bool {
+        !self.ended_wills.is_empty()
+    }
+
+    pub(crate) fn take_ended_will(
+        &mut self,
+        is_routed: impl Fn(PublisherId) -> bool,
+    ) -> Option<EndedWill> {
+        self.ended_wills.pop_front_if(|it| is_routed(it.publisher))
     }
 
     pub(crate) fn evacuation(&self) -> Option<Arc<Evacuation>> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use shard_rules::{Client, Event, EventKind};
 use shard_session::Negotiated;
 use shard_topics::{Subscription, SubscriptionId};
+use store_model::StoredSession;
 use wire_message::{
     Expiry, FilterRef, FilterTarget, Message, MessageRef, PublisherId, Qos, TopicRef,
 };
@@ -14,7 +15,7 @@ use wire_mqtt::{Connect, DisconnectProperties, SubscribeProperties, UserProperti
 
 use super::publish::InternalPublishes;
 use crate::clients::{Clients, Connection, EventClient};
-use crate::interface::SampledDrop;
+use crate::interface::{Cause, SampledDrop};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Router;
 use crate::settings::ShardInfo;
@@ -107,6 +108,46 @@ impl EventHandler<'_> {
         }
         let notice = to_system.then(|| notice(&event, now_s)).flatten();
         self.notify(key, notice);
+    }
+
+    /// Raises the disconnect event that a failed leader could not. Only what is stored is known of the connection.
+    pub(super) fn notify_failed_over(&mut self, key: SessionKey, stored: &StoredSession) {
+        let is_enabled = self.clients.settings.events.disconnected;
+        let Some((to_rules, to_system)) = self.event_targets(EventKind::Disconnected, is_enabled)
+        else {
+            return;
+        };
+        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
+        let client = Client {
+            id: stored.client.as_str(),
+            username: stored.username.as_deref(),
+            ..Client::default()
+        };
+        let connection = &shard_rules::Connection {
+            client: &client,
+            local: None,
+            protocol_name: "MQTT",
+            protocol_version: 0,
+            keep_alive_s: 0,
+            clean_start: false,
+            session_expiry_s: stored.expiry_s,
+            receive_maximum: u16::MAX,
+            is_bridge: false,
+            mountpoint: None,
+            connected_at_ms: 0,
+            properties: None,
+        };
+        let event = Event::Disconnected {
+            connection,
+            reason: Cause::ClusterChange.name(),
+            properties: None,
+        };
+        if to_rules {
+            clients
+                .rules
+                .raise(&event, client.id, clients.store.journal(), clients.now);
+        }
+        self.notify(key, to_system.then(|| notice(&event, now_s)).flatten());
     }
 
     /// Publishes the `$SYS` event for a change of a client's address.

@@ -7,7 +7,6 @@ use wire_mqtt::{
 
 use super::Engine;
 use super::connect::guess_protocol;
-use super::shutdown::Stopping;
 use crate::clients::limit;
 use crate::interface::{MemoryPressure, Next, Outputs, Received};
 use crate::key::ConnectionKey;
@@ -39,7 +38,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Received {
         self.clients.now = now;
-        if self.stopping != Stopping::No && self.clients.is_connected(key) {
+        if self.stops_reading(bytes) && self.clients.is_connected(key) {
             // The shutdown could cut off the acknowledgement, and the client would send a
             // duplicate.
             let next = Next::Paused;

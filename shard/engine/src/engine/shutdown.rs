@@ -6,7 +6,7 @@
 use core::time::Duration;
 
 use wire_message::Instant;
-use wire_mqtt::ReasonCode;
+use wire_mqtt::{PacketType, ReasonCode};
 
 use super::Engine;
 use crate::clients::TimerId;
@@ -44,12 +44,22 @@ impl Engine {
         self.stopping = Stopping::Wills(now + WILLS_MAX);
         let sessions: Vec<_> = self.clients.sessions.iter().map(|(key, _)| key).collect();
         for session in sessions {
+            if self.clients.connection_of(session).is_some() {
+                self.replicated_wills().begin_grace(session);
+            }
             if !self.keeps_will(session) {
                 self.publish_will(session, now);
             }
         }
         self.run_internal(now, out);
         self.clients.schedule(now + POLL_INTERVAL, TimerId::Stop);
+    }
+
+    /// Whether the next packet is left unread. A DISCONNECT needs no acknowledgement, and withdraws a will that would outlast the process.
+    #[inline]
+    pub(crate) fn stops_reading(&self, bytes: &[u8]) -> bool {
+        self.stopping != Stopping::No
+            && bytes.first().and_then(|it| PacketType::of(*it)) != Some(PacketType::Disconnect)
     }
 
     /// Whether a will outlasts the process, because its delay is not over.

@@ -133,10 +133,7 @@ impl Engine {
                 self.disconnect(key, ReasonCode::MaximumConnectTime, now, out);
             }
             Some((_, Overdue::Rate)) => self.clients.arm_connection(key, now),
-            Some((_, Overdue::Disk)) if self.clients.refuse_ack_queue(key, out) => {
-                self.resume_after_acks(key, out);
-                self.clients.arm_connection(key, now);
-            }
+            // The messages may still be delivered, so no PUBACK may say that they were refused.
             Some((_, Overdue::Disk)) => {
                 self.clients.counters.store_refused += 1;
                 self.disconnect(key, ReasonCode::QuotaExceeded, now, out);

@@ -72,6 +72,8 @@ causes! {
     TakenOver = "takenover", "disconnect";
     /// An operator disconnected the client
     Kicked = "kicked", "disconnect";
+    /// The cluster ended the connection: a node stopped or failed, or the session moved to another node
+    ClusterChange = "cluster_change", "disconnect";
     /// The client sent a packet that was too large
     PacketTooLarge = "frame_too_large", "disconnect";
     /// The client was disconnected because of a limit
@@ -102,6 +104,7 @@ impl Cause {
     /// The cause for the reason string of a disconnect event, or `None` for a normal disconnect.
     pub(crate) fn of_disconnect(reason: &str) -> Option<Self> {
         Some(match reason {
+            "cluster_change" => Self::ClusterChange,
             "frame_too_large" => Self::PacketTooLarge,
             "internal_error" => Self::InternalError,
             "keepalive_timeout" => Self::KeepAliveTimeout,

@@ -37,8 +37,8 @@ pub(crate) enum QueuedPacket {
     Connack(u32),
     /// A SUBACK or UNSUBACK, with its length. Retained messages must follow it.
     SubscriptionAck(u32),
-    /// A PUBACK, with its packet ID if it guarantees durability, and its length.
-    Puback(Option<PacketId>, u32),
+    /// A PUBACK, with its length.
+    Puback(u32),
     /// A number of four-byte PUBACKs that wait for the same watermarks.
     Pubacks(u32),
     /// A QoS 0 PUBLISH, with its length.
@@ -77,7 +77,7 @@ impl AckQueue {
             return false;
         };
         let count = match packet {
-            QueuedPacket::Puback(Some(_), PLAIN_ACK_BYTES) => 1,
+            QueuedPacket::Puback(PLAIN_ACK_BYTES) => 1,
             QueuedPacket::Pubacks(count) => *count,
             QueuedPacket::Bytes(_)
             | QueuedPacket::Connack(_)
@@ -94,35 +94,6 @@ impl AckQueue {
         let [high, low] = id.value().to_be_bytes();
         self.bytes.extend(&[PUBACK, 2, high, low]);
         true
-    }
-
-    /// The packet IDs of the queued PUBACKs, or `None` if any other packet is queued.
-    pub(crate) fn puback_ids(&self) -> Option<Vec<PacketId>> {
-        let (mut ids, mut at) = (Vec::new(), 0);
-        for (_, packet) in &self.packets {
-            let bytes = match packet {
-                QueuedPacket::Puback(Some(id), bytes) => {
-                    ids.push(*id);
-                    *bytes
-                }
-                QueuedPacket::Pubacks(count) => {
-                    let bytes = count * PLAIN_ACK_BYTES;
-                    for ack in (at..at + bytes as usize).step_by(PLAIN_ACK_BYTES as usize) {
-                        let id = [self.bytes[ack + 2], self.bytes[ack + 3]];
-                        ids.extend(PacketId::new(u16::from_be_bytes(id)));
-                    }
-                    bytes
-                }
-                QueuedPacket::Bytes(_)
-                | QueuedPacket::Connack(_)
-                | QueuedPacket::Qos0(_)
-                | QueuedPacket::SubscriptionAck(_)
-                | QueuedPacket::Puback(None, _)
-                | QueuedPacket::Publish(_) => return None,
-            };
-            at += bytes as usize;
-        }
-        Some(ids)
     }
 
     /// What the first packet waits for.
@@ -169,7 +140,7 @@ impl AckQueue {
         let length = match packet {
             QueuedPacket::Bytes(length)
             | QueuedPacket::Connack(length)
-            | QueuedPacket::Puback(_, length) => length,
+            | QueuedPacket::Puback(length) => length,
             QueuedPacket::SubscriptionAck(length) => {
                 self.subscription_acks -= 1;
                 length

@@ -18,6 +18,9 @@ const STABLE_TIMEOUTS: u32 = 3;
 /// How many moves may be taken from each node.
 type Quotas = BTreeMap<NodeId, u16>;
 
+/// Whether a node's part in a partition may be moved.
+type Filter = fn(&Partition, &Registration) -> bool;
+
 /// Plans moves while no failed node has replicas. It runs beside the controller.
 #[derive(Debug)]
 pub struct Balancer {
@@ -135,17 +138,26 @@ impl Round<'_> {
             commands: Vec::new(),
         };
         round.drop_replicas(leaving);
-        round.spread(MoveStep::Lead, round.leaders());
-        // A replica that is still moving would be counted twice.
-        if round
-            .map
-            .partitions
-            .iter()
-            .all(|it| it.replicas.len() <= map.replication_factor)
-        {
-            leaving.extend(round.spread(MoveStep::AddReplica, round.replicas()));
+        round.spread(MoveStep::Lead, round.leaders(), |_, from| from.weight == 0);
+        // A replica that is still moving would be counted twice. Leaders wait until their final nodes have replicas.
+        if round.is_settled() {
+            let follows: Filter =
+                |partition, from| partition.leader.is_some_and(|it| it.member != from.member);
+            leaving.extend(round.spread(MoveStep::AddReplica, round.replicas(), follows));
+        }
+        if round.is_settled() {
+            leaving.extend(round.spread(MoveStep::AddReplica, round.replicas(), |_, _| true));
+        }
+        if round.is_settled() {
+            round.spread(MoveStep::Lead, round.leaders(), |_, from| from.weight > 0);
         }
         round.commands
+    }
+
+    /// Whether no replica is moving.
+    fn is_settled(&self) -> bool {
+        let mut partitions = self.map.partitions.iter();
+        partitions.all(|it| it.replicas.len() <= self.map.replication_factor)
     }
 
     /// Drops surplus replicas of fully synced partitions, preferring those in `leaving`. A leader
@@ -187,7 +199,12 @@ impl Round<'_> {
     }
 
     /// Moves leaders or replicas, always from the most loaded node, and returns where each was. Each node's partitions are scanned once.
-    fn spread(&mut self, step: MoveStep, mut load: Load) -> BTreeMap<PartitionId, NodeId> {
+    fn spread(
+        &mut self,
+        step: MoveStep,
+        mut load: Load,
+        filter: Filter,
+    ) -> BTreeMap<PartitionId, NodeId> {
         let ids = (0..).map(PartitionId).take(self.map.partitions.len());
         let mut scans: BTreeMap<_, _> =
             self.map.nodes.keys().map(|id| (*id, ids.clone())).collect();
@@ -199,8 +216,10 @@ impl Round<'_> {
             else {
                 break;
             };
+            let mut allowed =
+                scan.filter(|id| filter(&self.map.partitions[usize::from(id.0)], self.node(from)));
             let Some((id, to)) =
-                scan.find_map(|id| Some((id, self.target(step, id, from, &load)?)))
+                allowed.find_map(|id| Some((id, self.target(step, id, from, &load)?)))
             else {
                 scans.remove(&from);
                 continue;

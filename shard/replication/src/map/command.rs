@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{Move, PartitionId, Version, encoding};
+use super::{Leader, Move, PartitionId, Version, encoding};
 use crate::limits::PARTITIONS_MAX;
 
 /// One run of a node's process. Each start must have a higher number, also after a restore.
@@ -62,6 +62,8 @@ pub enum Command {
     Abandon(#[serde(with = "encoding::node_id")] NodeId),
     /// From a node: it has imported the sessions that it stored before the map was created.
     Imported(#[serde(with = "encoding::node_id")] NodeId),
+    /// From a partition's leader: it lacks committed entries, so none of its node's copies can be trusted.
+    Resign(PartitionId, Leader),
     /// From a partition's leader: a compare-and-set of the in-sync replicas.
     ChangeIsr {
         /// The partition.

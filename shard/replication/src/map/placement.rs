@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 
-use super::{PartitionMap, Registration};
+use super::{Partition, PartitionMap, Registration};
 
 impl PartitionMap {
-    /// Adds replicas up to the replication factor: in the partition's least used rack, on the least loaded node.
+    /// Adds replicas up to the replication factor, or as commits need: in the partition's least used rack, on the least loaded node.
     pub(super) fn place_replicas(&mut self) {
         let replicas = self.partitions.iter().flat_map(|it| &it.replicas);
         let mut load = Load::count(replicas.copied());
@@ -21,7 +21,9 @@ impl PartitionMap {
 
     fn next_replica(&self, index: usize, load: &Load) -> Option<NodeId> {
         let replicas = &self.partitions[index].replicas;
-        if replicas.len() >= self.replication_factor {
+        if replicas.len() >= self.replication_factor
+            && !self.needs_substitute(&self.partitions[index])
+        {
             return None;
         }
         let in_rack = |rack: &str| {
@@ -32,6 +34,15 @@ impl PartitionMap {
             .filter(|node| node.weight > 0 && !replicas.contains(&node.member.node))
             .min_by_key(|node| (in_rack(&node.rack), load.rank(node)))
             .map(|node| node.member.node)
+    }
+
+    /// Whether a partition has too few live replicas to commit, and one that another can be copied from.
+    fn needs_substitute(&self, partition: &Partition) -> bool {
+        let is_live = |id: &NodeId| self.live_node(*id).is_some();
+        // Level 1 only: the check of the level.
+        self.level >= FeatureLevel::SELF_HEALING
+            && partition.replicas.iter().filter(|it| is_live(it)).count() < partition.min_isr
+            && partition.isr.iter().any(is_live)
     }
 
     /// Gives each partition without a leader its least loaded live in-sync replica.

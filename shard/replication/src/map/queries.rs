@@ -1,5 +1,7 @@
 //! What maintenance and monitoring ask of the map.
 
+use std::collections::BTreeSet;
+
 use cluster_link::NodeId;
 
 use super::{Partition, PartitionMap, Registration};
@@ -35,6 +37,23 @@ impl PartitionMap {
                 || self.has_substitute(it)
         };
         self.held_by(node).filter(depends).count()
+    }
+
+    /// The nodes that have a replica.
+    pub(crate) fn replica_holders(&self) -> BTreeSet<NodeId> {
+        let nodes = self.nodes.keys().copied();
+        nodes
+            .filter(|id| self.held_by(*id).next().is_some())
+            .collect()
+    }
+
+    /// Whether `others` have the committed entries of a node, and are enough to commit more.
+    pub(crate) fn can_continue_without(&self, node: NodeId, others: &BTreeSet<NodeId>) -> bool {
+        let is_other = |id: &NodeId| *id != node && others.contains(id);
+        let count = others.len() - usize::from(others.contains(&node));
+        self.held_by(node).all(|it| {
+            count >= it.min_isr && (!it.isr.contains(&node) || it.isr.iter().any(is_other))
+        })
     }
 
     /// The nodes that could take a new replica of a partition.

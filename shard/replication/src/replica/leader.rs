@@ -12,7 +12,7 @@ use super::{AppendError, FollowerStatus, Settings};
 use crate::limits::{RETRY_INTERVAL, UNCOMMITTED_ENTRIES_MAX};
 use crate::log::{Entry, Log};
 use crate::log_index::LogIndex;
-use crate::map::{Command, Member, Partition, PartitionMap};
+use crate::map::{Command, Leader, Member, Partition, PartitionMap};
 use crate::protocol::{AppendHeader, Message, Output};
 
 /// The state of a leader during one epoch.
@@ -28,6 +28,8 @@ pub(super) struct Leadership {
     /// The ISR proposed for the partition's revision. It may be in force already, so commits wait for its members too.
     proposal: Option<BTreeSet<NodeId>>,
     retry_at: Option<Instant>,
+    /// Whether a follower has committed entries that this log lacks. Such a leader only resigns.
+    is_behind: bool,
 }
 
 impl Leadership {
@@ -48,6 +50,7 @@ impl Leadership {
             followers: BTreeMap::new(),
             proposal: None,
             retry_at: None,
+            is_behind: false,
         }
     }
 
@@ -111,11 +114,22 @@ impl Leadership {
     }
 
     pub(super) fn handle_message(&mut self, from: Member, message: &Message, log: &Log) {
+        // Unless a disk has gone back in time, all that earlier leaders have committed precedes this epoch.
+        let is_new = !self.is_established(log);
         let follower = self.followers.get_mut(&from.node);
         let Some(follower) = follower.filter(|it| it.member == from) else {
             return;
         };
         match *message {
+            Message::Ack {
+                epoch, committed, ..
+            }
+            | Message::Reject {
+                epoch,
+                hint: committed,
+            } if is_new && epoch == self.epoch && committed >= self.epoch_start => {
+                self.is_behind = true;
+            }
             Message::Ack {
                 epoch,
                 matched,
@@ -133,8 +147,11 @@ impl Leadership {
 
     /// Does whatever has become possible or due. Called after every event.
     pub(super) fn advance(&mut self, log: &mut Log, now: Instant, out: &mut Vec<Output>) {
-        self.commit(log, out);
         let is_retry = self.retry_at.take_if(|at| *at <= now).is_some();
+        if self.is_behind {
+            return self.resign(now, out);
+        }
+        self.commit(log, out);
         for follower in self.followers.values_mut() {
             follower.track_lag(log, now);
             if is_retry {
@@ -162,6 +179,28 @@ impl Leadership {
         if self.proposal.is_some() || self.followers.values().any(|it| !it.is_current(log)) {
             self.retry_at.get_or_insert(now + RETRY_INTERVAL);
         }
+    }
+
+    #[cold]
+    fn resign(&mut self, now: Instant, out: &mut Vec<Output>) {
+        if self.retry_at.is_none() {
+            self.retry_at = Some(now + RETRY_INTERVAL);
+            let leader = Leader {
+                member: self.settings.member,
+                epoch: self.epoch,
+            };
+            out.push(Output::Propose(Command::Resign(
+                self.settings.partition,
+                leader,
+            )));
+        }
+    }
+
+    /// Whether the ISR is large enough and live, so that another leader would not have to wait for a catch-up either.
+    pub(super) fn has_live_isr(&self) -> bool {
+        let is_live =
+            |id: &NodeId| *id == self.settings.member.node || self.followers.contains_key(id);
+        self.partition.isr.len() >= self.partition.min_isr && self.partition.isr.iter().all(is_live)
     }
 
     /// Commits the entries that all members of the current and the proposed ISR have synced, since

@@ -163,6 +163,7 @@ mod tests {
                 partitions: 1,
                 failover_timeout: TIMEOUT,
                 session_wait: TIMEOUT,
+                will_grace_s: 30,
                 log_bytes_max: 0,
                 generation: NodeGeneration::default(),
             };

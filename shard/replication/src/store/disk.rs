@@ -25,6 +25,8 @@ pub(super) struct Disk<T> {
     unsubmitted: VecDeque<Batch>,
     last: LocalBatch,
     durable: LocalBatch,
+    /// The last batch that was submitted to be synced at once.
+    urgent: LocalBatch,
     /// Each with the batch that it must follow.
     reads: VecDeque<(LocalBatch, T, Read)>,
     outstanding: BTreeMap<RequestId, T>,
@@ -37,6 +39,7 @@ impl<T> Disk<T> {
             unsubmitted: VecDeque::new(),
             last: LocalBatch(0),
             durable: LocalBatch(0),
+            urgent: LocalBatch(0),
             reads: VecDeque::new(),
             outstanding: BTreeMap::new(),
             last_read: 0,
@@ -88,6 +91,17 @@ impl<T> Disk<T> {
         self.durable = LocalBatch(through.0);
     }
 
+    /// The last durable batch, if a later one waits for its sync.
+    pub(super) fn pending_sync(&self) -> Option<LocalBatch> {
+        (self.durable < self.urgent).then_some(self.durable)
+    }
+
+    /// The number of answered reads, if another waits for its answer.
+    pub(super) fn pending_read(&self) -> Option<u32> {
+        let waiting = u32::try_from(self.outstanding.len()).ok()?;
+        (waiting > 0).then(|| self.last_read.wrapping_sub(waiting))
+    }
+
     /// Drops the queued writes, which a failed store does not take.
     pub(super) fn discard_writes(&mut self) {
         self.unsubmitted.clear();
@@ -101,6 +115,9 @@ impl<T> Disk<T> {
         );
         if let Some(mut batch) = self.unsubmitted.pop_front_if(|_| pending < window) {
             batch.urgent |= pending > window / 2;
+            if batch.urgent {
+                self.urgent = LocalBatch(batch.sequence.0);
+            }
             return Some(StoreRequest::Write(batch));
         }
         let has_room = self.outstanding.len() < PENDING_READS_MAX;

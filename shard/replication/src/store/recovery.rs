@@ -81,6 +81,14 @@ impl ReplicatedStore {
         let Some(purpose) = self.disk.complete_read(id) else {
             return;
         };
+        if let Purpose::Load(id, ..) = purpose
+            && let Some(slot) = self.slots.get_mut(&id)
+        {
+            slot.has_failed_load = !matches!(
+                answer,
+                Answer::Sequences(_) | Answer::Delayed(_) | Answer::Sessions(_)
+            );
+        }
         match (purpose, answer) {
             (Purpose::Journal(id), answer) => self
                 .events
@@ -174,6 +182,7 @@ impl ReplicatedStore {
                 tail,
                 term: None,
                 is_incomplete: state.is_incomplete,
+                has_failed_load: false,
                 history: Version(0),
             },
         );

@@ -153,6 +153,7 @@ impl World {
                 registration: node.registration.clone(),
                 store_failed: false,
                 stopping: false,
+                health: None,
                 release_rate: 0,
                 unreachable: lasting.map(|((_, to), _)| *to).collect(),
             };

@@ -46,6 +46,8 @@ pub enum ClusterCommand {
     Down(Peer),
     /// Start evicting this node's connections.
     Evacuate(Arc<Evacuation>),
+    /// Whether the controller keeps this node from leading.
+    Excluded(bool),
     /// Register a node to which a connection will be opened.
     Expect(Peer),
     /// The node has left permanently.

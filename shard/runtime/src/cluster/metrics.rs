@@ -1,14 +1,17 @@
 //! Metrics of a shard's cluster links.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use shard_engine::Placed;
+use shard_replication::Stalls;
 
 /// Link counters and gauges that one shard writes and any thread may read. Aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct ClusterMetrics {
     hosted_sessions: AtomicU64,
+    store_stall_ms: AtomicU32,
+    commit_stall_ms: AtomicU32,
     frames_sent: AtomicU64,
     frames_received: AtomicU64,
     dropped: AtomicU64,
@@ -27,6 +30,22 @@ impl ClusterMetrics {
 
     pub(crate) fn set_hosted_sessions(&self, count: usize) {
         self.hosted_sessions.store(count as u64, Ordering::Relaxed);
+    }
+
+    /// How long the shard's pending work has made no progress.
+    #[must_use]
+    pub fn stalls(&self) -> Stalls {
+        Stalls {
+            store_ms: self.store_stall_ms.load(Ordering::Relaxed),
+            commit_ms: self.commit_stall_ms.load(Ordering::Relaxed),
+        }
+    }
+
+    pub(crate) fn set_stalls(&self, stalls: Stalls) {
+        self.store_stall_ms
+            .store(stalls.store_ms, Ordering::Relaxed);
+        self.commit_stall_ms
+            .store(stalls.commit_ms, Ordering::Relaxed);
     }
 
     /// Frames sent to other nodes. A frame holds one message, or a batch of fast-path messages from one client.

@@ -26,6 +26,8 @@ pub struct ReplicatedMode {
     pub failover_timeout: Duration,
     /// How long a client waits for its partition's leader.
     pub session_wait: Duration,
+    /// See [`ReplicationSettings::will_grace_s`].
+    pub will_grace_s: u32,
     /// The applied log that a node keeps for absent or lagging followers, divided evenly among the partitions.
     pub log_bytes_max: u64,
 }
@@ -109,6 +111,7 @@ pub(crate) fn enable_replication(
         partitions: mode.partitions,
         failover_timeout: mode.failover_timeout,
         session_wait: mode.session_wait,
+        will_grace_s: mode.will_grace_s,
         log_bytes_max: mode.log_bytes_max,
         generation: NodeGeneration::default(),
     };

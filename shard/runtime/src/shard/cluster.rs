@@ -37,6 +37,7 @@ impl Shard {
         let metrics = &cluster.mailbox.metrics;
         metrics.set_unacknowledged(unacknowledged);
         metrics.set_on_disk(self.engine.log_bytes());
+        metrics.set_stalls(self.engine.stalls());
         metrics.set_hosted_sessions(self.engine.hosted_session_count());
         metrics.set_evacuation_remaining(self.engine.evacuation_remaining());
         for inbound in &mut cluster.inbound_links {
@@ -88,6 +89,7 @@ impl Shard {
                 ClusterCommand::Evacuate(evacuation) => {
                     self.engine.evacuate(evacuation, self.state.now);
                 }
+                ClusterCommand::Excluded(is_excluded) => self.engine.set_excluded(is_excluded),
                 ClusterCommand::Expect(peer) => self.expect_node(peer),
                 ClusterCommand::Forget(peer) => {
                     self.mark_node_down(peer);

@@ -2,9 +2,10 @@
 
 use cluster_link::NodeId;
 use cluster_link::membership::Profile;
-use shard_replication::{Command, Heartbeat, PartitionMap};
+use shard_replication::{Command, Health, Heartbeat, PartitionMap, Stalls};
 
 use super::{MemberState, Nodes, Table};
+use crate::clock::wall_time;
 
 /// Why a node gives up all its partitions at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,16 @@ impl Nodes {
         };
         heartbeat.release_rate = u16::try_from(rate).unwrap_or(u16::MAX);
         heartbeat
+    }
+
+    /// What this node measures about itself. Unless it `follows` a map, its last one is from another group.
+    pub(in crate::cluster) fn health(&self, follows: bool) -> Health {
+        let stalls = self.metrics.iter().map(|it| it.stalls());
+        Health {
+            stalls: stalls.fold(Stalls::default(), Stalls::longest),
+            map_version: self.map().filter(|_| follows).map(|it| it.version()),
+            wall_ms: wall_time().0,
+        }
     }
 
     /// The sessions of the partitions that this node leads.

@@ -45,6 +45,7 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
             replicas: 3,
             failover_timeout: Duration::from_secs(3),
             session_wait: Duration::from_secs(5),
+            will_grace_s: 30,
             log_bytes_max: 1 << 20,
         },
     };

@@ -1,7 +1,7 @@
 //! Sending packets once the data that they acknowledge is durable.
 
 use wire_message::Instant;
-use wire_mqtt::{AckKind, PacketId, ReasonCode, Version, encode_ack};
+use wire_mqtt::{AckKind, PacketId, ReasonCode, encode_ack};
 
 use crate::clients::Clients;
 use crate::interface::Outputs;
@@ -31,7 +31,7 @@ impl Clients {
         self.counters.count_ack(kind);
         let length = crate::routing::index(out.bytes.len() - start);
         let packet = match kind {
-            AckKind::Puback => QueuedPacket::Puback(Some(id), length),
+            AckKind::Puback => QueuedPacket::Puback(length),
             AckKind::Pubcomp | AckKind::Pubrec | AckKind::Pubrel => QueuedPacket::Bytes(length),
         };
         self.enqueue_packet(key, waits, packet, start, out);
@@ -69,30 +69,6 @@ impl Clients {
         let connection = self.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());
         acks.is_some_and(|acks| acks.has_delivery())
-    }
-
-    /// Replaces each queued PUBACK with a 0x97 refusal. Returns false if other packets are queued
-    /// too, or the client is not MQTT 5.
-    pub(crate) fn refuse_ack_queue(&mut self, key: ConnectionKey, out: &mut Outputs) -> bool {
-        let Some(connection) = self.connections.get_mut(key) else {
-            return false;
-        };
-        let Some(ids) = connection.acks.as_ref().and_then(|acks| acks.puback_ids()) else {
-            return false;
-        };
-        if connection.version != Version::V5 {
-            return false;
-        }
-        connection.acks = None;
-        if let Some(session) = connection.session {
-            self.note(session, crate::interface::Cause::PublishRefused, None);
-        }
-        for id in ids {
-            self.counters.store_refused += 1;
-            self.count_acknowledged(key, 1);
-            self.send_ack(key, AckKind::Puback, id, ReasonCode::QuotaExceeded, out);
-        }
-        true
     }
 
     /// Releases receive quota for `count` PUBACKs that leave the ack queue.

@@ -10,6 +10,7 @@
 //! | `claimant`, [`ClaimTable`] | client IDs of clean sessions | `claims`, `placement` |
 //! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
 //! | `buffers::Terms`, `buffers::Levels` | action buffers | `buffers` |
+//! | [`WillCopies`] | wills of clean sessions | `wills` |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
 
 mod addressed;
@@ -37,12 +38,14 @@ mod retained;
 mod routing;
 mod streams;
 mod view;
+mod wills;
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use shard_replication::{
     Channels, ClaimMessage, ClaimTable, Command, Endpoint, Incarnation, MalformedFrame,
-    PartitionId, ReplicatedStore, ReplicationSettings, Service,
+    PartitionId, ReplicatedStore, ReplicationSettings, Service, Stalls,
 };
 use wire_message::Instant;
 
@@ -56,6 +59,7 @@ use self::outbox::Outbox;
 use self::producer::{CONFIRMED, Producer};
 use self::readiness::Readiness;
 use self::retained::{CopyAnswers, CopyRequests};
+use self::wills::{ReplicatedWills, WillCopies};
 use super::Cluster;
 use crate::engine::Engine;
 use crate::interface::Outputs;
@@ -66,7 +70,7 @@ pub(crate) use self::forwarding::OutboxRecord;
 pub(crate) use self::limits::PROXY_OPEN_GRACE;
 
 /// How often heartbeats are sent and unanswered requests repeated.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL_MS: u32 = 200;
 
 /// A shard's part in session replication.
 #[derive(Debug)]
@@ -87,10 +91,16 @@ pub(crate) struct Replicated {
     buffer_levels: buffers::Levels,
     claims: ClaimTable,
     claimant: Claimant,
+    will_copies: WillCopies,
+    /// The partitions whose last leader was still reachable when it was replaced, and so has raised the disconnect events.
+    handed_over: BTreeSet<PartitionId>,
     proxy: proxy::Proxy,
     /// Connections whose CONNECT waits for a leader.
     unplaced: Vec<ConnectionKey>,
-    /// Since when this shard has no channels to a majority of the live nodes.
+    /// Whether the controller has said that this node is failed, whatever its map says.
+    is_excluded: bool,
+    stalls: Stalls,
+    /// Since when this shard is excluded, or has no channels to a majority of the live nodes.
     isolated_since: Option<Instant>,
     retry_at: Instant,
     /// The size of the logs at the last retry.
@@ -167,8 +177,12 @@ impl Engine {
             buffer_levels: buffers::Levels::default(),
             claims: ClaimTable::default(),
             claimant: Claimant::default(),
+            will_copies: WillCopies::default(),
+            handed_over: BTreeSet::new(),
             proxy: proxy::Proxy::default(),
             unplaced: Vec::new(),
+            is_excluded: false,
+            stalls: Stalls::default(),
             isolated_since: None,
             retry_at: Instant::ZERO,
             log_bytes: 0,
@@ -183,6 +197,21 @@ impl Engine {
     /// Takes the commands to propose to the consensus group. Lost ones are repeated.
     pub fn take_proposals(&mut self) -> Vec<Command> {
         self.cluster.replication().store.take_proposals()
+    }
+
+    /// How long this shard's pending work has made no progress.
+    #[must_use]
+    pub fn stalls(&self) -> Stalls {
+        self.cluster
+            .replicated
+            .as_ref()
+            .map(|it| it.stalls)
+            .unwrap_or_default()
+    }
+
+    /// Sets whether the controller has excluded this node, which may be unable to get the map that says so.
+    pub fn set_excluded(&mut self, is_excluded: bool) {
+        self.cluster.replication().is_excluded = is_excluded;
     }
 
     /// Starts a channel to a node with `shards` shards, in place of an open one.
@@ -285,7 +314,9 @@ impl Engine {
     #[inline(never)]
     pub(crate) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.settle(now, out);
-        let is_busy = !self.cluster.replication().is_idle() || self.cluster.has_proxy_work();
+        let is_busy = !self.cluster.replication().is_idle()
+            || self.cluster.has_proxy_work()
+            || self.clients.cluster.has_ended_wills();
         if is_busy {
             self.advance_replication(now, out);
         }
@@ -302,6 +333,9 @@ impl Engine {
         self.schedule_loaded_delayed(now);
         self.run_proxy(now, out);
         self.advance_readiness(now, out);
+        if self.clients.cluster.has_ended_wills() {
+            self.replicated_wills().delete_ended();
+        }
         self.retransmit(now, out);
         self.outbox_writer().advance_outbox();
         self.confirm_commits(now, out);
@@ -328,7 +362,8 @@ impl Engine {
         };
         state.store.handle_timeout(now, &mut state.channels);
         if now >= state.retry_at {
-            state.retry_at = now + RETRY_INTERVAL;
+            state.retry_at = now + Duration::from_millis(RETRY_INTERVAL_MS.into());
+            state.stalls = state.store.sample_stalls(RETRY_INTERVAL_MS);
             state.channels.ping();
             state.log_bytes = state.store.log_bytes();
             state.readiness.retry();
@@ -336,6 +371,7 @@ impl Engine {
             self.check_isolation(now, out);
             self.resume_unplaced(out);
             self.retry_claims(now, out);
+            self.replicated_wills().publish_due();
             self.announce_delayed_limit(now, out);
             self.action_buffers().exchange_levels();
         }
@@ -346,6 +382,15 @@ impl Engine {
     #[inline]
     pub(crate) const fn outbox_writer(&mut self) -> OutboxWriter<'_> {
         OutboxWriter {
+            cluster: &mut self.cluster,
+            clients: &mut self.clients,
+            internal: &mut self.internal,
+        }
+    }
+
+    #[inline]
+    pub(crate) const fn replicated_wills(&mut self) -> ReplicatedWills<'_> {
+        ReplicatedWills {
             cluster: &mut self.cluster,
             clients: &mut self.clients,
             internal: &mut self.internal,

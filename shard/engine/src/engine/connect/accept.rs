@@ -79,6 +79,9 @@ impl Engine {
             out,
         );
         // After CONNACK, which must not wait for this write.
+        if connect.will.is_some() && self.cluster.is_replicated() {
+            self.replicated_wills().copy(session);
+        }
         self.will_handler().record_will(session, now);
         self.will_handler().park_behind_will(key, session, now);
         if let Some(connection) = self.clients.connections.get_mut(key) {

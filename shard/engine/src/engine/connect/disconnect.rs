@@ -51,6 +51,9 @@ impl Engine {
             return Step::Last;
         }
         if disconnect.reason == ReasonCode::Success {
+            if self.cluster.is_replicated() && !self.cluster.is_tunneled(key) {
+                self.replicated_wills().withdraw(session_key);
+            }
             self.clients.discard_will(session_key);
         }
         out.actions.push(Output::Close {
@@ -176,6 +179,10 @@ impl Engine {
         self.event_handler()
             .notify_disconnected(session_key, &connection, reason, properties);
         self.clients.note_end(session_key, &connection, reason);
+        if self.cluster.is_replicated() {
+            self.replicated_wills()
+                .handle_disconnect(session_key, reason);
+        }
         if reason != TAKEN_OVER {
             self.clients.record_disconnect(session_key, now);
         }

@@ -40,6 +40,10 @@ impl PendingWills {
         self.clients.entry(client).or_default().wills += 1;
     }
 
+    pub(crate) fn contains(&self, client: PublisherId) -> bool {
+        self.clients.contains_key(&client)
+    }
+
     /// A will has been routed. Returns the connection to resume if it was the client's last.
     pub(crate) fn remove(&mut self, client: PublisherId) -> Option<ConnectionKey> {
         let pending = self.clients.get_mut(&client)?;
@@ -112,7 +116,7 @@ impl WillHandler<'_> {
     }
 
     /// Makes the will of a session that ends with its connection survive a crash: a retained will
-    /// always, any will in a cluster. Skipped while the store cannot take more.
+    /// always, and in a cluster any that its partition has no copy of. Skipped while the store cannot take more.
     pub(super) fn record_will(&mut self, key: SessionKey, now: Instant) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -120,11 +124,8 @@ impl WillHandler<'_> {
         let Some(will) = session.will() else { return };
         let (message, journal) = (will.message_at(now), self.clients.store.journal());
         let is_needed = (message.retain || self.info.versions.is_in_cluster())
-            && !session.is_stored()
-            && !session.expiry.outlives_connection()
-            && session
-                .connection
-                .is_some_and(|it| self.clients.is_durable_listener(it));
+            && will.copy().is_none()
+            && self.clients.needs_will_record(session);
         if !is_needed || !journal.can_write() || journal.is_overfull() {
             return;
         }
@@ -188,12 +189,24 @@ impl WillHandler<'_> {
 }
 
 impl Clients {
+    /// Whether a session's will can survive a crash only as a record of its own.
+    pub(crate) fn needs_will_record(&self, session: &Session) -> bool {
+        !session.is_stored()
+            && !session.expiry.outlives_connection()
+            && session
+                .connection
+                .is_some_and(|it| self.is_durable_listener(it))
+    }
+
     /// Forgets a session's will without publishing it, in memory and in the store.
     pub(crate) fn discard_will(&mut self, key: SessionKey) {
-        let session = self.sessions.get_mut(key);
-        let Some(will) = session.and_then(Session::take_will) else {
+        let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
+        let Some(will) = session.take_will() else {
+            return;
+        };
+        self.cluster.end_will(session, &will);
         if let Some(DelayedKey { due, number }) = record_of(&will) {
             self.store.push(Operation::DropDelayed { due, number });
         } else if let Some(session) = self.stored(key) {

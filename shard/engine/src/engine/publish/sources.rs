@@ -40,6 +40,7 @@ impl Engine {
             return;
         };
         if let Some(will) = session.take_will() {
+            self.clients.cluster.end_will(session, &will);
             let retaining = if session.never_loaded {
                 Retaining::RecoveredWill
             } else {

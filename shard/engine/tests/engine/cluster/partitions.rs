@@ -123,6 +123,7 @@ pub(crate) fn settings(member: Member) -> ReplicationSettings {
         partitions: PARTITIONS,
         failover_timeout: Duration::from_secs(3),
         session_wait: Duration::from_millis(300),
+        will_grace_s: 30,
         log_bytes_max: 1 << 24,
         generation: NodeGeneration::default(),
     }

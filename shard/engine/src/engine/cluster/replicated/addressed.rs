@@ -146,6 +146,7 @@ impl Engine {
             Purpose::Delay(due) => {
                 self.accept_delayed(partition, UnixMillis(due), Arc::clone(message), now, out);
             }
+            Purpose::Will => self.replicated_wills().apply(partition, message),
             Purpose::Group => self.apply_assignments(partition, message, now, out),
         }
     }

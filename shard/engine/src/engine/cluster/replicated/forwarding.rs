@@ -13,6 +13,7 @@ use wire_mqtt::PacketId;
 
 use super::Replicated;
 use super::assignment::split_header;
+use super::wills::COPY_DUE;
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
 use crate::engine::publish::{InternalPublishes, Scope};
@@ -25,7 +26,7 @@ use crate::routing::Envelope;
 pub(super) const PUBLISH_DUE: UnixMillis = UnixMillis(0);
 
 /// The due time that marks a will.
-const WILL_DUE: UnixMillis = UnixMillis(1);
+pub(super) const WILL_DUE: UnixMillis = UnixMillis(1);
 
 /// The due time that marks a message for one shared subscription, which its header names.
 pub(super) const GROUP_DUE: UnixMillis = UnixMillis(2);
@@ -182,6 +183,11 @@ impl OutboxWriter<'_> {
         for record in records {
             if record.key.due < FIRST_DUE {
                 self.queue_record(record.key, &record.message, None);
+            } else if record.key.due == COPY_DUE {
+                self.cluster
+                    .replication()
+                    .will_copies
+                    .insert(record.clone());
             } else {
                 self.cluster
                     .replication()

@@ -19,6 +19,7 @@ use wire_mqtt::UserProperties;
 use super::assignment::split_header;
 use super::forwarding::{FIRST_DUE, GROUP_DUE, PUBLISH_DUE};
 use super::limits::IMPORT_CHUNKS_MAX;
+use super::wills::COPY_DUE;
 use crate::engine::Engine;
 use crate::engine::events::text_of;
 use crate::interface::{AdminReply, ControlOutput, ControlRequestId, Outputs};
@@ -187,6 +188,8 @@ impl Engine {
                     .outbox_writer()
                     .write_outbox(partition.0, due, &message, None);
             }
+            // Its connection may have ended since, without the source map learning of it.
+            ImportRecord::Outbox(due, _) if due == COPY_DUE => {}
             ImportRecord::Outbox(due, message) => self.store_delayed(partition, due, message, now),
             ImportRecord::Session(imported) => {
                 *created = self.import_session(partition, *imported, now, out);

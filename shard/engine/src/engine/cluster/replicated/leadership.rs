@@ -13,7 +13,7 @@ use super::Replicated;
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::publish::is_ended_member;
-use crate::interface::{Interested, Output, Outputs, RequestId, RingMessage};
+use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
 
 impl Engine {
@@ -32,6 +32,13 @@ impl Engine {
             for ((id, old), (_, new)) in before.partitions().zip(map.partitions()) {
                 if old.leader != new.leader && id.shard(self.info.shards) == self.info.shard {
                     moved.insert(id);
+                    if old.leader.is_some_and(|it| {
+                        it.member == own || state.channels.route(it.member, id).is_some()
+                    }) {
+                        state.handed_over.insert(id);
+                    } else if old.leader.is_some() {
+                        state.handed_over.remove(&id);
+                    }
                     if old.leader.is_some_and(|it| it.member == own) {
                         lost.insert(id);
                     }
@@ -61,6 +68,7 @@ impl Engine {
             // After the sessions, whose redispatches this cancels too.
             self.unload_delayed(&lost);
             self.group_backlog.unload(&lost);
+            self.cluster.replication().will_copies.unload(&lost);
             self.outbox_writer().unload_outbox(&lost);
             self.cluster.replication().imports.abandon(&lost, out);
             self.cluster.replication().buffer_terms.end(&lost, out);
@@ -173,6 +181,19 @@ impl Engine {
         let updates = self.restore_session(stored, now);
         self.clients.counters.session_moved_in += 1;
         self.notify_owners(updates, out);
+        if stored.detached_at.is_none()
+            && let Some(key) = self.clients.find(stored.client.as_str())
+        {
+            self.replicated_wills().begin_grace(key);
+            self.clients.note(key, Cause::ClusterChange, None);
+            let state = self.cluster.replication();
+            if !state
+                .handed_over
+                .contains(&state.partition_of(stored.client.as_str()))
+            {
+                self.event_handler().notify_failed_over(key, stored);
+            }
+        }
         // A waiting CONNECT would discard a due will before its timer fires.
         if let Some(key) = self.clients.find(stored.client.as_str())
             && self.session_due(key, now).is_some_and(|due| due <= now)
@@ -222,7 +243,7 @@ impl Engine {
         }
     }
 
-    /// Disconnects the hosted clients of a shard in a minority, which does not learn that it is deposed.
+    /// Disconnects the hosted clients of a shard that may not learn that it is deposed: it is in a minority, or its disk hangs.
     pub(super) fn check_isolation(&mut self, now: Instant, out: &mut Outputs) {
         let state = self.cluster.replication();
         let (mut live, mut reached) = (0, 0);
@@ -236,7 +257,7 @@ impl Engine {
             live += 1;
             reached += u32::from(member == state.settings.member || channel.is_some());
         }
-        if 2 * reached > live {
+        if 2 * reached > live && !state.is_excluded {
             state.isolated_since = None;
         } else if now.since(*state.isolated_since.get_or_insert(now))
             >= state.settings.failover_timeout
@@ -304,6 +325,7 @@ impl Engine {
             let state = self.cluster.replication();
             state.producer.set_view(view);
             state.claimant.restart_report();
+            state.will_copies.await_claims(now);
             self.reconcile_streams(out);
             self.resume_unplaced(out);
             self.backlog_handler().pull_all();

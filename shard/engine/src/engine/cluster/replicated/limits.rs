@@ -35,3 +35,6 @@ pub(crate) const RETAINED_UNSYNCED_BYTES_MAX: usize = 16 << 20;
 
 /// Import chunks that await their commit on a shard. Full: further ones are refused, and their senders retry.
 pub(crate) const IMPORT_CHUNKS_MAX: usize = 256;
+
+/// Wills of a lost node's clean sessions that a shard publishes per retry interval. The next one continues.
+pub(crate) const WILL_COPIES_PER_RETRY_MAX: usize = 4096;

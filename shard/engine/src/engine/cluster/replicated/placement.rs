@@ -21,10 +21,17 @@ use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 
 impl Replicated {
-    /// Whether this shard leads a partition, and its sessions' filters are in force.
+    /// Whether this shard leads a partition, and its sessions' filters have been in force since. A change of other leaders does not matter.
     pub(super) fn serves(&self, partition: PartitionId) -> bool {
+        let has_routed = || {
+            let leader = self
+                .store
+                .map()
+                .and_then(|map| map.partition(partition)?.leader);
+            leader.is_some_and(|it| it.epoch <= self.producer.view().epoch)
+        };
         self.store.is_loaded(partition)
-            && self.readiness.stage() == Stage::Routing
+            && (self.readiness.stage() == Stage::Routing || has_routed())
             && self.isolated_since.is_none()
     }
 

@@ -148,6 +148,10 @@ impl Producer {
         self.bytes < UNCONFIRMED_BYTES_MAX
     }
 
+    pub(super) const fn is_half_empty(&self) -> bool {
+        self.bytes < UNCONFIRMED_BYTES_MAX / 2
+    }
+
     /// The number of messages that wait for a transmission.
     pub(super) fn unsent(&self) -> usize {
         self.messages.len() - self.sent

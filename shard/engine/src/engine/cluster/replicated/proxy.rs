@@ -25,6 +25,7 @@ use self::codec::{ListenerIdentity, Request};
 use self::devices::Devices;
 use self::proxied::{ClientState, Proxied, Stage};
 use self::tunnels::{Tunnel, Tunnels};
+use super::wills::WillId;
 use crate::clients::Clients;
 use crate::engine::StreamInfo;
 use crate::engine::cluster::Cluster;
@@ -36,6 +37,8 @@ use crate::settings::ListenerId;
 pub(crate) struct Proxy {
     proxied: BTreeMap<ConnectionKey, Proxied>,
     devices: Devices,
+    /// The wills of proxied connections.
+    wills: BTreeMap<ConnectionKey, WillId>,
     tunnels: Tunnels,
     /// Whether the proxy is calling one of the engine's entry points.
     is_driving: bool,
@@ -49,6 +52,7 @@ impl Cluster {
             && let Some(proxied) = proxy.proxied.remove(&key)
         {
             proxy.devices.remove(key);
+            proxy.wills.remove(&key);
             proxied.stream(key).request(&Request::Closed, channels);
         }
     }

@@ -80,6 +80,7 @@ fn requests() -> Vec<(&'static str, Request<'static>)> {
             Request::StreamLost(vec![PacketId::MAX, PacketId::MIN]),
         ),
         ("closed", Request::Closed),
+        ("interrupted", Request::Interrupted),
     ];
     assert_every_variant!(
         all.iter().map(|it| &it.1),
@@ -92,6 +93,7 @@ fn requests() -> Vec<(&'static str, Request<'static>)> {
         Request::StreamReport(_),
         Request::Recall(_),
         Request::StreamLost(_),
+        Request::Interrupted,
         Request::Closed
     );
     all
@@ -124,6 +126,13 @@ fn responses() -> Vec<(&'static str, Response<'static>)> {
         ("leader-packets", Response::Packets(&[0xd0, 0])),
         ("credit", Response::Credit(32_768)),
         (
+            "will",
+            Response::Will(super::super::wills::WillId {
+                client: 1,
+                number: 2,
+            }),
+        ),
+        (
             "close",
             Response::Close {
                 got_disconnect: true,
@@ -138,6 +147,7 @@ fn responses() -> Vec<(&'static str, Response<'static>)> {
         Response::MultiStream(..),
         Response::Packets(_),
         Response::Credit(_),
+        Response::Will(_),
         Response::Close { .. }
     );
     all

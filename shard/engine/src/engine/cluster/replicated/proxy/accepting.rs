@@ -8,12 +8,12 @@ use wire_mqtt::{Frame, PacketType, ReasonCode, frame};
 
 use super::codec::{Open, Request, Response, Stream};
 use super::listener_identity;
-use super::proxied::{ClientState, MultiStream, Proxied, Stage};
+use super::proxied::{ClientState, MultiStream, Proxied, Stage, has_normal_disconnect};
 use crate::access::TransportInfo;
 use crate::clients::{Clients, Wait};
 use crate::engine::Engine;
+use crate::engine::cluster::replicated::wills::WillUpdate;
 use crate::engine::receive::Step;
-use crate::engine::shutdown::Stopping;
 use crate::interface::{MemoryPressure, Next, Output, Outputs};
 use crate::key::ConnectionKey;
 use crate::limits::SHORT_PACKET_BYTES_MAX;
@@ -77,9 +77,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
-        if self.stopping != Stopping::No
-            || !self.cluster.proxied(key).is_some_and(Proxied::is_ready)
-        {
+        if self.stops_reading(bytes) || !self.cluster.proxied(key).is_some_and(Proxied::is_ready) {
             self.clients.park(key, Wait::Proxy);
             return Err(Next::Paused);
         }
@@ -114,6 +112,14 @@ impl Engine {
         proxied
             .stream(key)
             .request(&Request::Packets(packets), channels);
+        let (partition, state) = (proxied.partition, self.cluster.replication());
+        if !state.proxy.wills.is_empty()
+            && has_normal_disconnect(packets)
+            && let Some(id) = state.proxy.wills.remove(&key)
+        {
+            // The leader may be replaced before it has committed the DISCONNECT.
+            state.send_will_update(partition, &WillUpdate::Withdraw(id), now);
+        }
         Ok(packets.len())
     }
 
@@ -137,7 +143,11 @@ impl Engine {
         let Some(proxied) = self.cluster.proxied(key) else {
             return;
         };
-        match proxied.client {
+        let client = proxied.client;
+        if self.cluster.replication().has_will_updates() {
+            self.cluster.notify_leader(key, &Request::Interrupted);
+        }
+        match client {
             ClientState::AwaitsConnack => {
                 self.refuse_unavailable(key, "the session's leader is unavailable", now, out)
             }
@@ -184,6 +194,7 @@ impl Engine {
                 out.bytes.extend_from_slice(packets);
                 out.send(key, start..index(out.bytes.len()), None);
             }
+            Response::Will(id) => _ = self.cluster.replication().proxy.wills.insert(key, id),
             Response::Credit(bytes) => {
                 proxied.credit(bytes);
                 self.clients.resume(key, Wait::Proxy, out);

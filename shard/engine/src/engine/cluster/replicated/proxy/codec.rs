@@ -15,6 +15,7 @@ use wire_mqtt::PacketId;
 use self::field::{Field, read};
 use crate::access::TransportInfo;
 use crate::engine::StreamInfo;
+use crate::engine::cluster::replicated::wills::WillId;
 
 const OPEN: u8 = 0;
 const CLIENT_PACKETS: u8 = 1;
@@ -26,6 +27,7 @@ const STREAM_REPORT: u8 = 6;
 const RECALL: u8 = 7;
 const STREAM_LOST: u8 = 8;
 const CLOSED: u8 = 9;
+const INTERRUPTED: u8 = 10;
 
 const ACCEPTED: u8 = 128;
 const REDIRECT: u8 = 129;
@@ -34,6 +36,7 @@ const MULTI_STREAM: u8 = 131;
 const LEADER_PACKETS: u8 = 132;
 const CREDIT: u8 = 133;
 const CLOSE: u8 = 134;
+const WILL: u8 = 135;
 
 /// One connection's stream on a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +69,8 @@ pub(crate) enum Request<'a> {
     Recall(PacketId),
     StreamLost(Vec<PacketId>),
     Closed,
+    /// The accepting node is about to close the connection, through no fault of the client.
+    Interrupted,
 }
 
 /// A frame from the leader.
@@ -86,6 +91,8 @@ pub(crate) enum Response<'a> {
     Close {
         got_disconnect: bool,
     },
+    /// The will that the client's DISCONNECT withdraws.
+    Will(WillId),
 }
 
 /// The first frame of a stream.
@@ -153,6 +160,7 @@ impl<'a> Frame<'a> {
             RECALL => Self::Request(Request::Recall(read(rest)?)),
             STREAM_LOST => Self::Request(Request::StreamLost(read(rest)?)),
             CLOSED => Self::Request(Request::Closed),
+            INTERRUPTED => Self::Request(Request::Interrupted),
             ACCEPTED => Self::Response(Response::Accepted),
             REDIRECT => Self::Response(Response::Redirect(read(rest)?)),
             LISTENER_MISMATCH => Self::Response(Response::ListenerMismatch),
@@ -162,6 +170,7 @@ impl<'a> Frame<'a> {
             CLOSE => Self::Response(Response::Close {
                 got_disconnect: read(rest)?,
             }),
+            WILL => Self::Response(Response::Will(read(rest)?)),
             _ => return Err(MalformedFrame),
         };
         rest.is_empty().then_some(frame).ok_or(MalformedFrame)
@@ -181,6 +190,7 @@ impl Request<'_> {
             Self::Recall(id) => id.write(begin(RECALL, frame)),
             Self::StreamLost(ids) => ids.write(begin(STREAM_LOST, frame)),
             Self::Closed => frame.push(CLOSED),
+            Self::Interrupted => frame.push(INTERRUPTED),
         }
     }
 }
@@ -198,6 +208,7 @@ impl Response<'_> {
             Self::Packets(packets) => begin(LEADER_PACKETS, frame).extend_from_slice(packets),
             Self::Credit(bytes) => bytes.write(begin(CREDIT, frame)),
             Self::Close { got_disconnect } => got_disconnect.write(begin(CLOSE, frame)),
+            Self::Will(id) => id.write(begin(WILL, frame)),
         }
     }
 }

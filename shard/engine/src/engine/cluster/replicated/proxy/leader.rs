@@ -12,9 +12,10 @@ use super::listener_identity;
 use crate::clients::Connection;
 use crate::engine::Engine;
 use crate::engine::cluster::replicated::limits::PROXY_WINDOW_BYTES;
+use crate::engine::connect::Detach;
 use crate::engine::receive::Step;
 use crate::engine::shutdown::Stopping;
-use crate::interface::{Input, Next, Outputs, Received};
+use crate::interface::{Cause, Input, Next, Outputs, Received};
 use crate::key::ConnectionKey;
 use crate::routing::index;
 
@@ -77,6 +78,7 @@ impl Engine {
             }
             // An abandoned CONNECT must not take the session from the client's next connection.
             Request::Closed => self.end_tunneled(connection, now, out),
+            Request::Interrupted => tunnel.is_interrupted = true,
             Request::PartialPacket => self.part_received(connection, now),
             Request::Activity => self.bytes_arrived(connection, now),
             Request::Sent(bytes) => {
@@ -96,6 +98,13 @@ impl Engine {
     pub(super) fn end_tunneled(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.tunnels.detach(key);
+        }
+        if self
+            .cluster
+            .tunnel_mut(key)
+            .is_some_and(|(it, _)| it.is_interrupted)
+        {
+            self.forget_connection(key, Detach::Lost, Cause::ClusterChange.name(), now, out);
         }
         self.connection_lost(key, now, out);
         out.close(key);
@@ -138,6 +147,7 @@ impl Engine {
         let Received { consumed, next } = self.drive(|it| it.received(key, &unread, now, out));
         if !was_connected {
             self.offer_multi_stream(key);
+            self.announce_will(key);
         }
         let Some((proxy, channels)) = self.cluster.proxy_mut() else {
             return;
@@ -155,6 +165,16 @@ impl Engine {
             Next::Paused => tunnel.is_paused = true,
             Next::More { .. } if tunnel.is_finished => self.end_tunneled(key, now, out),
             Next::More { .. } | Next::Gone => {}
+        }
+    }
+
+    fn announce_will(&mut self, key: ConnectionKey) {
+        if self.cluster.replication().has_will_updates()
+            && let Some((session, _)) = self.clients.session_of(key)
+            && let Some(id) = self.replicated_wills().id_of(session)
+            && let Some((tunnel, channels)) = self.cluster.tunnel_mut(key)
+        {
+            tunnel.respond(&Response::Will(id), channels);
         }
     }
 
@@ -239,6 +259,9 @@ impl Engine {
             .proxy()
             .map(|proxy| proxy.tunnels.of_channel(to));
         for key in tunneled.unwrap_or_default() {
+            if let Some((tunnel, _)) = self.cluster.tunnel_mut(key) {
+                tunnel.is_interrupted |= !tunnel.is_finished;
+            }
             self.end_tunneled(key, now, out);
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
-use wire_mqtt::{Frame, Packet, PacketId, PacketType, Side, frame};
+use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, Version, frame};
 
 use super::codec::Stream;
 use crate::engine::StreamInfo;
@@ -128,6 +128,16 @@ impl MultiStream {
             Ok(_) | Err(_) => {}
         }
     }
+}
+
+/// Whether the first DISCONNECT among whole packets withdraws the will: it has no reason code, or zero.
+pub(super) fn has_normal_disconnect(mut packets: &[u8]) -> bool {
+    let mut all = core::iter::from_fn(|| take_packet(&mut packets, u32::MAX));
+    all.find(|it| PacketType::of(it[0]) == Some(PacketType::Disconnect))
+        .is_some_and(|packet| {
+            let decoded = Packet::decode(packet, Version::V5, Side::Server);
+            matches!(decoded, Ok(Packet::Disconnect(it)) if it.reason == ReasonCode::Success)
+        })
 }
 
 fn take_packet<'a>(bytes: &mut &'a [u8], packet_bytes_max: u32) -> Option<&'a [u8]> {

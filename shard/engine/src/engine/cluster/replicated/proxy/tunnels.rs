@@ -33,6 +33,8 @@ pub(super) struct Tunnel {
     pub(super) is_paused: bool,
     /// Whether the transport has closed, so that nothing follows `unread`.
     pub(super) is_finished: bool,
+    /// Whether the cluster has closed the transport, or has lost it with its node.
+    pub(super) is_interrupted: bool,
 }
 
 impl Tunnels {

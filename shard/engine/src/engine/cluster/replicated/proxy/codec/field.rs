@@ -7,7 +7,7 @@ use shard_replication::{MalformedFrame, PartitionId};
 use shard_session::{BlockedLimits, StreamReport};
 use wire_mqtt::{PacketId, Version};
 
-use super::{ListenerIdentity, Open};
+use super::{ListenerIdentity, Open, WillId};
 use crate::access::{Certificate, PeerProcess, TlsSuite, TransportInfo};
 use crate::engine::StreamInfo;
 use crate::routing::index;
@@ -64,6 +64,7 @@ structs! {
     TransportInfo { peer, username, client_id, process, certificate, tls, is_foreign }
     Certificate { common_name, subject, alternative_names, fingerprint }
     PeerProcess { pid, uid, gid }
+    WillId { client, number }
     StreamInfo { version, topic_alias_max, packet_bytes_max, blocked_limits }
     BlockedLimits { window, unsent_bytes_max, messages_max, bytes_max, drops_oldest }
     StreamReport { blocked, dropped, dropped_qos0, recalled }

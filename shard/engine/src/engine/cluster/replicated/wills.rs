@@ -1,0 +1,289 @@
+//! Wills in a cluster: one is published if its device is gone, and not merely because a node is.
+
+mod copies;
+mod update;
+
+use core::num::NonZeroU64;
+use std::sync::Arc;
+
+use cluster_link::FeatureLevel;
+use cluster_link::link::{Purpose, Target};
+use shard_replication::{Claim, ClaimNumber, Endpoint, Member, PartitionId};
+use store_model::{DelayedKey, Operation, StoredDelayed, UnixMillis};
+use wire_message::{Instant, Message, PublisherId, ShardId};
+
+use self::copies::Presence;
+use super::Replicated;
+use super::forwarding::{OutboxWriter, WILL_DUE};
+use super::limits::WILL_COPIES_PER_RETRY_MAX;
+use super::readiness::Stage;
+use crate::clients::{Clients, Session};
+use crate::engine::cluster::Cluster;
+use crate::engine::publish::InternalPublishes;
+use crate::interface::Cause;
+use crate::key::SessionKey;
+use crate::rules::Publisher;
+
+pub(super) use self::copies::WillCopies;
+pub(super) use self::update::{WillId, WillUpdate};
+
+/// The due time that marks an outbox record as the copy of a clean session's will.
+pub(super) const COPY_DUE: UnixMillis = UnixMillis(u64::MAX);
+
+impl Replicated {
+    /// Level 1 only: 0.3.0 knows neither updates of wills nor the proxy's frames about them.
+    pub(super) fn has_will_updates(&self) -> bool {
+        self.store
+            .map()
+            .is_some_and(|it| it.level() >= FeatureLevel::WILL_UPDATES)
+    }
+
+    /// Sends an update at the end of the turn, or as soon as the partition has a leader. Returns false if too much is waiting.
+    pub(super) fn send_will_update(
+        &mut self,
+        partition: PartitionId,
+        update: &WillUpdate,
+        now: Instant,
+    ) -> bool {
+        // Each deletion follows a copy, which bounds them.
+        let is_sent = matches!(update, WillUpdate::Delete(..)) || self.producer.is_half_empty();
+        if is_sent && self.has_will_updates() {
+            self.producer.enqueue(
+                update.encode(now),
+                Target::Partition(partition.0, Purpose::Will),
+                None,
+            );
+            return true;
+        }
+        false
+    }
+}
+
+/// Defers, withdraws and copies wills.
+pub(crate) struct ReplicatedWills<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) clients: &'a mut Clients,
+    pub(super) internal: &'a mut InternalPublishes,
+}
+
+impl ReplicatedWills<'_> {
+    /// The cluster has ended a stored session's connection, so its will waits for the device to return.
+    pub(crate) fn begin_grace(&mut self, key: SessionKey) {
+        let (Some(state), Some(_)) = (&self.cluster.replicated, self.clients.stored(key)) else {
+            return;
+        };
+        if let Some(will) = self
+            .clients
+            .sessions
+            .get_mut(key)
+            .and_then(Session::will_mut)
+            && will.defer(state.settings.will_grace_s)
+        {
+            let received_at = will.received_at();
+            self.clients.write_will(key, received_at);
+        }
+    }
+
+    /// Begins the grace period if `reason` is not the device's fault.
+    #[inline(never)]
+    pub(crate) fn handle_disconnect(&mut self, key: SessionKey, reason: &str) {
+        let is_planned = matches!(reason, "evacuated" | "server_shutting_down");
+        if is_planned {
+            self.clients.note(key, Cause::ClusterChange, None);
+        }
+        if is_planned
+            || matches!(
+                Cause::of_disconnect(reason),
+                Some(Cause::ClusterChange | Cause::QuotaExceeded)
+            )
+        {
+            self.begin_grace(key);
+        }
+    }
+
+    /// The will of a stored session.
+    pub(super) fn id_of(&self, key: SessionKey) -> Option<WillId> {
+        let session = self.clients.sessions.get(key).filter(|it| it.is_stored())?;
+        let number = self
+            .clients
+            .store
+            .clock()
+            .at(session.will()?.received_at())
+            .0;
+        Some(WillId {
+            client: self.clients.hash_of(session.client.as_str()),
+            number,
+        })
+    }
+
+    /// Withdraws a stored session's will at any later leader too.
+    #[inline(never)]
+    pub(crate) fn withdraw(&mut self, key: SessionKey) {
+        if let Some((id, session)) = self.id_of(key).zip(self.clients.sessions.get(key)) {
+            let state = self.cluster.replication();
+            let partition = state.partition_of(session.client.as_str());
+            state.send_will_update(partition, &WillUpdate::Withdraw(id), self.clients.now);
+        }
+    }
+
+    /// Sends the will of a session that ends with its connection to its partition.
+    #[inline(never)]
+    pub(crate) fn copy(&mut self, key: SessionKey) {
+        let (clients, state) = (&mut *self.clients, self.cluster.replication());
+        let Some((session, will)) = clients
+            .sessions
+            .get(key)
+            .and_then(|it| Some((it, it.will()?)))
+        else {
+            return;
+        };
+        if !clients.needs_will_record(session) {
+            return;
+        }
+        let (client, wall) = (
+            clients.hash_of(session.client.as_str()),
+            clients.store.clock().at(clients.now),
+        );
+        let claimed = clients.cluster.claim_number(key);
+        let number = claimed
+            .unwrap_or_else(|| state.claimant.new_claim(client, wall).number)
+            .0;
+        let (id, will) = (WillId { client, number }, Box::new(will.clone()));
+        let update = WillUpdate::Copy(id, state.settings.member, session.client.clone(), will);
+        if state.send_will_update(
+            state.partition_of(session.client.as_str()),
+            &update,
+            clients.now,
+        ) && let Some(will) = clients.sessions.get_mut(key).and_then(Session::will_mut)
+        {
+            will.set_copy(NonZeroU64::new(number));
+        }
+    }
+
+    /// Deletes the copies of the wills that have been discarded or routed.
+    pub(super) fn delete_ended(&mut self) {
+        let is_routed = |client: PublisherId| !self.internal.wills.contains(client);
+        while let Some(ended) = self.clients.cluster.take_ended_will(is_routed) {
+            let (state, client) = (self.cluster.replication(), ended.client.as_str());
+            let id = WillId {
+                client: self.clients.hash_of(client),
+                number: ended.number.get(),
+            };
+            let update = WillUpdate::Delete(id, state.settings.member);
+            state.send_will_update(state.partition_of(client), &update, self.clients.now);
+        }
+    }
+
+    /// Applies an update as the partition's leader.
+    pub(super) fn apply(&mut self, partition: PartitionId, message: &Arc<Message>) {
+        match WillUpdate::decode(message) {
+            Some(WillUpdate::Withdraw(id)) => {
+                let key = self.clients.find_hashed(id.client);
+                if let Some(key) = key.filter(|key| self.id_of(*key) == Some(id)) {
+                    self.clients.discard_will(key);
+                }
+            }
+            Some(WillUpdate::Delete(id, owner)) => {
+                if let Some(record) = self.cluster.replication().will_copies.remove(owner, id) {
+                    self.clients.store.push(removal(&record));
+                }
+            }
+            Some(WillUpdate::Copy(..)) => {
+                let journal = self.clients.store.journal_mut();
+                let (due, number) = (COPY_DUE, journal.take_number().in_partition(partition.0));
+                journal.push(Operation::Delay {
+                    number,
+                    due,
+                    message: Arc::clone(message),
+                });
+                let record = StoredDelayed {
+                    key: DelayedKey { due, number },
+                    message: Arc::clone(message),
+                };
+                self.cluster.replication().will_copies.insert(record);
+            }
+            None => {}
+        }
+    }
+
+    /// Publishes the copies from lost nodes.
+    pub(super) fn publish_due(&mut self) {
+        let state = self.cluster.replication();
+        let is_open = state.readiness.stage() == Stage::Routing && state.isolated_since.is_none();
+        let Some(map) = state
+            .store
+            .map()
+            .filter(|_| is_open && self.internal.has_room())
+        else {
+            return;
+        };
+        let presence = |owner: Member| match map.registration(owner.node) {
+            Some(it) if it.member.incarnation > owner.incarnation => Presence::Gone,
+            _ if map.is_live(owner) || state.channels.route(owner, PartitionId(0)).is_some() => {
+                Presence::Running
+            }
+            Some(_) => Presence::Unreachable,
+            None => Presence::Gone,
+        };
+        for owner in state.will_copies.take_gone(presence) {
+            state.claims.forget(evictor_of(owner));
+        }
+        let (wait, now) = (state.settings.failover_timeout * 2, self.clients.now);
+        for record in state
+            .will_copies
+            .take_due(presence, wait, WILL_COPIES_PER_RETRY_MAX, now)
+        {
+            self.publish_copy(&record);
+        }
+    }
+
+    fn publish_copy(&mut self, record: &StoredDelayed) {
+        let (Some(WillUpdate::Copy(id, owner, client, will)), Some(partition)) = (
+            WillUpdate::decode(&record.message),
+            record.key.number.partition(),
+        ) else {
+            return;
+        };
+        let (claims, session) = (
+            &mut self.cluster.replication().claims,
+            self.clients.find(client.as_str()),
+        );
+        if claims.is_held(id.client)
+            || session.is_some_and(|key| self.clients.connection_of(key).is_some())
+        {
+            self.clients.store.push(removal(record));
+            return;
+        }
+        let newer = Claim {
+            client: id.client,
+            number: ClaimNumber(id.number.saturating_add(1)),
+        };
+        claims.grant(evictor_of(owner), newer);
+        let message = Arc::new(will.message_at(self.clients.now).to_message());
+        let mut outbox = OutboxWriter {
+            cluster: self.cluster,
+            clients: self.clients,
+            internal: self.internal,
+        };
+        let item = outbox.write_outbox(partition, WILL_DUE, &message, Some(removal(record)));
+        let author = shard_rules::Client {
+            id: client.as_str(),
+            ..shard_rules::Client::default()
+        };
+        self.internal
+            .set_author(item, Arc::new(Publisher::new(message.publisher(), &author)));
+    }
+}
+
+/// The holder of the claims that evict a lost node's connections if it returns. No shard has this number.
+const fn evictor_of(owner: Member) -> Endpoint {
+    Endpoint {
+        node: owner.node,
+        shard: ShardId(u8::MAX),
+    }
+}
+
+const fn removal(record: &StoredDelayed) -> Operation {
+    let DelayedKey { due, number } = record.key;
+    Operation::DropDelayed { due, number }
+}

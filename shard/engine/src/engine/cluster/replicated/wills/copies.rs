@@ -1,0 +1,99 @@
+//! The wills of clean sessions in the partitions that a shard leads: one for each connection that has a will.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use shard_replication::{Member, PartitionId};
+use store_model::StoredDelayed;
+use wire_message::Instant;
+
+use super::update::{WillId, WillUpdate};
+
+/// The time for clients that have reconnected to be reported to a new leader.
+const CLAIMS_WAIT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct WillCopies {
+    by_owner: BTreeMap<Member, Owner>,
+    paused_until: Option<Instant>,
+}
+
+/// A process that runs clean sessions.
+#[derive(Debug, Default)]
+struct Owner {
+    copies: BTreeMap<WillId, StoredDelayed>,
+    unreachable_since: Option<Instant>,
+}
+
+/// What a leader knows of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    Running,
+    /// It has failed, and may be running beyond a broken network.
+    Unreachable,
+    /// It has been replaced or removed.
+    Gone,
+}
+
+impl WillCopies {
+    pub(crate) fn insert(&mut self, record: StoredDelayed) {
+        if let Some(WillUpdate::Copy(id, owner, ..)) = WillUpdate::decode(&record.message) {
+            self.by_owner
+                .entry(owner)
+                .or_default()
+                .copies
+                .insert(id, record);
+        }
+    }
+
+    pub(super) fn remove(&mut self, owner: Member, id: WillId) -> Option<StoredDelayed> {
+        self.by_owner.get_mut(&owner)?.copies.remove(&id)
+    }
+
+    pub(crate) fn unload(&mut self, lost: &BTreeSet<PartitionId>) {
+        for owner in self.by_owner.values_mut() {
+            owner.copies.retain(|_, it| {
+                it.key
+                    .number
+                    .partition()
+                    .is_none_or(|id| !lost.contains(&PartitionId(id)))
+            });
+        }
+    }
+
+    /// Holds all copies while claims are reported again.
+    pub(crate) fn await_claims(&mut self, now: Instant) {
+        self.paused_until = Some(now + CLAIMS_WAIT);
+    }
+
+    /// Takes at most `limit` copies of processes that are gone, or have been unreachable for `wait`.
+    pub(super) fn take_due(
+        &mut self,
+        presence: impl Fn(Member) -> Presence,
+        wait: Duration,
+        limit: usize,
+        now: Instant,
+    ) -> Vec<StoredDelayed> {
+        let mut due = Vec::new();
+        for (member, owner) in &mut self.by_owner {
+            let (presence, since) = (presence(*member), owner.unreachable_since.unwrap_or(now));
+            owner.unreachable_since = (presence != Presence::Running).then_some(since);
+            let is_lost = presence == Presence::Gone
+                || presence == Presence::Unreachable && now.since(since) >= wait;
+            if is_lost && self.paused_until <= Some(now) {
+                let copies = core::iter::from_fn(|| owner.copies.pop_first());
+                let room = limit - due.len();
+                due.extend(copies.take(room).map(|(_, record)| record));
+            }
+        }
+        due
+    }
+
+    /// Forgets and returns the processes that are gone and have no copies left.
+    pub(super) fn take_gone(&mut self, presence: impl Fn(Member) -> Presence) -> Vec<Member> {
+        let gone = self.by_owner.extract_if(.., |member, it| {
+            it.copies.is_empty() && presence(*member) == Presence::Gone
+        });
+        gone.map(|(member, _)| member).collect()
+    }
+}

@@ -1,0 +1,213 @@
+//! Finds the nodes that send heartbeats but make no progress, or have a wrong clock.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_link::NodeId;
+use serde::{Deserialize, Serialize};
+use wire_message::Instant;
+
+use super::Exclusion;
+use crate::limits::{CLOCK_SKEW_MAX_MS, RELAPSES_MAX};
+use crate::map::{Member, PartitionMap, Version};
+
+/// The kinds of stall, each with its limit in failover timeouts. A commit may wait one timeout for a lagging follower.
+const STALLS: [(Exclusion, u32); 3] = [
+    (Exclusion::StoreStalled, 1),
+    (Exclusion::MapStalled, 2),
+    (Exclusion::CommitsStalled, 3),
+];
+
+/// How long pending work has made no progress, in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Stalls {
+    /// Syncs or reads of the local store.
+    pub store_ms: u32,
+    /// The commits of any partition that the node leads.
+    pub commit_ms: u32,
+}
+
+impl Stalls {
+    /// The longer stall of each kind.
+    #[must_use]
+    pub fn longest(self, other: Self) -> Self {
+        Self {
+            store_ms: self.store_ms.max(other.store_ms),
+            commit_ms: self.commit_ms.max(other.commit_ms),
+        }
+    }
+}
+
+/// What a node measures about itself.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+pub struct Health {
+    /// The longest of all its shards.
+    pub stalls: Stalls,
+    /// The version of the map that it follows.
+    pub map_version: Option<Version>,
+    /// Its Unix time.
+    pub wall_ms: u64,
+}
+
+/// The recent health of all nodes.
+#[derive(Debug)]
+pub(super) struct HealthMonitor {
+    failover_timeout: Duration,
+    nodes: BTreeMap<NodeId, History>,
+}
+
+#[derive(Debug)]
+struct History {
+    member: Member,
+    latest: Health,
+    /// Its Unix time at the start of the controller's clock.
+    clock_ms: u64,
+    /// Since when it has had the same outdated map.
+    behind_since: Option<Instant>,
+    /// For each kind of stall, when it last reached half of the limit.
+    slow_at: [Option<Instant>; STALLS.len()],
+    /// The last stall for which it was excluded, and until when.
+    excluded: Option<(Exclusion, Instant)>,
+    relapses: u32,
+}
+
+impl HealthMonitor {
+    pub(super) const fn new(failover_timeout: Duration) -> Self {
+        Self {
+            failover_timeout,
+            nodes: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn record(&mut self, member: Member, health: Health, now: Instant) {
+        let known = self.nodes.remove(&member.node);
+        let mut history = known.filter(|it| it.member == member).unwrap_or(History {
+            member,
+            latest: health,
+            clock_ms: 0,
+            behind_since: None,
+            slow_at: [None; STALLS.len()],
+            excluded: None,
+            relapses: 0,
+        });
+        if history.latest.map_version != health.map_version {
+            history.behind_since = None;
+        }
+        history.latest = health;
+        history.clock_ms = health.wall_ms.saturating_sub(now.as_millis());
+        self.nodes.insert(member.node, history);
+    }
+
+    /// The nodes to exclude among the `working` ones. `holders` are all nodes with replicas.
+    pub(super) fn judge(
+        &mut self,
+        map: &PartitionMap,
+        working: &BTreeSet<Member>,
+        holders: &BTreeSet<NodeId>,
+        now: Instant,
+    ) -> BTreeMap<NodeId, Exclusion> {
+        self.nodes.retain(|_, it| working.contains(&it.member));
+        for history in self.nodes.values_mut() {
+            let version = history.latest.map_version;
+            // A new node gets no map before it is registered.
+            let is_behind = version.map_or(map.is_live(history.member), |it| {
+                it.as_epoch() < map.epoch()
+            });
+            history.behind_since = is_behind.then_some(history.behind_since.unwrap_or(now));
+        }
+        let peers = working.iter().map(|it| it.node);
+        let mut peers: BTreeSet<_> = peers.filter(|it| holders.contains(it)).collect();
+        for kind in 0..STALLS.len() {
+            self.find_stalls(kind, map, &peers, now);
+        }
+        let mut excluded = BTreeMap::new();
+        for (id, history) in &self.nodes {
+            if holders.len() > 2 && self.has_wrong_clock(history, map, &peers) {
+                excluded.insert(*id, Exclusion::WrongClock);
+            }
+        }
+        peers.retain(|id| !excluded.contains_key(id));
+        for (id, history) in &self.nodes {
+            if let Some((reason, _)) = history.excluded.filter(|(_, until)| now < *until)
+                && map.can_continue_without(*id, &peers)
+            {
+                peers.remove(id);
+                excluded.insert(*id, reason);
+            }
+        }
+        excluded
+    }
+
+    /// Excludes the nodes with one kind of stall, if most `peers` are clearly faster and can take over.
+    fn find_stalls(
+        &mut self,
+        kind: usize,
+        map: &PartitionMap,
+        peers: &BTreeSet<NodeId>,
+        now: Instant,
+    ) {
+        let ((reason, timeouts), timeout) = (STALLS[kind], self.failover_timeout);
+        let (limit, mut fast) = (timeout * timeouts, peers.clone());
+        for (id, history) in &mut self.nodes {
+            if history.stalls(now)[kind] >= limit / 2 {
+                history.slow_at[kind] = Some(now);
+            }
+            if history.slow_at[kind].is_some_and(|at| now.since(at) < limit) {
+                fast.remove(id);
+            }
+        }
+        for (id, history) in &mut self.nodes {
+            if history.stalls(now)[kind] < limit {
+                continue;
+            }
+            let ongoing = history.excluded.filter(|(_, until)| now < *until);
+            if ongoing.is_none() {
+                if 2 * fast.len() <= peers.len() || !map.can_continue_without(*id, &fast) {
+                    continue;
+                }
+                let memory = timeout * (1 << RELAPSES_MAX);
+                let recent = history
+                    .excluded
+                    .filter(|(_, until)| now.since(*until) < memory);
+                history.relapses = recent.map_or(0, |_| RELAPSES_MAX.min(history.relapses + 1));
+            }
+            let reason = ongoing.map_or(reason, |(first, _)| first);
+            history.excluded = Some((reason, now + timeout * (1 << history.relapses)));
+        }
+    }
+
+    /// Whether most `peers` have another time. Live nodes break a tie, so a second failure readmits no wrong clock.
+    fn has_wrong_clock(
+        &self,
+        node: &History,
+        map: &PartitionMap,
+        peers: &BTreeSet<NodeId>,
+    ) -> bool {
+        let votes = |agrees: bool| {
+            let all = peers.iter().filter_map(|id| self.nodes.get(id));
+            let side = all
+                .filter(|it| (it.clock_ms.abs_diff(node.clock_ms) <= CLOCK_SKEW_MAX_MS) == agrees);
+            (
+                side.clone().count(),
+                side.filter(|it| map.is_live(it.member)).count(),
+            )
+        };
+        // Without a majority for any one time, the cluster would exclude all its nodes.
+        let others = peers.iter().filter_map(|id| self.nodes.get(id));
+        let mut clocks: Vec<_> = others.map(|it| it.clock_ms).collect();
+        clocks.sort_unstable();
+        let mut halves = clocks.windows(clocks.len().div_ceil(2).max(1));
+        votes(false) > votes(true) && halves.any(|it| it[it.len() - 1] - it[0] <= CLOCK_SKEW_MAX_MS)
+    }
+}
+
+impl History {
+    /// In the order of [`STALLS`].
+    fn stalls(&self, now: Instant) -> [Duration; STALLS.len()] {
+        [
+            Duration::from_millis(self.latest.stalls.store_ms.into()),
+            self.behind_since.map_or(Duration::ZERO, |at| now.since(at)),
+            Duration::from_millis(self.latest.stalls.commit_ms.into()),
+        ]
+    }
+}
