@@ -37,6 +37,7 @@ pub(crate) fn node() -> Node {
             name: "tcp:default".into(),
             address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
             limiter: Arc::default(),
+            connector: None,
         }],
         open_files_max: 1024,
     }

@@ -230,6 +230,7 @@ fn the_status_shows_where_tls_is_encrypted() {
         name: name.into(),
         address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
         limiter: Arc::default(),
+        connector: None,
     };
     snapshot.node.listeners = vec![listener("tcp:ssl"), listener("quic:a")];
     assert!(!status::text(&snapshot).contains("\ntls "));

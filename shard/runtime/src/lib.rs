@@ -33,6 +33,7 @@ mod lingering;
 mod listener_commands;
 mod listeners;
 mod listening;
+mod local_connector;
 mod mailbox;
 mod quic;
 mod refusal;
@@ -58,6 +59,7 @@ pub use cluster::{
 pub use gateway::{GatewayMetrics, GatewayTransport, SharedDtls};
 pub use listeners::{BoundListener, ChangeError, ListenerPlan, Listeners};
 pub use listening::{ListenAddress, SocketSettings};
+pub use local_connector::LocalConnector;
 pub use mailbox::{Mailbox, Notifier};
 pub use quic::{QuicListenerSettings, ResetSecret};
 pub use shard_uring::{IoBackend, available_cores, set_affinity};

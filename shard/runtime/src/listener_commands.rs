@@ -1,8 +1,9 @@
 //! Commands with which the control plane changes a shard's listeners.
 
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::{ListenerId, ListenerSettings};
@@ -25,6 +26,18 @@ pub(crate) struct ListenerCommand {
     pub(crate) close: Vec<ListenerId>,
     /// Commands for QUIC listeners, whose sockets are not in `open`.
     pub(crate) quic: Vec<QuicCommand>,
+    /// A connection to accept.
+    pub(crate) local: Option<LocalConnection>,
+}
+
+/// The broker's end of a connection from inside the process.
+#[derive(Debug)]
+pub(crate) struct LocalConnection {
+    pub(crate) listener: ListenerId,
+    pub(crate) socket: OwnedFd,
+    pub(crate) peer: SocketAddr,
+    /// The user name, if the client is authenticated already.
+    pub(crate) username: Option<Box<str>>,
 }
 
 /// The complete settings of one listener.
@@ -37,9 +50,12 @@ pub(crate) struct ListenerUpdate {
     pub(crate) socket: Option<SocketSettings>,
 }
 
-/// The control plane's end of the command queue.
+/// The control plane's end of the command queue. No shard takes its lock.
+#[derive(Clone, Debug)]
+pub(crate) struct CommandSender(Arc<Mutex<Sending>>);
+
 #[derive(Debug)]
-pub(crate) struct CommandSender {
+struct Sending {
     commands: Producer<Box<ListenerCommand>>,
     sent: u64,
     applied: Arc<AtomicU64>,
@@ -62,30 +78,32 @@ pub(crate) fn pair(sleeping: Arc<SleepFlag>, waker: Waker) -> (CommandSender, Co
         commands: from_control,
         applied: Arc::clone(&applied),
     };
-    let sender = CommandSender {
+    let sender = Sending {
         commands: to_shard,
         sent: 0,
         applied,
         sleeping,
         waker,
     };
-    (sender, receiver)
+    (CommandSender(Arc::new(Mutex::new(sender))), receiver)
 }
 
 impl CommandSender {
     /// Queues a command and wakes the shard. Returns `false` if the queue is full.
-    pub(crate) fn send(&mut self, command: Box<ListenerCommand>) -> bool {
-        let sent = self.commands.push(command).is_ok();
-        self.sent += u64::from(sent);
-        if sent && self.sleeping.take() {
-            self.waker.wake();
+    pub(crate) fn send(&self, command: Box<ListenerCommand>) -> bool {
+        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = queue.commands.push(command).is_ok();
+        queue.sent += u64::from(sent);
+        if sent && queue.sleeping.take() {
+            queue.waker.wake();
         }
         sent
     }
 
     /// Whether the shard has applied all commands or has stopped.
     pub(crate) fn is_done(&self) -> bool {
-        self.applied.load(Ordering::Acquire) == self.sent || self.commands.is_abandoned()
+        let queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queue.applied.load(Ordering::Acquire) == queue.sent || queue.commands.is_abandoned()
     }
 }
 

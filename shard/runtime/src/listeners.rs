@@ -11,6 +11,7 @@ use shard_engine::{ConnectionLimiter, ListenerId, ListenerSettings};
 use crate::clock::Clock;
 use crate::listener_commands::{CommandSender, ListenerCommand, ListenerUpdate};
 use crate::listening::{ListenAddress, OpenContext, Opened, SocketSettings};
+use crate::local_connector::LocalConnector;
 use crate::quic::{QuicCommand, QuicGroup};
 use crate::start_error::StartError;
 use crate::transport::TransportSettings;
@@ -44,6 +45,8 @@ pub struct BoundListener {
     pub address: ListenAddress,
     /// Counts and limits its connections.
     pub limiter: Arc<ConnectionLimiter>,
+    /// Opens connections from inside the process; `None` without shard threads.
+    pub connector: Option<LocalConnector>,
 }
 
 /// Why a change was refused.
@@ -143,14 +146,17 @@ impl Listeners {
     /// The open listeners.
     #[must_use]
     pub fn bound(&self) -> Vec<BoundListener> {
-        let bound = |slot: &Slot| {
+        let bound = |(listener, slot): (ListenerId, &Slot)| {
+            let shard = self.shards.first().cloned();
             Some(BoundListener {
                 name: slot.name.clone(),
                 address: slot.open.as_ref()?.address.clone(),
                 limiter: Arc::clone(&slot.limiter),
+                connector: shard.map(|shard| LocalConnector { listener, shard }),
             })
         };
-        self.slots.iter().filter_map(bound).collect()
+        let ids = (0..=u16::MAX).map(ListenerId);
+        ids.zip(&self.slots).filter_map(bound).collect()
     }
 
     /// Replaces the set of listeners with `plans`, all or nothing. A listener whose address is unchanged stays open and
@@ -352,7 +358,7 @@ impl Listeners {
     /// Sends each shard its command, and waits until all have applied theirs.
     fn execute(&mut self, commands: Vec<ListenerCommand>) -> Result<(), ChangeError> {
         let mut all_sent = true;
-        for (shard, command) in self.shards.iter_mut().zip(commands) {
+        for (shard, command) in self.shards.iter().zip(commands) {
             all_sent &= shard.send(Box::new(command));
         }
         let started = Instant::now();

@@ -131,6 +131,7 @@ fn listener() -> BoundListener {
         name: "tcp:default".into(),
         address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
         limiter: Arc::default(),
+        connector: None,
     }
 }
 

@@ -5,13 +5,13 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{ListenerId, RefusalCause, Refused};
+use shard_engine::{ListenerId, RefusalCause, Refused, TransportInfo};
 use shard_uring::{DatagramKey, Driver, ListenerKey, peer_address};
 use tracing::{debug, error, warn};
 use wire_message::Instant;
 
 use super::Shard;
-use crate::listener_commands::{ListenerCommand, ListenerUpdate};
+use crate::listener_commands::{ListenerCommand, ListenerUpdate, LocalConnection};
 use crate::listening::SocketSettings;
 use crate::quic::QuicCommand;
 use crate::transport::{Transport, TransportSettings};
@@ -159,6 +159,26 @@ impl Shard {
         }
     }
 
+    /// Accepts a connection from inside the process, which has no transport layers.
+    #[cold]
+    fn accept_local(&mut self, local: LocalConnection) {
+        match self
+            .engine
+            .accepted(local.listener, local.peer, self.state.now)
+        {
+            Ok(connection) => {
+                let info = TransportInfo {
+                    username: local.username,
+                    ..TransportInfo::default()
+                };
+                self.engine.set_transport_info(connection, info);
+                self.attach(connection, local.socket, None);
+                self.queue_pending(connection, true);
+            }
+            Err(reason) => self.report_refused(local.listener, local.peer, reason),
+        }
+    }
+
     /// Reports a refused connection to operators.
     pub(super) fn report_refused(
         &mut self,
@@ -206,6 +226,9 @@ impl Shard {
         if self.state.stopping.is_some() {
             // Shutdown has closed the listening sockets, and none may be opened.
             return;
+        }
+        if let Some(local) = command.local {
+            self.accept_local(local);
         }
         for (listener, socket) in command.open {
             match socket {

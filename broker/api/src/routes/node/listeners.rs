@@ -302,6 +302,7 @@ mod tests {
                 name: name.into(),
                 address: ListenAddress::Internet("127.0.0.1:1".parse().unwrap()),
                 limiter: Arc::default(),
+                connector: None,
             };
             let shown = serde_json::to_value(Listener::open(bound, true)).unwrap();
             let mode = json!({"records_by": "broker", "kernel_available": true});
