@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::extract::{ConnectInfo, FromRequestParts, MatchedPath, Request, State};
 use axum::http::request::Parts;
 use axum::http::uri::PathAndQuery;
-use axum::http::{HeaderMap, Method, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use broker_control::{Authenticated, BrokerHandle, FromNode};
@@ -45,6 +45,9 @@ const EXPORTS: [&str; 6] = [
     "/api/v5/queue/{name}/messages",
     "/api/v5/stream/{name}/messages",
 ];
+
+/// A WebSocket over which the caller can publish, so it is audited, and viewers may not open it.
+const MQTT_CLIENT: &str = "/api/v5/mqtt/client";
 
 /// Readiness checks. They need no credentials, but show more to an authenticated caller.
 const STATUS_ROUTES: [&str; 3] = [
@@ -134,6 +137,16 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let header = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = header.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// The `Authorization` header for a token that is offered as a WebSocket subprotocol, since browsers can set no other header.
+fn offered_token(headers: &HeaderMap) -> Option<HeaderValue> {
+    let offers = headers.get(header::SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
+    let token = offers
+        .split(',')
+        .find_map(|it| it.trim().strip_prefix("bearer."))?;
+    let token = String::from_utf8(hex::decode(token).ok()?).ok()?;
+    HeaderValue::try_from(format!("Bearer {token}")).ok()
 }
 
 impl ApiAuth {
@@ -247,6 +260,11 @@ pub(crate) async fn authenticate_request(
         return run_detached(async move { run_authorized(&caller, &path, request, next).await })
             .await;
     }
+    if path == MQTT_CLIENT
+        && let Some(token) = offered_token(request.headers())
+    {
+        request.headers_mut().insert(header::AUTHORIZATION, token);
+    }
     let mut caller = match auth.authenticate(request.headers(), address) {
         Ok(caller) => caller,
         Err(problem) => {
@@ -263,7 +281,8 @@ pub(crate) async fn authenticate_request(
     }
     caller.is_replicated = auth.live.accounts().replicated.contains(&*caller.name);
     request.extensions_mut().insert(caller.clone());
-    if request.method().is_safe() || PUBLISH_ROUTES.contains(&path) || path == RULE_TEST {
+    let only_reads = request.method().is_safe() && path != MQTT_CLIENT;
+    if only_reads || PUBLISH_ROUTES.contains(&path) || path == RULE_TEST {
         return run_authorized(&caller, path, request, next).await;
     }
     run_detached(run_audited(auth, caller, address, matched, request, next)).await
@@ -336,7 +355,7 @@ async fn run_audited(
         auth.broker.hold_restore().await;
     }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
-    let result = if status.is_success() {
+    let result = if status.is_success() || status.is_informational() {
         "success"
     } else {
         "failure"
@@ -368,6 +387,7 @@ fn role_allows(role: Role, method: &Method, path: &str) -> bool {
         Role::Administrator => true,
         Role::Publisher => *method == Method::POST && PUBLISH_ROUTES.contains(&path),
         Role::Viewer if path == CHANGE_PASSWORD => true,
+        Role::Viewer if path == MQTT_CLIENT => false,
         Role::Viewer => method.is_safe() && !EXPORTS.contains(&path) && !API_KEYS.contains(&path),
     }
 }
@@ -400,6 +420,7 @@ mod tests {
             (Method::GET, EXPORTS[0], "a"),
             (Method::GET, EXPORTS[1], "a"),
             (Method::GET, API_KEYS[0], "a"),
+            (Method::GET, MQTT_CLIENT, "a"),
             (Method::GET, CURRENT_USER, "apv"),
             (Method::POST, CHANGE_PASSWORD, "av"),
             (Method::GET, "", "av"),

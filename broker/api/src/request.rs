@@ -13,6 +13,6 @@ pub(crate) use self::extract::{BASE, Body, Parameters, PathParams, body_error};
 pub(crate) use self::log_files::{LogFiles, remove};
 pub(crate) use self::pagination::{
     Cursor, NamesQuery, PageMeta, PageSpec, apply_on_owner, gather, gather_if, page_by_name,
-    page_of,
+    page_of, search_by_name,
 };
 pub(crate) use self::subjects::{AuditNames, Audited, Subjects};

@@ -1,6 +1,7 @@
 //! The route table and its `OpenAPI` document.
 
 mod administration;
+mod ignored;
 mod reference;
 
 use axum::extract::DefaultBodyLimit;
@@ -17,6 +18,7 @@ use utoipa::openapi::{
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
+use self::ignored::KnownParameters;
 use crate::auth::Scope;
 use crate::cluster;
 use crate::middleware::{ApiAuth, ApiSettings, authenticate_request, enforce_revocation};
@@ -33,6 +35,7 @@ use crate::routes::monitoring::traces::{self, Traces};
 use crate::routes::monitoring::{alarms, audit, drops, live_topics, metrics, monitor, watch};
 use crate::routes::node::configs::{self, certificates, schema, section};
 use crate::routes::node::{archives, listeners, maintenance};
+use crate::routes::{demo, mqtt_client};
 
 /// The path of the HTML reference.
 const REFERENCE_PATH: &str = "/api-docs";
@@ -53,9 +56,12 @@ pub fn guard(settings: ApiSettings) -> Guard {
         let traces = Traces::open(broker.clone(), traces);
         let counter = TopicCounter::open(broker.clone(), folder);
         let auth = ApiAuth::new(broker.clone(), &settings);
+        let (routes, parameters) = routes(broker.clone());
         let guarded = endpoint
-            .merge(routes(broker.clone()))
+            .merge(routes)
             .layer(from_fn_with_state(broker, cluster::fan_out))
+            .layer(from_fn_with_state(parameters, ignored::report))
+            .layer(Extension(demo::Fleet::default()))
             .layer(Extension(traces))
             .layer(Extension(counter))
             .layer(Extension(settings.integration))
@@ -71,11 +77,12 @@ pub fn guard(settings: ApiSettings) -> Guard {
     })
 }
 
-/// All routes of this crate.
-fn routes(broker: BrokerHandle) -> Router {
+/// All routes of this crate, and their query parameters.
+fn routes(broker: BrokerHandle) -> (Router, KnownParameters) {
     let (routes, paths) = api_routes().split_for_parts();
     let document = complete_document(paths);
-    let page = reference::page(&serde_json::to_value(&document).unwrap_or_default());
+    let description = serde_json::to_value(&document).unwrap_or_default();
+    let page = reference::page(&description);
     let page = move || async move { (reference::HEADERS, page) };
     let document = document.to_pretty_json().unwrap_or_default();
     let document = move || async move { ([(header::CONTENT_TYPE, "application/json")], document) };
@@ -87,9 +94,10 @@ fn routes(broker: BrokerHandle) -> Router {
             Problem::new(ErrorCode::MethodNotAllowed, message)
         })
         .with_state(broker);
-    Router::new()
+    let routes = Router::new()
         .nest(BASE, routes)
-        .route(REFERENCE_PATH, get(page))
+        .route(REFERENCE_PATH, get(page));
+    (routes, KnownParameters::of(&description))
 }
 
 /// The `OpenAPI` 3 document of the API.
@@ -170,7 +178,7 @@ fn api_routes() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(error::error_codes))
 }
 
-/// Client diagnostics, drops and live streams.
+/// Client diagnostics, drops, live streams and the demo.
 fn diagnostics() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(why::why))
@@ -178,6 +186,12 @@ fn diagnostics() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(drops::list_drops))
         .routes(routes!(watch::watch))
         .routes(routes!(live_topics::watch_topics))
+        .routes(routes!(mqtt_client::open_mqtt_client))
+        .routes(routes!(
+            demo::show_demo,
+            demo::start_demo,
+            demo::remove_demo
+        ))
 }
 
 /// Rules, bridges, gateways and extensions.
@@ -226,6 +240,7 @@ fn stored_data() -> OpenApiRouter<BrokerHandle> {
         .routes(routes!(retained_tree::list_retained_levels))
         .routes(routes!(delayed::list_delayed))
         .routes(routes!(delayed::show_delayed, delayed::cancel_delayed))
+        .routes(routes!(archives::upload::upload_archive))
         .routes(routes!(archives::make_archive))
         .routes(routes!(archives::list_archives))
         .routes(routes!(archives::read_archive, archives::delete_archive))

@@ -25,6 +25,10 @@ use crate::{BrokerArguments, Outcome};
 /// The configuration of a broker that was installed from a package.
 pub(crate) const INSTALLED: &str = "/etc/skein/skein.conf";
 
+/// What to do if the data directory has no API key.
+const NOT_FOUND_REMEDY: &str = "\nStart a broker with `skein run`. If one runs already, use this command in its directory, \
+    pass its --config FILE, or set SKEIN__NODE__DATA_DIR to its data directory.";
+
 /// The default content type of requests.
 pub(crate) const JSON: &str = "application/json";
 
@@ -117,10 +121,12 @@ impl Broker {
             Ok(loaded) => loaded.config,
             // The file may have been broken by an edit since the broker started.
             Err(error) => broker_config::load_lenient(config_file, environment)
-                .filter(|config| recorded_address(Path::new(&config.node.data_dir)).is_some())
+                .filter(|config| {
+                    recorded_address(&data_dir(&config.node.data_dir, config_file)).is_some()
+                })
                 .ok_or_else(|| format!("the configuration is invalid\n{error}"))?,
         };
-        let data_dir = Path::new(&config.node.data_dir);
+        let data_dir = &data_dir(&config.node.data_dir, config_file);
         let default_key = data_dir.join(API_KEY_FILE);
         let file = key.unwrap_or(&default_key);
         // Prefer the address that the broker recorded: the configured one may need a restart.
@@ -135,8 +141,13 @@ impl Broker {
         });
         let address = format!("{scheme}://{at}");
         let key = broker_config::read_text(file).map_err(|error| {
+            let remedy = match (key, file.try_exists()) {
+                (Some(_), _) => "",
+                (None, Ok(false)) => NOT_FOUND_REMEDY,
+                (None, _) => "\nRun this command as the broker's user, or pass --key FILE.",
+            };
             let file = file.display();
-            format!("query the broker at {address}: read its API key in {file}: {error}")
+            format!("query the broker at {address}: read its API key in {file}: {error}{remedy}")
         })?;
         let pin = if at.ip().is_loopback() || at.ip().is_unspecified() {
             CertificatePin::Any
@@ -281,11 +292,19 @@ pub(crate) fn recorded_address(data_dir: &Path) -> Option<(String, SocketAddr)> 
     Some((scheme.to_owned(), address.parse().ok()?))
 }
 
+/// The data directory that has an API key: a relative one is tried here, and then beside the configuration file.
+pub(crate) fn data_dir(configured: &str, config: Option<&Path>) -> PathBuf {
+    let mut key = resolve_path(Path::new(configured).join(API_KEY_FILE), config);
+    key.pop();
+    key
+}
+
 /// Resolves a path against the current directory or, failing that, the configuration's directory,
 /// in which an installed broker runs.
-fn resolve_path(file: &str, config: Option<&Path>) -> PathBuf {
+fn resolve_path(file: impl AsRef<Path>, config: Option<&Path>) -> PathBuf {
+    let file = file.as_ref();
     let beside = config.and_then(Path::parent).map(|place| place.join(file));
-    let beside = beside.filter(|beside| !Path::new(file).exists() && beside.exists());
+    let beside = beside.filter(|beside| !file.exists() && beside.exists());
     beside.unwrap_or_else(|| file.into())
 }
 

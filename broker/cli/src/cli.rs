@@ -5,6 +5,7 @@ mod bridges;
 mod config;
 mod dashboard;
 mod gateways;
+mod help;
 mod migrate;
 mod operate;
 mod plugins;
@@ -80,6 +81,8 @@ pub enum Command {
     /// Back up, restore, check or repair a broker's data
     #[command(subcommand)]
     Data(DataCommand),
+    /// Start simulated devices with a rule, a flow and a stream on a running broker, or remove them
+    Demo(DemoArguments),
     /// Describe this command line.
     #[command(flatten)]
     Describe(DescribeCommand),
@@ -132,6 +135,17 @@ pub struct RunArguments {
     /// Configuration file; without one, the defaults apply
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+}
+
+/// Arguments of `skein demo`.
+#[derive(Args, Clone, Debug)]
+pub struct DemoArguments {
+    /// Remove the devices, the rules and the stream
+    #[arg(long)]
+    pub remove: bool,
+    /// The target broker.
+    #[command(flatten)]
+    pub broker: BrokerArguments,
 }
 
 /// Generates shell completions and man pages.

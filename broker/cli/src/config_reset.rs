@@ -59,7 +59,7 @@ fn reset_offline(
     let Ok(loaded) = broker_config::load(config, environment) else {
         return Ok(None);
     };
-    let data_dir = Path::new(&loaded.config.node.data_dir);
+    let data_dir = &crate::broker::data_dir(&loaded.config.node.data_dir, config);
     let is_running =
         |(_, address): (_, SocketAddr)| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok();
     if recorded_address(data_dir).is_some_and(is_running) {

@@ -19,6 +19,7 @@ mod config_reset;
 mod config_show;
 mod data;
 mod dead_letters;
+mod demo;
 mod describe;
 mod escape;
 mod gateways;
@@ -39,7 +40,6 @@ mod watch;
 
 pub use bans::bans;
 pub use bridges::bridges;
-pub use cli::DashboardCommand;
 pub use cli::{ActionsCommand, DeadLettersCommand};
 pub use cli::{
     BackupCommand, BanKind, BansCommand, BrokerArguments, Cli, ClientState, ClientsCommand,
@@ -51,6 +51,7 @@ pub use cli::{
     UsersCommand, WatchArguments,
 };
 pub use cli::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
+pub use cli::{DashboardCommand, DemoArguments};
 pub use cli::{ImportArguments, MigrateArguments, OtherBroker};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use cli::{OnePlugin, PluginsCommand};
@@ -64,6 +65,7 @@ pub use config::config;
 pub use config_check::{StartCheck, StartProblems, config_check};
 pub use config_show::config_show;
 pub use data::data;
+pub use demo::demo;
 pub use describe::describe;
 pub use escape::Escaped;
 pub use gateways::gateways;

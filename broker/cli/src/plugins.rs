@@ -164,7 +164,8 @@ fn data_dir(config: Option<&Path>, environment: Environment) -> Result<PathBuf, 
     let config = config.or_else(default_config);
     let loaded = broker_config::load(config, environment);
     let loaded = loaded.map_err(|error| CliError::Failed(error.to_string()))?;
-    Ok(loaded.config.node.data_dir.into())
+    let configured = &loaded.config.node.data_dir;
+    Ok(crate::broker::data_dir(configured, config))
 }
 
 fn install(

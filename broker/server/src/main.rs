@@ -39,7 +39,6 @@ use std::io::{self, IsTerminal as _, Write as _};
 use anyhow::Context as _;
 use broker_cli::{Cli, Command, Escaped, Outcome};
 use broker_control::random_bytes;
-use clap::Parser as _;
 use tracing::Level;
 
 use crate::logging::Console;
@@ -55,7 +54,7 @@ fn main() {
         let served = broker_formats::run_schema_worker().map(|()| Outcome::Done);
         served.context("schema-worker is only for a running broker")
     } else {
-        command(Cli::parse().into_command())
+        command(Cli::from_arguments().into_command())
     };
     let code = match result {
         Ok(outcome) => outcome.exit_code(),
@@ -107,6 +106,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             broker_cli::config(&command, environment(), check, out, errors)
         }
         Command::Data(command) => broker_cli::data(&command, environment(), out, errors),
+        Command::Demo(arguments) => broker_cli::demo(&arguments, environment(), out, errors),
         Command::Describe(command) => broker_cli::describe(&command, out, errors),
         Command::Gateways(arguments) => {
             broker_cli::gateways(&arguments, environment(), out, errors)

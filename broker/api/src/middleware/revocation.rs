@@ -76,16 +76,19 @@ impl ApiAuth {
         Err(Problem::new(ErrorCode::BadApiKeyOrSecret, message))
     }
 
+    /// Returns when the caller is revoked.
+    pub(crate) async fn revoked(&self, caller: &Caller) {
+        while self.reauthorize(caller).is_ok() {
+            sleep(RECHECK_INTERVAL).await;
+        }
+    }
+
     /// Ends a streamed response when its caller is revoked.
     fn until_revoked(self, caller: Caller, response: Response) -> Response {
         if !response.status().is_success() {
             return response;
         }
-        let revoked = async move {
-            while self.reauthorize(&caller).is_ok() {
-                sleep(RECHECK_INTERVAL).await;
-            }
-        };
+        let revoked = async move { self.revoked(&caller).await };
         response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
     }
 }

@@ -88,6 +88,8 @@ impl<S: Sync> FromRequestParts<S> for Kind {
 }
 
 impl Kind {
+    pub(super) const STREAM: Self = Self { is_queue: false };
+
     const fn includes(self, stream: &StreamDefinition) -> bool {
         stream.queue.is_some() == self.is_queue
     }
@@ -106,7 +108,7 @@ impl Kind {
     }
 
     /// Waits until the leaders of a stream, or of a queue and its dead letters, have performed a command.
-    async fn command(
+    pub(super) async fn command(
         self,
         broker: &BrokerHandle,
         name: &str,
@@ -134,7 +136,11 @@ impl Kind {
     }
 
     /// Whether the store has a stream of this kind that is no longer declared.
-    async fn is_recoverable(self, broker: &BrokerHandle, name: &str) -> Result<bool, Problem> {
+    pub(super) async fn is_recoverable(
+        self,
+        broker: &BrokerHandle,
+        name: &str,
+    ) -> Result<bool, Problem> {
         if check_stream_name(name).is_err() || broker.streams().iter().any(|it| &*it.name == name) {
             return Ok(false);
         }

@@ -214,10 +214,16 @@ impl Shared {
     /// Creates an archive of all state, using at most half of the free space above the reserve. Blocks on disk I/O.
     pub(crate) fn create_archive(&self, name: &str) -> Result<Archive, ArchiveError> {
         let store = self.disk_store().ok_or(ArchiveError::NoStore)?;
-        let space = store.metrics().and_then(|stats| stats.space);
-        let bytes_max = space.map_or(0, |it| it.free_bytes.saturating_sub(it.reserve_bytes) / 2);
+        let bytes_max = self.archive_bytes_max()?;
         self.archives
             .create(name, bytes_max, |to| self.copy_data(store, to).map(drop))
+    }
+
+    /// Half of the free disk space.
+    pub(crate) fn archive_bytes_max(&self) -> Result<u64, ArchiveError> {
+        let store = self.disk_store().ok_or(ArchiveError::NoStore)?;
+        let space = store.metrics().and_then(|stats| stats.space);
+        Ok(space.map_or(0, |it| it.free_bytes.saturating_sub(it.reserve_bytes) / 2))
     }
 
     /// Copies the store into the new folder `to`, and the rest of the data directory beside that.

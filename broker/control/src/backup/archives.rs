@@ -48,6 +48,9 @@ pub enum ArchiveError {
     /// The file is not an archive, or is incomplete.
     #[error("the archive can't be restored: {0}")]
     Damaged(String),
+    /// The name is taken.
+    #[error("an archive with this name exists already")]
+    Exists,
     /// The store or the file system reported an error.
     #[error("{0}")]
     Failed(String),
@@ -142,6 +145,43 @@ impl Archives {
         bytes_max: u64,
         copy: impl FnOnce(&Path) -> Result<(), String>,
     ) -> Result<Archive, ArchiveError> {
+        self.add(name, |work| {
+            let written = copy(&work.join("store")).and_then(|()| write(work, bytes_max));
+            written.map_err(ArchiveError::Failed)
+        })
+    }
+
+    /// Like [`Self::create`], for an archive that `receive` writes. It is verified before it gets its name.
+    pub(crate) fn upload(
+        &self,
+        name: &str,
+        bytes_max: u64,
+        receive: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<Archive, ArchiveError> {
+        self.add(name, |work| {
+            let (path, mut options) = (work.join(".archive"), OpenOptions::new());
+            options.write(true).create_new(true).mode(0o600);
+            let file = options.open(&path).and_then(|file| {
+                receive(&mut Bounded {
+                    to: &file,
+                    remaining: bytes_max,
+                })?;
+                file.sync_all()?;
+                File::open(&path)
+            });
+            let file = file.map_err(|error| failed(&error))?;
+            let checked = store_rocks::verify(&mut BufReader::with_capacity(1 << 20, file));
+            checked.map_err(|error| ArchiveError::Damaged(error_chain(&error)))?;
+            Ok(path)
+        })
+    }
+
+    /// Adds the file that `produce` makes in an empty working directory.
+    fn add(
+        &self,
+        name: &str,
+        produce: impl FnOnce(&Path) -> Result<PathBuf, ArchiveError>,
+    ) -> Result<Archive, ArchiveError> {
         let path = self.path(name)?;
         let _guard = match self.create_lock.try_lock() {
             Ok(guard) => guard,
@@ -152,14 +192,16 @@ impl Archives {
         let (folder, mut private) = (self.folder()?, DirBuilder::new());
         let made = private.mode(0o700).recursive(true).create(&folder);
         made.map_err(|error| failed(&error))?;
+        if path.exists() {
+            return Err(ArchiveError::Exists);
+        }
         if self.list()?.len() >= ARCHIVES_MAX {
             return Err(ArchiveError::Full);
         }
         let work = folder.join(UNFINISHED);
         let prepared = remove(&work).and_then(|()| fs::create_dir(&work));
         prepared.map_err(|error| failed(&error))?;
-        let written = copy(&work.join("store")).and_then(|()| write(&work, bytes_max));
-        let written = written.map_err(ArchiveError::Failed).and_then(|file| {
+        let written = produce(&work).and_then(|file| {
             let renamed = fs::rename(file, &path).and_then(|()| sync(&folder));
             renamed.map_err(|error| failed(&error))
         });

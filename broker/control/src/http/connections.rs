@@ -58,6 +58,8 @@ pub(crate) async fn serve(mut listener: impl Listener<Addr = SocketAddr>, router
             service.call(request)
         });
         let connection = http.serve_connection(TokioIo::new(stream), service);
+        // An upgraded connection leaves this task, and its route limits their number.
+        let connection = connection.with_upgrades();
         // Connection errors concern only the client.
         open.push_back(tokio::spawn(async { _ = connection.await }).abort_handle());
     }

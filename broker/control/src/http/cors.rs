@@ -49,6 +49,7 @@ impl CorsPolicy {
                 header::CONTENT_DISPOSITION,
                 header::RETRY_AFTER,
                 header::HeaderName::from_static("skein-failed-nodes"),
+                header::HeaderName::from_static("skein-ignored-parameters"),
             ])
             // A publicly hosted page may manage brokers in private networks.
             .allow_private_network(true)

@@ -9,6 +9,9 @@ use utoipa::IntoParams;
 use super::{LIMIT_MAX, PageMeta, PageSpec};
 use crate::request::error::Problem;
 
+/// Rows that a search reads at a time.
+const SEARCH_BATCH: usize = 1000;
+
 /// Pagination parameters
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -58,7 +61,35 @@ pub(crate) fn page_by_name<T>(
         after = Some(last.clone());
         skip -= skipped.len();
     }
-    let mut rows = read(after.as_deref(), paging.limit + 1)?;
+    let rows = read(after.as_deref(), paging.limit + 1)?;
+    Ok(page(&paging, rows, count))
+}
+
+/// Like [`page_by_name`], for the rows that `selects` accepts. It reads the whole list in batches, to count them.
+pub(crate) fn search_by_name<T>(
+    query: &NamesQuery,
+    read: impl Fn(Option<&str>, usize) -> Result<Rows<T>, Problem>,
+    selects: impl Fn(&str, &T) -> bool,
+) -> Result<(Rows<T>, PageMeta), Problem> {
+    let paging = PageSpec::<NameCursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let (mut rows, mut count, mut skip) = (Vec::new(), 0, paging.skip);
+    let mut batch = read(None, SEARCH_BATCH)?;
+    while let Some(last) = batch.last().map(|(name, _)| name.clone()) {
+        for (name, row) in batch.into_iter().filter(|(name, row)| selects(name, row)) {
+            count += 1;
+            if skip > 0 {
+                skip -= 1;
+            } else if rows.len() <= paging.limit && Some(&name) > paging.from.0.as_ref() {
+                rows.push((name, row));
+            }
+        }
+        batch = read(Some(&last), SEARCH_BATCH)?;
+    }
+    Ok(page(&paging, rows, count))
+}
+
+/// Makes a page of `rows`, which has one row too many if another page follows.
+fn page<T>(paging: &PageSpec<NameCursor>, mut rows: Rows<T>, count: usize) -> (Rows<T>, PageMeta) {
     let has_more = rows.len() > paging.limit;
     rows.truncate(paging.limit);
     let last = rows.last().filter(|_| has_more);
@@ -67,7 +98,7 @@ pub(crate) fn page_by_name<T>(
         count: Some(count as u64),
         ..paging.meta(next)
     };
-    Ok((rows, meta))
+    (rows, meta)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{
     AuditNames, Audited, Body, ErrorCode, NamesQuery, PageMeta, Parameters, PathParams, Problem,
-    page_by_name, run_blocking,
+    page_by_name, run_blocking, search_by_name,
 };
 
 pub use file::is_rules_table;
@@ -43,6 +43,28 @@ impl Audited for ManyRules {
         // Owners first, because the audit entry has limited space.
         self.0.iter().for_each(|own| own.audit_owner(names));
         self.0.iter().for_each(|own| own.audit_rules(names));
+    }
+}
+
+/// Filters for the owners of rules
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct OwnersFilter {
+    /// For `clients`: only client IDs that contain this text
+    like_clientid: Option<String>,
+    /// For `users`: only user names that contain this text
+    like_username: Option<String>,
+}
+
+impl OwnersFilter {
+    /// The text that the names in this list must contain.
+    fn part(self, scope: RuleScope) -> Result<Option<String>, Problem> {
+        match (scope, self.like_clientid, self.like_username) {
+            (RuleScope::Client, part, None) | (RuleScope::User, None, part) => Ok(part),
+            _ => Err(Problem::bad_request(
+                "`like_clientid` filters only `clients`, and `like_username` only `users`",
+            )),
+        }
     }
 }
 
@@ -133,19 +155,23 @@ async fn change(broker: &BrokerHandle, change: RulesChange) -> Result<StatusCode
 }
 
 /// List clients or users with their ACL rules, ordered by name
-#[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path, description = "`clients` or `users`"), NamesQuery), responses((status = 200, body = RulesPage)))]
+#[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path, description = "`clients` or `users`"), NamesQuery, OwnersFilter), responses((status = 200, body = RulesPage)))]
 pub(crate) async fn list_rules(
     broker: BrokerHandle,
     PathParams(kind): PathParams,
     Parameters(query): Parameters<NamesQuery>,
+    Parameters(filter): Parameters<OwnersFilter>,
 ) -> Result<Json<RulesPage>, Problem> {
     let (scope, rules) = (scope(&kind)?, rules(&broker).await?);
     run_blocking(move || {
-        let count = rules.dynamic_acl().count(scope);
-        let (data, meta) = page_by_name(&query, count, |after, limit| {
+        let list = |after: Option<&str>, limit: usize| {
             let found = rules.list(scope, after, limit);
             found.map_err(|error| Problem::unavailable(error.to_string()))
-        })?;
+        };
+        let (data, meta) = match filter.part(scope)? {
+            Some(part) => search_by_name(&query, list, |name, _| name.contains(&part))?,
+            None => page_by_name(&query, rules.dynamic_acl().count(scope), list)?,
+        };
         let data = data
             .iter()
             .map(|(name, rules)| OwnRules::new(scope, name, rules));

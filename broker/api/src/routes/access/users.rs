@@ -12,11 +12,11 @@ use axum::http::StatusCode;
 use broker_access::{HashSettings, ImportedUser, Secret, User};
 use broker_control::{BrokerHandle, UserChange, UserStore, random_bytes};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{
     AuditNames, Audited, Body, ErrorCode, NamesQuery, PageMeta, Parameters, PathParams, Problem,
-    page_by_name, run_blocking,
+    page_by_name, run_blocking, search_by_name,
 };
 
 /// The ID of the only authenticator whose users the API can change.
@@ -97,6 +97,16 @@ pub(crate) struct ChangedUser {
 
 impl Audited for ChangedUser {}
 
+/// Filters for users
+#[derive(Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct UsersFilter {
+    /// Only users whose name contains this text
+    like_user_id: Option<String>,
+    /// Only superusers, or only the others
+    is_superuser: Option<bool>,
+}
+
 /// A page of users
 #[derive(Serialize, ToSchema)]
 pub(crate) struct UsersPage<T> {
@@ -150,30 +160,40 @@ fn imported(name: &str, password: &str, superuser: bool) -> Result<ImportedUser,
 fn page<T>(
     users: &UserStore,
     query: &NamesQuery,
+    filter: &UsersFilter,
     view: impl Fn(Box<str>, User) -> T,
 ) -> Result<UsersPage<T>, Problem> {
-    let (found, meta) = page_by_name(query, users.len(), |after, limit| {
+    let read = |after: Option<&str>, limit: usize| {
         let found = users.list(after, limit);
         found.map_err(|error| read_error(&error))
-    })?;
+    };
+    let part = filter.like_user_id.as_deref().unwrap_or_default();
+    let (found, meta) = if part.is_empty() && filter.is_superuser.is_none() {
+        page_by_name(query, users.len(), read)?
+    } else {
+        search_by_name(query, read, |name, user| {
+            name.contains(part) && filter.is_superuser.is_none_or(|it| it == user.superuser)
+        })?
+    };
     let data = found.into_iter().map(|(name, user)| view(name, user));
     let data = data.collect();
     Ok(UsersPage { data, meta })
 }
 
 /// List users, ordered by name
-#[utoipa::path(get, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path, description = "`password_based:built_in_database`"), NamesQuery), responses((status = 200, body = UsersPage<UserView>)))]
+#[utoipa::path(get, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path, description = "`password_based:built_in_database`"), NamesQuery, UsersFilter), responses((status = 200, body = UsersPage<UserView>)))]
 pub(crate) async fn list_users(
     broker: BrokerHandle,
     PathParams(id): PathParams,
     Parameters(query): Parameters<NamesQuery>,
+    Parameters(filter): Parameters<UsersFilter>,
 ) -> Result<Json<UsersPage<UserView>>, Problem> {
     let (users, _) = users(&broker, &id).await?;
     let view = |user_id, user: User| UserView {
         user_id,
         is_superuser: user.superuser,
     };
-    run_blocking(move || page(&users, &query, view))
+    run_blocking(move || page(&users, &query, &filter, view))
         .await
         .map(Json)
 }
@@ -304,7 +324,7 @@ pub(crate) async fn export_users(
         password_hash: user.password.to_text().to_owned(),
         user_id: name,
     };
-    run_blocking(move || page(&users, &query, view))
+    run_blocking(move || page(&users, &query, &UsersFilter::default(), view))
         .await
         .map(Json)
 }

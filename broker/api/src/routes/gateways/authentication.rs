@@ -19,7 +19,7 @@ use crate::routes::access::users::import::{
     self, DigestQuery, ImportRecord, Imported, ImportedUsers,
 };
 use crate::routes::access::users::{
-    self, AUTHENTICATOR, ChangedUser, NewUser, UserView, UsersPage,
+    self, AUTHENTICATOR, ChangedUser, NewUser, UserView, UsersFilter, UsersPage,
 };
 use crate::routes::access::{List, shape};
 
@@ -160,13 +160,14 @@ async fn delete_gateway_chain(gateway: Gateway) -> Result<StatusCode, Problem> {
 }
 
 /// List the users of the built-in database, which MQTT and all gateways share
-#[utoipa::path(get, path = "/gateways/{name}/authentication/users", tag = "Gateways", params(("name" = String, Path,), NamesQuery), responses((status = 200, body = UsersPage<UserView>)))]
+#[utoipa::path(get, path = "/gateways/{name}/authentication/users", tag = "Gateways", params(("name" = String, Path,), NamesQuery, UsersFilter), responses((status = 200, body = UsersPage<UserView>)))]
 async fn list_gateway_users(
     gateway: Gateway,
     query: Parameters<NamesQuery>,
+    filter: Parameters<UsersFilter>,
 ) -> Result<Json<UsersPage<UserView>>, Problem> {
     let (broker, id) = gateway.database()?;
-    users::list_users(broker, PathParams(id), query).await
+    users::list_users(broker, PathParams(id), query, filter).await
 }
 
 /// Add a user to the built-in database

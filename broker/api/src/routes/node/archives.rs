@@ -1,5 +1,7 @@
 //! Backup archives, which are created online and restored at the next start.
 
+pub(crate) mod upload;
+
 use axum::Json;
 use axum::body::Body as AnyBody;
 use axum::http::{StatusCode, header};
@@ -115,6 +117,7 @@ impl From<ArchiveError> for Problem {
     fn from(error: ArchiveError) -> Self {
         let code = match error {
             ArchiveError::Damaged(_) | ArchiveError::Name => ErrorCode::BadRequest,
+            ArchiveError::Exists => ErrorCode::AlreadyExists,
             ArchiveError::Full => ErrorCode::ExceedLimit,
             ArchiveError::Missing | ArchiveError::NoStore => ErrorCode::NotFound,
             ArchiveError::Busy | ArchiveError::Failed(_) => ErrorCode::ServiceUnavailable,

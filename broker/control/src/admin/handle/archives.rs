@@ -1,5 +1,6 @@
 //! Creating, reading and restoring archives.
 
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use super::BrokerHandle;
@@ -26,6 +27,23 @@ impl BrokerHandle {
     pub async fn create_archive(&self, name: String) -> Result<Archive, ArchiveError> {
         self.with_disk(move |shared| shared.create_archive(&name))
             .await
+    }
+
+    /// Stores what `receive` writes as the archive `name`, if it is a complete archive. `receive` may block.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub async fn upload_archive(
+        &self,
+        name: String,
+        receive: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> Result<Archive, ArchiveError> {
+        self.with_disk(move |shared| {
+            let bytes_max = shared.archive_bytes_max()?;
+            shared.archives.upload(&name, bytes_max, receive)
+        })
+        .await
     }
 
     /// Lists the archives, newest first.

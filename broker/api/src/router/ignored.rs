@@ -1,0 +1,84 @@
+//! Reports query parameters that a route accepts but does not use.
+//!
+//! Most routes refuse them. The others must go on accepting what released scripts send.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{MatchedPath, Query, Request, State};
+use axum::http::HeaderValue;
+use axum::middleware::Next;
+use axum::response::Response;
+use broker_control::FromNode;
+use serde_json::Value;
+use tracing::warn;
+
+use crate::auth::Caller;
+use crate::request::BASE;
+
+const HEADER: &str = "skein-ignored-parameters";
+
+/// Length at which the list of names is truncated.
+const NAMES_BYTES_MAX: usize = 256;
+
+/// The query parameters of each operation, by method and route.
+#[derive(Clone)]
+pub(super) struct KnownParameters(Arc<BTreeMap<String, Vec<String>>>);
+
+impl KnownParameters {
+    /// Reads them from the `OpenAPI` document.
+    pub(super) fn of(document: &Value) -> Self {
+        let mut known = BTreeMap::new();
+        for (path, methods) in document["paths"].as_object().into_iter().flatten() {
+            for (method, operation) in methods.as_object().into_iter().flatten() {
+                let parameters = operation["parameters"].as_array().into_iter().flatten();
+                let names = parameters
+                    .filter(|it| it["in"] == "query")
+                    .filter_map(|it| it["name"].as_str().map(str::to_owned));
+                known.insert(
+                    format!("{} {BASE}{path}", method.to_uppercase()),
+                    names.collect(),
+                );
+            }
+        }
+        Self(Arc::new(known))
+    }
+
+    /// The operation and its unknown parameters in printable ASCII, if an authenticated request has any.
+    fn unknown(&self, request: &Request) -> Option<(String, String)> {
+        let extensions = request.extensions();
+        request.uri().query()?;
+        if extensions.get::<Caller>().is_none() || extensions.get::<FromNode>().is_some() {
+            return None;
+        }
+        let route = extensions.get::<MatchedPath>()?.as_str();
+        let operation = format!("{} {route}", request.method());
+        let known = self.0.get(&operation)?;
+        let Query(mut given) =
+            Query::<BTreeMap<String, String>>::try_from_uri(request.uri()).ok()?;
+        given.retain(|name, _| name != "node" && !known.contains(name));
+        let names = given.into_keys().collect::<Vec<_>>().join(", ");
+        let names: String = names.escape_default().take(NAMES_BYTES_MAX).collect();
+        (!names.is_empty()).then_some((operation, names))
+    }
+}
+
+/// Middleware that names the ignored parameters of a successful request in a header and in the log.
+pub(super) async fn report(
+    State(known): State<KnownParameters>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let unknown = known.unknown(&request);
+    let mut response = next.run(request).await;
+    if let Some((operation, parameters)) = unknown.filter(|_| response.status().is_success()) {
+        warn!(
+            code = "api_parameters_ignored",
+            operation, parameters, "An API request has unknown parameters, which were ignored"
+        );
+        if let Ok(value) = HeaderValue::try_from(parameters) {
+            response.headers_mut().insert(HEADER, value);
+        }
+    }
+    response
+}
