@@ -106,9 +106,9 @@ export const find = <T>(path: string) =>
   });
 
 /** Reads the pages of a list until it ends or has `max` rows. */
-export async function readPages<R>(path: string, max: number) {
+export async function readPages<R>(path: string, max: number, filters: Record<string, string> = {}) {
   const rows: R[] = [];
-  const query = new URLSearchParams({ limit: String(Math.min(max, 10_000)) });
+  const query = new URLSearchParams({ ...filters, limit: String(Math.min(max, 10_000)) });
   for (;;) {
     const { data, meta } = await send<{ data: R[]; meta: Schemas["PageMeta"] }>("GET", `${path}?${query}`);
     rows.push(...data);
@@ -122,6 +122,12 @@ export async function upload(path: string, field: string, file: File) {
   const body = new FormData();
   body.set(field, file);
   await checkedFetch(new Request(BASE + path, { method: "POST", body }));
+}
+
+/** Posts a file as the whole body. */
+export async function sendFile<T>(path: string, body: Blob | string, type: string) {
+  const request = new Request(BASE + path, { method: "POST", body, headers: { "Content-Type": type } });
+  return (await (await checkedFetch(request)).json()) as T;
 }
 
 export function saveFile(name: string, content: Blob) {

@@ -73,7 +73,8 @@ function TrafficEdge(props: EdgeProps) {
         <EdgeLabelRenderer>
           <div className="traffic" style={{ transform: `translate(-50%, -50%) translate(${x}px, ${y}px)` }}>
             {isBlocked ? <b className="bad">{t("Not delivered")}</b> : <b>{compact(traffic.rate)}/s</b>}
-            <div className="muted">Σ {compact(traffic.total)}</div>
+            {/* Below "Not delivered", the total would read as the number of lost messages. */}
+            {!isBlocked && <div className="muted">Σ {compact(traffic.total)}</div>}
             {traffic.failed > 0 && <div className="bad">{t("{n} failed", { n: compact(traffic.failed) })}</div>}
           </div>
         </EdgeLabelRenderer>

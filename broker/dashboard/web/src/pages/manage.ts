@@ -9,3 +9,4 @@ export { ApiKeys } from "./manage/ApiKeys";
 export { Audit } from "./manage/Audit";
 export { ApiReference } from "./manage/ApiReference";
 export { Certificates } from "./manage/Certificates";
+export { ConfigHistory } from "./manage/ConfigHistory";

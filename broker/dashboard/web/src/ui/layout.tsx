@@ -6,6 +6,7 @@ import { useEffect, type ReactNode } from "react";
 import { failedNodes } from "../api/failedNodes";
 import { useDownNodes } from "../api/queries";
 import { t } from "../locale/translate";
+import { DemoBanner } from "./DemoBanner";
 import { NONE } from "./format";
 
 function FailedNodes() {
@@ -36,6 +37,7 @@ export function Page(props: { title: string; about?: ReactNode; actions?: ReactN
         </div>
         {props.actions}
       </header>
+      <DemoBanner />
       <FailedNodes />
       {props.children}
     </div>

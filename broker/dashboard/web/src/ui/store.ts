@@ -14,6 +14,7 @@ export function createStore<T>(initial: T) {
       value = next;
       listeners.forEach((listener) => listener());
     },
+    subscribe,
     useValue: () => useSyncExternalStore(subscribe, () => value),
   };
 }

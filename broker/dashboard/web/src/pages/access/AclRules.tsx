@@ -1,15 +1,15 @@
-import { ArrowUp, Trash2 } from "lucide-react";
-import { find, send, url, type Schemas } from "../../api/client";
+import { ArrowUp, Download, Trash2, Upload } from "lucide-react";
+import { download, find, send, sendFile, url, type Schemas } from "../../api/client";
 import { useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { keyword, keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Command, Edit, IconCommand } from "../../ui/controls";
-import { useTabs } from "../../ui/filters";
+import { Filter, useFilters, useTabs } from "../../ui/filters";
 import { plain } from "../../ui/format";
 import { Banner, Card, Mono, Page, Status, Tags } from "../../ui/layout";
-import { perform } from "../../ui/overlays";
+import { approve, perform } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Empty, Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
@@ -19,7 +19,8 @@ import { approveChange, sourceChain, SOURCES } from "./impact";
 type Rule = Schemas["RuleRecord"];
 type Owner = Schemas["OwnRules"];
 
-const RULES = "/authorization/sources/built_in_database/rules";
+const DATABASE = "/authorization/sources/built_in_database";
+const RULES = `${DATABASE}/rules`;
 
 const ruleFields = (): Field[] => [
   { name: "permission", label: t("Permission"), options: keywords("allow", "deny") },
@@ -31,6 +32,44 @@ const databaseIn = (list?: Schemas["SourcesView"]) => list?.sources.find(({ type
 const readDatabase = async () => databaseIn(await send("GET", SOURCES));
 const pathOf = (kind: string, name = "") => `${RULES}/${kind}${kind === "all" ? "" : url`/${name}`}`;
 
+/** Returns the source if it existed. A new one is disabled, because without rules it would deny everything. */
+async function ensureDatabase() {
+  const database = await readDatabase();
+  if (!database) await send("POST", SOURCES, { type: "built_in_database", enable: false });
+  return database;
+}
+
+const importRules = () =>
+  openForm<{ file: string }>(t("Import"), {
+    single: true,
+    verb: t("Preview"),
+    fields: [
+      {
+        name: "file",
+        label: t("File"),
+        kind: "file",
+        required: true,
+        help: t("JSON or CSV. It replaces the rules of each user or client that it names."),
+      },
+    ],
+    submit: async ({ file }) => {
+      const database = await ensureDatabase();
+      const type = /^\s*[[{]/.test(file) ? "application/json" : "text/csv";
+      const post = (isDryRun: boolean) =>
+        sendFile<Schemas["ImportedRules"]>(`${DATABASE}/import_rules?dry_run=${isDryRun}`, file, type);
+      const { added, removed, warnings = [] } = await post(true);
+      if (database?.enable) warnings.push(t("The rules apply at once, also to connected clients."));
+      await approve(
+        t("Import"),
+        <>
+          {t("Rules added: {added}. Rules removed: {removed}.", { added, removed })}
+          {warnings.length > 0 && <Banner tone="warn">{warnings.join("\n")}</Banner>}
+        </>,
+      );
+      await post(false);
+    },
+  });
+
 function addRule(kind: string) {
   const key = kind === "users" ? "username" : "clientid";
   const who: Field[] =
@@ -39,9 +78,7 @@ function addRule(kind: string) {
     single: true,
     fields: [...who, ...ruleFields()],
     submit: async ({ who, ...rule }) => {
-      const database = await readDatabase();
-      // Enabled while it has no rules, it would deny everything.
-      if (!database) await send("POST", SOURCES, { type: "built_in_database", enable: false });
+      const database = await ensureDatabase();
       // A further rule that allows cannot cut anything off.
       if (database?.enable && rule.permission === "deny") {
         const old = await find<Owner>(pathOf(kind, who));
@@ -57,11 +94,13 @@ function addRule(kind: string) {
 }
 
 function RuleTable({ kind }: { kind: string }) {
+  const { search } = useFilters("search");
   const {
     byCursor: { cursor },
     pager,
-  } = usePaging(kind);
-  const query = kind === "all" ? "" : `?limit=${PAGE_SIZE}${cursor ? url`&cursor=${cursor}` : ""}`;
+  } = usePaging([kind, search]);
+  const like = search ? url`&like_${kind === "users" ? "username" : "clientid"}=${search}` : "";
+  const query = kind === "all" ? "" : `?limit=${PAGE_SIZE}${like}${cursor ? url`&cursor=${cursor}` : ""}`;
   const list = useDocument<Partial<Schemas["RulesPage"] & Owner>>(`${RULES}/${kind}${query}`);
   const meta = list.data?.meta;
   const nameOf = (owner: Owner) => owner.username ?? owner.clientid;
@@ -86,7 +125,7 @@ function RuleTable({ kind }: { kind: string }) {
       <Loaded query={list}>
         {({ data, rules = [] }) => (
           <Table
-            empty={t("No rules.")}
+            empty={search && kind !== "all" ? t("Nothing matches.") : t("No rules.")}
             rows={(data ?? [{ rules }]).flatMap((owner: Owner) =>
               owner.rules.map((rule, index) => ({ owner, rule, index })),
             )}
@@ -147,7 +186,15 @@ export function AclRules() {
       about={t("Rules of the built-in database. The first that matches decides.")}
       actions={
         <>
-          {tabs}
+          <Command label={t("Import")} icon={<Upload />} onClick={importRules} />
+          {database && (
+            <Command
+              forViewers
+              label={t("Export")}
+              icon={<Download />}
+              onClick={() => perform(() => download(`${DATABASE}/export_rules`, "rules.json"))}
+            />
+          )}
           <Add label={t("Add rule")} onClick={() => addRule(kind)} />
         </>
       }
@@ -165,6 +212,10 @@ export function AclRules() {
           </div>
         </Banner>
       )}
+      <div className="row">
+        {tabs}
+        {kind !== "all" && <Filter name="search" label={t("Search")} />}
+      </div>
       <Card flush>
         <Loaded query={sources}>
           {() =>

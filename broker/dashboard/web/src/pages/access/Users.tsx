@@ -1,14 +1,14 @@
-import { KeyRound, Upload } from "lucide-react";
-import { api, readPages, url, type Schemas } from "../../api/client";
+import { Download, KeyRound, Upload } from "lucide-react";
+import { api, readPages, saveFile, url, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Command, Delete, Edit } from "../../ui/controls";
-import { useParam } from "../../ui/filters";
+import { Filter, useFilters, useParam } from "../../ui/filters";
 import { count } from "../../ui/format";
 import { Banner, Card, Page, Tags } from "../../ui/layout";
-import { approve } from "../../ui/overlays";
+import { approve, perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
 import { generateSecrets } from "./secrets";
@@ -61,10 +61,20 @@ async function approveImport(id: string, file: string) {
   );
 }
 
+async function exportUsers(id: string) {
+  const { rows } = await readPages(url`/authentication/${id}/export_users`, Infinity);
+  saveFile("users.json", new Blob([JSON.stringify(rows, null, 1)]));
+}
+
 export function Users() {
   const [id] = useParam("id", "password_based:built_in_database");
-  const { byCursor, pager } = usePaging();
-  const users = useGet("/authentication/{id}/users", { path: { id }, query: byCursor });
+  const filters = useFilters("like_user_id", "is_superuser");
+  const { byCursor, pager } = usePaging(filters);
+  const users = useGet(
+    "/authentication/{id}/users",
+    { path: { id }, query: { ...(filters as object), ...byCursor } },
+    { keep: true },
+  );
   const params = { path: { id } };
   const paramsOf = ({ user_id }: Schemas["UserView"]) => ({ path: { id, user_id } });
   const fields = (isNew: boolean): Field[] => [
@@ -116,15 +126,27 @@ export function Users() {
       actions={
         <>
           <Command label={t("Import")} icon={<Upload />} onClick={importUsers} />
+          <Command label={t("Export")} icon={<Download />} onClick={() => perform(() => exportUsers(id))} />
           <Command label={t("Generate secrets")} icon={<KeyRound />} onClick={() => generateSecrets(id)} />
           <Add label={t("Add user")} onClick={add} />
         </>
       }
     >
+      <div className="filters">
+        <Filter name="like_user_id" label={t("Search")} />
+        <Filter
+          name="is_superuser"
+          label={t("All users")}
+          options={[
+            { value: "true", label: t("Superusers") },
+            { value: "false", label: t("Other users") },
+          ]}
+        />
+      </div>
       <Card flush>
         <QueryTable
           query={users}
-          empty={t("No users.")}
+          empty={Object.keys(filters).length > 0 ? t("Nothing matches.") : t("No users.")}
           columns={[
             [t("Username"), (row) => row.user_id],
             [t("Superuser"), (row) => (row.is_superuser ? t("Yes") : t("No"))],

@@ -23,6 +23,9 @@ interface Props {
   clientid: string;
 }
 
+const traffic = (messages?: number, size?: number) =>
+  size === undefined ? undefined : t("{n} messages, {size}", { n: count(messages), size: bytes(size) });
+
 function Summary({ client }: { client: Schemas["Client"] }) {
   const of = (value: number, limit: number | string) =>
     `${count(value)} / ${typeof limit === "number" ? count(limit) : "∞"}`;
@@ -44,6 +47,8 @@ function Summary({ client }: { client: Schemas["Client"] }) {
             client.connected
               ? [t("Connected at"), time(client.connected_at)]
               : [t("Disconnected at"), time(client.disconnected_at)],
+            [t("From the client"), traffic(client.recv_msg, client.recv_oct)],
+            [t("To the client"), traffic(client.send_msg, client.send_oct)],
           ]}
         />
       </Card>

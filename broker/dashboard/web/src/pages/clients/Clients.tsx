@@ -1,12 +1,13 @@
 import { RefreshCw, Unplug } from "lucide-react";
 import { Link } from "react-router";
-import { api, url, type Schemas } from "../../api/client";
+import { api, readPages, url, type Schemas } from "../../api/client";
 import { refresh, useDocument, useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { Command, confirm, IconCommand } from "../../ui/controls";
 import { Filter, useFilters } from "../../ui/filters";
 import { count, NONE, time } from "../../ui/format";
-import { Card, Mono, Page, Status } from "../../ui/layout";
+import { Card, Mono, Page, Status, Tags } from "../../ui/layout";
+import { approve, perform } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
 import { ClientLink, protocolName } from "./ClientLink";
@@ -33,8 +34,29 @@ export function kick(clientid: string, after?: () => unknown) {
   );
 }
 
+const KICKED_MAX = 1000;
+const NAMED_MAX = 10;
+
+/** Kicks the clients that match now, not those that connect while the question is open. */
+async function kickMatching(filters: Record<string, string>) {
+  const { rows, isComplete } = await readPages<Schemas["Client"]>("/clients", KICKED_MAX, filters);
+  if (!isComplete) throw new Error(t("More than {n} clients match. Narrow the filters.", { n: count(KICKED_MAX) }));
+  const body = rows.flatMap(({ clientid }) => clientid ?? []);
+  await approve(
+    t("Kick"),
+    <>
+      {t("Disconnect {n} clients and end their sessions? Their queued messages are lost.", { n: count(body.length) })}
+      <div>
+        <Tags items={body.length > NAMED_MAX ? [...body.slice(0, NAMED_MAX), "…"] : body} />
+      </div>
+    </>,
+  );
+  await api.POST("/clients/kickout/bulk", { body });
+}
+
 export function Clients() {
   const filters = useFilters("like_clientid", "like_username", "ip_address", "conn_state", "node", "sort");
+  const { sort, ...selection } = filters;
   const nodes = useGet("/cluster").data?.nodes ?? [];
   const { byCursor, pager } = usePaging(filters);
   // Not polled: a search may walk through every session.
@@ -50,7 +72,19 @@ export function Clients() {
           sessions: count(now.connections),
         })
       }
-      actions={<Command forViewers label={t("Refresh")} icon={<RefreshCw />} onClick={refresh} />}
+      actions={
+        <>
+          {Object.keys(selection).length > 0 && (
+            <Command
+              label={t("Kick all matching")}
+              icon={<Unplug />}
+              disabled={!clients.data?.data.length}
+              onClick={() => perform(() => kickMatching(selection), t("Done"))}
+            />
+          )}
+          <Command forViewers label={t("Refresh")} icon={<RefreshCw />} onClick={refresh} />
+        </>
+      }
     >
       <div className="filters">
         <Filter name="like_clientid" label={t("Client ID")} />
@@ -107,7 +141,7 @@ export function Clients() {
             <IconCommand label={t("Kick")} icon={<Unplug />} onClick={() => kick(row.clientid ?? "")} />
           )}
         />
-        {filters.sort ? (
+        {sort ? (
           <div className="pager muted">{t("At most the {n} longest queues are listed.", { n: PAGE_SIZE })}</div>
         ) : (
           pager(clients)

@@ -1,43 +1,43 @@
 import { X } from "lucide-react";
 import type { MqttClient as Connection } from "mqtt";
-import { useEffect, useState } from "react";
-import { Link } from "react-router";
+import { useState } from "react";
 import type { Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
+import { canWrite, session } from "../../api/session";
 import type { Field } from "../../forms/fields";
 import { Form } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Command, IconCommand } from "../../ui/controls";
-import { payloadText, time } from "../../ui/format";
+import { time } from "../../ui/format";
 import { Banner, Card, Health, Mono, Page, Tags } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
-import { useRecent } from "./recent";
+import {
+  connect,
+  connection,
+  disconnect,
+  failure,
+  filters,
+  messages,
+  record,
+  type Message,
+  type QoS,
+} from "./connection";
 
-type QoS = 0 | 1 | 2;
-interface Message {
-  at: number;
-  isSent: boolean;
-  topic: string;
-  qos: QoS;
-  payload: string;
-}
-
-const SHOWN_BYTES = 4096;
 const qosField: Field = { name: "qos", label: "QoS", kind: "number", options: ["0", "1", "2"] };
 
-function Session({ connection, record }: { connection: Connection; record: (messages: Message[]) => void }) {
-  const [filters, setFilters] = useState<string[]>([]);
+function Session({ client }: { client: Connection }) {
+  const subscribed = filters.useValue();
   const subscribe = async ({ topic, qos }: { topic: string; qos: QoS }) => {
-    await connection.subscribeAsync(topic, { qos });
-    setFilters((old) => [...new Set([...old, topic])]);
+    await client.subscribeAsync(topic, { qos });
+    filters.set([...new Set([...filters.get(), topic])]);
   };
   const unsubscribe = (topic: string) =>
-    connection.unsubscribeAsync(topic).then(() => setFilters((old) => old.filter((other) => other !== topic)));
+    client.unsubscribeAsync(topic).then(() => filters.set(filters.get().filter((other) => other !== topic)));
   const publish = async ({ topic, qos, retain, payload = "" }: Message & { retain: boolean }) => {
-    await connection.publishAsync(topic, payload, { qos, retain });
-    record([{ at: Date.now(), isSent: true, topic, qos, payload }]);
+    await client.publishAsync(topic, payload, { qos, retain });
+    record({ at: Date.now(), isSent: true, topic, qos, payload });
   };
   return (
     <div className="columns">
@@ -47,7 +47,7 @@ function Session({ connection, record }: { connection: Connection; record: (mess
           submit={subscribe}
           fields={[{ name: "topic", label: t("Topic filter"), required: true, initial: "demo/#" }, qosField]}
         />
-        {filters.map((topic) => (
+        {subscribed.map((topic) => (
           <div key={topic} className="row">
             <Mono>{topic}</Mono>
             <IconCommand
@@ -81,69 +81,65 @@ function addressOf(listeners: Schemas["Listener"][]) {
   return listener && `${listener.type}://${location.hostname}:${listener.bind.split(":").at(-1) ?? ""}/mqtt`;
 }
 
+/** A viewer's login does not allow publishing, so a viewer connects to a listener, like any other client. */
+function Connect({ listener }: { listener?: string }) {
+  const [clientId] = useState(() => `dashboard-${Math.random().toString(16).slice(2, 8)}`);
+  const reason = failure.useValue();
+  const name = `dashboard:${session.get()?.username ?? ""}`;
+  const address: Field = canWrite()
+    ? {
+        name: "address",
+        label: "URL",
+        placeholder: listener,
+        advanced: true,
+        help: t("Connect to a WebSocket listener instead of through the dashboard."),
+      }
+    : { name: "address", label: "URL", initial: listener, required: true };
+  return (
+    <>
+      {reason && <Banner tone="warn">{reason}</Banner>}
+      {canWrite() ? (
+        <p className="muted">{t("Without credentials you connect as {name}. The ACL applies.", { name })}</p>
+      ) : (
+        !listener && <Banner tone="warn">{t("A viewer needs a WebSocket listener, and this node has none.")}</Banner>
+      )}
+      <Form
+        verb={t("Connect")}
+        submit={connect}
+        fields={[
+          address,
+          { name: "clientId", label: t("Client ID"), initial: clientId, wide: canWrite() },
+          { name: "username", label: t("Username") },
+          { name: "password", label: t("Password"), kind: "password" },
+        ]}
+      />
+    </>
+  );
+}
+
 export function MqttClient() {
   const listeners = useGet("/listeners");
-  const [connection, setConnection] = useState<Connection>();
-  const [clientId] = useState(() => `dashboard-${Math.random().toString(16).slice(2, 8)}`);
-  const { items, add } = useRecent<Message>();
-  useEffect(() => () => void connection?.end(), [connection]);
-
-  async function connect({ address, ...login }: { address: string }) {
-    const { default: mqtt } = await import("mqtt");
-    // The Content Security Policy allows no worker for timers.
-    const made = await mqtt.connectAsync(
-      address,
-      { ...login, protocolVersion: 5, reconnectPeriod: 0, timerVariant: "native" },
-      false,
-    );
-    made.on("message", (topic, payload: Uint8Array, { qos }) =>
-      add([{ at: Date.now(), isSent: false, topic, qos, payload: payloadText(payload).slice(0, SHOWN_BYTES) }]),
-    );
-    made.on("close", () => setConnection(undefined));
-    setConnection(made);
-  }
-
+  const client = connection.useValue();
+  const items = messages.useValue();
   return (
     <Page
       title={t("MQTT client")}
-      about={t("Publish and subscribe from this browser, over WebSocket.")}
+      about={t("Publish and subscribe from this browser. It stays connected on other pages.")}
       actions={
-        connection && (
+        client && (
           <>
             <Health status="connected" />
-            <Command forViewers label={t("Disconnect")} onClick={() => setConnection(undefined)} />
+            <Command forViewers label={t("Disconnect")} onClick={disconnect} />
           </>
         )
       }
     >
-      {connection ? (
-        <Session connection={connection} record={add} />
+      {client ? (
+        <Session client={client} />
       ) : (
         <Card title={t("Connection")}>
           <Loaded stale query={listeners}>
-            {(all) => (
-              <>
-                {!addressOf(all) && (
-                  <Banner tone="warn">
-                    {t("This node has no WebSocket listener.")}{" "}
-                    <Link to="/listeners">
-                      <u>{t("Listeners")}</u>
-                    </Link>
-                  </Banner>
-                )}
-                <Form
-                  verb={t("Connect")}
-                  submit={connect}
-                  initial={{ address: addressOf(all), clientId }}
-                  fields={[
-                    { name: "address", label: "URL", required: true },
-                    { name: "clientId", label: t("Client ID") },
-                    { name: "username", label: t("Username") },
-                    { name: "password", label: t("Password"), kind: "password" },
-                  ]}
-                />
-              </>
-            )}
+            {(all) => <Connect listener={addressOf(all)} />}
           </Loaded>
         </Card>
       )}

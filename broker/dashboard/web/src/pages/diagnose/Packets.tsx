@@ -54,9 +54,9 @@ export function Packets() {
         />
         <Filter name="value" label={t("Value")} />
         {watched ? (
-          <Command label={t("Stop")} icon={<CircleStop />} onClick={() => watch(undefined)} />
+          <Command forViewers label={t("Stop")} icon={<CircleStop />} onClick={() => watch(undefined)} />
         ) : (
-          <Command primary label={t("Start")} icon={<Play />} disabled={!value} onClick={start} />
+          <Command forViewers primary label={t("Start")} icon={<Play />} disabled={!value} onClick={start} />
         )}
       </div>
       {failure && <Banner tone="bad">{failure}</Banner>}

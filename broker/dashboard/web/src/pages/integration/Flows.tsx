@@ -58,6 +58,10 @@ function Picture({ rules }: { rules: Rule[] }) {
       defaultNodes={placed.map((node) => ({ ...toNode(node), data: { step: node.step, rule: node.rule } }))}
       defaultEdges={[...links.values()].map(toEdge)}
       onNodeClick={(_, node) => open(node.data)}
+      onKeyDown={({ key, target }) => {
+        const focused = key === "Enter" && steps.get((target as HTMLElement).dataset.id ?? "");
+        if (focused) open(focused);
+      }}
       hint={rules.length === 0 && t("A flow takes messages or events, filters and transforms them, and sends them on.")}
     />
   );

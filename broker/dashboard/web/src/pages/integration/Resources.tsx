@@ -9,7 +9,7 @@ import { t } from "../../locale/translate";
 import { Add, Delete, Edit, Toggle } from "../../ui/controls";
 import { count } from "../../ui/format";
 import { Card, Health, Page, Tags } from "../../ui/layout";
-import { perform } from "../../ui/overlays";
+import { approve, perform } from "../../ui/overlays";
 import { QueryTable, type Column } from "../../ui/Table";
 
 interface Props {
@@ -37,6 +37,14 @@ function Resources({ role, title, about, counters }: Props) {
         : connectionState(row);
   const users = (row: Resource) =>
     [row.actions, row.sources, row.rules].flatMap((names) => (Array.isArray(names) ? names.map(String) : []));
+  async function setEnabled(row: Resource, on: boolean) {
+    if (isAction && !on)
+      await approve(
+        t("Disable"),
+        t("Disable {name}? What rules send to it is discarded until you enable it again.", { name: row.name }),
+      );
+    await send("PUT", `${pathOf(row)}/enable/${on}`);
+  }
   function counter(row: Resource, name: string) {
     const value = counts?.get(idOf(row))?.total[name];
     return value && LOSSES.includes(name) ? (
@@ -76,13 +84,7 @@ function Resources({ role, title, about, counters }: Props) {
             ]),
             [
               t("Enabled"),
-              (row) => (
-                <Toggle
-                  name={row.name}
-                  on={row.enable !== false}
-                  set={(on) => send("PUT", `${pathOf(row)}/enable/${on}`)}
-                />
-              ),
+              (row) => <Toggle name={row.name} on={row.enable !== false} set={(on) => setEnabled(row, on)} />,
             ],
           ]}
           controls={(row) => (

@@ -9,6 +9,7 @@ import { Card, Mono, Page } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
+import { UploadBackup } from "./UploadBackup";
 
 function restore(filename: string) {
   openForm(t("Restore"), {
@@ -56,6 +57,7 @@ export function Backups() {
           {pending && (
             <Command label={t("Cancel restore")} onClick={() => perform(() => api.DELETE("/data/import"), t("Done"))} />
           )}
+          <UploadBackup />
           <Add label={t("Create backup")} onClick={() => perform(() => api.POST("/data/export"), t("Done"))} />
         </>
       }

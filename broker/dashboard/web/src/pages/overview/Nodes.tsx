@@ -2,15 +2,15 @@ import { api, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
-import { Command, confirm, Delete } from "../../ui/controls";
+import { Command, Delete } from "../../ui/controls";
 import { bytes, count, duration } from "../../ui/format";
-import { Banner, Card, Health, Mono, Page, Tags } from "../../ui/layout";
-import { perform } from "../../ui/overlays";
+import { Card, Health, Mono, Page, Tags } from "../../ui/layout";
 import { QueryTable, Table } from "../../ui/Table";
 import { NodeHealth } from "./NodeHealth";
+import { Drain } from "./Drain";
 import { Partitions, type PartitionSummary } from "./Partitions";
 
-export function NodeTable() {
+export function NodeTable({ drainable }: { drainable?: string[] }) {
   const self = useGet("/cluster").data?.self;
   return (
     <QueryTable
@@ -33,6 +33,7 @@ export function NodeTable() {
         [t("Memory"), (row) => bytes(row.memory_used), "number"],
         [t("Open files"), (row) => `${count(row.open_fds)} / ${count(row.max_fds)}`, "number"],
       ]}
+      controls={drainable && (({ node }) => drainable.includes(node) && <Drain node={node} />)}
     />
   );
 }
@@ -48,41 +49,15 @@ const join = () =>
 
 export function Nodes() {
   const cluster = useGet("/cluster", {}, { every: SLOW }).data;
-  const drain = useGet("/load_rebalance/status", {}, { every: SLOW }).data;
-  const params = { path: { node: cluster?.self ?? "" } };
-  const isDraining = drain?.status === "enabled";
   const members = cluster?.members ?? [];
   return (
     <Page
       title={t("Nodes")}
       about={t("The brokers of this cluster.")}
-      actions={
-        <>
-          {isDraining && (
-            <Command
-              label={t("Stop draining")}
-              onClick={() => perform(() => api.POST("/load_rebalance/{node}/evacuation/stop", { params }))}
-            />
-          )}
-          {!isDraining && members.length > 1 && (
-            <Command
-              label={t("Drain")}
-              onClick={() =>
-                confirm(t("Drain"), t("Move all clients of this node to other nodes?"), () =>
-                  api.POST("/load_rebalance/{node}/evacuation/start", { params, body: {} }),
-                )
-              }
-            />
-          )}
-          {members.length === 1 && <Command label={t("Join a cluster")} onClick={join} />}
-        </>
-      }
+      actions={cluster?.name && members.length === 0 && <Command label={t("Join a cluster")} onClick={join} />}
     >
-      {isDraining && (
-        <Banner tone="warn">{t("This node is moving its clients away: {n} left.", { n: count(drain.left) })}</Banner>
-      )}
       <Card flush>
-        <NodeTable />
+        <NodeTable drainable={members.length > 0 ? cluster?.nodes : undefined} />
       </Card>
       {cluster?.partitions && <Partitions summary={cluster.partitions as unknown as PartitionSummary} />}
       {members.length > 0 && (
@@ -110,6 +85,9 @@ export function Nodes() {
               row.links_open === 0 && (
                 <Delete
                   name={row.name}
+                  effect={t(
+                    "Its replicas are rebuilt on other nodes. If it had the only in-sync copy of a partition, the sessions and messages that only it holds are lost.",
+                  )}
                   run={() => api.DELETE("/cluster/{node}/force_leave", { params: { path: { node: row.name } } })}
                 />
               )

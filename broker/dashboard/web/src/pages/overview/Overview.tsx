@@ -1,10 +1,15 @@
+import { Play } from "lucide-react";
 import { Link } from "react-router";
+import { api } from "../../api/client";
 import { LIVE, SLOW, useDownNodes, useGet } from "../../api/queries";
+import { canWrite } from "../../api/session";
 import { describeAlarm } from "../../locale/alarms";
 import { t } from "../../locale/translate";
+import { Command } from "../../ui/controls";
 import { useTabs } from "../../ui/filters";
 import { bytes, count, duration } from "../../ui/format";
 import { Banner, Card, CodeBlock, Figures, Page } from "../../ui/layout";
+import { perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { alarmPage, alarmTone } from "./Alarms";
 import { Chart } from "./Chart";
@@ -24,6 +29,19 @@ function FirstClient() {
         <CodeBlock>{`mosquitto_sub ${target} -t 'demo/#'`}</CodeBlock>
         <CodeBlock>{`mosquitto_pub ${target} -t demo/1 -m hello`}</CodeBlock>
       </div>
+      {canWrite() && (
+        <div className="row">
+          <Command
+            primary
+            label={t("Start the demo")}
+            icon={<Play />}
+            onClick={() => perform(() => api.POST("/demo"))}
+          />
+          <span className="grow muted">
+            {t("Twelve simulated sensors with a rule, a flow and a stream. One click removes them again.")}
+          </span>
+        </div>
+      )}
     </Card>
   );
 }
@@ -115,7 +133,7 @@ export function Overview() {
                 [t("Messages out/s"), count(now.sent_msg_rate), `${bytes(now.sent_bytes_rate)}/s`],
                 [t("Subscriptions"), count(now.subscriptions), t("{n} topic filters", { n: count(now.topics) })],
                 [t("Queued"), count(now.queued_messages), t("{n} retained", { n: count(now.retained_msg_count) })],
-                ["CPU", `${now.cpu_use}%`, bytes(now.memory_used)],
+                [t("Broker CPU"), `${now.cpu_use}%`, bytes(now.memory_used)],
               ]}
             />
             {history.data?.some((step) => step.incomplete) && (
