@@ -38,6 +38,10 @@ const causes = (): Record<Schemas["TroubleCause"], Explanation> => ({
   memory_limit: [t("Memory limit reached"), t("The client held too much memory near node.max_memory.")],
   takenover: [t("Session taken over"), t("Another connection used the same client ID. Give each device its own.")],
   kicked: [t("Kicked"), t("An operator disconnected the client.")],
+  cluster_change: [
+    t("Cluster change"),
+    t("A node stopped or failed, or the session moved. The client only needs to reconnect."),
+  ],
   frame_too_large: [t("Packet too large"), t("Send smaller packets, or raise mqtt.max_packet_size.")],
   limit_exceeded: [t("Limit reached"), t("The client was disconnected.")],
   not_authorized: [t("Not authorized"), t("The client attempted a denied operation, or may no longer be connected.")],
