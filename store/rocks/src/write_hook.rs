@@ -41,10 +41,12 @@ const fn is_client_data(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::Append(_)
+            | Operation::AppendAt(..)
             | Operation::Delay { .. }
             | Operation::DropRetained(_)
             | Operation::DropSubscription { .. }
             | Operation::Enqueue(_)
+            | Operation::PutReplica { .. }
             | Operation::PutRetained(_)
             | Operation::PutSubscription(_)
             | Operation::Stream(_, StreamWrite::Put(_))

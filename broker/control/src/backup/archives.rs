@@ -439,8 +439,9 @@ mod tests {
         assert!(restore_scheduled_archive(folder.path(), |_| Ok(())));
         let store = Database::open_to_read(&folder.path().join("store"), OPTIONS);
         assert!(store.is_ok(), "{store:?}");
+        let restarted = Archives::new(Some(folder.path()));
         assert!(
-            !archives.cancel_restore().expect("there is a folder"),
+            !restarted.cancel_restore().expect("there is a folder"),
             "the restore runs once"
         );
     }
