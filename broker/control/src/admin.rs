@@ -13,5 +13,5 @@ pub use self::configuration::{
 pub use self::handle::{Authenticated, BrokerHandle, Guard};
 pub use self::log_level::LogLevels;
 pub use self::reload::{ConfigAction, ConfigChange, ReloadRequest, SharedConfig};
-pub use self::state::MetricsSource;
 pub(crate) use self::state::{Components, Shared};
+pub use self::state::{MetricsSource, OutcomesSource};

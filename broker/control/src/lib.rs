@@ -37,8 +37,8 @@ pub use access::{
 };
 pub use admin::{
     Authenticated, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange, Guard,
-    LogLevels, MetricsSource, NodeFailure, NodeHistory, ReloadRequest, SharedConfig, changes_of,
-    values_of,
+    LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource, ReloadRequest,
+    SharedConfig, changes_of, values_of,
 };
 pub use backup::{
     Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, PendingRestore,

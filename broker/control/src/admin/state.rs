@@ -175,6 +175,8 @@ impl Shared {
                 "The store has failed. Check the disk and the log, then restart the broker."
                     .to_owned(),
             )
+        } else if let Some(unready) = cluster.and_then(Cluster::unready) {
+            (unready.name(), unready.to_string())
         } else if !self.is_ready() {
             ("starting", "The broker is starting or stopping.".to_owned())
         } else if cluster.is_some_and(|it| !it.is_ready()) {

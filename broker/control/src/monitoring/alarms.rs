@@ -100,6 +100,14 @@ impl Alarms {
         };
     }
 
+    /// Records the code and the message of the fault for which this node is not ready, in place of any other.
+    pub(crate) fn set_not_ready(&self, fault: Option<(&str, String)>) {
+        const PREFIX: &str = "node_not_ready/";
+        let mut external = locked(&self.external);
+        external.retain(|name, _| !name.starts_with(PREFIX));
+        external.extend(fault.map(|(code, message)| (format!("{PREFIX}{code}").into(), message)));
+    }
+
     /// Evaluates all conditions, and returns the `$SYS` messages for the alarms that were activated or cleared.
     pub(crate) fn evaluate(
         &self,

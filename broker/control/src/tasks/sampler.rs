@@ -7,13 +7,15 @@ use tokio::time::Instant;
 
 use super::discard_log::DiscardLog;
 use crate::admin::Shared;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Unready};
 use crate::monitoring::history::difference;
 use crate::monitoring::{
     FAST_INTERVAL, FailureRate, FailureRates, Observation, Writer, client_outcomes, find_example,
 };
 use crate::shards::Snapshot;
 use crate::sync::locked;
+
+const ROLLED_BACK: &str = "the data directory was older than what the cluster has committed, and the node catches up by itself; check whether the disk loses writes";
 
 /// Starts the task.
 pub(crate) fn start(shared: &Arc<Shared>) {
@@ -82,6 +84,17 @@ async fn check_alarms(
     let restore = now.restore.as_ref().map(ToString::to_string);
     shared.alarms.set_external("restore_pending", restore);
     let cluster = shared.cluster.get().map(Cluster::view);
+    let node = shared.cluster.get();
+    let unready = node
+        .and_then(Cluster::unready)
+        .filter(|it| *it != Unready::Starting);
+    shared
+        .alarms
+        .set_not_ready(unready.map(|it| (it.name(), it.to_string())));
+    let rolled_back = node
+        .is_some_and(Cluster::was_rolled_back)
+        .then(|| ROLLED_BACK.to_owned());
+    shared.alarms.set_external("store_rolled_back", rolled_back);
     let observation = Observation {
         before,
         now,

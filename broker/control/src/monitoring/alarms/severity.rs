@@ -18,6 +18,7 @@ const CRITICAL: &[&str] = &[
     "store_damaged",
     "store_failed",
     "store_full",
+    "store_rolled_back",
     "stream_conflict",
     "waiting_full",
 ];
