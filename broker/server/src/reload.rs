@@ -217,6 +217,7 @@ impl Reload {
         let changes = self.read_changes()?;
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
+        self.check_feature_level(&loaded.config)?;
         let stream_warnings = self.check_streams(&loaded.config).await?;
         let (overrides, warnings) = (loaded.overrides.clone(), loaded.warnings.clone());
         let mut report = self.apply(loaded, None, Reread::Always, control).await?;

@@ -9,7 +9,9 @@ use anyhow::{Context as _, anyhow, bail};
 use broker_config::{
     CHANGES_FILE, Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope,
 };
-use broker_control::{AccessChain, ConfigChange, Control, NodeHistory, changes_of, write_private};
+use broker_control::{
+    AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of, write_private,
+};
 use tracing::warn;
 
 use super::accounts::{differ_only_in_accounts, with_accounts};
@@ -41,6 +43,23 @@ impl Reload {
         };
         let checked = broker.check_streams(&next.stream_definitions()).await;
         checked.map_err(anyhow::Error::msg)
+    }
+
+    /// Refuses a new `cluster.max_feature_level` that the cluster has passed.
+    pub(super) fn check_feature_level(&self, next: &Config) -> anyhow::Result<()> {
+        let limit = next.cluster.max_feature_level.chosen();
+        if limit != self.config.cluster.max_feature_level.chosen()
+            && let Some(limit) = limit
+            && let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster)
+            && limit < cluster.features.level
+        {
+            bail!(
+                "the broker could not start again: `cluster.max_feature_level` is {limit}, but the cluster \
+                 already uses feature level {}, which can't be lowered",
+                cluster.features.level
+            );
+        }
+        Ok(())
     }
 
     /// Changes the node's own values atomically.
@@ -244,6 +263,7 @@ impl Reload {
             broker_config::load_incremental(&self.written, &changes, environment(), &self.config);
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
+        self.check_feature_level(&loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let pending_edits = self.check_next_start(former, &changes, &loaded)?;

@@ -30,6 +30,14 @@ def test_the_level_rises_with_the_last_node_and_then_an_older_one_is_refused(sta
     until(lambda: levels(nodes) == {2}, "the level has risen")
     wait_until_replicated(nodes)
 
+    newer.expect_log("config_refused.*feature level 2")
+    assert "already uses feature level 2" in newer.cli("config", "set", LIMIT, "1", *config).stderr
+    newer.settings[LIMIT] = 1
+    assert "already uses feature level 2" in newer.cli("config", "reload", "--config", str(newer.config_file())).stderr
+    del newer.settings[LIMIT]
+    assert json.loads(newer.get("/api/v5/config/pending")) == []
+    assert newer.cli("config", "set", LIMIT, "2", "--config", str(newer.config_file())).returncode == 0
+
     shared = {key: newer.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
     old = start(shared | {"node.name": "old", "cluster.bind": f"{HOST}:{free_port()}", LIMIT: 1}, ready=False)
     for node in [*nodes, old]:
