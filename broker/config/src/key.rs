@@ -54,7 +54,11 @@ const RESTART_REASONS: [(&str, &str); 14] = [
 /// Why a change of this key waits for a restart; `None` if it does not.
 #[must_use]
 pub fn restart_reason(path: &str) -> Option<&'static str> {
-    if path.ends_with("mqtt.mqueue_priorities") || path.ends_with("mqtt.mqueue_default_priority") {
+    // A zone only repeats these two, so adding one changes neither.
+    if matches!(
+        path,
+        "mqtt.mqueue_priorities" | "mqtt.mqueue_default_priority"
+    ) {
         Some("Existing queues are ordered by priority.")
     } else if path == "authorization.include_mountpoint" {
         Some("It changes the meaning of every ACL rule.")

@@ -129,6 +129,7 @@ def test_logout_and_password_change_end_logins_for_good(broker):
 
 @pytest.mark.config({"dashboard.users.ada.password_hash": f"$plain${PASSWORD}"})
 def test_a_user_of_the_file_logs_in_until_it_is_deleted(broker):
+    broker.expect_log("config_overridden.*dashboard.users.ada")
     token = login(broker, "ada")
     assert call(broker, token, "GET", "/users")[0] == 200
     add_user(broker, "bob")

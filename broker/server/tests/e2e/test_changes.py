@@ -104,6 +104,7 @@ def test_what_would_keep_the_broker_from_starting_is_refused(broker):
 
 
 def test_commands_find_the_broker_before_and_after_it_moves(broker):
+    broker.expect_log("config_overridden.*api.bind")
     former, broker.api_port = broker.api_port, free_port()
     run(broker, "config", "set", "api.bind", f"{HOST}:{broker.api_port}")
     assert f":{former}" in (broker.folder / "data" / "api.address").read_text()

@@ -93,7 +93,7 @@ def test_an_overridden_acl_is_named_everywhere_until_it_is_reset(broker):
         assert advice in said
     assert broker.terminate() == 0
     broker.start()
-    assert broker.log().count("config_overridden\"") >= 2
+    assert broker.log().count('config_overridden"') >= 2
     change(broker, {"alarms.memory": 1})
     expected = {"access_config_overridden", "high_system_memory_usage"}
     until(lambda: expected <= set(alarms(broker)), "the alarms are raised", 60, 0.1)

@@ -55,6 +55,7 @@ CORE = (
     "test_keepalive.py::test_server_keep_alive_is_the_one_that_counts",
     "test_limits.py::test_maximum_packet_size[v5]",
     "test_limits.py::test_messages_rate_holds_back_and_loses_nothing",
+    "test_live_settings.py::test_a_reload_applies_to_new_connections_and_keeps_the_others",
     "test_malformed.py::test_after_connect",
     "test_managed.py::test_users_come_and_go",
     "test_migrate.py::test_an_emqx_configuration_keeps_its_users_and_rules",
@@ -122,7 +123,6 @@ CORE = (
 # These depend on the speed of the machine throughout. A test that only asserts an upper bound uses `at_most`.
 TIMING = (
     "test_access.py::test_who_waits_for_a_password_keeps_nobody_else_waiting",
-    "test_live_settings.py::test_a_reload_applies_to_new_connections_and_keeps_the_others",
     "test_listeners.py::test_the_rate_of_connections_is_kept",
     "test_overload.py::test_an_overloaded_shard_refuses_newcomers_until_it_keeps_up",
 )

@@ -6,9 +6,9 @@ use std::time::Duration;
 use regex::Regex;
 use shard_engine::{ControlInput, RewriteAction, RewriteRule, Settings};
 use wire_message::{Qos, TopicFilter};
-use wire_mqtt::{Packet, Publish, ReasonCode, Version};
+use wire_mqtt::{FilterRequest, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{expiring, topic};
+use super::clients::{expiring, subscribe_packet, topic};
 use super::harness::Broker;
 
 /// Gives all shards the default settings with `edit` applied.
@@ -37,7 +37,7 @@ fn each_connection_keeps_the_limits_of_its_connack() {
     for step in 0..40_u16 {
         let limit = 100 + 20 * (step * 7 % 40);
         change(&mut broker, |it| {
-            it.mqtt.connect.packet_bytes_max = limit.into()
+            it.mqtt.connect.packet_bytes_max = limit.into();
         });
         let client = broker.client(Version::V5, &format!("c{step}"));
         if step % 3 == 0 {
@@ -124,7 +124,8 @@ fn retained_messages_above_a_new_limit_can_be_replaced_and_are_swept_at_the_new_
     retain(&mut broker, "a", b"2");
     retain(&mut broker, "b", b"3");
     let reader = broker.client(Version::V5, "reader");
-    broker.subscribe(reader, "#", Qos::AtMostOnce);
+    let all = [FilterRequest::new("#", Qos::AtMostOnce)];
+    broker.send(reader, &Packet::Subscribe(subscribe_packet(1, &all)));
     assert_eq!(broker.payloads(reader), ["2"]);
     broker.advance(Duration::from_secs(3));
     assert_eq!(broker.gauge(|it| it.retained), 0);
