@@ -186,9 +186,15 @@ fn tenants(config: &Config, findings: &mut Findings<'_>) {
     if config.tenants.isolated_by() == Some("") {
         findings.add("tenants.isolate", "requires `tenants.attribute`");
     }
+    if config.tenants.isolated_by().is_none() {
+        for key in config.tenants.session_quota_keys() {
+            findings.add(&format!("tenants.{key}"), "requires `tenants.isolate`");
+        }
+    }
     for (name, zone) in &config.zones.0 {
-        if zone.limits.isolate.chosen().is_some() {
-            let own = format!("zones.{}.limits.isolate", segment(name));
+        let isolate = zone.limits.isolate.chosen().map(|_| "isolate");
+        for key in zone.limits.session_quota_keys().chain(isolate) {
+            let own = format!("zones.{}.limits.{key}", segment(name));
             findings.add(&own, "is valid only in `tenants`");
         }
     }

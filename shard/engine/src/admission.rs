@@ -5,6 +5,7 @@ mod connection_limiter;
 mod flapping;
 mod overload;
 mod tenant;
+mod tenant_quota;
 
 use core::time::Duration;
 
@@ -20,6 +21,8 @@ pub use self::flapping::FlappingSettings;
 pub use self::overload::OverloadSettings;
 pub(crate) use self::overload::{RETRY_AFTER, RETRY_S_MIN, RETRY_S_SPREAD};
 pub use self::tenant::{Tenant, TenantPermit, TenantSettings};
+pub use self::tenant_quota::TenantQuota;
+pub(crate) use self::tenant_quota::TenantUsage;
 
 /// A shard's own admission state. Connection limits and connect rates are shared by all shards: see [`ConnectionLimiter`].
 #[derive(Debug)]

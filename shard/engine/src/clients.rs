@@ -141,7 +141,7 @@ impl Clients {
             admission: Admission::new(settings.overload, seed),
             authorizer: Authorizer::new(Arc::clone(&settings.access), seed),
             filtered: FilteredSessions::default(),
-            store: Persistence::new(info, settings.waiting_bytes_max),
+            store: Persistence::new(info, &settings),
             cluster: ClusterSessions::default(),
             diagnostics: Diagnostics::new(seed),
             streams: Box::default(),
@@ -198,6 +198,7 @@ impl Clients {
     /// Inserts a session. Its client ID must not have one yet.
     pub(crate) fn insert(&mut self, session: Session) -> SessionKey {
         let hash = self.hash_of(session.client.as_str());
+        self.store.quota_mut().count_session(&session.client, 1);
         let key = self.sessions.insert(session);
         let (sessions, seed, placement) = (&self.sessions, self.seed, self.settings.placement());
         if let Some(session) = sessions.get(key) {
@@ -216,6 +217,7 @@ impl Clients {
         self.diagnostics.last_addresses_mut().remove(key);
         self.backpressure.recheck(key);
         self.filtered.remove(key);
+        self.store.quota_mut().count_session(&session.client, -1);
         self.of_tenants.remove(&session.client, key, self.seed);
         let hash = self.hash_of(session.client.as_str());
         let entry = self.by_id.find_entry(hash, |index| *index == key.index());

@@ -32,7 +32,7 @@ pub use access::{
 };
 pub use admission::{
     ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, Refused, Tenant,
-    TenantPermit, TenantSettings,
+    TenantPermit, TenantQuota, TenantSettings,
 };
 #[cfg(any(test, feature = "fuzzing"))]
 pub use engine::fuzz;

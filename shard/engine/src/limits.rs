@@ -203,6 +203,13 @@ pub const SWEEP_WORK_MAX: usize = 8192;
 /// Concurrent measurements of recovered queues. Full: the next starts when one completes.
 pub const COUNTS_MAX: usize = 16;
 
+/// Tenants whose sessions and queues are counted across shards, since the start. For further ones, each shard may apply the
+/// whole quota by itself.
+pub const COUNTED_TENANTS_MAX: usize = 100_000;
+
+/// Sessions searched per message for a queue of the largest tenant. The next message continues the search.
+pub const EVICTION_STEPS_MAX: usize = 256;
+
 /// Sessions scanned per turn for unmeasured queues. Full: continues in the next turn.
 pub const COUNT_STEPS_MAX: usize = 1024;
 
@@ -330,6 +337,9 @@ pub const LAST_ADDRESSES_MAX: usize = 4096;
 
 /// Declared streams and queues together. Full: a further declaration is refused.
 pub const STREAMS_MAX: usize = 1000;
+
+/// The size of a stream or queue while the disk budget is nearly used up. A larger one refuses its publishers.
+pub const PRESSURED_STREAM_BYTES_MAX: u64 = 16 << 20;
 
 /// Levels of the mount point in front of a Sparkplug birth. A birth under a longer one gets no certificate.
 pub(crate) const SPARKPLUG_MOUNT_LEVELS_MAX: usize = 8;

@@ -14,6 +14,7 @@ mod loading;
 mod quota;
 mod reads;
 mod session_state;
+mod shares;
 mod waiters;
 
 use std::collections::BTreeMap;
@@ -22,11 +23,13 @@ use store_model::{Home, Operation, Sequence, WallClock, WatermarkMap};
 use wire_message::{ClientId, ShardId};
 
 use self::deferred::Deferred;
+use self::quota::Account;
 use self::reads::PendingReads;
+use self::shares::{Shares, TenantId};
 use self::waiters::DurableWaiters;
 use crate::interface::{Output, Outputs};
 use crate::key::ConnectionKey;
-use crate::settings::ShardInfo;
+use crate::settings::{Settings, ShardInfo};
 
 pub(crate) use self::ack_queue::{AckQueue, QueuedPacket};
 pub(crate) use self::deferred::{Continuation, DeferredKey};
@@ -67,12 +70,14 @@ struct RingProgress {
 }
 
 impl Persistence {
-    pub(crate) fn new(info: &ShardInfo, waiting_bytes_max: u64) -> Self {
+    pub(crate) fn new(info: &ShardInfo, settings: &Settings) -> Self {
+        let shares = || Box::new(Shares::new(info.seed, settings.tenant_quota.clone()));
+        let shares = settings.tenant_attribute.is_some().then(shares);
         Self {
             journal: Journal::new(info.shard, info.store, info.clock),
             waiters: DurableWaiters::new(info.shards),
             reads: PendingReads::new(),
-            quota: Quota::new(waiting_bytes_max),
+            quota: Quota::new(settings.waiting_bytes_max, shares),
             deferred: Deferred::new(),
             endings: BTreeMap::new(),
             unmeasured: None,
@@ -108,6 +113,12 @@ impl Persistence {
 
     pub(crate) const fn quota_mut(&mut self) -> &mut Quota {
         &mut self.quota
+    }
+
+    /// The quota, for charging a session of `tenant`.
+    pub(crate) const fn account(&mut self, tenant: TenantId) -> Account<'_> {
+        let quota = &mut self.quota;
+        Account { quota, tenant }
     }
 
     pub(crate) const fn clock(&self) -> WallClock {

@@ -13,7 +13,7 @@ use store_model::{Number, WallClock};
 use wire_message::{Placement, Seed, ShardId};
 
 use crate::access::{Access, Open};
-use crate::admission::OverloadSettings;
+use crate::admission::{OverloadSettings, TenantQuota};
 use crate::rules::RuleSet;
 
 pub use self::listener::{Durability, ListenerId, ListenerSettings, Zone};
@@ -63,6 +63,8 @@ pub struct Settings {
     pub acl_sees_mountpoint: bool,
     /// The client attribute that names a tenant, if tenants are isolated: each has its own client IDs and topics.
     pub tenant_attribute: Option<Box<str>>,
+    /// The limits on the sessions and stored queues of each isolated tenant, if there are any. Read only at the start.
+    pub tenant_quota: Option<Arc<TenantQuota>>,
     /// Overload protection, or `None` to disable it.
     pub overload: Option<OverloadSettings>,
     /// The initial access policy, replaced by [`crate::ControlInput::Access`].
@@ -125,6 +127,7 @@ impl Default for Settings {
             congestion_threshold: Duration::from_mins(1),
             acl_sees_mountpoint: false,
             tenant_attribute: None,
+            tenant_quota: None,
             overload: Some(OverloadSettings::default()),
             access: Arc::new(Open),
             rules: Arc::default(),

@@ -38,7 +38,7 @@ impl From<TryGetError> for MalformedFrame {
 /// The protocol that a frame belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// A heartbeat, without payload.
+    /// A heartbeat. Its payload is empty, or one byte with the sender's disk pressure.
     Ping = 0,
     /// Log replication.
     Log = 1,
@@ -144,6 +144,11 @@ impl Channels {
         for channel in self.open.values_mut().filter(|it| it.unsent() == 0) {
             channel.begin(Service::Ping, &[]);
         }
+    }
+
+    /// The other ends of the open channels.
+    pub fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
+        self.open.keys().copied()
     }
 
     /// Whether the channel is open and below its limit of unsent bytes.

@@ -31,6 +31,7 @@ use self::commits::Commits;
 use self::compaction::UnsyncedChunk;
 use self::disk::Disk;
 use self::recovery::Purpose;
+use self::retention::LogLimit;
 use self::snapshots::Snapshots;
 use self::stalls::StallMeter;
 use self::tail::{Tail, send_message};
@@ -63,8 +64,7 @@ pub enum StoreEvent {
 pub struct ReplicatedStore {
     member: Member,
     lag_timeout: Duration,
-    /// The applied log that each partition keeps.
-    log_bytes_max: u64,
+    log_limit: LogLimit,
     snapshots: Snapshots,
     /// Received snapshot chunks that await their batches of the local store; at most one per partition.
     chunks: VecDeque<UnsyncedChunk>,
@@ -129,7 +129,7 @@ impl ReplicatedStore {
         let mut store = Self {
             member: settings.member,
             lag_timeout: settings.failover_timeout,
-            log_bytes_max: settings.log_bytes_max / u64::from(settings.partitions),
+            log_limit: LogLimit::new(settings),
             snapshots: Snapshots::new(settings.failover_timeout),
             chunks: VecDeque::new(),
             map: None,
@@ -246,6 +246,10 @@ impl ReplicatedStore {
                 for (id, write) in synced {
                     self.step(id, Input::Synced(write), now, channels);
                 }
+            }
+            Event::Space(space) => {
+                self.limit_logs(space.room_bytes);
+                self.events.push_back(StoreEvent::Journal(event));
             }
             Event::State(state) => {
                 self.has_failed |= state == StoreState::Failed;

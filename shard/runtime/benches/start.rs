@@ -175,7 +175,10 @@ fn populate(folder: &Path, sessions: u64) {
 fn submit(port: &mut Port, mut batch: Batch) {
     while let Err(refused) = port.submit(batch) {
         batch = refused;
-        while let Some(Event::Durable { .. } | Event::Answer(..) | Event::State(_)) = port.poll() {}
+        while let Some(
+            Event::Durable { .. } | Event::Answer(..) | Event::Space(_) | Event::State(_),
+        ) = port.poll()
+        {}
         thread::park_timeout(Duration::from_millis(10));
     }
 }
@@ -245,6 +248,7 @@ fn start(folder: &Path) -> Shards {
             is_volatile: false,
             folder: folder.to_owned(),
             sync_interval: Duration::from_secs(1),
+            bytes_max: u64::MAX,
             reserve_bytes: 0,
             memory_bytes: Options::default().memory_bytes,
             readers: NonZeroUsize::MIN,

@@ -128,6 +128,8 @@ pub enum Event {
         /// The last durable batch.
         through: Sequence,
     },
+    /// The use of the disk budget has changed.
+    Space(DiskSpace),
     /// The store has entered a new state.
     State(StoreState),
 }
@@ -190,4 +192,33 @@ pub enum StoreState {
     /// Batches become durable.
     #[default]
     Healthy,
+}
+
+/// What is left of the disk budget, which all records of a node share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Which messages the shards may still accept.
+    pub pressure: DiskPressure,
+    /// The unused budget, rounded down to a power of two.
+    pub room_bytes: u64,
+}
+
+impl DiskSpace {
+    /// What a shard assumes until the store reports.
+    pub const UNLIMITED: Self = Self {
+        pressure: DiskPressure::Normal,
+        room_bytes: u64::MAX,
+    };
+}
+
+/// How much of the disk budget is used. The store takes writes at every level, so that deletions can free space.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskPressure {
+    /// There is room.
+    #[default]
+    Normal = 0,
+    /// Little is left, which large streams and queues must not take.
+    High = 1,
+    /// Nothing is left: shards accept no new messages that must be stored.
+    Exhausted = 2,
 }

@@ -50,7 +50,7 @@ pub use chunk::{
     StoredFlight, StoredReceipt, StoredRetained, StoredSession, StoredSubscription, StoredWill,
 };
 pub use dedup::{has_message, is_fully_stored};
-pub use event::{Answer, Event, Read, RequestId, StoreState};
+pub use event::{Answer, DiskPressure, DiskSpace, Event, Read, RequestId, StoreState};
 pub use family::Family;
 pub use format::{FORMAT, FormatError, check_format, format_bytes};
 pub use gc::Gc;

@@ -265,7 +265,7 @@ fn through_store(
                     }
                 }
                 Event::State(state) => return Err(format!("the store is {state:?}").into()),
-                Event::Answer(..) => {}
+                Event::Answer(..) | Event::Space(_) => {}
             }
         }
         let is_over = begun.elapsed() >= turn;

@@ -43,7 +43,7 @@ impl Database {
             folder: to.into(),
             error,
         };
-        let room = self.check_space();
+        let room = self.require_free(self.reserve_bytes());
         room.map_err(|error| CheckpointError::Store(error.to_string()))?;
         fs::create_dir(to).map_err(failed)?;
         let made = self.copy_records(&to.join(RECORDS));

@@ -22,8 +22,8 @@ pub struct Options {
     /// Memory budget for memtables (up to three quarters) and the block cache, including indexes and filters. Writes
     /// during a flush may briefly exceed it.
     pub memory_bytes: usize,
-    /// Free disk space required to write a group. Below it the store is [`Full`](store_model::StoreState::Full),
-    /// which leaves the rest for flushes and compaction.
+    /// Free disk space that is outside the budget. Half of it is for the writes of consumers and deletions. Below that
+    /// the store is [`Full`](store_model::StoreState::Full), which leaves the rest for flushes and compaction.
     pub reserve_bytes: u64,
 }
 
@@ -49,6 +49,8 @@ pub struct Database {
     opened_at: Instant,
     /// When free space was last confirmed, in milliseconds since opening; 0 if never.
     pub(crate) space_checked_ms: AtomicU64,
+    /// Per family, the bytes deleted by range since it was last compacted.
+    pub(crate) cleared_bytes: [AtomicU64; Family::ALL.len()],
     /// Whether the WAL has unsynced writes.
     pub(crate) has_unsynced: AtomicBool,
     pub(crate) on_append: OnceLock<AppendListener>,
@@ -74,6 +76,7 @@ impl Database {
             damaged_blocks: AtomicU64::new(0),
             opened_at: Instant::now(),
             space_checked_ms: AtomicU64::new(0),
+            cleared_bytes: Family::ALL.map(|_| AtomicU64::new(0)),
             has_unsynced: AtomicBool::new(false),
             on_append: OnceLock::new(),
             write_hook: WriteHook::default(),
@@ -140,6 +143,11 @@ impl Database {
 
     pub(crate) const fn reserve_bytes(&self) -> u64 {
         self.options.reserve_bytes
+    }
+
+    /// The free space below which nothing is written.
+    pub(crate) const fn floor_bytes(&self) -> u64 {
+        self.options.reserve_bytes / 2
     }
 
     fn damaged_keys(&self) -> std::sync::MutexGuard<'_, Vec<(Family, Vec<u8>)>> {

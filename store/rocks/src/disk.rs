@@ -105,28 +105,30 @@ impl Database {
         })
     }
 
-    /// Fails if free space is below the reserve. `RocksDB` needs space to compact, and may need reopening after it
+    /// Fails if free space is below half of the reserve. `RocksDB` needs space to compact, and may need reopening after it
     /// runs out.
     ///
     /// Success is cached for [`SPACE_CHECK_INTERVAL`], because groups are much more frequent.
-    pub(crate) fn check_space(&self) -> Result<(), DiskError> {
+    fn check_space(&self) -> Result<(), DiskError> {
         let now = self.uptime();
         let seen = Duration::from_millis(self.space_checked_ms.load(Ordering::Relaxed));
         if !seen.is_zero() && now < seen + SPACE_CHECK_INTERVAL {
             return Ok(());
         }
-        // If free space is unknown, attempt the write.
-        let Some(free) = self.free_bytes() else {
-            return Ok(());
-        };
-        let reserve = self.reserve_bytes();
-        if free < reserve {
-            let what = format!("{free} bytes are free, {reserve} are kept in reserve");
-            return Err(DiskError::Full(what));
-        }
+        self.require_free(self.floor_bytes())?;
         let seen_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
         self.space_checked_ms.store(seen_ms, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Fails if the free space is known to be less than `reserve`.
+    pub(crate) fn require_free(&self, reserve: u64) -> Result<(), DiskError> {
+        match self.free_bytes() {
+            Some(free) if free < reserve => Err(DiskError::Full(format!(
+                "{free} bytes are free, {reserve} are kept in reserve"
+            ))),
+            Some(_) | None => Ok(()),
+        }
     }
 }
 

@@ -14,6 +14,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
+mod budget;
 mod buffers;
 mod check;
 mod checkpoint;
@@ -38,6 +39,7 @@ mod parts;
 mod port;
 mod readers;
 mod rebuild;
+mod reclaim;
 mod repair;
 mod reseed;
 mod shard_state;

@@ -19,6 +19,12 @@ pub const FULL_RETRY: Duration = Duration::from_millis(50);
 /// How long a successful free space check is cached.
 pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The last part of the disk budget, unless an eighth is less. Within it, the disk pressure is high.
+pub const HEADROOM_BYTES_MAX: u64 = 1 << 30;
+
+/// The input of one compaction, whose output must fit into the reserve. A larger range takes several.
+pub const COMPACTION_BYTES_MAX: u64 = 256 << 20;
+
 /// Retry interval for events while a shard's ring is full.
 pub const NOTIFY_RETRY: Duration = Duration::from_millis(2);
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rtrb::{Consumer, Producer};
-use store_model::{Batch, Event, Read, RequestId, Sequence, StoreState};
+use store_model::{Batch, DiskSpace, Event, Read, RequestId, Sequence, StoreState};
 
 use crate::port::{Request, Wake, WriterEnds};
 
@@ -22,6 +22,8 @@ pub(crate) struct ShardState {
     sent_durable: Sequence,
     state: StoreState,
     sent_state: StoreState,
+    space: DiskSpace,
+    sent_space: DiskSpace,
     /// Reads that wait for earlier batches to be written.
     waiting: Vec<(RequestId, Read)>,
 }
@@ -47,6 +49,8 @@ impl ShardState {
             sent_durable: Sequence(0),
             state: StoreState::Healthy,
             sent_state: StoreState::Healthy,
+            space: DiskSpace::UNLIMITED,
+            sent_space: DiskSpace::UNLIMITED,
             waiting: Vec::new(),
         }
     }
@@ -113,6 +117,10 @@ impl ShardState {
         self.state = state;
     }
 
+    pub(crate) const fn note_space(&mut self, space: DiskSpace) {
+        self.space = space;
+    }
+
     /// Whether something is written that is not synced.
     pub(crate) fn is_unsynced(&self) -> bool {
         self.durable < self.written
@@ -126,6 +134,10 @@ impl ShardState {
             self.sent_state = self.state;
             notified = true;
         }
+        if self.sent_space != self.space && self.events.push(Event::Space(self.space)).is_ok() {
+            self.sent_space = self.space;
+            notified = true;
+        }
         if self.sent_durable < through && self.events.push(Event::Durable { through }).is_ok() {
             self.sent_durable = through;
             notified = true;
@@ -133,6 +145,8 @@ impl ShardState {
         if notified {
             self.wake.wake();
         }
-        self.sent_durable == through && self.sent_state == self.state
+        self.sent_durable == through
+            && self.sent_state == self.state
+            && self.sent_space == self.space
     }
 }

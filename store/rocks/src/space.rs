@@ -72,7 +72,7 @@ impl Database {
             ControlFlow::Continue(())
         })?;
         Ok(Space {
-            tables_bytes: total(LIVE_SST_FILES_SIZE),
+            tables_bytes: self.tables_bytes(),
             live_bytes: total(ESTIMATE_LIVE_DATA_SIZE),
             log_bytes: self.log_bytes(),
             memory_bytes: total(CUR_SIZE_ALL_MEM_TABLES),
@@ -93,7 +93,13 @@ impl Database {
         Some(found.blocks_available() * found.fragment_size())
     }
 
-    fn property(&self, family: Family, name: &PropName) -> u64 {
+    /// Size of the live SST files.
+    pub(crate) fn tables_bytes(&self) -> u64 {
+        let of = |family| self.property(family, LIVE_SST_FILES_SIZE);
+        Family::ALL.into_iter().map(of).sum()
+    }
+
+    pub(crate) fn property(&self, family: Family, name: &PropName) -> u64 {
         let found = self
             .rocks()
             .property_int_value_cf(self.family(family), name);

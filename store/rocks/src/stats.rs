@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use store_model::StoreState;
+use store_model::{DiskSpace, StoreState};
 
 use crate::limits::LATENCY_US_MAX;
 
@@ -12,6 +12,10 @@ use crate::limits::LATENCY_US_MAX;
 pub struct Stats {
     /// The store's health.
     pub state: StoreState,
+    /// The size that the tables may reach; 0 if it is not measured.
+    pub budget_bytes: u64,
+    /// What is left of that.
+    pub space: DiskSpace,
     /// Group commits of the shards' batches.
     pub groups: u64,
     /// Batches in them.
@@ -40,6 +44,8 @@ impl Stats {
         let latency = Histogram::new_with_bounds(1, LATENCY_US_MAX, 2);
         Self {
             state: StoreState::Healthy,
+            budget_bytes: 0,
+            space: DiskSpace::UNLIMITED,
             groups: 0,
             batches: 0,
             group_bytes: 0,

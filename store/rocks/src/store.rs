@@ -16,6 +16,7 @@ use crate::clock::SharedClock;
 use crate::limits::EVENTS_MAX;
 use crate::port::{Port, Wake, WriterEnds};
 use crate::readers::{Reader, ReplySender};
+use crate::reclaim::Reclaimer;
 use crate::shard_state::ShardState;
 use crate::writer::Writer;
 use crate::{CheckpointError, Database, Disk, Opened, ReadError, Space, Stats};
@@ -35,6 +36,9 @@ pub struct Settings {
     /// Whether to preallocate two WAL files of [`WAL_PREALLOCATED_BYTES`](crate::limits::WAL_PREALLOCATED_BYTES) while idle, which
     /// speeds up syncs soon after startup.
     pub preallocates_wal: bool,
+    /// The limit on the size of the tables, which the free space may lower. The store only reports what is left of it, as
+    /// [`Event::Space`](store_model::Event::Space). `None`: it does not measure.
+    pub budget_bytes: Option<u64>,
     /// Runs first on the latency-critical writer thread, for example to set its scheduling.
     pub prepare: fn(),
 }
@@ -46,6 +50,7 @@ impl Default for Settings {
             readers: NonZeroUsize::MIN,
             recent_bodies_max: RECENT_BODIES_MAX,
             preallocates_wal: false,
+            budget_bytes: None,
             prepare: || {},
         }
     }
@@ -60,6 +65,7 @@ pub struct Store {
     stats: Arc<Mutex<Stats>>,
     writer: Option<JoinHandle<()>>,
     readers: Vec<JoinHandle<()>>,
+    reclaimer: Option<JoinHandle<()>>,
 }
 
 impl Store {
@@ -142,7 +148,9 @@ impl Store {
             stats,
             writer: Some(writer),
             readers: Vec::new(),
+            reclaimer: None,
         };
+        store.start_reclaimer()?;
         for reader in readers {
             let (name, writer) = (Builder::new().name("store-read".into()), thread.clone());
             store.readers.push(name.spawn(move || reader.run(&writer))?);
@@ -152,6 +160,14 @@ impl Store {
             Port::new(requests, events, answers, thread.clone(), clock)
         });
         Ok((store, ports.collect()))
+    }
+
+    fn start_reclaimer(&mut self) -> io::Result<()> {
+        let reclaimer = Reclaimer::new(Arc::clone(&self.database));
+        let (stop, stats) = (Arc::clone(&self.stop), Arc::clone(&self.stats));
+        let name = Builder::new().name("store-reclaim".into());
+        self.reclaimer = Some(name.spawn(move || reclaimer.run(&stop, &stats))?);
+        Ok(())
     }
 
     /// The current statistics.
@@ -206,6 +222,12 @@ impl Store {
         }
         for reader in self.readers.drain(..) {
             _ = reader.join();
+        }
+        if let Some(reclaimer) = self.reclaimer.take() {
+            // Aborts a compaction, as closing the database would.
+            self.database.rocks().cancel_all_background_work(false);
+            reclaimer.thread().unpark();
+            _ = reclaimer.join();
         }
     }
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use store_model::{Gc, Operation, Read, RequestId, StoreState, Writer as Encoder};
 use tracing::{error, info, warn};
 
+use crate::budget::Budget;
 use crate::clock::SharedClock;
 use crate::commit_delay::CommitDelay;
 use crate::limits::{FULL_RETRY, GROUP_BYTES_MAX, NOTIFY_RETRY};
@@ -29,6 +30,7 @@ pub(crate) struct Writer<D> {
     clock: Arc<SharedClock>,
     commit_delay: CommitDelay,
     wal_preallocator: WalPreallocator,
+    budget: Option<Budget>,
     gc: Gc,
     sweeps: SweepThrottle,
     /// When garbage collection may resume after a read error.
@@ -90,6 +92,7 @@ impl<D: Disk> Writer<D> {
             clock,
             commit_delay: CommitDelay::new(),
             wal_preallocator,
+            budget: settings.budget_bytes.map(Budget::new),
             gc,
             sweeps: SweepThrottle::new(),
             gc_resume_at: None,
@@ -108,18 +111,33 @@ impl<D: Disk> Writer<D> {
             self.committer.notify();
             let ran_gc = !is_stopping && self.collect_garbage(!wrote);
             self.committer.sync_if_due();
+            self.measure_budget();
             let notified = self.committer.notify();
             if self.committer.gave_up || is_stopping && !wrote {
                 break;
             }
             if !wrote && !ran_gc && !self.preallocate_wal() {
-                let pause = self.sweeps.pause(Instant::now());
+                let budget = self.budget.as_ref().and_then(Budget::pause);
+                let pauses = self.sweeps.pause(Instant::now()).into_iter().chain(budget);
                 let sleep_time = self.committer.sleep_time(notified);
-                thread::park_timeout(pause.map_or(sleep_time, |pause| pause.min(sleep_time)));
+                thread::park_timeout(pauses.fold(sleep_time, Duration::min));
             }
         }
         self.committer.sync_pending();
         self.committer.notify();
+    }
+
+    /// Passes a new measurement of the disk budget to the shards and the statistics.
+    fn measure_budget(&mut self) {
+        if let Some(budget) = &mut self.budget
+            && let Some((bytes, space)) = budget.poll(&self.database, Instant::now())
+        {
+            for shard_state in &mut self.committer.shards {
+                shard_state.note_space(space);
+            }
+            let mut stats = self.committer.stats();
+            (stats.budget_bytes, stats.space) = (bytes, space);
+        }
     }
 
     /// Preallocates one WAL chunk; false if there is nothing to do.
@@ -203,6 +221,11 @@ impl<D: Disk> Writer<D> {
                         if self.committer.state != StoreState::Failed {
                             for operation in &batch.operations {
                                 collected.appends |= matches!(operation, Operation::Append(_));
+                                if let Operation::BeginSnapshot { partition }
+                                | Operation::ClearPartition { partition } = operation
+                                {
+                                    self.database.note_cleared(*partition);
+                                }
                                 self.gc.note(operation);
                                 self.encoder.apply(operation, group);
                             }

@@ -16,7 +16,10 @@ section! {
         sync_interval: Interval = "1s"; in "1ms..1m",
         /// How long a publish waits while the disk is full or too slow, before it is refused with 0x97, Quota exceeded.
         wait_max: Interval = "10s"; in "0s..1h",
-        /// Minimum free disk space. Below it, writes pause until space is freed.
+        /// Disk budget of a node for sessions, streams, queues, buffers, follower copies and replication logs together. At the limit,
+        /// publishes that must be stored are refused, while consuming and deleting go on. `reserve_bytes` applies in any case.
+        max_bytes: Limit<ByteCount> = "infinity"; in "32MB..infinity",
+        /// Minimum free disk space. Below it, publishes that must be stored are refused. Consuming and deleting may use half of it.
         reserve_bytes: ByteCount = "1GB"; in "0B..1024GB",
         /// Memory for the store's write buffers and read cache. More speeds up a large store.
         memory_bytes: ByteCount = "32MB"; in "8MB..64GB",

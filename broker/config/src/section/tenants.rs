@@ -14,6 +14,12 @@ section! {
         isolate: Auto<bool> = "auto",
         /// Maximum number of concurrent connections per tenant. Further ones get 0x97, Quota exceeded.
         max_connections: Limit<u32> = "infinity"; in "1..infinity",
+        /// Maximum number of sessions per tenant, connected or offline. A client that needs another gets 0x97, Quota exceeded. Requires
+        /// `isolate`.
+        max_sessions: Limit<u32> = "infinity"; in "1..infinity",
+        /// Maximum bytes of a tenant's session queues on disk. Beyond that, its messages are dropped as at `store.max_waiting_bytes`.
+        /// Requires `isolate`.
+        max_waiting_bytes: Limit<ByteCount> = "infinity"; in "1KB..infinity",
         /// Connection rate limit per tenant. Excess attempts get 0x9F, Connection rate exceeded.
         max_conn_rate: Limit<Rate> = "infinity",
         /// Burst size for `max_conn_rate`. `auto`: the amount of one period of that rate, at least 1.

@@ -1,6 +1,8 @@
 //! Converts tenant settings for the engine.
 
-use shard_engine::TenantSettings;
+use std::sync::Arc;
+
+use shard_engine::{TenantQuota, TenantSettings};
 
 use super::rates::{byte_rate, count_rate, deliveries};
 use crate::TenantsConfig;
@@ -25,6 +27,22 @@ impl TenantsConfig {
             .isolated_by()
             .and_then(|it| mountpoint.strip_prefix(&own(it)));
         rest.unwrap_or(mountpoint)
+    }
+
+    /// The keys that are set and count offline sessions, whose tenant is known only with isolation.
+    pub(crate) fn session_quota_keys(&self) -> impl Iterator<Item = &'static str> {
+        let sessions = self.max_sessions.finite().map(|_| "max_sessions");
+        let bytes = self.max_waiting_bytes.finite().map(|_| "max_waiting_bytes");
+        sessions.into_iter().chain(bytes)
+    }
+
+    /// The limits of those keys, if any is set.
+    pub(super) fn session_quota(&self) -> Option<Arc<TenantQuota>> {
+        self.session_quota_keys().next()?;
+        Some(Arc::new(TenantQuota::new(
+            self.max_sessions.finite().map_or(u64::MAX, u64::from),
+            self.max_waiting_bytes.finite().map_or(u64::MAX, |it| it.0),
+        )))
     }
 
     /// The quotas of each tenant.

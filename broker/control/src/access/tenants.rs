@@ -65,11 +65,12 @@ impl Tenants {
         client.find(self.attribute.as_deref()?)
     }
 
-    /// Acquires a connection permit from the client's tenant; `None` if it has no tenant.
+    /// Acquires a connection permit from the client's tenant; `None` if it has no tenant. At the connection limit the
+    /// permit has no slot, since only the shard knows whether the client replaces a connection.
     ///
     /// # Errors
     ///
-    /// The reason code for the client, if the tenant's connection limit or rate limit is reached.
+    /// The reason code for the client, if the tenant's connection rate limit is reached.
     pub(crate) fn admit(
         &self,
         client: &ClientAttributes,
@@ -92,12 +93,13 @@ impl Tenants {
             table.tenants.insert(name.into(), tenant);
         }
         // The lock is still held, so the tenant cannot be evicted in between.
-        let permit = table.tenants.get(name).map(|tenant| tenant.admit(now));
-        let permit = permit.transpose().map_err(|refused| match refused {
-            Refused::Rate => ReasonCode::ConnectionRateExceeded,
-            Refused::Connections | Refused::Stopping => ReasonCode::QuotaExceeded,
-        });
-        permit.map(|permit| permit.map(Arc::new))
+        let tenant = &table.tenants[name];
+        let permit = match tenant.admit(now) {
+            Ok(permit) => permit,
+            Err(Refused::Rate) => return Err(ReasonCode::ConnectionRateExceeded),
+            Err(Refused::Connections | Refused::Stopping) => tenant.admit_for_takeover(),
+        };
+        Ok(Some(Arc::new(permit)))
     }
 }
 
@@ -105,9 +107,11 @@ impl Table {
     /// Evicts idle tenants once the table has doubled since the last eviction.
     fn evict_idle(&mut self, now: Instant) {
         if self.tenants.len() >= EVICTION_THRESHOLD.max(2 * self.retained) {
-            self.tenants.retain(|_, tenant| !tenant.is_idle(now));
+            self.tenants
+                .retain(|_, tenant| Arc::strong_count(tenant) > 1 || !tenant.is_idle(now));
             if self.tenants.len() > RECENT_MAX {
-                self.tenants.retain(|_, tenant| tenant.connections() > 0);
+                self.tenants
+                    .retain(|_, tenant| Arc::strong_count(tenant) > 1);
             }
             self.retained = self.tenants.len();
         }
@@ -141,18 +145,18 @@ mod tests {
         for _ in 0..2 {
             permits.extend(tenants.admit(&of("acme")).expect("within the limit"));
         }
-        let full = Some(ReasonCode::QuotaExceeded);
-        assert_eq!(tenants.admit(&of("acme")).err(), full);
+        let third = tenants.admit(&of("acme")).expect("its shard decides");
+        assert!(third.is_some_and(|permit| !permit.has_slot()));
         assert!(
             tenants
                 .admit(&of("globex"))
-                .is_ok_and(|permit| permit.is_some())
+                .is_ok_and(|permit| permit.is_some_and(|it| it.has_slot()))
         );
         permits.pop();
         assert!(
             tenants
                 .admit(&of("acme"))
-                .is_ok_and(|permit| permit.is_some())
+                .is_ok_and(|permit| permit.is_some_and(|it| it.has_slot()))
         );
         let no_tenant = ClientAttributes::default();
         assert!(

@@ -115,7 +115,9 @@ fn corrupt_event(event: Event, context: &mut SimContext) -> Event {
             }
             Event::Answer(request, Answer::Receipts(receipts))
         }
-        event @ (Event::Answer(..) | Event::Durable { .. } | Event::State(_)) => event,
+        event @ (Event::Answer(..) | Event::Durable { .. } | Event::Space(_) | Event::State(_)) => {
+            event
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Limits that the clients of one tenant or zone share across all shards.
 
-use core::sync::atomic::{AtomicU32, Ordering};
+use core::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::Arc;
 
 use shard_session::Rate;
@@ -55,6 +55,8 @@ pub struct Tenant {
 #[derive(Debug)]
 pub struct TenantPermit {
     tenant: Arc<Tenant>,
+    /// False while the client waits for the slot of a connection that it replaces, and once it is replaced itself.
+    has_slot: AtomicBool,
     /// This client's subscription count.
     subscriptions: AtomicU32,
     /// A further permit whose limits also apply to the client.
@@ -104,15 +106,54 @@ impl Tenant {
         let admitted = self
             .limiter
             .admit(settings.connections_max, settings.connect_rate, now);
-        admitted.map(|()| TenantPermit {
+        admitted.map(|()| self.permit(true))
+    }
+
+    /// A permit without a slot, for a client at the connection limit. Its shard refuses it unless it replaces a connection.
+    #[must_use]
+    pub fn admit_for_takeover(self: &Arc<Self>) -> TenantPermit {
+        self.permit(false)
+    }
+
+    fn permit(self: &Arc<Self>, has_slot: bool) -> TenantPermit {
+        TenantPermit {
             tenant: Arc::clone(self),
+            has_slot: AtomicBool::new(has_slot),
             subscriptions: AtomicU32::new(0),
             chained: None,
-        })
+        }
     }
 }
 
 impl TenantPermit {
+    /// Whether it counts as one of its tenant's connections.
+    #[must_use]
+    pub fn has_slot(&self) -> bool {
+        self.has_slot.load(Ordering::Relaxed)
+    }
+
+    /// Acquires a free slot, or that of the connection which the client replaces, if that belongs to the same tenant.
+    pub(crate) fn take_slot(&self, replaced: Option<&Self>, now: Instant) -> Result<(), Refused> {
+        let Tenant {
+            settings, limiter, ..
+        } = &*self.tenant;
+        let mut chain = core::iter::successors(replaced, |it| it.chained.as_deref());
+        let replaced = chain.find(|it| Arc::ptr_eq(&it.tenant, &self.tenant) && it.has_slot());
+        let connections_max = replaced.map_or(settings.connections_max, |_| u32::MAX);
+        limiter.admit(connections_max, settings.connect_rate, now)?;
+        self.has_slot.store(true, Ordering::Relaxed);
+        if let Some(replaced) = replaced {
+            replaced.release_slot();
+        }
+        Ok(())
+    }
+
+    fn release_slot(&self) {
+        if self.has_slot.swap(false, Ordering::Relaxed) {
+            self.tenant.limiter.leave();
+        }
+    }
+
     /// Chains another permit, so that the limits of both apply.
     pub(crate) fn chained(mut self, other: Option<Arc<Self>>) -> Self {
         self.chained = other;
@@ -208,7 +249,7 @@ impl TenantPermit {
 impl Drop for TenantPermit {
     fn drop(&mut self) {
         self.set_own_subscriptions(0);
-        self.tenant.limiter.leave();
+        self.release_slot();
     }
 }
 

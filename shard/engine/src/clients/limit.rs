@@ -7,7 +7,7 @@ use crate::interface::{Cause, DenyReason};
 pub(crate) const ACTION_BUFFER: &str = "`resource_opts.max_buffer_bytes` of a rule's action";
 pub(crate) const ALIAS_BYTES: &str = "1 MiB of topic aliases per connection";
 pub(crate) const AWAITING_REL: &str = "`mqtt.max_awaiting_rel`";
-pub(crate) const DECLARED_QUEUE: &str = "the `limits` of a declared queue";
+pub(crate) const DECLARED_QUEUE: &str = "the `limits` of a declared queue, or the disk budget";
 pub(crate) const DELAY: &str = "a `$delayed` interval of 42,949,670 s";
 pub(crate) const DELAYED_MESSAGES: &str = "`delayed.max_delayed_messages`";
 pub(crate) const MEMORY: &str = "`node.max_memory`";
@@ -22,6 +22,9 @@ pub(crate) const SUBSCRIPTIONS: &str = "`mqtt.max_subscriptions`";
 pub(crate) const SUBSCRIPTIONS_TOTAL: &str =
     "`tenants.max_subscriptions` or `zones.NAME.limits.max_subscriptions`";
 pub(crate) const SUBSCRIPTIONS_WILDCARD: &str = "`mqtt.max_wildcard_subscriptions`";
+pub(crate) const TENANT_CONNECTIONS: &str = "`tenants.max_connections`";
+pub(crate) const TENANT_CONNECT_RATE: &str = "`tenants.max_conn_rate`";
+pub(crate) const TENANT_SESSIONS: &str = "`tenants.max_sessions`";
 pub(crate) const TOPIC: &str = "`mqtt.max_topic_levels` or `mqtt.max_topic_length`";
 
 /// The limit behind a cause that has only one.
@@ -81,7 +84,6 @@ pub(crate) const fn of_authentication(reason: ReasonCode) -> Option<&'static str
         ReasonCode::ConnectionRateExceeded => {
             "`tenants.max_conn_rate` or `authentication_settings.wrong_passwords`"
         }
-        ReasonCode::QuotaExceeded => "`tenants.max_connections`",
         ReasonCode::ServerBusy => "the queue of clients that wait for authentication",
         _ => return None,
     })

@@ -6,9 +6,11 @@
 use std::collections::BTreeSet;
 
 use wire_message::{ClientId, Seed};
+use wire_mqtt::ReasonCode;
 
-use super::{Clients, Session};
+use super::{Clients, Session, limit};
 use crate::access::Granted;
+use crate::admission::Refused;
 use crate::key::SessionKey;
 use crate::settings::Settings;
 
@@ -78,6 +80,37 @@ impl TenantSessions {
 }
 
 impl Clients {
+    /// Checks a client against its tenant's quotas of sessions and connections. A takeover needs neither.
+    ///
+    /// # Errors
+    ///
+    /// The CONNACK reason code, and the limit.
+    #[inline(never)]
+    pub(crate) fn admit_to_tenant(
+        &self,
+        client: &ClientId,
+        granted: &Granted,
+    ) -> Result<(), (ReasonCode, &'static str)> {
+        let existing = || self.sessions.get(self.find(client.as_str())?);
+        if !self.store.quota().admits_session(client) && existing().is_none() {
+            return Err((ReasonCode::QuotaExceeded, limit::TENANT_SESSIONS));
+        }
+        let permit = granted.full.as_ref().and_then(|it| it.tenant.as_ref());
+        let Some(permit) = permit.filter(|it| !it.has_slot()) else {
+            return Ok(());
+        };
+        let taken = permit.take_slot(existing().and_then(Session::permit), self.now);
+        taken.map_err(|refused| match refused {
+            Refused::Rate => (
+                ReasonCode::ConnectionRateExceeded,
+                limit::TENANT_CONNECT_RATE,
+            ),
+            Refused::Connections | Refused::Stopping => {
+                (ReasonCode::QuotaExceeded, limit::TENANT_CONNECTIONS)
+            }
+        })
+    }
+
     /// The sessions with this tenant-local client ID, across all tenants.
     pub(crate) fn find_in_tenants(&self, client: &str) -> impl Iterator<Item = &Session> {
         let candidates = self.of_tenants.candidates(client, self.seed);

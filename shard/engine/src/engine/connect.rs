@@ -94,9 +94,7 @@ impl Engine {
         if let Some(reason) = self.deny_reason(key, connect, &negotiated, (&client, &granted)) {
             return self.reject(key, connect, (&client, &granted), reason, now, out);
         }
-        if self.cluster.is_replicated()
-            && let Some(step) = self.acquire_client_id(key, &client, out)
-        {
+        if let Some(step) = self.acquire_place(key, connect, (&client, &granted), now, out) {
             return step;
         }
         let before = self.clients.store.journal().operations();
@@ -110,7 +108,7 @@ impl Engine {
                 Err(step) => return step,
             },
         };
-        // Acquire the tenant permit after the takeover, which frees that of the old connection.
+        // Acquire the zone's permit after the takeover, which frees that of the old connection.
         let granted = match self.clients.permit(key, granted) {
             Ok(granted) => granted,
             Err(code) => return self.reject(key, connect, (&client, &renamed), code, now, out),
@@ -123,6 +121,31 @@ impl Engine {
         };
         self.accept_connect(key, connect, &negotiated, accepted, now, out);
         Step::Done
+    }
+
+    /// Acquires the client ID in the cluster, and a place in the client's tenant. Returns `None` if the CONNECT may go on.
+    #[inline]
+    fn acquire_place(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        connecting @ (client, granted): (&ClientId, &Granted),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        if self.cluster.is_replicated()
+            && let Some(step) = self.acquire_client_id(key, client, out)
+        {
+            return Some(step);
+        }
+        // Without a grant, it has no tenant.
+        granted.full.as_ref()?;
+        let (reason, limit) = self.clients.admit_to_tenant(client, granted).err()?;
+        let why = (DenyReason::Limit, reason);
+        self.auth_handler()
+            .deny_connect(key, connect, connecting, why, out);
+        self.clients.set_limit(key, limit);
+        Some(self.refuse_client(key, (connect, client), reason, now, out))
     }
 
     /// Records the version and maximum packet size needed to encode a refusal. Returns the

@@ -200,7 +200,7 @@ impl Engine {
         let is_open =
             |to| to == self.info.shard || self.rings.has_room(to) && !self.rings.is_behind(to);
         let is_blocked =
-            self.cluster.is_replicated() || self.clients.store.journal().is_congested();
+            self.cluster.is_replicated() || self.clients.store.journal().holds_publishers();
         if is_blocked && first.qos != Qos::AtMostOnce || !members.all(|it| is_open(it.shard)) {
             return None;
         }

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 
 use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
 use store_model::{
-    Batch, Number, Numbers, Operation, Sequence, StoreState, StreamWrite, WallClock,
+    Batch, DiskPressure, Number, Numbers, Operation, Sequence, StoreState, StreamWrite, WallClock,
 };
-use wire_message::ShardId;
+use wire_message::{Instant, ShardId};
 
 use crate::interface::{Output, Outputs};
 use crate::limits::{JOURNAL_BYTES_MAX, TRANSACTION_OPERATIONS_MAX};
@@ -32,6 +32,9 @@ pub(crate) struct Journal {
     clock: WallClock,
     is_on: bool,
     state: StoreState,
+    pressure: DiskPressure,
+    /// When the pressure last changed.
+    pressure_since: Instant,
     /// Unsubmitted batches. The last one accepts operations while `is_open`.
     batches: VecDeque<Batch>,
     is_open: bool,
@@ -64,6 +67,8 @@ impl Journal {
             clock,
             is_on: first.is_some(),
             state: StoreState::Healthy,
+            pressure: DiskPressure::Normal,
+            pressure_since: Instant::ZERO,
             batches: VecDeque::new(),
             is_open: false,
             atomic_depth: 0,
@@ -232,6 +237,33 @@ impl Journal {
             && (self.state != StoreState::Healthy
                 || self.last - self.durable >= SUBMITTED_MAX
                 || self.size >= JOURNAL_BYTES_MAX)
+    }
+
+    /// Whether new messages that must be stored have to wait. Consumers and deletions wait only for congestion.
+    pub(crate) fn holds_publishers(&self) -> bool {
+        self.is_congested() || self.is_exhausted()
+    }
+
+    /// Whether a message that must be stored has to wait. One that the broker has accepted before may exceed the disk budget.
+    pub(crate) fn holds(&self, is_new: bool) -> bool {
+        self.is_congested() || self.is_exhausted() && is_new
+    }
+
+    /// Whether the disk budget is used up.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.pressure == DiskPressure::Exhausted
+    }
+
+    pub(crate) fn exhausted_since(&self) -> Option<Instant> {
+        self.is_exhausted().then_some(self.pressure_since)
+    }
+
+    pub(crate) const fn pressure(&self) -> DiskPressure {
+        self.pressure
+    }
+
+    pub(crate) const fn set_pressure(&mut self, pressure: DiskPressure, now: Instant) {
+        (self.pressure, self.pressure_since) = (pressure, now);
     }
 
     /// Whether all operations are durable.

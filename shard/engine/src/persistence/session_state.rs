@@ -8,7 +8,7 @@ use wire_message::Qos;
 use wire_mqtt::PacketId;
 
 use super::loading::Loading;
-use super::quota::Quota;
+use super::quota::Account;
 use super::waiters::Watermarks;
 
 /// Tracks a stored session's disk-only queue entries, and the QoS 2 exchanges with dedup records on
@@ -103,14 +103,14 @@ impl StoredState {
     }
 
     /// Sets the disk usage and updates the quota.
-    pub(crate) const fn set_waiting(&mut self, bytes: u64, quota: &mut Quota) {
-        quota.change(self.waiting_bytes, bytes);
+    pub(crate) fn set_waiting(&mut self, bytes: u64, account: Account<'_>) {
+        account.change(self.waiting_bytes, bytes);
         self.waiting_bytes = bytes;
     }
 
     /// Subtracts `count` disk-only entries, and estimates the remaining usage from the average
     /// size.
-    pub(crate) fn remove_entries(&mut self, count: u64, quota: &mut Quota) {
+    pub(crate) fn remove_entries(&mut self, count: u64, account: Account<'_>) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let left = self.entries.saturating_sub(count);
         let bytes = match left {
@@ -118,23 +118,23 @@ impl StoredState {
             _ => self.waiting_bytes / self.entries() * u64::from(left),
         };
         self.entries = left;
-        self.set_waiting(bytes, quota);
+        self.set_waiting(bytes, account);
     }
 
     /// Records that all `count` in-flight entries are back in memory, and estimates the remaining
     /// usage.
-    pub(crate) fn loaded_inflight(&mut self, count: u64, quota: &mut Quota) {
+    pub(crate) fn loaded_inflight(&mut self, count: u64, account: Account<'_>) {
         self.inflight = 0;
         if count > 0 {
             let bytes = self.waiting_bytes / (self.entries() + count) * self.entries();
-            self.set_waiting(bytes, quota);
+            self.set_waiting(bytes, account);
         }
     }
 
     /// Subtracts a redispatched in-flight entry.
-    pub(crate) fn remove_inflight(&mut self, bytes: u64, quota: &mut Quota) {
+    pub(crate) fn remove_inflight(&mut self, bytes: u64, account: Account<'_>) {
         self.inflight = self.inflight.saturating_sub(1);
-        self.set_waiting(self.waiting_bytes.saturating_sub(bytes), quota);
+        self.set_waiting(self.waiting_bytes.saturating_sub(bytes), account);
     }
 
     /// Records a new disk-only entry.

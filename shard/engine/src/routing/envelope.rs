@@ -31,6 +31,8 @@ pub(crate) struct Envelope<'a> {
     pub(crate) outbox_record: Option<Number>,
     /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
+    /// Whether the broker has yet to accept the message, so that the disk budget applies.
+    pub(crate) is_new: bool,
     /// The PUBLISH as received, if other shards are to get that in a batch instead of a shared message.
     pub(crate) packet: Option<(&'a [u8], Version)>,
     /// When the message came to this node.
@@ -99,6 +101,7 @@ impl<'a> Envelope<'a> {
             tag: None,
             outbox_record: None,
             is_urgent: false,
+            is_new: false,
             packet: None,
             arrived_at: message.received_at,
         }

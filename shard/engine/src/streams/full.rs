@@ -1,4 +1,4 @@
-//! The queues that refuse publishers because they are full.
+//! The queues that refuse publishers because they are full, and the large streams and queues that do so because the disk is.
 //!
 //! On each node, the queue's home shard blocks its filter for all shards. If the leader is on another node, that shard
 //! asks it for its depth at every tick.
@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use store_model::DiskPressure;
 use wire_message::TopicFilter;
 
 use super::Catalog;
 use crate::interface::{Block, BlockNotice};
-use crate::settings::StreamDefinition;
+use crate::limits::PRESSURED_STREAM_BYTES_MAX;
+use crate::settings::{StreamDefinition, dead_letter_owner};
 
 /// The filters that this shard has blocked, by queue.
 #[derive(Debug, Default)]
@@ -21,8 +23,8 @@ impl FullQueues {
     pub(crate) const REQUESTER: u64 = 0;
 
     /// Whether a stream or queue can refuse publishers.
-    pub(crate) fn is_watched(definition: &StreamDefinition) -> bool {
-        definition.refuses_publishers()
+    pub(crate) fn is_watched(definition: &StreamDefinition, pressure: DiskPressure) -> bool {
+        definition.refuses_publishers() || yields_space(definition, pressure)
     }
 
     /// Takes the depth in messages and bytes, and returns the change to announce.
@@ -30,8 +32,9 @@ impl FullQueues {
         &mut self,
         definition: &StreamDefinition,
         depth: (u64, u64),
+        pressure: DiskPressure,
     ) -> Option<BlockNotice> {
-        if !is_full(definition, depth) {
+        if !is_full(definition, depth, pressure) {
             return self.0.remove(&definition.name).map(|it| notice(it, false));
         }
         if self.0.contains_key(&definition.name) {
@@ -42,19 +45,30 @@ impl FullQueues {
         Some(notice(definition.filter.clone(), true))
     }
 
-    /// Ends the blocks of the queues that were deleted or changed.
-    pub(crate) fn retain(&mut self, catalog: &Catalog) -> Vec<BlockNotice> {
+    /// Ends the blocks of the queues that were deleted or changed, or are no longer watched.
+    pub(crate) fn retain(&mut self, catalog: &Catalog, pressure: DiskPressure) -> Vec<BlockNotice> {
         let ended = self.0.extract_if(.., |name, filter| {
             !catalog
                 .find(name)
-                .is_some_and(|it| Self::is_watched(it) && it.filter == *filter)
+                .is_some_and(|it| Self::is_watched(it, pressure) && it.filter == *filter)
         });
         ended.map(|(_, filter)| notice(filter, false)).collect()
     }
 }
 
-fn is_full(definition: &StreamDefinition, (messages, bytes): (u64, u64)) -> bool {
+/// Whether a stream or queue of this depth takes no new messages.
+pub(super) fn is_full(
+    definition: &StreamDefinition,
+    (messages, bytes): (u64, u64),
+    pressure: DiskPressure,
+) -> bool {
     definition.refuses_publishers() && definition.is_at_limit(messages, bytes)
+        || bytes >= PRESSURED_STREAM_BYTES_MAX && yields_space(definition, pressure)
+}
+
+/// Whether it must leave the rest of the disk budget to others. Dead letters have no publishers.
+fn yields_space(definition: &StreamDefinition, pressure: DiskPressure) -> bool {
+    pressure >= DiskPressure::High && dead_letter_owner(&definition.name).is_none()
 }
 
 fn notice(filter: TopicFilter, is_on: bool) -> BlockNotice {

@@ -8,6 +8,7 @@ use store_model::{Number, StreamChunk, StreamRecord, StreamScan, StreamStart, Un
 use wire_message::{Expiry, Instant, Message, MessageRef, Qos, Seed, TopicFilter};
 
 use super::catalog::resolve_start;
+use super::full::is_full;
 use super::indexer::Indexer;
 use super::lifecycle::{Lifecycle, Resume};
 use super::limits::{APPENDS_MAX, TRIM_STEP_MIN};
@@ -112,7 +113,9 @@ impl Leader {
         let head = &mut self.log.head;
         // Publishers of QoS 0 are never parked for the store.
         if message.qos == Qos::AtMostOnce
-            && (store.journal().is_full() || store.journal().has_failed())
+            && (store.journal().is_full()
+                || store.journal().has_failed()
+                || store.journal().is_exhausted())
         {
             head.dropped += 1;
             return;
@@ -121,7 +124,7 @@ impl Leader {
         // Nor are they refused.
         if message.qos == Qos::AtMostOnce
             && definition.is_some_and(|it| {
-                it.refuses_publishers() && it.is_at_limit(head.messages, head.bytes)
+                is_full(it, (head.messages, head.bytes), store.journal().pressure())
             })
         {
             head.dropped += 1;

@@ -3,7 +3,7 @@
 use shard_engine::limits::ACK_QUEUE_PACKETS_MAX;
 use shard_engine::{Durability, Input, ListenerId, Settings};
 use store_memory::Disk;
-use store_model::{Event, StoreState};
+use store_model::{DiskPressure, DiskSpace, Event, StoreState};
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
@@ -441,5 +441,45 @@ fn a_memory_session_is_persisted_when_resumed_on_a_durable_listener() {
         assert!(present);
         let received = broker.payloads(subscriber);
         assert_eq!(received, ["waits", "new", "shared"], "{shards}");
+    }
+}
+
+impl Broker {
+    /// Reports the use of the disk budget to all shards.
+    pub(crate) fn set_disk_pressure(&mut self, pressure: DiskPressure) {
+        let space = DiskSpace {
+            pressure,
+            room_bytes: 0,
+        };
+        for shard in 0..self.engines.len() {
+            self.input(shard, Input::Store(Event::Space(space)));
+        }
+        self.settle();
+    }
+}
+
+#[test]
+fn an_exhausted_budget_refuses_new_messages_and_serves_consumers() {
+    for shards in [1, 3] {
+        let mut broker = Broker::stored(short_store_wait(), shards, Disk::new());
+        broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
+        let publisher = broker.client(Version::V5, "p");
+        broker.publish(publisher, "t", "kept", Qos::AtLeastOnce);
+        broker.take(publisher);
+        broker.set_disk_pressure(DiskPressure::Exhausted);
+        // Only the first one waits.
+        for wait_s in [6, 1] {
+            broker.publish(publisher, "t", "refused", Qos::AtLeastOnce);
+            broker.advance(std::time::Duration::from_secs(wait_s));
+            assert!(broker.take(publisher)[0].contains("QuotaExceeded"));
+        }
+        let (subscriber, _) = resume(&mut broker, "s");
+        assert_eq!(broker.payloads(subscriber), ["kept"]);
+        broker.set_disk_pressure(DiskPressure::High);
+        broker.set_disk_pressure(DiskPressure::Exhausted);
+        broker.publish(publisher, "t", "waited", Qos::AtLeastOnce);
+        assert!(broker.is_paused(publisher));
+        broker.set_disk_pressure(DiskPressure::High);
+        assert_eq!(broker.payloads(subscriber), ["waited"]);
     }
 }

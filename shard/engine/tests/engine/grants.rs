@@ -261,7 +261,7 @@ fn a_placeholder_value_cannot_escape_its_namespace() {
     }
 }
 
-fn attributes(pairs: &[(&str, &str)]) -> ClientAttributes {
+pub(crate) fn attributes(pairs: &[(&str, &str)]) -> ClientAttributes {
     let mut attributes = ClientAttributes::default();
     for (name, text) in pairs {
         assert!(attributes.set(name, text));

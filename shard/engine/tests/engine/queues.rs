@@ -9,6 +9,7 @@ use shard_engine::{
     QueueDefinition, Settings, StreamDefinition, StreamQuery, StreamReply, StreamStats,
 };
 use store_memory::Disk;
+use store_model::DiskPressure;
 use wire_message::Qos;
 use wire_mqtt::{Ack, FilterRequest, Packet, PacketId, ReasonCode, Version};
 
@@ -376,6 +377,28 @@ fn a_full_queue_refuses_publishers_until_it_has_room_or_is_deleted() {
     assert_eq!(queue.refusals(), [false; 2]);
     assert_eq!(queue.refusals(), [false, true]);
     queue.undeclare();
+    assert_eq!(queue.refusals(), [false; 2]);
+}
+
+#[test]
+fn under_disk_pressure_a_large_queue_refuses_publishers_and_can_be_consumed() {
+    let mut queue = Fixture::new(|_| {});
+    queue.broker.set_disk_pressure(DiskPressure::High);
+    queue.fill_large("t/a", 0..300);
+    queue
+        .broker
+        .publish(queue.publisher, "t/a", "5", Qos::AtMostOnce);
+    assert_eq!(
+        (queue.refusals(), queue.stats("q").messages),
+        ([true; 2], 256)
+    );
+    queue.broker.set_disk_pressure(DiskPressure::Normal);
+    queue.broker.advance(2 * SECOND);
+    assert_eq!(queue.refusals(), [false; 2]);
+    queue.broker.set_disk_pressure(DiskPressure::Exhausted);
+    let worker = queue.worker("w", "$queue/q");
+    assert_eq!(queue.work(worker).len(), 258);
+    queue.broker.set_disk_pressure(DiskPressure::High);
     assert_eq!(queue.refusals(), [false; 2]);
 }
 

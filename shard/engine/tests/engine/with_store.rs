@@ -48,6 +48,7 @@ mod stored_queue;
 mod stored_quota;
 mod streams;
 mod subscribing;
+mod tenant_quotas;
 mod unread_responses;
 mod wills;
 mod window;

@@ -164,7 +164,7 @@ impl ReplicatedStore {
 
     fn create_replica(&mut self, id: PartitionId, state: LogState) {
         let stored = state.applied - state.trimmed;
-        let retention = Retention::new(self.log_bytes_max, stored, state.entry_bytes);
+        let retention = Retention::new(self.log_limit.of_partition(), stored, state.entry_bytes);
         let applied = LogIndex(state.applied);
         let tail = Tail::new(id, applied, state.unapplied, retention);
         let start = |(epoch, index)| LogId {

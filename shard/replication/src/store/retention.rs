@@ -3,12 +3,37 @@
 use std::collections::VecDeque;
 
 use crate::limits::{SEGMENT_ENTRIES_MAX, TRIM_ENTRIES_MAX};
+use crate::settings::ReplicationSettings;
 
 /// The key, checksum and epoch of a stored entry.
 const ENTRY_OVERHEAD_BYTES: u64 = 23;
 
 /// A segment is full at this fraction of the limit.
 const SEGMENTS: u64 = 16;
+
+/// How much applied log a node keeps: the configured size, but at most a quarter of the unused disk budget.
+///
+/// All in-sync replicas have the applied entries. Any other follower gets a snapshot if it lacks trimmed ones.
+#[derive(Debug)]
+pub(super) struct LogLimit {
+    configured_bytes: u64,
+    room_bytes: u64,
+    partitions: u16,
+}
+
+impl LogLimit {
+    pub(super) const fn new(settings: &ReplicationSettings) -> Self {
+        Self {
+            configured_bytes: settings.log_bytes_max,
+            room_bytes: u64::MAX,
+            partitions: settings.partitions,
+        }
+    }
+
+    pub(super) fn of_partition(&self) -> u64 {
+        self.configured_bytes.min(self.room_bytes / 4) / u64::from(self.partitions)
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Retention {
@@ -23,6 +48,14 @@ impl super::ReplicatedStore {
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.slots.values().map(|it| it.tail.applied_bytes()).sum()
+    }
+
+    /// Adapts the logs to the unused disk budget. The next timeout trims them.
+    pub(super) fn limit_logs(&mut self, room_bytes: u64) {
+        self.log_limit.room_bytes = room_bytes;
+        for slot in self.slots.values_mut() {
+            slot.tail.limit_applied(self.log_limit.of_partition());
+        }
     }
 }
 
@@ -56,6 +89,10 @@ impl Retention {
             }
             _ => self.segments.push_back((1, added)),
         }
+    }
+
+    pub(super) const fn set_limit(&mut self, bytes_max: u64) {
+        self.bytes_max = bytes_max;
     }
 
     pub(super) fn clear(&mut self) {

@@ -109,6 +109,10 @@ impl Tail {
         self.retention.is_exceeded() && !self.is_reading
     }
 
+    pub(super) const fn limit_applied(&mut self, bytes_max: u64) {
+        self.retention.set_limit(bytes_max);
+    }
+
     pub(super) const fn applied_bytes(&self) -> u64 {
         self.retention.bytes()
     }

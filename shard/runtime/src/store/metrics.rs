@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use shard_engine::Histogram;
-use store_model::{Family, StoreState};
+use store_model::{DiskPressure, Family, StoreState};
 use store_rocks::{Space, Stats};
 
 /// The store's state and its counters since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreMetrics {
-    /// The store's health.
+    /// The store's health. An exhausted disk budget counts as full.
     pub state: StoreState,
+    /// The size that the tables may reach; 0 if it is not measured.
+    pub budget_bytes: u64,
     /// Group commits written.
     pub groups: u64,
     /// Shard batches in those commits.
@@ -86,8 +88,15 @@ const BOUNDS_US: [u64; 15] = [
 
 /// Converts the store's statistics to the public type.
 pub(super) fn metrics(stats: &Stats, space: Option<&Space>) -> StoreMetrics {
+    let is_exhausted =
+        stats.state == StoreState::Healthy && stats.space.pressure == DiskPressure::Exhausted;
     StoreMetrics {
-        state: stats.state,
+        state: if is_exhausted {
+            StoreState::Full
+        } else {
+            stats.state
+        },
+        budget_bytes: stats.budget_bytes,
         groups: stats.groups,
         batches: stats.batches,
         group_bytes: stats.group_bytes,

@@ -62,6 +62,7 @@ pub(crate) fn open(
         sync_interval: settings.sync_interval,
         readers: settings.readers,
         preallocates_wal: !settings.is_volatile,
+        budget_bytes: (!settings.is_volatile).then_some(settings.bytes_max),
         prepare: request_short_slices,
         ..Settings::default()
     };
@@ -150,6 +151,7 @@ mod tests {
             is_volatile: false,
             folder: PathBuf::from("/data/store"),
             sync_interval: Duration::ZERO,
+            bytes_max: u64::MAX,
             reserve_bytes: 0,
             memory_bytes: 0,
             readers: NonZeroUsize::MIN,

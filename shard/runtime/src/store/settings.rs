@@ -13,7 +13,9 @@ pub struct StoreSettings {
     pub is_volatile: bool,
     /// Maximum delay before an unawaited write is synced.
     pub sync_interval: Duration,
-    /// Minimum free disk space. Writes pause below it.
+    /// The limit on the size of the tables. At the limit, new messages are refused.
+    pub bytes_max: u64,
+    /// Minimum free disk space. Below it new messages are refused, and below half of it writes pause.
     pub reserve_bytes: u64,
     /// The database's memory budget.
     pub memory_bytes: usize,

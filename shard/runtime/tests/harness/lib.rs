@@ -63,6 +63,7 @@ pub(crate) fn stored(count: usize, folder: &Path) -> ShardsSettings {
             is_volatile: false,
             folder: folder.to_owned(),
             sync_interval: Duration::from_millis(20),
+            bytes_max: u64::MAX,
             reserve_bytes: 0,
             memory_bytes: 16 << 20,
             readers: NonZeroUsize::MIN,

@@ -100,7 +100,7 @@ impl Incarnation {
                         *known = through;
                     }
                     Event::State(state) => self.failed |= state == StoreState::Failed,
-                    Event::Answer(..) => unreachable!("nobody asked"),
+                    Event::Answer(..) | Event::Space(_) => unreachable!("nobody asked"),
                 }
             }
         }

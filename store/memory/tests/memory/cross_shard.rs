@@ -254,7 +254,7 @@ fn the_publishers_shard_finds_the_receipts_of_all_parts() {
     while store.step() {}
     let answer = std::iter::from_fn(|| store.poll(ShardId(0))).find_map(|event| match event {
         Event::Answer(RequestId(7), Answer::Receipts(receipts)) => Some(receipts),
-        Event::Answer(..) | Event::Durable { .. } | Event::State(_) => None,
+        Event::Answer(..) | Event::Durable { .. } | Event::Space(_) | Event::State(_) => None,
     });
     let receipts = answer.expect("an answer comes");
     for packet_id in publisher.acknowledged {

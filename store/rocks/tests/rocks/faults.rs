@@ -84,7 +84,7 @@ fn wait_state(port: &mut Port, wanted: StoreState) {
     wait(port, |event| match event {
         Event::State(state) => (state == wanted).then_some(()),
         Event::Durable { through } => unreachable!("{through:?} is not durable"),
-        Event::Answer(..) => None,
+        Event::Answer(..) | Event::Space(_) => None,
     });
 }
 
@@ -93,6 +93,7 @@ const SOON: Settings = Settings {
     readers: std::num::NonZeroUsize::MIN,
     recent_bodies_max: 0,
     preallocates_wal: false,
+    budget_bytes: None,
     prepare: || {},
 };
 

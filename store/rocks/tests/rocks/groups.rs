@@ -104,7 +104,7 @@ fn reads_are_bounded_and_all_are_answered() {
             assert_eq!(through, Sequence(1));
             None
         }
-        Event::State(_) => None,
+        Event::Space(_) | Event::State(_) => None,
     });
     port.ask(RequestId(most), queue(7))
         .expect("all were answered");
@@ -116,6 +116,7 @@ const LATE: Settings = Settings {
     readers: NonZeroUsize::MIN,
     recent_bodies_max: 0,
     preallocates_wal: false,
+    budget_bytes: None,
     prepare: || {},
 };
 
@@ -125,7 +126,7 @@ fn wait_written(port: &mut Port) {
     wait(port, |event| match event {
         Event::Answer(..) => Some(()),
         Event::Durable { through } => unreachable!("{through:?} is not synced"),
-        Event::State(_) => None,
+        Event::Space(_) | Event::State(_) => None,
     });
 }
 

@@ -124,7 +124,7 @@ pub(crate) fn wait<T>(port: &mut Port, mut seen: impl FnMut(Event) -> Option<T>)
 pub(crate) fn wait_durable(port: &mut Port, sequence: u64) {
     wait(port, |event| match event {
         Event::Durable { through } => (through >= Sequence(sequence)).then_some(()),
-        Event::Answer(..) | Event::State(_) => None,
+        Event::Answer(..) | Event::Space(_) | Event::State(_) => None,
     });
 }
 
@@ -158,7 +158,7 @@ pub(crate) fn ask(port: &mut Port, read: Read) -> Answer {
     asked.expect("the ring has room");
     wait(port, |event| match event {
         Event::Answer(RequestId(1), answer) => Some(answer),
-        Event::Answer(..) | Event::Durable { .. } | Event::State(_) => None,
+        Event::Answer(..) | Event::Durable { .. } | Event::Space(_) | Event::State(_) => None,
     })
 }
 

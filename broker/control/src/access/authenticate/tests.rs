@@ -195,11 +195,11 @@ fn authenticated_and_anonymous_clients_get_attributes() {
     };
     let mut grants = Vec::new();
     for (credentials, expected) in [
-        (known.clone(), Ok(vec!["acme", "alice"])),
-        (anonymous.clone(), Ok(vec!["acme"])),
-        (anonymous, Err(ReasonCode::QuotaExceeded)),
-        (known, Err(ReasonCode::QuotaExceeded)),
-        (reauthenticating, Ok(vec![])),
+        (known.clone(), Ok((vec!["acme", "alice"], Some(true)))),
+        (anonymous.clone(), Ok((vec!["acme"], Some(true)))),
+        (anonymous, Ok((vec!["acme"], Some(false)))),
+        (known, Ok((vec!["acme", "alice"], Some(false)))),
+        (reauthenticating, Ok((vec![], None))),
     ] {
         let result = auth.authenticate(ShardId(0), ConnectionKey::from_bits(1), credentials);
         let result = result.unwrap_or_else(|| receiver.blocking_recv().expect("a reply arrives").1);
@@ -208,7 +208,8 @@ fn authenticated_and_anonymous_clients_get_attributes() {
         };
         let texts = verdict.as_ref().map(|grant| {
             let texts = grant.attributes.iter().map(|(_, text)| text);
-            texts.collect::<Vec<_>>()
+            let has_slot = grant.tenant.as_ref().map(|it| it.has_slot());
+            (texts.collect::<Vec<_>>(), has_slot)
         });
         assert_eq!(texts.map_err(|reason| *reason), expected);
         grants.push(verdict);

@@ -132,10 +132,10 @@ fn listener_reason(reason: ReasonCode) -> &'static str {
 const fn limit_reason(action: &DeniedAction, reason: ReasonCode) -> &'static str {
     match (action, reason) {
         (DeniedAction::Connect, ReasonCode::ConnectionRateExceeded) => {
-            "its zone's connection rate limit is exceeded (`zones.NAME.limits.max_conn_rate`)"
+            "the connection rate limit of its tenant or zone is exceeded (`tenants.max_conn_rate`, `zones.NAME.limits.max_conn_rate`)"
         }
         (DeniedAction::Connect, _) => {
-            "its zone's connection limit is reached (`zones.NAME.limits.max_connections`)"
+            "a limit of its tenant or zone is reached (`tenants.max_connections`, `tenants.max_sessions`, `zones.NAME.limits.max_connections`)"
         }
         _ => {
             "the subscription limit of the client, its tenant or its zone is reached (`max_subscriptions`, `max_wildcard_subscriptions`)"
@@ -223,8 +223,6 @@ pub(crate) fn authentication_event(
         "too many failed logins (`authentication_settings.wrong_passwords`)".to_owned()
     } else if reason == ReasonCode::ConnectionRateExceeded {
         "its tenant's connection rate limit is exceeded (`tenants.max_conn_rate`)".to_owned()
-    } else if reason == ReasonCode::QuotaExceeded {
-        "its tenant's connection limit is reached (`tenants.max_connections`)".to_owned()
     } else if reason == ReasonCode::ImplementationSpecificError {
         "it was assigned another client ID (`clientid_override`), which is not supported over QUIC"
             .to_owned()

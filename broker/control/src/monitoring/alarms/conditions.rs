@@ -184,8 +184,7 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
         return Vec::new();
     };
     let is = |state| State::of(store.state == state);
-    let full =
-        "free disk space is below `store.reserve_bytes`: writes are paused, and publishers wait";
+    let full = "the store has reached `store.max_bytes` or `store.reserve_bytes`: consume, purge or delete messages, or add disk space";
     let failed = "the disk has failed: messages that must be stored are not acknowledged. Check the log, then restart the broker";
     let took = store_latency(observation.before, observation.now);
     let is_stuck = observation
@@ -216,16 +215,20 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
     ];
     if let Some(space) = &store.space {
         let threshold = space.reserve_bytes.saturating_mul(2).max(FREE_BYTES_MIN);
-        let state = if space.free_bytes < threshold {
+        let exceeds = |percent| {
+            store.budget_bytes > 0 && space.tables_bytes > store.budget_bytes / 100 * percent
+        };
+        let state = if space.free_bytes < threshold || exceeds(85) {
             State::Bad
-        } else if space.free_bytes > threshold + threshold / 4 {
+        } else if space.free_bytes > threshold + threshold / 4 && !exceeds(80) {
             State::Good
         } else {
             State::Neutral
         };
         let megabytes = space.free_bytes >> 20;
+        let (used, budget) = (space.tables_bytes >> 20, store.budget_bytes >> 20);
         let message = format!(
-            "the disk has {megabytes} MB free; below `store.reserve_bytes`, writes are paused"
+            "the disk has {megabytes} MB free, and the store uses {used} MB of {budget} MB; at that limit, publishes are refused"
         );
         let condition = Condition::new("store_nearly_full", state, message);
         conditions.push(condition.with("free_bytes", space.free_bytes));

@@ -53,7 +53,7 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
   too_many_open_files: [t("Too many open files"), t("Usage is {usage}%; the threshold is {limit}%.", args)],
   store_damaged: [t("Store damaged"), t("Damaged data was found. Incidents: {incidents}.", args)],
   store_nearly_full: [t("Store nearly full"), t("Free disk space: {free}.", { free: bytes(Number(args.free_bytes)) })],
-  store_full: [t("Store full"), t("Writes are paused until disk space is freed.")],
+  store_full: [t("Store full"), t("Consume, purge or delete messages, or add disk space.")],
   store_failed: [t("Store failed"), t("The store cannot write. Check the disk and the log.")],
   store_slow: [t("Store slow"), t("A commit takes up to {latency_ms} ms.", args)],
   shard_silent: [t("Shard not responding"), t("Its clients may not be served.")],

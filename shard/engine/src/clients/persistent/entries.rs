@@ -73,11 +73,16 @@ impl Clients {
         // The message is stored once, so split its size among the sessions.
         let waiting = core::mem::take(&mut self.writing.waiting);
         for key in &waiting {
-            let session = self.sessions.get_mut(*key);
-            if let Some(disk) = session.and_then(|session| session.disk.as_mut()) {
+            if let Some(session) = self.sessions.get_mut(*key)
+                && let Some(disk) = session.disk.as_mut()
+            {
+                let tenant = self.store.quota().tenant_of(&session.client);
                 let part = part_bytes(envelope.owned(), waiting.len());
-                disk.set_waiting(disk.waiting_bytes() + part, self.store.quota_mut());
+                disk.set_waiting(disk.waiting_bytes() + part, self.store.account(tenant));
             }
+        }
+        if !waiting.is_empty() && self.store.quota().has_debt() {
+            self.evict_from_largest_tenant();
         }
     }
 
@@ -284,7 +289,11 @@ impl Clients {
         if taken == Acknowledged::Unknown {
             offer.record?;
             if let Some(disk) = session.disk.as_mut() {
-                disk.remove_inflight(ENTRY_BYTES + part_bytes(message, 1), self.store.quota_mut());
+                let tenant = self.store.quota().tenant_of(&session.client);
+                disk.remove_inflight(
+                    ENTRY_BYTES + part_bytes(message, 1),
+                    self.store.account(tenant),
+                );
             }
         }
         let number = session.number;

@@ -113,9 +113,11 @@ impl Clients {
 
     /// Removes loaded in-flight entries from the on-disk counts.
     pub(crate) fn uncount_loaded_inflight(&mut self, key: SessionKey, count: u64) {
-        let quota = self.store.quota_mut();
-        if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {
-            disk.loaded_inflight(count, quota);
+        if let Some(session) = self.sessions.get_mut(key)
+            && let Some(disk) = session.disk.as_mut()
+        {
+            let tenant = self.store.quota().tenant_of(&session.client);
+            disk.loaded_inflight(count, self.store.account(tenant));
         }
     }
 }

@@ -12,7 +12,9 @@ use crate::clients::Clients;
 use crate::clients::session::Session;
 use crate::interface::{Cause, SampledDrop};
 use crate::key::SessionKey;
-use crate::persistence::{Qos0, ReadKind};
+use crate::limits::EVICTION_STEPS_MAX;
+use crate::metrics::Discard;
+use crate::persistence::{Qos0, Quota, ReadKind};
 
 /// Whether a queue takes a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +62,12 @@ impl Session {
         self.connection.is_some() || disk.is_some_and(|disk| disk.is_loaded || disk.is_reading_page)
     }
 
+    /// Whether it has entries on disk, and its tenant must make room for smaller ones.
+    fn must_yield(&self, quota: &Quota) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.entries() > 0)
+            && quota.must_evict(quota.tenant_of(&self.client))
+    }
+
     /// Whether the shard's disk quota applies. A connected client is exempt up to its in-memory queue limit.
     pub(crate) fn is_subject_to_quota(&self, limits: &QueueLimits) -> bool {
         let on_disk = self.disk.as_ref().map_or(0, |disk| disk.bytes);
@@ -91,14 +99,22 @@ impl Clients {
         }
         let overflow = limits.overflow;
         let overshoots = is_acknowledged && overflow == Overflow::RefusePublisher;
-        let is_full = session.is_subject_to_quota(limits)
-            && !self.store.quota_mut().admits(waiting_bytes)
-            && !(overshoots && self.store.quota().excess() < OVERSHOOT_BYTES_MAX);
-        // QoS 0 publishers are never parked for a lagging store, so drop instead.
-        if is_full || !is_acknowledged && self.store.journal().is_congested() {
+        let tenant = self.store.quota().tenant_of(&session.client);
+        // QoS 0 publishers are never parked for the store, so drop instead.
+        let refusal = if !is_acknowledged && self.store.journal().holds_publishers() {
+            Some(Discard::DiskBudget)
+        } else if session.is_subject_to_quota(limits) {
+            self.store.quota_mut().admit(tenant, waiting_bytes).err()
+        } else {
+            None
+        };
+        if let Some(reason) = refusal
+            && !(overshoots && self.store.quota().excess(tenant) < OVERSHOOT_BYTES_MAX)
+        {
             self.counters.delivery_dropped += 1;
             self.counters.delivery_dropped_waiting_full += 1;
-            self.counters.delivery_dropped_acknowledged += u64::from(is_acknowledged);
+            self.counters
+                .discard(reason, is_acknowledged.into(), session.client.as_str());
             self.note(key, Cause::WaitingFull, Some(message.topic().as_str()));
             self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Full);
             return Room::Dropped;
@@ -165,17 +181,37 @@ impl Clients {
         is_accepted
     }
 
-    /// Evicts an offline session's oldest entries until its queue fits, and reads more candidates
-    /// as needed.
+    /// Looks for an offline queue of the largest tenant, and trims it.
+    #[cold]
+    pub(super) fn evict_from_largest_tenant(&mut self) {
+        for _ in 0..EVICTION_STEPS_MAX {
+            let quota = self.store.quota_mut();
+            let next = self.sessions.key_from(quota.eviction_cursor);
+            if let Some(key) = next
+                && let Some(session) = self.sessions.get(key)
+                && session.must_yield(quota)
+                && !session.is_front_loaded()
+                && self.settings.zone(session.zone).queue.overflow.evicts()
+            {
+                return self.trim(key);
+            }
+            quota.eviction_cursor = next.map_or(0, |key| key.index() + 1);
+        }
+    }
+
+    /// Evicts an offline session's oldest entries until its queue fits and its tenant has made room for
+    /// smaller ones. Reads more candidates as needed.
     pub(super) fn trim(&mut self, key: SessionKey) {
         while let Some(session) = self.sessions.get_mut(key) {
             let limits = &self.settings.zone(session.zone).queue;
+            let fits = session.fits((0, 0), limits);
             if !limits.overflow.evicts()
                 || session.is_front_loaded()
-                || session.fits((0, 0), limits)
+                || fits && !session.must_yield(self.store.quota())
             {
                 return;
             }
+            let tenant = self.store.quota().tenant_of(&session.client);
             let disk = session.disk_mut();
             // Two concurrent reads could return the same entry. Removing it twice would free a
             // message that other sessions still refer to.
@@ -199,9 +235,18 @@ impl Clients {
                 });
             };
             disk.bytes = disk.bytes.saturating_sub(bytes);
-            disk.remove_entries(1, self.store.quota_mut());
+            disk.remove_entries(1, self.store.account(tenant));
             self.queued = self.queued.saturating_sub(1);
             self.store.push(Operation::Remove(place));
+            if fits {
+                let acknowledged = u64::from(qos != Qos::AtMostOnce);
+                self.counters.delivery_dropped += 1;
+                self.counters.delivery_dropped_waiting_full += 1;
+                self.counters
+                    .discard(Discard::DiskBudget, acknowledged, session.client.as_str());
+                self.note(key, Cause::WaitingFull, None);
+                continue;
+            }
             self.count_drop(key, DropReason::Full, qos);
             self.note(key, Cause::QueueFull, None);
         }

@@ -47,11 +47,15 @@ impl Clients {
         if kept == 0 && outbound.is_empty() && session.disk.is_none() {
             return;
         }
+        let tenant = self.store.quota().tenant_of(&session.client);
         let disk = session.disk_mut();
         disk.add_entries(kept);
         disk.set_inflight(outbound.deliveries().count() as u64);
         disk.bytes += bytes;
-        disk.set_waiting(disk.waiting_bytes() + waiting_bytes, self.store.quota_mut());
+        disk.set_waiting(
+            disk.waiting_bytes() + waiting_bytes,
+            self.store.account(tenant),
+        );
         disk.more |= kept > 0 || !outbound.is_empty() || disk.is_reading_page;
         disk.generation = disk.generation.wrapping_add(1);
         disk.stop_reading();
@@ -99,7 +103,8 @@ impl Clients {
             let entries = disk.as_ref().map_or(0, |disk| disk.entries());
             self.queued -= entries.min(self.queued);
             let waiting = disk.map_or(0, |disk| disk.waiting_bytes());
-            self.store.quota_mut().change(waiting, 0);
+            let tenant = self.store.quota().tenant_of(&session.client);
+            self.store.account(tenant).change(waiting, 0);
         }
     }
 
@@ -187,9 +192,10 @@ impl Clients {
                 deliveries.push(delivery);
             }
         }
-        disk.remove_entries(deliveries.len() as u64, self.store.quota_mut());
+        let tenant = self.store.quota().tenant_of(&session.client);
+        disk.remove_entries(deliveries.len() as u64, self.store.account(tenant));
         if !disk.more {
-            disk.remove_entries(u64::MAX, self.store.quota_mut());
+            disk.remove_entries(u64::MAX, self.store.account(tenant));
             disk.bytes = 0;
         }
         for delivery in deliveries {

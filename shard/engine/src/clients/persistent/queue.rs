@@ -134,17 +134,21 @@ impl Clients {
         let Some(session) = self.sessions.get_mut(key) else {
             return Delivered::Done;
         };
+        let tenant = self.store.quota().tenant_of(&session.client);
         let disk = session.disk_mut();
         disk.added(entry, delivery);
         // A shared message is charged later, when the number of recipients is known.
         let own = ENTRY_BYTES + if record.is_shared { 0 } else { whole };
-        disk.set_waiting(disk.waiting_bytes() + own, self.store.quota_mut());
+        disk.set_waiting(disk.waiting_bytes() + own, self.store.account(tenant));
         if record.is_shared {
             self.writing.waiting.push(key);
         }
         self.queued += 1;
         if !fits {
             self.trim(key);
+        }
+        if self.store.quota().has_debt() && !record.is_shared {
+            self.evict_from_largest_tenant();
         }
         self.note_growth(key);
         Delivered::Done
@@ -169,6 +173,7 @@ impl Clients {
             }
             return;
         }
+        let tenant = self.store.quota().tenant_of(&session.client);
         let disk = session.disk_mut();
         if disk.is_measured {
             // The background scan may have measured it too, and trimming may be in progress.
@@ -183,7 +188,10 @@ impl Clients {
         disk.set_inflight(inflight);
         disk.more |= all_bytes > 0;
         disk.bytes = disk.bytes.max(bytes);
-        disk.set_waiting(all_bytes.max(disk.waiting_bytes()), self.store.quota_mut());
+        disk.set_waiting(
+            all_bytes.max(disk.waiting_bytes()),
+            self.store.account(tenant),
+        );
         self.queued += more;
         // Messages that arrived before the measurement were accepted unchecked. Trim only if there
         // were any, so that lowering a limit does not by itself drop messages.

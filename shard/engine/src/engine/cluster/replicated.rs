@@ -11,6 +11,7 @@
 //! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
 //! | `buffers::Terms`, `buffers::Levels` | action buffers | `buffers` |
 //! | [`WillCopies`] | wills of clean sessions | `wills` |
+//! | `disks` | disk budgets of all nodes | here |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
 
 mod addressed;
@@ -20,6 +21,7 @@ mod claimant;
 mod claims;
 mod confirmations;
 mod delayed;
+mod disks;
 mod forwarding;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
@@ -47,6 +49,7 @@ use shard_replication::{
     Channels, ClaimMessage, ClaimTable, Command, Endpoint, Incarnation, MalformedFrame,
     PartitionId, ReplicatedStore, ReplicationSettings, Service, Stalls,
 };
+use store_model::DiskPressure;
 use wire_message::Instant;
 
 use self::buffers::ActionBuffers;
@@ -89,6 +92,7 @@ pub(crate) struct Replicated {
     copy_answers: CopyAnswers,
     buffer_terms: buffers::Terms,
     buffer_levels: buffers::Levels,
+    disks: disks::Disks,
     claims: ClaimTable,
     claimant: Claimant,
     will_copies: WillCopies,
@@ -115,6 +119,18 @@ impl Replicated {
     /// What the acknowledgement of a repeated QoS 2 PUBLISH waits for: its original may be unconfirmed.
     pub(crate) fn unconfirmed(&self) -> Watermarks {
         self.producer.watermark()
+    }
+
+    /// Takes this node's disk pressure, and returns that of the cluster.
+    pub(crate) fn report_pressure(&mut self, own: DiskPressure) -> DiskPressure {
+        self.disks.set_own(own);
+        self.exchange_pressure()
+    }
+
+    fn exchange_pressure(&mut self) -> DiskPressure {
+        self.disks.announce(&mut self.channels);
+        let (map, own) = (self.store.map(), self.settings.member.node);
+        map.map_or(DiskPressure::Normal, |map| self.disks.pressure(map, own))
     }
 
     /// Whether no component has work for the end of the turn, as with traffic between clean sessions.
@@ -175,6 +191,7 @@ impl Engine {
             copy_answers: CopyAnswers::default(),
             buffer_terms: buffers::Terms::default(),
             buffer_levels: buffers::Levels::default(),
+            disks: disks::Disks::default(),
             claims: ClaimTable::default(),
             claimant: Claimant::default(),
             will_copies: WillCopies::default(),
@@ -237,6 +254,7 @@ impl Engine {
             state.claims.forget(to);
             state.buffer_levels.forget(to);
             state.copy_answers.forget(to);
+            state.disks.forget(to);
             self.proxy_channel_closed(to, now, out);
             self.settle(now, out);
         }
@@ -272,7 +290,7 @@ impl Engine {
             let state = self.cluster.replication();
             match state.channels.next_frame(from)? {
                 None => return Ok(()),
-                Some((Service::Ping, _)) => {}
+                Some((Service::Ping, frame)) => state.disks.receive(from, &frame),
                 Some((Service::Buffers, frame)) => state.buffer_levels.receive(from, &frame)?,
                 Some((Service::Log, frame)) => {
                     state
@@ -374,6 +392,8 @@ impl Engine {
             self.replicated_wills().publish_due();
             self.announce_delayed_limit(now, out);
             self.action_buffers().exchange_levels();
+            let pressure = self.cluster.replication().exchange_pressure();
+            self.set_disk_pressure(pressure, out);
         }
         self.resume_deferred_claims(now, out);
         self.report_claims(out);

@@ -287,7 +287,8 @@ impl Engine {
         let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
         let stored_inflight = session.disk.as_ref().map_or(0, |disk| disk.inflight());
         let waiting = session.disk.as_ref().map_or(0, |disk| disk.waiting_bytes());
-        self.clients.store.quota_mut().change(waiting, 0);
+        let tenant = self.clients.store.quota().tenant_of(&session.client);
+        self.clients.store.account(tenant).change(waiting, 0);
         let queued = session.queue.len() as u64 + on_disk;
         self.clients.queued = self.clients.queued.saturating_sub(queued);
         queued + stored_inflight as u64 + session.outbound.unacked().count() as u64

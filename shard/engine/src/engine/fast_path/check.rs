@@ -148,7 +148,7 @@ impl FastCheck<'_> {
 
     /// Whether a message for stored sessions can be written now. QoS 2 may need a dedup record, which only the general path writes.
     pub(super) fn can_store(&self, qos: Qos) -> bool {
-        qos == Qos::AtLeastOnce && !self.journal.is_congested()
+        qos == Qos::AtLeastOnce && !self.journal.holds_publishers()
     }
 
     /// Admits the run that begins with `first`, as far as the ACL and flow control allow. Changes nothing, except that it

@@ -45,10 +45,11 @@ impl Clients {
                 (reaches(bytes, mark) && session.connection.is_some()).then_some(Block::Pause)
             }
             Overflow::RefusePublisher => {
-                let (length, bytes) = session.queued();
+                let ((length, bytes), quota) = (session.queued(), self.store.quota());
                 let is_full = reaches(length, limits.messages_max.into())
                     || reaches(bytes, limits.bytes_max_of(session.is_stored()))
-                    || self.store.quota().is_full() && session.is_subject_to_quota(limits);
+                    || quota.is_full_for(quota.tenant_of(&session.client))
+                        && session.is_subject_to_quota(limits);
                 is_full.then_some(Block::Refuse)
             }
             Overflow::DropNewest | Overflow::DropOldest | Overflow::Refuse => None,

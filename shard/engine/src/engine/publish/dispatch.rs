@@ -27,10 +27,17 @@ impl Engine {
         if let Some(step) = self.hold_back_publish((key, session), publish, &message, now, out) {
             return step;
         }
-        if is_kept && self.clients.store.journal().is_congested()
-            || self.outbox_writer().waits_for_outbox(session, &message)
-        {
-            return self.clients.park_for_store(key, now);
+        if is_kept && self.clients.store.journal().holds_publishers() {
+            if !publish.payload.is_empty() || self.is_delayed_topic(message.topic) {
+                return self.clients.park_for_budget(key, now);
+            }
+            // Deleting a retained message frees space.
+            if self.clients.store.journal().is_congested() {
+                return self.clients.park_for_store(key, now);
+            }
+        }
+        if self.outbox_writer().waits_for_outbox(session, &message) {
+            return self.clients.park_for_budget(key, now);
         }
         if let Some(step) = self.delay_publish(key, session, publish, &message, now, out) {
             return step;
@@ -82,6 +89,7 @@ impl Engine {
         let message = *envelope.message();
         envelope.dedup = self.clients.dedup_tag_for(session, publish, now);
         envelope.is_urgent = self.clients.is_strict(key);
+        envelope.is_new = true;
         let pinned = self.take_pinned_route(key);
         match self.route(envelope, pinned.as_deref(), Scope::All, now, out) {
             Routed::Sent(any, mut waits) => {
@@ -99,7 +107,7 @@ impl Engine {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
                     connection.pending_mut().route = pinned;
                 }
-                self.clients.park_for_store(key, now)
+                self.clients.park_for_budget(key, now)
             }
             Routed::NoRoom(shard) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {

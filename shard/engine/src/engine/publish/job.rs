@@ -62,6 +62,11 @@ impl Job {
         }
     }
 
+    /// Whether its messages add to the store, and do not replace a stored will or delayed message.
+    pub(crate) const fn is_new(&self) -> bool {
+        !matches!(self.requester, Requester::Internal(_))
+    }
+
     /// Whether a reply depends on its writes.
     pub(crate) fn is_urgent(&self) -> bool {
         match self.requester {

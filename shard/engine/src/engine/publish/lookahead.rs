@@ -153,7 +153,7 @@ impl Engine {
         };
         if !clients.fast
             || clients.memory.pressure() != MemoryPressure::Normal
-            || clients.store.journal().is_congested()
+            || clients.store.journal().holds_publishers()
         {
             return runs;
         }

@@ -161,7 +161,7 @@ impl Engine {
         {
             return self.send_replicated(envelope, plan, now, out);
         } else if !storing.is_empty()
-            && (self.clients.store.journal().is_congested()
+            && (self.clients.store.journal().holds(envelope.is_new)
                 || storing.iter().any(|shard| self.rings.is_behind(shard)))
         {
             return Routed::Behind;

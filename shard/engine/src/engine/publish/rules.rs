@@ -102,7 +102,7 @@ impl Engine {
         if publish.qos == Qos::AtMostOnce {
             return None;
         }
-        let is_congested = journal.is_congested() && rules.selects_buffer();
+        let is_congested = journal.holds_publishers() && rules.selects_buffer();
         let is_refused = !is_congested && rules.may_refuse() && {
             let view = EventClient::new(session, connection);
             let input = (&view.client(), message);
@@ -111,7 +111,7 @@ impl Engine {
         };
         if is_congested || self.cluster.is_replicated() && self.action_buffers().waits_for_leaders()
         {
-            return Some(self.clients.park_for_store(key, now));
+            return Some(self.clients.park_for_budget(key, now));
         }
         is_refused.then(|| self.refuse_over_limit(key, publish, limit::ACTION_BUFFER, now, out))
     }

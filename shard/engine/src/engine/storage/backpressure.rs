@@ -59,6 +59,18 @@ impl Clients {
         Step::Parked
     }
 
+    /// Parks a new message that must be stored. Its wait counts from when the disk budget was exhausted, because the
+    /// acknowledgements that free space may be behind this packet.
+    pub(crate) fn park_for_budget(&mut self, key: ConnectionKey, now: Instant) -> Step {
+        if let Some(since) = self.store.journal().exhausted_since()
+            && let Some(connection) = self.connections.get_mut(key)
+        {
+            let deadline = now.max(since + self.settings.store_wait_max);
+            connection.pending_mut().until.get_or_insert(deadline);
+        }
+        self.park_for_store(key, now)
+    }
+
     /// Holds a CONNECT until its session is read. Reads queue behind writes, so a full store bounds this wait too.
     pub(crate) fn park_for_load(&mut self, key: ConnectionKey, now: Instant) {
         self.park(key, Wait::Loaded);

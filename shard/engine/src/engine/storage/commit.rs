@@ -1,6 +1,6 @@
 //! Committing a turn's writes, and handling durability reports of the store and other shards.
 
-use store_model::{Event, StoreState};
+use store_model::{DiskPressure, Event, StoreState};
 use wire_message::{Instant, ShardId};
 use wire_mqtt::{PacketId, ReasonCode};
 
@@ -67,6 +67,12 @@ impl Engine {
                     self.resume_store_waiters(out);
                 }
             }
+            Event::Space(space) => {
+                let replicated = self.cluster.replicated.as_mut();
+                let pressure =
+                    replicated.map_or(space.pressure, |it| it.report_pressure(space.pressure));
+                self.set_disk_pressure(pressure, out);
+            }
             Event::State(state) => {
                 self.clients.store.journal_mut().set_state(state);
                 match state {
@@ -75,6 +81,15 @@ impl Engine {
                     StoreState::Healthy => self.resume_store_waiters(out),
                 }
             }
+        }
+    }
+
+    /// Applies the disk pressure of this node or, in a cluster, of all nodes.
+    pub(crate) fn set_disk_pressure(&mut self, pressure: DiskPressure, out: &mut Outputs) {
+        let journal = self.clients.store.journal_mut();
+        if journal.pressure() != pressure {
+            journal.set_pressure(pressure, self.clients.now);
+            self.resume_store_waiters(out);
         }
     }
 

@@ -245,7 +245,10 @@ impl Engine {
         if self.clients.streams.unconfirmed > 0 || !self.cluster.serves_partition(partition) {
             return None;
         }
-        let has_room = self.internal.has_room() && !self.clients.store.journal().is_overfull();
+        // Publishes that wait for the disk budget must not stop the consumers that free it.
+        let journal = self.clients.store.journal();
+        let has_room =
+            (self.internal.has_room() || journal.is_exhausted()) && !journal.is_overfull();
         let leader = self.clients.streams.leaders.at(index)?;
         for reply in leader.advance(has_room, now, &mut self.clients.store) {
             self.send_stream_reply(Arc::clone(&name), reply, out);

@@ -28,8 +28,9 @@ impl Engine {
 
     /// Ends outdated blocks, and asks the leaders on other nodes whether their queues are full.
     pub(super) fn watch_full_queues(&mut self, out: &mut Outputs) {
+        let pressure = self.clients.store.journal().pressure();
         let streams = &mut *self.clients.streams;
-        for notice in streams.full.retain(&streams.catalog) {
+        for notice in streams.full.retain(&streams.catalog, pressure) {
             self.backpressure_handler().announce_block(&notice, out);
         }
         let streams = &*self.clients.streams;
@@ -37,7 +38,7 @@ impl Engine {
             streams
                 .catalog
                 .find(name)
-                .is_some_and(|it| FullQueues::is_watched(it))
+                .is_some_and(|it| FullQueues::is_watched(it, pressure))
                 && streams.leaders.find(name).is_none()
                 && self.stream_home(name).0 == self.info.shard
         });
@@ -65,8 +66,11 @@ impl Engine {
     }
 
     fn note_depth(&mut self, name: &str, depth: (u64, u64), out: &mut Outputs) -> Option<()> {
+        let pressure = self.clients.store.journal().pressure();
         let streams = &mut *self.clients.streams;
-        let notice = streams.full.update(streams.catalog.find(name)?, depth)?;
+        let notice = streams
+            .full
+            .update(streams.catalog.find(name)?, depth, pressure)?;
         self.backpressure_handler().announce_block(&notice, out);
         Some(())
     }

@@ -37,7 +37,8 @@ impl ActionBuffers<'_> {
 
     /// A buffer that an API or delayed message would write to, if the limit on unconfirmed messages is reached.
     pub(crate) fn backlogged_buffer(&mut self, message: &MessageRef<'_>) -> Option<Arc<str>> {
-        let is_behind = self.cluster.is_replicated() && !self.cluster.has_room_for_addressed();
+        let is_behind = self.cluster.is_replicated() && !self.cluster.has_room_for_addressed()
+            || self.clients.store.journal().is_exhausted();
         let rules = &mut self.clients.rules;
         if !is_behind || message.qos == Qos::AtMostOnce || !rules.select(message.topic) {
             return None;

@@ -87,7 +87,7 @@ impl OutboxWriter<'_> {
         };
         let is_for_outbox =
             message.qos == Qos::ExactlyOnce && self.clients.stored(session).is_some();
-        is_for_outbox && self.clients.store.journal().is_congested()
+        is_for_outbox && self.clients.store.journal().holds_publishers()
             || !state.outbox.admit(message.publisher, is_for_outbox)
     }
 

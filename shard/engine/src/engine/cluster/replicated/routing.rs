@@ -106,7 +106,7 @@ impl Engine {
             return Routed::Sent(true, self.transmit(envelope, &targets, tag, now, out));
         }
         let state = self.cluster.replication();
-        if self.clients.store.journal().is_congested()
+        if self.clients.store.journal().holds(envelope.is_new)
             || !state
                 .producer
                 .admit(state.readiness.stage() == Stage::Routing)

@@ -186,19 +186,19 @@ impl BacklogHandler<'_> {
     /// Subtracts a redispatched entry from its session's queue.
     fn uncount(&mut self, key: SessionKey, entry: &StoredEntry, is_sent: bool) {
         let clients = &mut *self.clients;
-        let Some(disk) = clients
-            .sessions
-            .get_mut(key)
-            .and_then(|it| it.disk.as_mut())
-        else {
+        let Some(session) = clients.sessions.get_mut(key) else {
+            return;
+        };
+        let tenant = clients.store.quota().tenant_of(&session.client);
+        let Some(disk) = session.disk.as_mut() else {
             return;
         };
         if is_sent {
             let bytes = ENTRY_BYTES + part_bytes(&entry.message, 1);
-            disk.remove_inflight(bytes, clients.store.quota_mut());
+            disk.remove_inflight(bytes, clients.store.account(tenant));
         } else {
             clients.queued = clients.queued.saturating_sub(disk.entries().min(1));
-            disk.remove_entries(1, clients.store.quota_mut());
+            disk.remove_entries(1, clients.store.account(tenant));
             disk.bytes = disk.bytes.saturating_sub(entry.message.cost_bytes() as u64);
             disk.reset_trimming();
         }

@@ -39,8 +39,11 @@ impl RetainHandler<'_> {
         let retaining = item.will.unwrap_or(Retaining::Internal);
         let owner = TopicKey::new(message.topic(), self.info.seed).owner(self.info.shards);
         let is_written = !message.topic().as_str().starts_with("$SYS/");
-        if is_written
-            && (self.clients.store.journal().is_congested() || self.rings.is_behind(owner))
+        let is_new = item
+            .job
+            .as_ref()
+            .is_some_and(|job| job.is_new() && !message.payload().is_empty());
+        if is_written && (self.clients.store.journal().holds(is_new) || self.rings.is_behind(owner))
         {
             self.internal.blocked.push(Ready::Item(key));
             return None;

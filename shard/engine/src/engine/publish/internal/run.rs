@@ -70,6 +70,7 @@ impl Engine {
         let message = Arc::clone(&item.message);
         let (scope, route, record) = (item.scope, item.route.take(), item.outbox_record);
         let is_urgent = item.job.as_deref().is_some_and(Job::is_urgent);
+        let adds_data = item.job.as_deref().is_some_and(Job::is_new);
         if !item.stored && !self.retain_item(key, now, out) {
             return;
         }
@@ -88,6 +89,7 @@ impl Engine {
         }
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
+        envelope.is_new = adds_data;
         let dedup = self.internal.dedup(key).cloned();
         envelope.dedup = dedup
             .as_ref()

@@ -61,6 +61,7 @@ impl Clients {
         // The queue of a new session is measured afterwards, like a recovered one.
         if created != Some(number) {
             entry.queued.packet_id = None;
+            let tenant = self.store.quota().tenant_of(&session.client);
             let (disk, bytes) = (
                 session.disk_mut(),
                 ENTRY_BYTES + part_bytes(&entry.message, 1),
@@ -73,7 +74,7 @@ impl Clients {
                     entry.queued.retain,
                 ),
             );
-            disk.set_waiting(disk.waiting_bytes() + bytes, self.store.quota_mut());
+            disk.set_waiting(disk.waiting_bytes() + bytes, self.store.account(tenant));
             self.queued += 1;
         }
         for operation in entry.into_operations(number, place.number) {
