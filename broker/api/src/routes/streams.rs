@@ -279,12 +279,14 @@ pub(crate) async fn change_stream(
             "the name of a stream or queue can't be changed",
         ));
     }
-    documents
-        .set(
-            stream_key(&name, kind.is_queue),
-            &kind.document(&broker, stream.merge_into(former))?,
-        )
-        .await?;
+    let changed = stream.merge_into(former.clone());
+    // A confirmation must not override the declaration in the file.
+    if changed != former {
+        let document = kind.document(&broker, changed)?;
+        documents
+            .set(stream_key(&name, kind.is_queue), &document)
+            .await?;
+    }
     let after = kind.find(&broker, &name)?;
     if after == before || after.lowers_limits(&before) {
         kind.command(&broker, &name, StreamCommand::ApplyLimits)

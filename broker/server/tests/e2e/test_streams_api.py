@@ -115,6 +115,7 @@ def test_the_file_of_the_guide_is_followed_and_reloaded(start):
     assert stored(broker, "/stream/telemetry") == numbers(3)
     run(broker, "streams", "set", "telemetry")
     await_stats(broker, "/stream/telemetry", messages=2, next_offset=3)
+    broker.expect_log("config_overridden.*mq.declared.jobs")
     ok(broker, "DELETE", "/queue/jobs")
     again(broker, False)
     assert ok(broker, "GET", "/queues")["data"] == []
