@@ -284,6 +284,8 @@ impl Leader {
         self.indexer.tick();
         self.requests.expire(now);
         let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
+        // Level 1 only: the timeout cannot be raised yet, so long jobs must not meet its default.
+        let queue = queue.filter(|_| self.is_upgraded);
         let ack_timeout = queue.map_or(Duration::MAX, |it| it.ack_timeout);
         self.queue.expire(ack_timeout, now, &mut self.log);
         self.log.checkpoint(store);
@@ -372,7 +374,7 @@ impl Leader {
         {
             return core::mem::take(&mut self.replies);
         }
-        for to in self.requests.take_reports(end) {
+        for to in self.requests.take_reports((end, committed), now) {
             let stats = self.stats(definition.queue.is_some());
             self.replies.push((to, 0, StreamBody::Report(stats)));
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use store_model::{StreamChunk, StreamHead, StreamRecord, StreamScan, StreamStart};
 use wire_message::{Instant, Seed};
 
-use super::limits::{LEASE, PAGE_RECORDS_MAX};
+use super::limits::{HEARTBEAT, LEASE, PAGE_RECORDS_MAX};
 use super::matches::{MatchKey, Matches};
 use super::{Log, Replies, Requester};
 use crate::interface::{Fetch, StreamBody, StreamPage};
@@ -132,9 +132,16 @@ impl Requests {
         self.reports.entry(from).or_insert((after, now));
     }
 
-    pub(super) fn take_reports(&mut self, end: u64) -> Vec<Requester> {
+    /// The requests for statistics to answer. They wait for the commit, but only briefly for a compaction that lags.
+    pub(super) fn take_reports(
+        &mut self,
+        (end, committed): (u64, u64),
+        now: Instant,
+    ) -> Vec<Requester> {
         self.reports
-            .extract_if(.., |_, (after, _)| *after <= end)
+            .extract_if(.., |_, (after, since)| {
+                *after <= end || *after <= committed && now.since(*since) >= HEARTBEAT
+            })
             .map(|(from, _)| from)
             .collect()
     }
@@ -369,5 +376,26 @@ impl Request {
             end = end.min(unread.end.max(oldest));
         }
         (self.offset().unwrap_or(0).max(oldest), end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire_message::ShardId;
+
+    use super::*;
+
+    #[test]
+    fn statistics_wait_for_the_commit_but_not_for_a_long_compaction() {
+        let from = Requester {
+            channel: None,
+            shard: ShardId(0),
+            id: 1,
+        };
+        let (mut requests, later) = (Requests::default(), Instant::ZERO + HEARTBEAT);
+        requests.report(from, 100, Instant::ZERO);
+        assert!(requests.take_reports((10, 100), Instant::ZERO).is_empty());
+        assert!(requests.take_reports((10, 99), later).is_empty());
+        assert_eq!(requests.take_reports((10, 100), later), [from]);
     }
 }
