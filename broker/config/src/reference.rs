@@ -2,7 +2,11 @@
 
 use core::fmt::Write as _;
 
+use crate::value::{ByteCount, Interval, Value as _};
 use crate::{Key, keys, restart_reason};
+
+const AUTHENTICATOR: &str = "authentication[].";
+const ACL_SOURCE: &str = "authorization.sources[].";
 
 const INTRODUCTION: &str = "# Configuration
 
@@ -39,6 +43,7 @@ running broker, or if none responds, those that it would start with.
 
 In a key, `<name>` or `<id>` is a name that you choose and `[]` is an item of a list. A substitution
 `${...}` sees the file, what it includes, and the environment, but not the defaults.
+Bytes take the units `B`, `KB` (1,024 bytes), `MB` and `GB`. Durations take `ms`, `s`, `m`, `h`, `d` and `w`, as in `1h30m`.
 A duration without a unit is in milliseconds, and causes a warning. Nonzero expiry times, retention periods, lifetimes and `cluster.recover_after` need a unit.
 A key that takes a PEM file also takes [the PEM text](listeners.md#inline-certificates).
 A [change](operating.md#configuration-changes) applies while the broker runs, unless the key is marked **Restart**.
@@ -64,7 +69,7 @@ CRLF line ends: `.properties` files, and files with substitutions that are inclu
 #[must_use]
 pub fn reference_page() -> String {
     let mut page = INTRODUCTION.to_owned();
-    let mut section = "";
+    let (mut section, mut shared) = ("", "");
     let keys = keys();
     for key in &keys {
         let root = key.path.split(['.', '[']).next().unwrap_or_default();
@@ -72,9 +77,31 @@ pub fn reference_page() -> String {
             section = root;
             write_head(&mut page, section);
         }
-        write_row(&mut page, key);
+        match shared_subsection(key, &keys) {
+            Some(name) if name == shared => {}
+            Some(name) => {
+                shared = name;
+                writeln!(
+                    page,
+                    "| `{ACL_SOURCE}{name}` | | an object | The keys of [`{AUTHENTICATOR}{name}`](#authentication). |"
+                )
+                .expect("a string takes everything");
+            }
+            None => write_row(&mut page, key),
+        }
     }
     page
+}
+
+/// The subsection of an ACL source that holds `key`, if an authenticator declares the same key.
+fn shared_subsection<'k>(key: &'k Key, all: &[Key]) -> Option<&'k str> {
+    let rest = key.path.strip_prefix(ACL_SOURCE)?;
+    let (name, _) = rest.split_once('.')?;
+    let same = Key {
+        path: format!("{AUTHENTICATOR}{rest}"),
+        ..key.clone()
+    };
+    all.contains(&same).then_some(name)
 }
 
 fn write_head(page: &mut String, section: &str) {
@@ -101,6 +128,10 @@ fn write_row(page: &mut String, key: &Key) {
     let Key {
         path, kind, about, ..
     } = key;
+    // The introduction has the units.
+    let kind = kind
+        .replace(Interval::SYNTAX, "a duration")
+        .replace(&ByteCount::kind(), "bytes");
     writeln!(
         page,
         "| `{path}` | {default} | {kind}{range} | {about}{applies} |"
