@@ -128,6 +128,11 @@ impl Journal {
         self.size >= 2 * JOURNAL_BYTES_MAX
     }
 
+    /// Whether the store waits for free space. Its reads queue behind the write that it retries.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.state == StoreState::Full
+    }
+
     /// Whether the store has failed permanently.
     pub(crate) fn has_failed(&self) -> bool {
         self.state == StoreState::Failed

@@ -236,7 +236,9 @@ impl Engine {
             if let Some(request) = reader.request(room, now) {
                 self.send_request(id, &reader, request, out);
             }
-            let (session, is_resolved) = (reader.session, reader.is_resolved());
+            let is_paused =
+                self.clients.store.journal().is_paused() && !self.cluster.is_replicated();
+            let (session, is_resolved) = (reader.session, reader.is_resolved() && !is_paused);
             let suback = reader
                 .suback
                 .take_if(|(_, deadline)| is_resolved || now >= *deadline);
