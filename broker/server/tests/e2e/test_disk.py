@@ -7,7 +7,9 @@ import urllib.error
 import pytest
 
 import wire
+from bridges import ok
 from broker import until
+from streams import declare
 from test_persistence import again
 from test_session import kept
 
@@ -67,10 +69,17 @@ def test_a_disk_that_breaks(broker):
     broker.expect_log("store has failed")
     broker.expect_log("not stored")
     publisher, acknowledged = broker.client("p"), 0
-    while publisher.publish("a", str(acknowledged), 1).code == 0:
+    while True:
+        publisher.send(wire.publish("a", b"%d" % acknowledged, 1, publisher.next_id()))
+        answer = publisher.recv()
+        if (answer.kind, answer.code) != (wire.PUBACK, 0):
+            break
         acknowledged += 1
         assert acknowledged < 200, "the disk does not break"
     until(lambda: broker.metrics()['skein_store_state{state="failed"}'] == 1, "the store has failed")
+    # The outcome of the write that failed is unknown. A later publish is refused before it is routed.
+    assert (answer.kind, answer.code) == (wire.DISCONNECT, 0x97)
+    assert broker.client("p").publish("a", "refused", 1).code == 0x97
     for key in ("", None):
         with pytest.raises(urllib.error.HTTPError) as refusal:
             broker.ask("GET", "/status?format=json", key=key)
@@ -99,3 +108,26 @@ def test_a_full_store_answers_a_returning_session(small_disk, start):
     broker.client("s", code=0x97, **kept(wire.V5))
     again(broker, True, {"store.reserve_bytes": 0})
     assert broker.client("s", **kept(wire.V5)).payloads(1) == [b"x"]
+
+
+@pytest.mark.parametrize("way_out", ["consume", "end the session", "purge"])
+def test_space_returns_at_the_limit_of_the_budget(start, way_out):
+    broker = start({"store.max_bytes": "32MB", "store.memory_bytes": "8MB", "store.reserve_bytes": 0, "store.wait_max": "1s"})
+    broker.expect_log("store_budget_exhausted|store_full|store_nearly_full")
+    if way_out == "purge":
+        declare(broker, "queue")
+    else:
+        client = broker.client("s", **kept(wire.V5))
+        client.subscribe(("t/#", 1))
+        client.disconnect()
+    publisher, payload, count = broker.client("p"), bytes(1 << 18), 0
+    while (code := publisher.publish("t/a", payload, 1).code) == 0:
+        count += 1
+        assert count < 1000, "the budget does not apply"
+    assert code == 0x97 and count >= 100
+    if way_out == "consume":
+        assert broker.client("s", **kept(wire.V5)).payloads(count).count(payload) == count
+    else:
+        ok(broker, "DELETE", "/queue/s/messages" if way_out == "purge" else "/clients/s")
+    until(lambda: broker.metrics()["skein_store_tables_bytes"] < 8 << 20, "the space returns", 50)
+    until(lambda: publisher.publish("t/a", "x", 1, retain=True).code < 0x80, "messages are stored again")

@@ -234,8 +234,11 @@ def test_a_disk_without_room(start):
     client.subscribe(("a", 1))
     publisher.publish("a", "passes", 1)
     assert client.message().payload == b"passes"
-    assert publisher.publish("r", "waits", 1, retain=True).code == 0x97
+    # The first write finds the disk full. It is retried, so its outcome is unknown.
+    publisher.send(wire.publish("r", b"waits", 1, 1000, True))
+    assert publisher.expect(wire.DISCONNECT).code == 0x97
     until(lambda: broker.metrics()['skein_store_state{state="full"}'] == 1, "the store is full")
+    assert broker.client("p").publish("r", "refused", 1, retain=True).code == 0x97
     broker.process.send_signal(signal.SIGTERM)
     # What was asked for and never acknowledged is not stored, and the exit code says so.
     assert broker.process.wait(20) == 1, broker.log()

@@ -322,3 +322,14 @@ def test_a_reload_keeps_the_mount_points_while_the_switch_waits_for_a_restart(st
     until(lambda: READ_AGAIN in broker.log(), "the file is read again")
     broker.client("dev")
     assert api(broker, "GET", "/clients/dev")[1]["mountpoint"] == "tenants/tcp:default/"
+
+
+@pytest.mark.parametrize("quota", ["max_connections", "max_sessions"])
+def test_at_its_quota_a_tenant_can_only_replace_its_connections(isolated, quota):
+    broker = isolated(text=f"tenants.{quota} = 6\n")
+    clients = [broker.client(f"d{number}", **of("acme")) for number in range(6)]
+    for number, client in enumerate(clients):
+        broker.client(f"d{number}", **of("acme"))
+        assert client.expect(wire.DISCONNECT).code == TAKEN_OVER
+        broker.dial().connect(f"new{number}", code=0x97, **of("acme"))
+    broker.client("d0", **of("globex"))
