@@ -1,5 +1,6 @@
 //! Planned moves, and the convergence of the balancer.
 
+use cluster_link::FeatureLevel;
 use shard_replication::{
     Balancer, Command, MapError, Move, MoveStep, PartitionId, PartitionMap, Registration,
 };
@@ -187,4 +188,60 @@ fn an_evacuated_node_keeps_only_copies_that_nobody_can_take_or_needs() {
             );
         }
     }
+}
+
+/// Balances to the end, and returns how often each partition got a new leader epoch.
+fn leader_changes(map: &mut PartitionMap) -> Vec<usize> {
+    let (mut balancer, mut changes) = (Balancer::new(TIMEOUT), vec![0; map.partitions().count()]);
+    for time in 0..100 {
+        catch_up(map);
+        let before = map.clone();
+        apply(map, round(&mut balancer, &before, time));
+        for ((id, old), (_, new)) in before.partitions().zip(map.partitions()) {
+            changes[usize::from(id.0)] += usize::from(old.leader != new.leader);
+        }
+    }
+    assert!(!map.has_moves(|_| true));
+    changes
+}
+
+#[test]
+fn one_change_moves_a_leader_at_most_once() {
+    let drained = Registration {
+        weight: 0,
+        ..registration(1)
+    };
+    for (nodes, changed) in [
+        (3, vec![restarted(1, false)]),
+        (5, vec![restarted(1, false)]),
+        (3, vec![registration(4)]),
+        (4, vec![registration(5)]),
+        (3, vec![registration(4), registration(5)]),
+        (3, (4..=6).map(registration).collect()),
+        (4, vec![drained.clone()]),
+        (5, vec![drained]),
+    ] {
+        let (mut map, case) = (new_map(256, nodes), format!("{nodes} nodes, {changed:?}"));
+        leader_changes(&mut map);
+        apply(&mut map, changed.into_iter().map(Command::Register));
+        assert_eq!(leader_changes(&mut map).iter().max(), Some(&1), "{case}");
+    }
+}
+
+#[test]
+fn a_fourth_node_moves_only_its_share_of_the_leaders() {
+    let mut map = new_map(256, 3);
+    apply(&mut map, [Command::Register(registration(4))]);
+    assert_eq!(leader_changes(&mut map).iter().sum::<usize>(), 64);
+}
+
+#[test]
+fn surplus_replicas_are_dropped_when_the_failed_nodes_return() {
+    let mut map = new_map(60, 5);
+    map.raise_level(FeatureLevel::SELF_HEALING);
+    apply(&mut map, [1, 2].map(member).map(Command::MarkFailed));
+    assert!(map.partitions().any(|(_, it)| it.replicas.len() == 4));
+    apply(&mut map, [1, 2].map(registration).map(Command::Register));
+    assert_eq!(leader_changes(&mut map).iter().max(), Some(&1));
+    assert!(map.partitions().all(|(_, it)| it.replicas.len() == 3));
 }

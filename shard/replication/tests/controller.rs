@@ -5,7 +5,7 @@ use wire_message::Instant;
 
 use crate::nodes::{TIMEOUT, id, member, new_map, registration, restarted};
 
-fn heartbeat(number: u8, unreachable: &[u8]) -> Heartbeat {
+pub(crate) fn heartbeat(number: u8, unreachable: &[u8]) -> Heartbeat {
     Heartbeat {
         registration: registration(number),
         store_failed: false,

@@ -4,6 +4,7 @@ mod balancer;
 mod controller;
 mod delta;
 mod golden_maps;
+mod health;
 mod map;
 mod map_invariants;
 mod nodes;

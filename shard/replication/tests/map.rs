@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_link::FeatureLevel;
 use shard_replication::{Command, MapError, Partition, PartitionId, PartitionMap, Registration};
 
 use crate::nodes::{id, member, new_map, registration, restarted};
@@ -199,4 +200,50 @@ fn an_import_is_awaited_until_it_ends_or_its_node_is_removed() {
     assert_eq!(map.importing().collect::<Vec<_>>(), [id(2)]);
     map.apply(Command::Abandon(id(2))).unwrap();
     assert_eq!(map.importing().next(), None);
+}
+
+#[test]
+fn a_partition_below_its_minimum_gets_a_substitute_at_once_from_level_2_on() {
+    for (level, expected) in [
+        (FeatureLevel::FIRST, [3, 3]),
+        (FeatureLevel::SELF_HEALING, [3, 4]),
+    ] {
+        let mut map = new_map(1, 5);
+        map.raise_level(level);
+        let replicas = [1, 2].map(|number| {
+            map.apply(Command::MarkFailed(member(number))).unwrap();
+            first(&map).replicas.len()
+        });
+        assert_eq!(replicas, expected);
+        assert_eq!(first(&map).isr, [id(2), id(3)].into());
+        // Without a live copy, a further replica could not be filled, and the empty one must not lead.
+        map.apply(Command::MarkFailed(member(3))).unwrap();
+        assert_eq!(
+            (first(&map).replicas.len(), first(&map).leader),
+            (expected[1], None)
+        );
+    }
+}
+
+#[test]
+fn a_leader_that_resigns_leaves_every_isr_and_is_not_elected_again() {
+    let mut map = new_map(6, 3);
+    // A mere failure would leave it in an ISR of two.
+    map.apply(Command::MarkFailed(member(3))).unwrap();
+    let resign = Command::Resign(PartitionId(0), first(&map).leader.unwrap());
+    assert_eq!(
+        map.apply(resign.clone()),
+        Err(MapError::Stale),
+        "at level 1"
+    );
+    map.raise_level(FeatureLevel::SELF_HEALING);
+    map.apply(resign.clone()).unwrap();
+    assert_eq!(led_by(&map, 2), 6);
+    map.apply(Command::Register(registration(1))).unwrap();
+    assert_eq!(map.apply(resign), Err(MapError::Stale));
+    map.apply(Command::MarkFailed(member(2))).unwrap();
+    assert!(
+        map.partitions()
+            .all(|(_, it)| it.leader.is_none() && it.isr == [id(2)].into())
+    );
 }

@@ -236,3 +236,33 @@ fn a_leader_that_is_left_alone_commits_nothing() {
     feed(&mut leader, Input::Map(&map));
     assert!(!applies(&append_synced(&mut leader)));
 }
+
+#[test]
+fn a_leader_behind_a_followers_commits_resigns_and_commits_nothing() {
+    let elected = reelected_map().partition(PartitionId(0)).unwrap().leader;
+    let resign = Output::Propose(Command::Resign(PartitionId(0), elected.unwrap()));
+    for (committed, is_behind) in [(LogIndex(2), false), (LogIndex(3), true)] {
+        let (epoch, matched, synced) = (Epoch(4), LogIndex(2), LogIndex(2));
+        for reply in [
+            Message::Reject {
+                epoch,
+                hint: committed,
+            },
+            Message::Ack {
+                epoch,
+                matched,
+                synced,
+                committed,
+            },
+        ] {
+            let mut leader = reelected();
+            let mut out = feed(&mut leader, Input::Message(member(2), reply));
+            out.extend(feed(&mut leader, ack(member(2), 4, 3)));
+            leader.handle_timeout(Instant::ZERO + TIMEOUT, &mut out);
+            assert_eq!(
+                (out.contains(&resign), applies(&out)),
+                (is_behind, !is_behind)
+            );
+        }
+    }
+}
