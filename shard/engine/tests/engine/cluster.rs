@@ -11,3 +11,4 @@ mod read_through;
 mod retained;
 mod sessions;
 mod shared;
+mod wills;

@@ -177,7 +177,7 @@ fn connack_and_suback_of_a_stored_session_wait_for_the_disk() {
 }
 
 #[test]
-fn a_durability_timeout_yields_0x97() {
+fn a_durability_timeout_disconnects_with_0x97() {
     let mut broker = Broker::stored(short_store_wait(), 1, Disk::new());
     broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
@@ -187,11 +187,11 @@ fn a_durability_timeout_yields_0x97() {
     broker.advance(std::time::Duration::from_secs(4));
     assert_eq!(broker.take(publisher), Vec::<String>::new());
     broker.advance(std::time::Duration::from_secs(2));
-    assert!(!broker.is_closed(publisher));
+    // The message may still be delivered, so no PUBACK refuses it.
+    assert!(broker.is_closed(publisher));
     let packets = broker.take(publisher);
-    assert!(packets[0].starts_with("Puback"), "{packets:?}");
+    assert!(packets[0].starts_with("Disconnect"), "{packets:?}");
     assert!(packets[0].contains("QuotaExceeded"), "{packets:?}");
-    // An MQTT 3 PUBACK cannot report a failure.
     let old = broker.client(Version::V311, "old");
     broker.publish(old, "t", "2", Qos::AtLeastOnce);
     broker.advance(std::time::Duration::from_secs(6));

@@ -107,3 +107,36 @@ fn a_new_leader_queues_behind_the_messages_in_its_log() {
     let (client, _) = nodes.resume(1, &name);
     assert_eq!(nodes.receive(1, client), payloads);
 }
+
+#[test]
+fn a_store_counts_as_stalled_only_while_work_waits_for_it() {
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    let (name, publisher) = (nodes.led_by(0, "s"), nodes.publisher(2));
+    let (client, _) = nodes.resume(0, &name);
+    nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
+    let stalled = |nodes: &mut Nodes| {
+        nodes.advance(2 * SECOND);
+        let stalls = [0, 1].map(|it| nodes.brokers[it].engines[0].stalls());
+        stalls.map(|it| (it.store_ms > 1_000, it.commit_ms > 1_000))
+    };
+    nodes.advance(SECOND);
+    nodes.brokers[0].is_store_stalled = true;
+    assert_eq!(stalled(&mut nodes), [(false, false); 2]);
+    assert!(!nodes.publish(2, publisher, "t", "x"));
+    assert_eq!(stalled(&mut nodes), [(true, true), (false, false)]);
+    nodes.brokers[0].resume_store();
+    assert_eq!(stalled(&mut nodes), [(false, false); 2]);
+}
+
+#[test]
+fn an_excluded_node_disconnects_its_persistent_clients_without_a_new_map() {
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    let name = nodes.led_by(0, "s");
+    let clients = [nodes.resume(0, &name).0, nodes.connect_clean(0, "clean").0];
+    nodes.brokers[0].engines[0].set_excluded(true);
+    nodes.advance(4 * SECOND);
+    assert_eq!(
+        clients.map(|it| nodes.brokers[0].is_closed(it)),
+        [true, false]
+    );
+}

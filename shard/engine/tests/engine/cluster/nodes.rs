@@ -20,7 +20,7 @@ use crate::engine_stored::harness::{Broker, NODE};
 pub(crate) struct Nodes {
     pub(crate) brokers: Vec<Broker>,
     runs: Vec<u64>,
-    partitions: Partitions,
+    pub(crate) partitions: Partitions,
     /// A node with weight 0 accepts no clients.
     pub(crate) weights: Vec<u16>,
     /// Keyed by source node, source shard and destination node.
@@ -213,11 +213,16 @@ impl Nodes {
         }
     }
 
+    /// Starts or heals a partition between a node and all others.
+    pub(crate) fn isolate(&mut self, node: usize, is_cut: bool) {
+        for other in (0..self.brokers.len()).filter(|other| *other != node) {
+            self.cut(node, other, is_cut);
+        }
+    }
+
     /// Isolates a node, and marks it as failed in the map.
     pub(crate) fn fail(&mut self, node: usize) {
-        for other in (0..self.brokers.len()).filter(|other| *other != node) {
-            self.cut(node, other, true);
-        }
+        self.isolate(node, true);
         self.partitions.mark_failed(member(node, self.runs[node]));
         self.settle();
     }
@@ -404,10 +409,15 @@ impl Nodes {
 
     /// Advances the time on all nodes.
     pub(crate) fn advance(&mut self, time: Duration) {
+        self.advance_by(time, Duration::from_millis(20));
+    }
+
+    /// Like [`Self::advance`], with an exchange of frames after each `step`.
+    pub(crate) fn advance_by(&mut self, time: Duration, step: Duration) {
         let end = self.now() + time;
         while self.now() < end {
             for broker in &mut self.brokers {
-                broker.advance(Duration::from_millis(20));
+                broker.advance(step);
             }
             for link in self.slow.clone() {
                 self.deliver(link);

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{
-    Command, Endpoint, Incarnation, Member, NodeGeneration, PartitionMap, Registration,
-    ReplicationSettings, Version,
+    Command, Endpoint, Incarnation, Member, Move, MoveStep, NodeGeneration, PartitionMap,
+    Registration, ReplicationSettings, Version,
 };
 use wire_message::ShardId;
 
@@ -39,6 +39,25 @@ impl Partitions {
 
     pub(crate) fn mark_failed(&mut self, member: Member) {
         assert!(self.apply(Command::MarkFailed(member)));
+    }
+
+    pub(crate) fn raise_level(&mut self) {
+        Arc::make_mut(&mut self.map).raise_level(FeatureLevel::LATEST);
+    }
+
+    /// Makes `node` the leader of a client's partition, as the balancer would.
+    pub(crate) fn move_leader(&mut self, client: &str, node: usize) {
+        let partition = self.map.partition_of(client);
+        assert!(self.apply(Command::Move(Move {
+            partition,
+            revision: self.map.partition(partition).expect("it exists").revision,
+            step: MoveStep::Lead,
+            node: member(node, 0).node,
+        })));
+    }
+
+    pub(crate) fn is_live(&self, node: usize) -> bool {
+        self.map.live_node(member(node, 0).node).is_some()
     }
 
     pub(crate) fn leader_of(&self, client: &str) -> Option<Member> {

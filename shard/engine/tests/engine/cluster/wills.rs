@@ -1,0 +1,248 @@
+//! A will is published if its device is gone, whatever happens to the nodes.
+
+use std::time::Duration;
+
+use shard_engine::{Cause, Input};
+use wire_message::Qos;
+use wire_mqtt::{Connect, Version};
+
+use super::nodes::Nodes;
+use super::partitions::member;
+use crate::engine_stored::clients::persistent;
+use crate::engine_stored::harness::Client;
+use crate::engine_stored::real_clients::{diagnostics, with_will};
+
+/// The node that never fails, where the watcher is connected.
+const SAFE: usize = 2;
+
+/// Three nodes at the latest feature level, a subscriber to wills, and a device whose partition node 0 leads.
+struct Scene {
+    nodes: Nodes,
+    watcher: Client,
+    device: String,
+}
+
+type Change = fn(&mut Scene);
+
+/// The ways in which the cluster ends a connection, each with the node that has accepted it.
+const CHANGES: [(usize, Change); 7] = [
+    (0, |it| it.nodes.fail(0)),
+    (1, |it| it.nodes.fail(0)),
+    (1, |it| it.nodes.fail(1)),
+    (0, Scene::move_leader),
+    (1, Scene::move_leader),
+    (0, |it| it.stop(0)),
+    (1, |it| it.stop(1)),
+];
+
+impl Scene {
+    fn new() -> Self {
+        let mut nodes = Nodes::with(&[1, 2, 1], |_, it| it.events.disconnected = true);
+        nodes.partitions.raise_level();
+        let (watcher, _) = nodes.connect_clean(SAFE, "watcher");
+        nodes.subscribe(SAFE, watcher, "state", Qos::AtLeastOnce);
+        let device = nodes.led_by(0, "device");
+        Self {
+            nodes,
+            watcher,
+            device,
+        }
+    }
+
+    fn connect_stored(&mut self, node: usize) -> Client {
+        let connect = with_will(&persistent(Version::V311, &self.device), "state", false);
+        self.nodes.connect(node, &connect).0
+    }
+
+    fn connect_clean(&mut self, node: usize) -> Client {
+        let connect = with_will(&Connect::new(Version::V311, &self.device), "state", false);
+        self.nodes.connect(node, &connect).0
+    }
+
+    fn move_leader(&mut self) {
+        self.nodes.partitions.move_leader(&self.device, SAFE);
+        self.nodes.settle();
+    }
+
+    fn stop(&mut self, node: usize) {
+        for shard in 0..self.nodes.brokers[node].engines.len() {
+            self.nodes.brokers[node].input(shard, Input::Stop);
+        }
+        self.nodes.advance(Duration::from_millis(500));
+        self.nodes.partitions.mark_failed(member(node, 1));
+        self.nodes.settle();
+        self.nodes.isolate(node, true);
+    }
+
+    /// The number of messages that the watcher has got after that time.
+    fn received_in(&mut self, seconds: u64) -> usize {
+        self.nodes.settle();
+        self.nodes
+            .advance_by(Duration::from_secs(seconds), Duration::from_millis(500));
+        self.nodes.receive(SAFE, self.watcher).len()
+    }
+}
+
+#[test]
+fn a_will_waits_for_the_grace_period_when_the_cluster_ends_its_connection() {
+    for (case, (node, change)) in CHANGES.into_iter().enumerate() {
+        let mut scene = Scene::new();
+        let client = scene.connect_stored(node);
+        change(&mut scene);
+        assert_eq!(
+            [28, 4, 5].map(|it| scene.received_in(it)),
+            [0, 1, 0],
+            "case {case}"
+        );
+        assert!(scene.nodes.brokers[node].is_closed(client), "case {case}");
+    }
+}
+
+#[test]
+fn a_device_that_returns_in_time_has_no_will_and_its_next_one_does_not_wait() {
+    for (case, (node, change)) in CHANGES.into_iter().enumerate() {
+        let mut scene = Scene::new();
+        scene.connect_stored(node);
+        change(&mut scene);
+        assert_eq!(scene.received_in(2), 0, "case {case}");
+        let client = scene.connect_stored(SAFE);
+        assert_eq!(scene.received_in(32), 0, "case {case}");
+        scene.nodes.brokers[SAFE].drop_connection(client);
+        assert_eq!(scene.received_in(1), 1, "case {case}");
+    }
+}
+
+#[test]
+fn a_second_change_of_leader_neither_ends_nor_restarts_the_grace_period() {
+    let mut scene = Scene::new();
+    scene.connect_stored(0);
+    scene.nodes.partitions.move_leader(&scene.device, 1);
+    assert_eq!(scene.received_in(15), 0);
+    scene.nodes.fail(1);
+    assert_eq!([13, 4].map(|it| scene.received_in(it)), [0, 1]);
+}
+
+#[test]
+fn a_disconnect_by_the_cluster_has_one_event_and_a_cause() {
+    for (case, (node, change)) in CHANGES.into_iter().enumerate() {
+        let mut scene = Scene::new();
+        let filter = "$SYS/brokers/+/clients/+/disconnected";
+        let watchers = [0, 1, 2].map(|node| {
+            let (watcher, _) = scene.nodes.connect_clean(node, &format!("events{node}"));
+            scene
+                .nodes
+                .subscribe(node, watcher, filter, Qos::AtMostOnce);
+            watcher
+        });
+        scene.connect_stored(node);
+        change(&mut scene);
+        scene.received_in(1);
+        let Scene { nodes, device, .. } = &mut scene;
+        let live: Vec<_> = (0..3).filter(|it| nodes.partitions.is_live(*it)).collect();
+        let events = live.iter().flat_map(|it| nodes.receive(*it, watchers[*it]));
+        let count = events.filter(|it| it.contains(&*device)).count();
+        // A stopping leader raises it itself, and `$SYS` topics stay on their node.
+        assert_eq!(count, usize::from(case != 5), "case {case}");
+        let mut noted = live
+            .iter()
+            .flat_map(|it| diagnostics(&mut nodes.brokers[*it], device));
+        assert!(
+            noted.any(|it| it.cause == Cause::ClusterChange),
+            "case {case}"
+        );
+    }
+}
+
+#[test]
+fn a_disconnect_that_the_old_leader_never_commits_withdraws_the_will() {
+    for (case, (node, change)) in [CHANGES[1], CHANGES[3], CHANGES[4]].into_iter().enumerate() {
+        let mut scene = Scene::new();
+        let client = scene.connect_stored(node);
+        scene.nodes.brokers[node].disconnect(client);
+        change(&mut scene);
+        assert_eq!(scene.received_in(35), 0, "case {case}");
+    }
+}
+
+#[test]
+fn the_will_of_a_clean_session_survives_its_node_and_comes_once() {
+    for node in [0, 1] {
+        let mut scene = Scene::new();
+        scene.connect_clean(node);
+        scene.nodes.fail(node);
+        assert_eq!([5, 3].map(|it| scene.received_in(it)), [0, 1]);
+        scene.nodes.restart(node);
+        scene.nodes.isolate(node, false);
+        assert_eq!(scene.received_in(10), 0);
+    }
+}
+
+#[test]
+fn the_will_of_a_clean_session_comes_once_when_its_node_restarts_or_stops() {
+    for (node, is_graceful) in [(0, false), (1, false), (0, true), (1, true)] {
+        let mut scene = Scene::new();
+        scene.connect_clean(node);
+        if is_graceful {
+            scene.stop(node);
+        } else {
+            scene.nodes.restart(node);
+        }
+        assert_eq!(
+            [3, 10].map(|it| scene.received_in(it)),
+            [1, 0],
+            "{node} {is_graceful}"
+        );
+    }
+}
+
+#[test]
+fn a_clean_session_on_a_healthy_node_keeps_its_will_through_a_failover() {
+    let mut scene = Scene::new();
+    let client = scene.connect_clean(1);
+    scene.nodes.fail(0);
+    assert_eq!(scene.received_in(10), 0);
+    scene.nodes.brokers[1].drop_connection(client);
+    assert_eq!(scene.received_in(1), 1);
+}
+
+#[test]
+fn a_will_that_has_ended_does_not_come_when_its_node_is_lost() {
+    for (node, is_graceful) in [(0, false), (1, false), (0, true), (1, true)] {
+        let mut scene = Scene::new();
+        let client = scene.connect_clean(node);
+        if is_graceful {
+            scene.nodes.brokers[node].disconnect(client);
+        } else {
+            scene.nodes.brokers[node].drop_connection(client);
+        }
+        assert_eq!(scene.received_in(1), usize::from(!is_graceful));
+        scene.nodes.fail(node);
+        assert_eq!(scene.received_in(10), 0, "{node} {is_graceful}");
+    }
+}
+
+#[test]
+fn a_clean_device_that_has_reconnected_gets_no_will_from_its_lost_node() {
+    for node in [0, 1] {
+        let mut scene = Scene::new();
+        scene.connect_clean(node);
+        scene.nodes.fail(node);
+        let client = scene.connect_clean(SAFE);
+        assert_eq!(scene.received_in(10), 0);
+        assert!(!scene.nodes.brokers[SAFE].is_closed(client));
+    }
+}
+
+#[test]
+fn a_device_that_was_only_cut_off_is_disconnected_if_its_will_was_published() {
+    for (seconds, is_published) in [(3, false), (8, true)] {
+        let mut scene = Scene::new();
+        let client = scene.connect_clean(1);
+        scene.nodes.fail(1);
+        assert_eq!(scene.received_in(seconds), usize::from(is_published));
+        scene.nodes.isolate(1, false);
+        scene.nodes.partitions.register(member(1, 1));
+        assert!(scene.received_in(10) == 0 || is_published);
+        assert_eq!(scene.nodes.brokers[1].is_closed(client), is_published);
+    }
+}
