@@ -14,6 +14,9 @@ use crate::broker::{Threads, is_error_line};
 const PORT: u16 = 1883;
 const GOSSIP_PORT: u16 = 7946;
 
+/// Shorter than the time after which the audit counts a will as lost.
+const WILL_GRACE: (&str, &str) = ("SKEIN__CLUSTER__WILL_GRACE", "2s");
+
 /// A node, running or not.
 pub(super) struct Node {
     number: usize,
@@ -105,6 +108,7 @@ impl Node {
             // At its first start, the first node has no cluster to wait for.
             command.env("SKEIN__CLUSTER__JOIN_WAIT", "0s");
         }
+        command.envs(self.accepts(WILL_GRACE).then_some(WILL_GRACE));
         let broker = Process::spawn(&mut command, &self.log_file())?;
         self.broker = Some(broker);
         Ok(())
@@ -168,6 +172,21 @@ impl Node {
     /// Whether no partition is about to move.
     pub(super) fn is_balanced(&self) -> bool {
         self.status()["partitions"]["balanced"] == true
+    }
+
+    /// The cluster's feature level; `None` from 0.3.0.
+    pub(super) fn feature_level(&self) -> Option<u64> {
+        self.status()["features"]["level"].as_u64()
+    }
+
+    /// Level 1 only: 0.3.0 lacks some keys.
+    fn accepts(&self, (variable, value): (&str, &str)) -> bool {
+        let mut command = Network::command(self.number);
+        command.arg(&self.binary).args(["config", "check"]);
+        command
+            .arg(self.folder.join("skein.conf"))
+            .env(variable, value);
+        command.output().is_ok_and(|it| it.status.success())
     }
 
     /// Whether it admits clients.

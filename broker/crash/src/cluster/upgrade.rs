@@ -81,7 +81,7 @@ pub fn run_upgrade(
 /// The level stays while any node is old, and rises when none is.
 fn check_level(cluster: &Cluster, new: &Path) -> Result<String, String> {
     let upgraded = || cluster.nodes.iter().filter(|node| node.binary == new);
-    let level = |node: &Node| node.status()["features"]["level"].as_u64();
+    let level = Node::feature_level;
     if upgraded().count() == cluster.nodes.len() {
         wait_until("the feature level rises", || {
             upgraded().all(|node| level(node) > Some(OLD_LEVEL))

@@ -18,11 +18,11 @@ pub(super) const WILL_RUN: usize = 1;
 
 /// Creates the clients for `nodes` nodes, with `prefix` as the prefix of ids and topics.
 ///
-/// Unless the cluster `is_balanced`, no client withdraws a will: a partition move can lose its DISCONNECT.
+/// Only if the cluster `keeps_disconnects` does a client withdraw its will.
 pub(super) fn create_clients(
     prefix: &str,
     nodes: usize,
-    is_balanced: bool,
+    keeps_disconnects: bool,
     rng: &mut Rng,
     log: &mut Log,
 ) -> Vec<(Device, Role)> {
@@ -68,13 +68,11 @@ pub(super) fn create_clients(
                 spec(&format!("{prefix}/{filter}"), qos, 1)
             });
             let specs = specs.collect();
-            let mut profile = profile(&format!("{name}-{node}"), ordinal, rng);
-            // A QoS 2 delivery waits for commits, so a small window cannot keep up with all topics.
-            profile.receive_maximum = profile.receive_maximum.filter(|_| name == "exact");
+            let profile = profile(&format!("{name}-{node}"), ordinal, rng);
             add(profile, Role::Subscriber(fixed_subscriber(presence, specs)));
         }
         for (name, mut client) in will_clients(WILL_RUN, rng) {
-            if is_balanced || client.departure == Departure::Killed {
+            if keeps_disconnects || client.departure == Departure::Killed {
                 client.will.topic = Rc::from(format!("{prefix}/{}", client.will.topic));
                 add(
                     profile(&format!("{name}-{node}"), 1, rng),
