@@ -20,6 +20,7 @@ from replicated import (
     form,
     leader,
     start_all,
+    status,
     try_connect,
     wait_until_replicated,
 )
@@ -230,6 +231,25 @@ def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):
         load.audit()
 
 
+def test_a_lost_node_causes_wills_only_for_the_devices_that_stay_away(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, {"cluster.will_grace": "8s"}, shards=(1, 1, 1))
+    kept, _, lost = nodes
+    until(lambda: all(status(node)["features"]["level"] >= 2 for node in nodes), "the feature level has risen")
+    watcher = connect(kept, client_led_by(nodes, kept, "watcher"))
+    watcher.subscribe(("state", 1))
+    lost.client("clean", will=wire.Will("state", b"clean", 1))
+    gone, back = (client_led_by(nodes, lost, name) for name in ("gone", "back"))
+    connect(lost, gone, will=wire.Will("state", b"gone", 1))
+    connect(kept, back, will=wire.Will("state", b"back", 1))
+    crash(lost)
+
+    returned = connect(kept, back)
+    assert {watcher.recv(60).payload for _ in range(2)} == {b"clean", b"gone"}
+    returned.publish("state", "last", 1)
+    assert watcher.message().payload == b"last"
+    assert "cluster_change" in kept.get(f"/api/v5/clients/{back}/why")
+
+
 def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"cluster.session_wait": "3s", "store.wait_max": "1s"})
     alone, returning, lost = nodes
@@ -248,7 +268,8 @@ def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
     for name, client in zip(names, clients, strict=True):
         client.send(wire.connect(wire.V5, name, **PERSISTENT))
     assert [client.expect(wire.CONNACK).code for client in clients] == [SERVER_UNAVAILABLE] * 3
-    assert publisher.expect(wire.PUBACK).code == QUOTA_EXCEEDED
+    # The message is in the log, and can still be committed.
+    assert publisher.expect(wire.DISCONNECT).code == QUOTA_EXCEEDED
     for name in names:
         assert "unavailable" in alone.get(f"/api/v5/clients/{name}/why")
     wait_for_alarm(alone, "node_not_ready/no_majority")
