@@ -140,6 +140,7 @@ pub async fn exchange_with_retry_after(
 }
 
 /// The delay in a `Retry-After` header, unless it is invalid or over. A date is compared with the server's own clock.
+#[expect(clippy::disallowed_methods, reason = "a response may have no `Date`")]
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok();
     let date = |name: HeaderName| httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok();

@@ -190,7 +190,8 @@ fn import_all(
         let swapped = swapped.and_then(|()| sync_folder(folder));
         let verb = "put the new records in place";
         swapped.map_err(|error| ImportError::File { verb, error })?;
-        discards::record(folder, imported.discarded).map_err(ImportError::State)?;
+        // The records are replaced by now, and the caller gets the count anyway.
+        _ = discards::record(folder, imported.discarded);
         let state =
             data_dir.map(|(data_dir, withheld)| staging.apply(data_dir, existing, withheld));
         let state = state.transpose().map_err(ImportError::State)?;

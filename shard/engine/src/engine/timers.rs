@@ -13,8 +13,7 @@ use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
 use crate::interface::{DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
-use crate::metrics::Discard;
-use crate::metrics::RefusalCause;
+use crate::metrics::{Discard, RefusalCause};
 
 impl Engine {
     /// Does what is due at `now`. Early or repeated calls are harmless.

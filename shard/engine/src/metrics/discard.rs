@@ -68,8 +68,6 @@ reasons! {
     SessionEnded = "session_ended", Requested;
     /// The session expired while its client was offline
     SessionExpired = "session_expired", Requested;
-    /// No other member of a shared subscription could take the message
-    GroupAbandoned = "group_abandoned", Loss;
     /// The message expired
     Expired = "expired", Requested;
     /// The message exceeded the client's Maximum Packet Size
@@ -87,8 +85,6 @@ reasons! {
     QueueLimit = "queue_limit", Loss;
     /// The message was not consumed within its queue's retention period
     QueueRetention = "queue_retention", Loss;
-    /// The message exhausted its delivery attempts, and was not kept as a dead letter
-    DeliveriesExhausted = "deliveries_exhausted", Loss;
 
     /// The buffer of an action or a rule was full
     BufferFull = "buffer_full", Loss;
@@ -101,7 +97,7 @@ reasons! {
 
     /// An operator purged the messages
     Purged = "purged", Requested;
-    /// An operator deleted the stream, the queue or the delayed message
+    /// An operator deleted the messages or what held them
     Deleted = "deleted", Requested;
     /// The configuration no longer declared what held the messages
     Undeclared = "undeclared", Loss;

@@ -4,9 +4,11 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{Discard, Settings};
+use shard_testkit::{Node, Start};
 use shard_topics::Strategy;
-use wire_message::Qos;
-use wire_mqtt::{Connect, Version};
+use store_memory::{Disk, MemoryStore};
+use wire_message::{Instant, Qos};
+use wire_mqtt::{Connect, Packet, Version};
 
 use super::clients::{expiring, persistent};
 use super::harness::{Broker, Client};
@@ -189,6 +191,8 @@ fn pinned_messages_move_only_when_their_member_leaves() {
 fn a_new_member_gets_what_the_last_one_has_left_unacknowledged() {
     let (mut broker, slow) = with_slow_member(2, Strategy::RoundRobin);
     broker.drop_connection(slow);
+    // Redispatching takes several turns, and `subscriber` discards what arrives with the SUBACK.
+    broker.advance(Duration::ZERO);
     let new = broker.subscriber("new", GROUP, Qos::AtLeastOnce);
     assert_eq!(drain(&mut broker, new), numbers(900));
     let slow = broker.connect(&expiring("slow", 10));
@@ -241,7 +245,9 @@ fn the_backlog_of_an_ended_session_survives_a_crash() {
 fn the_backlog_ends_with_the_last_member() {
     for shards in [1, 3] {
         let (mut broker, _) = with_slow_member(shards, Strategy::RoundRobin);
-        let again = broker.subscriber("slow", GROUP, Qos::AtLeastOnce);
+        let again = broker.client(Version::V5, "slow");
+        broker.advance(Duration::ZERO);
+        broker.subscribe(again, GROUP, Qos::AtLeastOnce);
         assert_eq!(drain(&mut broker, again), numbers(0));
         assert_eq!(discarded(&broker), 900);
     }
@@ -268,4 +274,43 @@ fn the_backlog_of_the_last_member_is_discarded_for_the_reason_of_its_end() {
         broker.count(|it| it.discards.count(Discard::SessionExpired)),
         900
     );
+}
+
+#[test]
+fn a_backlog_that_is_both_in_memory_and_stored_is_discarded_once() {
+    for shards in [1, 3] {
+        let mut broker = Broker::with(Settings::default(), shards);
+        worker(&mut broker, "slow");
+        let source = broker.client(Version::V5, "source");
+        broker.publish_numbers(source, "jobs", 0..900, Qos::AtLeastOnce);
+        broker.client(Version::V5, "slow");
+        broker.advance(Duration::from_secs(1));
+        assert_eq!(discarded(&broker), 900);
+    }
+}
+
+#[test]
+fn a_queue_is_counted_when_its_session_ends_before_or_just_after_a_start() {
+    for reason in [Discard::SessionExpired, Discard::SessionEnded] {
+        let mut broker = Broker::stored(Settings::default(), 1, Disk::new());
+        let away = broker.connect(&expiring("away", 10));
+        broker.subscribe(away, "own", Qos::AtLeastOnce);
+        broker.drop_connection(away);
+        let source = broker.client(Version::V5, "source");
+        broker.publish_numbers(source, "own", 0..7, Qos::AtLeastOnce);
+        let start = Start {
+            disk: broker.store.take().map(MemoryStore::crash),
+            ..Start::new(1)
+        };
+        if reason == Discard::SessionExpired {
+            broker.now = Instant::from_secs(2_000);
+        }
+        *broker = Node::boot(start, Settings::default(), broker.now, |_| {});
+        broker.is_store_stalled = true;
+        let again = broker.open(0);
+        broker.send(again, &Packet::Connect(Connect::new(Version::V5, "away")));
+        broker.resume_store();
+        assert_eq!(broker.count(|it| it.discards.count(reason)), 7);
+        assert_eq!(discarded(&broker), 7);
+    }
 }

@@ -242,10 +242,13 @@ impl Engine {
         self.set_group_presence(key, false, out);
         self.redispatch_all(key, reason);
         let session = self.clients.sessions.get(key);
+        let is_recovered = session.is_some_and(|session| session.never_loaded);
         if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
             self.clients.note(key, Cause::SessionEnded, None);
         }
-        if self.group_backlog.has_holders() && self.leave_queue_to_groups(key, reason, out) {
+        if self.group_backlog.has_holders() && self.leave_queue_to_groups(key, reason, out)
+            || is_recovered && self.backlog_handler().keep_unmeasured(key, reason)
+        {
             // What does not move is counted when the queue is deleted.
             self.remove_session(key, out);
         } else {

@@ -365,7 +365,10 @@ impl BacklogHandler<'_> {
     /// Arms the timer for whatever is due next.
     pub(super) fn rearm(&mut self) {
         let (backlog, soon) = (&*self.group_backlog, self.clients.now + PAUSE);
-        if backlog.is_pulling() || !backlog.unanswered.is_empty() {
+        if backlog.is_pulling()
+            || !backlog.unanswered.is_empty()
+            || !backlog.reads.postponed.is_empty()
+        {
             self.arm_timer(soon);
         } else if let Some(due) = backlog.holders.earliest() {
             self.arm_timer(due.max(soon));

@@ -159,6 +159,7 @@ impl Engine {
             };
             self.find_members(group, &topic, 0, out);
         }
+        self.backlog_handler().measure_postponed();
         self.backlog_handler().rearm();
     }
 

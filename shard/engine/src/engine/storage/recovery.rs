@@ -45,11 +45,9 @@ impl Engine {
             // An internal queue of a cluster node with store format 1 or 2. Only an import reads it.
             return Vec::new();
         }
-        if is_ended_member(stored)
-            && self
-                .backlog_handler()
-                .restore_ended(stored, Discard::SessionEnded)
-        {
+        if is_ended_member(stored) {
+            self.backlog_handler()
+                .restore_ended(stored, Discard::SessionEnded);
             return Vec::new();
         }
         if stored.is_arriving {
@@ -130,12 +128,8 @@ impl Engine {
         if let Some(will) = &will_of(stored) {
             self.publish_will_of(Some(session), will, Retaining::RecoveredWill, now);
         }
-        if !self
-            .backlog_handler()
-            .restore_ended(stored, Discard::SessionExpired)
-        {
-            self.clients.store.push(Operation::DropSession { session });
-        }
+        self.backlog_handler()
+            .restore_ended(stored, Discard::SessionExpired);
     }
 
     /// Restores a subscription, appending the updates for other shards to `others`.

@@ -157,7 +157,7 @@ impl Nodes {
 fn a_member_takes_over_from_a_slow_one_on_another_node() {
     let (mut nodes, slow) = Nodes::with_slow_member();
     let fast = nodes.worker(0, "fast");
-    assert_eq!(nodes.work(0, fast), Vec::from_iter(1..600));
+    assert_eq!(nodes.work(0, fast), (1..600).collect::<Vec<_>>());
     assert_eq!(nodes.receive(1, slow), ["0"]);
 }
 
@@ -173,6 +173,6 @@ fn the_backlog_of_an_expired_session_reaches_another_node_even_if_its_leader_fai
         if fails {
             nodes.fail(1);
         }
-        assert_eq!(nodes.work(0, busy), Vec::from_iter(0..600));
+        assert_eq!(nodes.work(0, busy), (0..600).collect::<Vec<_>>());
     }
 }

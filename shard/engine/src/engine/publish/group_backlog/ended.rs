@@ -1,4 +1,5 @@
-//! The stored queue of a member outlives its session, until the messages of its groups have moved.
+//! The stored queue of a member outlives its session, until the messages of its groups have moved. So does a queue
+//! of unknown length, until it is counted.
 //!
 //! The session's record is overwritten with one that no client can resume. It counts as partly written, so an import
 //! skips it and 0.3.0 deletes it.
@@ -93,9 +94,23 @@ impl BacklogHandler<'_> {
         queries
     }
 
-    /// Keeps the queue of a recovered session that has ended or expired. Returns false if it was in no group.
-    pub(crate) fn restore_ended(&mut self, stored: &StoredSession, reason: Discard) -> bool {
-        let mut is_kept = false;
+    /// Keeps the queue of a recovered session that ends, until it is counted. Returns false if its length is known.
+    pub(crate) fn keep_unmeasured(&mut self, key: SessionKey, reason: Discard) -> bool {
+        let session = self.clients.sessions.get(key).filter(|session| {
+            session.is_stored() && session.disk.as_ref().is_none_or(|it| !it.is_measured)
+        });
+        let Some((number, client)) = session.map(|it| (it.number, it.client.clone())) else {
+            return false;
+        };
+        self.write_ended(number, client, reason);
+        self.measure_remainder(number);
+        true
+    }
+
+    /// Keeps the queue of a recovered session that has ended or expired, until its messages have moved or are counted.
+    pub(crate) fn restore_ended(&mut self, stored: &StoredSession, reason: Discard) {
+        self.write_ended(stored.number, stored.client.clone(), reason);
+        let mut is_member = false;
         for subscription in &stored.subscriptions {
             if let Ok(target @ FilterTarget::Shared(name, filter)) =
                 FilterTarget::parse(&subscription.filter)
@@ -105,13 +120,12 @@ impl BacklogHandler<'_> {
                 let holder = Holder::Ended(stored.number);
                 self.group_backlog.holders.insert(group, target, holder);
                 self.check_at(group, self.clients.now + START_DELAY);
-                is_kept = true;
+                is_member = true;
             }
         }
-        if is_kept {
-            self.write_ended(stored.number, stored.client.clone(), reason);
+        if !is_member {
+            self.measure_remainder(stored.number);
         }
-        is_kept
     }
 
     fn write_ended(&mut self, session: Number, client: ClientId, reason: Discard) {

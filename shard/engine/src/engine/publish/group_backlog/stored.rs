@@ -20,6 +20,8 @@ pub(super) struct BacklogReads {
     pages: BTreeMap<u64, PageRead>,
     /// Ended sessions whose remaining messages are being counted.
     remainders: BTreeMap<u64, Number>,
+    /// Ended sessions that are counted once their entries have stopped moving.
+    pub(super) postponed: Vec<Number>,
     last_id: u64,
 }
 
@@ -27,6 +29,7 @@ impl BacklogReads {
     pub(super) fn cancel(&mut self, is_lost: impl Fn(Number) -> bool) {
         self.pages.retain(|_, read| !is_lost(read.session));
         self.remainders.retain(|_, session| !is_lost(*session));
+        self.postponed.retain(|session| !is_lost(*session));
     }
 }
 
@@ -92,10 +95,21 @@ impl BacklogHandler<'_> {
     /// Counts what is left in an ended session, which is then deleted.
     pub(super) fn measure_remainder(&mut self, session: Number) {
         let reads = &mut self.group_backlog.reads;
+        if self.clients.writing.is_moving_from(session) {
+            reads.postponed.push(session);
+            return self.rearm();
+        }
         reads.last_id += 1;
         reads.remainders.insert(reads.last_id, session);
         self.clients
             .queue_read(Reader::Group(reads.last_id), Read::Measure { session });
+    }
+
+    /// Counts the ended sessions whose moves have finished since they were postponed.
+    pub(crate) fn measure_postponed(&mut self) {
+        for session in core::mem::take(&mut self.group_backlog.reads.postponed) {
+            self.measure_remainder(session);
+        }
     }
 
     /// Handles the store's reply. Returns a page once it is complete.
