@@ -25,6 +25,7 @@ use crate::http::{self, CorsPolicy};
 use crate::monitoring::{AlarmLimits, Alarms, MetricHistory, MonitoringSettings};
 use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
+use crate::tasks::discard_log::DiscardLog;
 use crate::tasks::{publisher, queue_alarms, sampler, warnings};
 
 /// The settings with which the control plane starts.
@@ -78,6 +79,7 @@ pub enum StartError {
 /// The running control plane. It ends with the tokio runtime that it was started on.
 pub struct Control {
     shared: Arc<Shared>,
+    discard_log: Arc<Mutex<DiscardLog>>,
     /// The tasks that push metrics and spans.
     exporters: Mutex<Vec<AbortHandle>>,
     /// The API, built when the HTTP server or another node needs it.
@@ -153,7 +155,6 @@ impl Control {
         publisher::start(&shared, heartbeat, settings.sys_msg_interval);
         shared.archives.schedule.watch(shared.store.as_ref());
         warnings::start(&shared);
-        sampler::start(&shared);
         queue_alarms::start(&shared);
         let broker = BrokerHandle::new(Arc::clone(&shared));
         let router = LazyRouter::new(Box::new(|| http::router(broker, settings.guard)));
@@ -177,8 +178,11 @@ impl Control {
         if let Some(endpoint) = endpoint {
             tokio::spawn(http::serve(endpoint, cors.guard(router.clone())));
         }
+        let discard_log = Arc::default();
+        sampler::start(&shared, &discard_log);
         Self {
             shared,
+            discard_log,
             exporters: Mutex::default(),
             router,
             api,
@@ -322,6 +326,12 @@ impl Control {
         if let Some(cluster) = self.shared.cluster.get() {
             cluster.leave().await;
         }
+    }
+
+    /// Logs the discards that are not in the log yet. Call it before the shards stop.
+    pub async fn flush_discard_log(&self) {
+        let snapshot = self.shared.snapshot().await;
+        locked(&self.discard_log).flush(&snapshot);
     }
 
     /// Whether every shard has answered within a second.

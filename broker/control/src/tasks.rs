@@ -1,6 +1,6 @@
 //! Periodic tasks that take snapshots of the broker.
 
-mod discard_log;
+pub(crate) mod discard_log;
 pub(crate) mod publisher;
 pub(crate) mod queue_alarms;
 pub(crate) mod sampler;

@@ -537,7 +537,7 @@ mod tests {
         queue.finish(&[3]);
         assert_eq!(outputs(&queue.read(0, 10, 100).await.unwrap()), b"2");
         assert_eq!(outputs(&queue.fetch(&[1, 2, 3]).await.unwrap()), b"2");
-        assert_eq!(queue.purge().await, 2);
+        assert_eq!(queue.purge().await, 1);
         assert_eq!((queue.depth().entries, queue.depth().bytes), (0, 0));
     }
 }

@@ -1,5 +1,6 @@
 //! Applies a catalog to the shards, the workers and the bridges.
 
+mod removed;
 mod rule_sets;
 
 use core::fmt;
@@ -42,9 +43,11 @@ pub(crate) struct Shared {
     pub(crate) broker: OnceLock<BrokerHandle>,
     /// The workers of deferred rules (those that call jq) by buffer name. Locked while the shards are updated, so that the latest set wins.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
+    /// The tasks that will purge removed buffers, by buffer name.
+    purges: Mutex<BTreeMap<String, AbortHandle>>,
     editing: tokio::sync::Mutex<()>,
     /// Held while the catalog is replaced, so that a purge never meets a new buffer of the same name.
-    pub(crate) applying: tokio::sync::Mutex<()>,
+    applying: tokio::sync::Mutex<()>,
     /// Held while a schema is compiled ahead of its change, so that there is one such process at a time.
     precompiling: Arc<tokio::sync::Mutex<()>>,
 }
@@ -95,6 +98,7 @@ impl Integration {
                 dry_runs: DryRuns::default(),
                 broker: OnceLock::new(),
                 deferred: tokio::sync::Mutex::default(),
+                purges: Mutex::default(),
                 editing: tokio::sync::Mutex::default(),
                 applying: tokio::sync::Mutex::default(),
                 precompiling: Arc::default(),
@@ -187,12 +191,15 @@ impl Integration {
         .await
     }
 
-    /// Activates `catalog` for every message that arrives after this returns.
-    pub async fn apply(&self, catalog: Catalog) {
+    /// Activates `catalog` for every message that arrives after this returns. Returns the [`Self::removal_warnings`].
+    ///
+    /// An explicit change deletes the buffers that `catalog` lacks. After any other, they get a grace period.
+    pub async fn apply(&self, catalog: Catalog, is_explicit: bool) -> Vec<String> {
         let (shared, previous) = (&self.0, self.catalog());
         if catalog.is_equivalent(&previous) {
-            return;
+            return Vec::new();
         }
+        let warnings = self.removal_warnings(&catalog, is_explicit);
         catalog.log_warnings(&previous);
         let catalog = Arc::new(catalog);
         let applying = shared.applying.lock().await;
@@ -202,29 +209,10 @@ impl Integration {
         self.plugins().apply(&catalog.extensions).await;
         shared.distribute().await;
         self.plugins().retire(&previous.extensions).await;
-        let actions = previous.plan.actions().map(|(name, _)| name);
-        let actions =
-            actions.filter(|name| catalog.plan.actions().all(|(other, _)| other != *name));
-        let rules = previous
-            .rules
-            .iter()
-            .filter(|(id, _)| !catalog.rules.contains_key(*id));
-        let deleted: Vec<_> = actions
-            .flat_map(|name| [name.to_owned(), dead_letters::buffer_name(name)])
-            .chain(rules.map(|(id, _)| deferred_buffer(id)))
-            .collect();
-        for buffer in deleted {
-            if let Some(task) = shared.deferred.lock().await.remove(&buffer) {
-                task.abort();
-            }
-            shared.delete_buffer(&buffer).await;
-            if shared.buffers.is_partitioned() {
-                tokio::spawn(crate::leadership::purge_late_entries(
-                    Arc::clone(shared),
-                    buffer,
-                ));
-            }
+        for buffer in removed::buffers(&previous, &catalog) {
+            shared.remove_buffer(buffer, is_explicit).await;
         }
+        warnings
     }
 
     /// Stops the bridges. What they have finished is not sent again after the next start.
@@ -277,12 +265,6 @@ impl Shared {
         if let Some(broker) = self.broker.get() {
             broker.discard(reason, count, holder);
         }
-    }
-
-    /// Empties the buffer of an action or rule that has left the configuration. A node cannot tell a deletion from a rollback.
-    pub(crate) async fn delete_buffer(&self, name: &str) {
-        let count = self.buffers.queue(name).purge().await;
-        self.discard(Discard::Undeclared, count, name);
     }
 
     /// Starts the bridges and rule workers of `catalog`.

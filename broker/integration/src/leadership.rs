@@ -9,14 +9,10 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::dead_letters::buffer_name;
 use crate::integration::{Shared, deferred_buffer};
 
-/// The pause before a partition is read again, or a deleted buffer is purged again.
+/// The pause before a partition is read again.
 const RETRY: Duration = Duration::from_secs(2);
-
-/// How often a deleted buffer is purged again, which outlasts a failover.
-const LATE_PURGES: usize = 30;
 
 /// Applies the events of the shards, in their order.
 pub(crate) async fn follow(shared: Arc<Shared>, mut events: UnboundedReceiver<BufferEvent>) {
@@ -47,24 +43,5 @@ async fn begin_term(shared: &Arc<Shared>, term: Number) {
         .collect();
     if !waiting.is_empty() {
         shared.start_workers(waiting).await;
-    }
-}
-
-/// Discards entries that reach a deleted buffer late: from nodes that still had its rule, or in a
-/// partition that this node takes over.
-pub(crate) async fn purge_late_entries(shared: Arc<Shared>, name: String) {
-    for _ in 0..LATE_PURGES {
-        sleep(RETRY).await;
-        let _applying = shared.applying.lock().await;
-        let catalog = shared.catalog();
-        if catalog
-            .plan
-            .actions()
-            .any(|(action, _)| action == name || buffer_name(action) == name)
-            || catalog.rules.keys().any(|id| deferred_buffer(id) == name)
-        {
-            return;
-        }
-        shared.delete_buffer(&name).await;
     }
 }

@@ -233,11 +233,11 @@ impl Reload {
     }
 
     /// Applies a configuration, or fails without applying it. `prepared` is its compiled data
-    /// integration catalog, if the caller has built it already.
+    /// integration catalog, if the caller has built it already, and whether the change is explicit.
     async fn apply(
         &mut self,
         loaded: Loaded,
-        prepared: Option<Catalog>,
+        prepared: Option<(Catalog, bool)>,
         reread: Reread,
         control: &Control,
     ) -> anyhow::Result<Report> {
@@ -249,13 +249,13 @@ impl Reload {
             overrides,
             ..
         } = loaded;
-        let (config, report) = self.reconcile(config, &values)?;
+        let (config, mut report) = self.reconcile(config, &values)?;
         let api_keys = self.read_keys(&config, reread)?;
         let catalog = match prepared {
-            Some(catalog) => Ok(catalog),
-            None => self.integration.prepare(&config).await,
+            Some(prepared) => Ok(prepared),
+            None => (self.integration.prepare(&config).await).map(|it| (it, false)),
         };
-        let catalog = catalog.map_err(anyhow::Error::msg)?;
+        let (catalog, is_explicit) = catalog.map_err(anyhow::Error::msg)?;
         let accounts = Accounts::read(&config)?;
         telemetry::check(&config)?;
         let (transports, certificates) = transports(&config, Some(&self.certificates))?;
@@ -291,7 +291,7 @@ impl Reload {
         if let Some(api_keys) = api_keys {
             self.api_keys.ring.replace(api_keys);
         }
-        self.integration.apply(catalog).await;
+        report.notes = self.integration.apply(catalog, is_explicit).await;
         let streams = self.config.stream_definitions();
         control.broker().set_streams(streams).await;
         control.track_slow_subscribers(slow).await;

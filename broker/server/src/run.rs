@@ -186,7 +186,7 @@ async fn serve(
             service::stopping();
             control.set_ready(false);
             control.hand_over().await;
-            integration.stop().await;
+            tokio::join!(integration.stop(), control.flush_discard_log());
             let end = Shutdown { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
             end.execute(&control).await
         }

@@ -92,6 +92,18 @@ impl Configuration {
         }
     }
 
+    /// Whether `next` follows from the configuration in force without a rollback.
+    fn is_explicit(&self, next: &Applied) -> bool {
+        let attempt = self.attempt.borrow();
+        attempt.as_ref().is_some_and(|Attempt { applied, error }| {
+            let history = next.state.history().map(|(revision, _)| revision);
+            let mut new = history.take_while(|it| it.version > applied.state.version);
+            error.is_none()
+                && applied.lineage == next.lineage
+                && new.all(|it| it.restores.is_none())
+        })
+    }
+
     /// Whether the latest attempt, successful or not, was for this configuration.
     fn has_tried(&self, applied: &Applied) -> bool {
         let attempt = self.attempt.borrow();
@@ -143,6 +155,7 @@ async fn apply(
         origin: applied.state.origin,
         values: applied.state.values.clone(),
         change,
+        is_explicit: shared.configuration.is_explicit(&applied),
     });
     let result = reload::request(&shared.reload, action).await;
     let (version, error) = (applied.state.version, result.clone().err());
@@ -292,6 +305,7 @@ async fn plan(
         origin: base.state.origin,
         values,
         change: Some(change.clone()),
+        is_explicit: change.restores.is_none(),
     };
     let message = reload::request(&shared.reload, ConfigAction::Plan(config, planned)).await?;
     Ok((

@@ -84,6 +84,8 @@ pub struct SharedConfig {
     pub values: Values,
     /// The request that changes them, if this node received it.
     pub change: Option<ConfigChange>,
+    /// Whether only explicit changes lead from the values in force to these: no rollback, restore or join.
+    pub is_explicit: bool,
 }
 
 /// Sends a request and waits for its result.

@@ -7,20 +7,33 @@ use shard_engine::{Discard, Discards};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::shards::Snapshot;
+
 /// The minimum time between two records for one reason. Discards in between are added to the next record.
 const INTERVAL: Duration = Duration::from_mins(1);
 
 /// Logs discards, with a rate limit for each reason.
 #[derive(Debug, Default)]
-pub(super) struct DiscardLog {
+pub(crate) struct DiscardLog {
+    /// What each shard, and the control plane, had counted at the previous call.
+    seen: BTreeMap<Option<usize>, Discards>,
     pending: Discards,
     next_at: BTreeMap<Discard, Instant>,
 }
 
 impl DiscardLog {
     /// Adds the discards since the previous call, and writes the records that are due.
-    pub(super) fn write(&mut self, new: &Discards, now: Instant) {
-        for (discard, messages, holder) in self.take_due(new, now).iter() {
+    pub(super) fn write(&mut self, snapshot: &Snapshot) {
+        let shards = snapshot.latest_reports();
+        let shards = shards.map(|(number, it)| (Some(number), &it.counters.discards));
+        let mut new = Discards::default();
+        for (source, total) in shards.chain([(None, &snapshot.discards)]) {
+            let seen = self.seen.entry(source).or_default();
+            let before = seen.clone();
+            new.add_since(total, &before);
+            seen.add_since(total, &before);
+        }
+        for (discard, messages, holder) in self.take_due(&new, Instant::now()).iter() {
             let (reason, why) = (discard.name(), discard.about());
             if discard.is_loss() {
                 warn!(
@@ -34,6 +47,12 @@ impl DiscardLog {
                 );
             }
         }
+    }
+
+    /// Like [`Self::write`], without the rate limit.
+    pub(crate) fn flush(&mut self, snapshot: &Snapshot) {
+        self.next_at.clear();
+        self.write(snapshot);
     }
 
     fn take_due(&mut self, new: &Discards, now: Instant) -> Discards {

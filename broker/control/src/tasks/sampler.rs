@@ -1,7 +1,7 @@
 //! The task that samples the broker for the metric history and the alarms.
 
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
 
@@ -18,16 +18,15 @@ use crate::sync::locked;
 const ROLLED_BACK: &str = "the data directory was older than what the cluster has committed, and the node catches up by itself; check whether the disk loses writes";
 
 /// Starts the task.
-pub(crate) fn start(shared: &Arc<Shared>) {
-    tokio::spawn(run(Arc::clone(shared)));
+pub(crate) fn start(shared: &Arc<Shared>, discard_log: &Arc<Mutex<DiscardLog>>) {
+    tokio::spawn(run(Arc::clone(shared), Arc::clone(discard_log)));
 }
 
-async fn run(shared: Arc<Shared>) {
+async fn run(shared: Arc<Shared>, discard_log: Arc<Mutex<DiscardLog>>) {
     let mut before: Option<Snapshot> = None;
     let mut since = Instant::now();
     let mut writer = Writer::default();
     let (mut rates, started) = (FailureRates::default(), Instant::now());
-    let mut discard_log = DiscardLog::default();
     loop {
         shared.history.next().await;
         // A clock adjustment can trigger two samples in quick succession, which would give meaningless rates.
@@ -35,13 +34,13 @@ async fn run(shared: Arc<Shared>) {
             continue;
         }
         let now = shared.snapshot().await;
+        locked(&discard_log).write(&now);
         let failing = failure_rates(&shared, &mut rates, &now, started.elapsed()).await;
         check_alarms(&shared, before.as_ref(), &now, failing).await;
         // The sums would be too low without every shard. The next sample covers this interval too.
         if !now.is_complete() {
             continue;
         }
-        discard_log.write(&now.discards_since(before.as_ref()), Instant::now());
         let covers = since.elapsed();
         since = Instant::now();
         let sample = difference::sample(before.as_ref(), &now);

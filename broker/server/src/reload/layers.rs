@@ -237,6 +237,7 @@ mod tests {
         let (layers, inherited) = Layers::adopt(
             file,
             &SharedConfig {
+                is_explicit: true,
                 lineage: 7,
                 origin: Some(6),
                 values,

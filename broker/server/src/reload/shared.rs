@@ -50,7 +50,8 @@ impl Reload {
         let mut report = Report::default();
         if merged != former {
             let accounts = with_accounts(&former, &merged);
-            report = match self.store_and_apply(merged, &request, control).await {
+            let applied = self.store_and_apply(merged, &request, config.is_explicit, control);
+            report = match applied.await {
                 Ok(report) => report,
                 Err(error) => {
                     if accounts != former {

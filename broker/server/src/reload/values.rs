@@ -70,7 +70,12 @@ impl Reload {
     ) -> anyhow::Result<Report> {
         let (layers, history) = self.plan_node_change(self.read_changes()?, request)?;
         let report = self
-            .store_and_apply(layers.merged(), request, control)
+            .store_and_apply(
+                layers.merged(),
+                request,
+                request.restores.is_none(),
+                control,
+            )
             .await?;
         if let Err(error) = history.record(request, &self.config.node.name, &layers.own) {
             warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
@@ -132,11 +137,12 @@ impl Reload {
         Ok((layers, history))
     }
 
-    /// Stores and applies `changes`, which are the result of `request`.
+    /// Stores and applies `changes`, which are the result of `request`. Only an explicit change deletes buffers at once.
     pub(super) async fn store_and_apply(
         &mut self,
         changes: Changes,
         request: &ConfigChange,
+        is_explicit: bool,
         control: &Control,
     ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.read_changes_text()?);
@@ -148,7 +154,7 @@ impl Reload {
         let validated = self.validate(&before, changes, request)?;
         // Validate before writing, because an invalid file would prevent the next start.
         let catalog = self.integration.prepare(&validated.loaded.config).await;
-        let catalog = Some(catalog.map_err(anyhow::Error::msg)?);
+        let catalog = Some((catalog.map_err(anyhow::Error::msg)?, is_explicit));
         let mut notes = changes::warnings(request, &validated.loaded);
         // A node that catches up with its cluster may see a stream that was deleted and created again as
         // one incompatible change, so only requests are checked.
@@ -174,11 +180,10 @@ impl Reload {
             };
             restored.with_context(|| format!("restore {}", file.display()))?;
         }
-        Ok(Report {
-            notes,
-            pending_edits: validated.pending_edits,
-            ..outcome?
-        })
+        let mut report = outcome?;
+        report.notes.extend(notes);
+        report.pending_edits = validated.pending_edits;
+        Ok(report)
     }
 
     /// What `changes` would do in place of `former`, if they are valid.
@@ -205,10 +210,10 @@ impl Reload {
         let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
         self.read_keys(&config, Reread::IfChanged)?;
-        self.integration
-            .prepare(&config)
-            .await
-            .map_err(anyhow::Error::msg)?;
+        let catalog = self.integration.prepare(&config).await;
+        let catalog = catalog.map_err(anyhow::Error::msg)?;
+        let is_explicit = request.restores.is_none();
+        notes.extend(self.integration.removal_warnings(&catalog, is_explicit));
         broker_api::Accounts::read(&config)?;
         let (transports, _) = transports(&config, Some(&self.certificates))?;
         if !report.changed.is_empty() {

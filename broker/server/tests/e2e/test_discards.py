@@ -8,6 +8,7 @@ import test_bridge_http
 from bridges import await_metrics, ok
 from broker import Broker, until
 from streams import declare, fill
+from test_api import run
 from test_bridge_dead_letters import LETTERS, publish, reject_bad
 from test_bridge_http import ACTION, bridge
 from test_queues import offline, wait_for_alarm
@@ -59,12 +60,24 @@ def test_dead_letters_are_counted_at_their_limit_and_when_purged(broker, target)
 def test_a_full_buffer_and_its_removal_account_for_all_messages(broker, target):
     broker.expect_log("action|connector")
     target.start()
-    bridge(broker, target, options={"max_buffer_bytes": "4KB", "buffer_full": "drop"})
+    bridge(broker, target, options={"max_buffer_bytes": "4KB", "buffer_full": "drop_new"})
     ok(broker, "PUT", "/connectors/http:c/enable/false")
     publish(broker, *["x" * 5000] * 10)
     ok(broker, "DELETE", "/rules/r")
     ok(broker, "DELETE", ACTION)
-    await_discards(broker, buffer_full=(9, ["http:a"]), undeclared=(1, ["http:a"]))
+    await_discards(broker, buffer_full=(9, ["http:a"]), deleted=(1, ["http:a"]))
+
+
+def test_a_rollback_warns_about_a_buffer_and_can_be_undone(broker, target):
+    broker.expect_log("action|connector")
+    bridge(broker, target)
+    publish(broker, "a", "b")
+    for options in (["--dry-run"], []):
+        assert "`http:a` (2 on this node) are deleted in 24 hours" in run(broker, "config", "rollback", "0", *options)
+    target.start()
+    run(broker, "config", "rollback", "3")
+    assert target.bodies(2) == [b"a", b"b"]
+    await_discards(broker)
 
 
 def test_messages_that_outlive_the_request_ttl_are_counted(broker, target):
@@ -85,3 +98,13 @@ def test_a_restore_counts_the_queued_messages_that_the_archive_lacks_once(broker
         broker.start()
         await_discards(broker, **expected)
         await_log(broker, "WARN.*messages_lost.*restored")
+
+
+def test_a_shutdown_logs_the_discards_that_are_not_in_the_log_yet(broker):
+    declare(broker, "queue", "jobs")
+    for count in (3, 4):
+        fill(broker, count)
+        ok(broker, "DELETE", "/queue/jobs/messages")
+        await_log(broker, "messages_discarded.*purged.*messages=3")
+    assert broker.terminate() == 0
+    assert re.search("messages_discarded.*purged.*messages=4", broker.log())

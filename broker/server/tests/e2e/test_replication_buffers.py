@@ -133,6 +133,7 @@ def test_a_full_share_refuses_on_other_nodes_and_a_deleted_action_leaves_nothing
 
     ok(nodes[0], "DELETE", "/rules/r")
     ok(nodes[0], "DELETE", ACTION)
+    assert [it["reason"] for it in ok(nodes[0], "GET", "/drops")["discarded"]] == ["deleted"]
     action(nodes[0], "http", {"body": "${payload}"}, options={"max_buffer_bytes": "8KB"})
     rule(nodes[0], SELECT, "http:a")
     until(lambda: client.publish("t/1", "new", 1).code < 0x80, "the buffer has room", 20, 0.1)
