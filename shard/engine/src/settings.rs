@@ -52,7 +52,7 @@ pub struct Settings {
     /// How long a publish is parked while the store lags or cannot write, and how long an
     /// acknowledgement waits for durability. The client then gets 0x97.
     pub store_wait_max: Duration,
-    /// The byte limit per shard of offline clients' queues on disk. Further messages are dropped.
+    /// The byte limit per shard of offline clients' queues on disk, including follower copies. Further messages are dropped.
     pub waiting_bytes_max: u64,
     /// The capacity of a shard's route cache, in topics.
     pub route_cache_topics: usize,

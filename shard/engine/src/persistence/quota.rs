@@ -20,6 +20,8 @@ pub(crate) const ENTRY_BYTES: u64 = SHARED_ENTRY_BYTES_MAX as u64;
 #[derive(Debug)]
 pub(crate) struct Quota {
     bytes: u64,
+    /// The limit including follower copies.
+    configured_max: u64,
     max: u64,
     is_full: bool,
     /// Present if tenants are isolated.
@@ -41,12 +43,18 @@ impl Quota {
     pub(super) const fn new(max: u64, shares: Option<Box<Shares>>) -> Self {
         Self {
             bytes: 0,
+            configured_max: max,
             max,
             is_full: false,
             shares,
             debt: 0,
             eviction_cursor: 0,
         }
+    }
+
+    /// Limits this shard's sessions to a fraction of the quota, which leaves the rest for follower copies.
+    pub(crate) const fn set_leader_share(&mut self, (numerator, denominator): (u64, u64)) {
+        self.max = self.configured_max / denominator * numerator;
     }
 
     /// The bytes in use.

@@ -67,3 +67,24 @@ impl Disks {
         levels.max().unwrap_or_default()
     }
 }
+
+/// The part of a node's queue quota that is for the sessions which it leads, as a numerator and a denominator. The rest is for
+/// its follower copies. A node that leads few partitions for the moment keeps the share that it has in a balanced cluster.
+pub(super) fn leader_share(map: &PartitionMap, own: NodeId) -> (u64, u64) {
+    let (mut led, mut held, mut copies) = (0, 0, 0);
+    for (_, partition) in map
+        .partitions()
+        .filter(|(_, it)| it.replicas.contains(&own))
+    {
+        led += u64::from(partition.leader.is_some_and(|it| it.member.node == own));
+        held += 1;
+        copies += partition.replicas.len() as u64;
+    }
+    if held == 0 {
+        (1, 1)
+    } else if led * copies > held * held {
+        (led, held)
+    } else {
+        (held, copies)
+    }
+}

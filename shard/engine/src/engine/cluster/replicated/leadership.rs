@@ -10,6 +10,7 @@ use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
+use super::disks::leader_share;
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::publish::is_ended_member;
@@ -54,6 +55,8 @@ impl Engine {
         }
         let has_new_stamp = state.settings.generation.update(&map, own);
         state.readiness.set_epoch(map.epoch());
+        let share = leader_share(&map, own.node);
+        self.clients.store.quota_mut().set_leader_share(share);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
         state.store.set_map(map, now, &mut state.channels);
         if has_new_stamp {
