@@ -86,10 +86,12 @@ pub(crate) fn get(
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
     };
     let values = values.as_array().into_iter().flatten();
-    let selected: Vec<_> = values.filter(is_selected).collect();
+    let field = values.clone().find_map(|entry| field_of(entry, name));
+    let selected: Vec<_> = values.filter(is_selected).chain(&field).collect();
     match selected.as_slice() {
         [] => {
-            let why = format!("there is no key `{name}`; `skein config show` lists all keys");
+            let why =
+                format!("`{name}` is unknown or not set; `skein config show` lists all values");
             return Err(CliError::Refused(why));
         }
         all if json => all.iter().try_for_each(|it| writeln!(out, "{it}"))?,
@@ -100,6 +102,15 @@ pub(crate) fn get(
         all => _ = write(&all.iter().copied().map(row).collect::<Vec<_>>(), out)?,
     }
     Ok(())
+}
+
+/// An API entry for `name`, if it is a field of the object in `entry`, such as a connector's URL.
+fn field_of(entry: &Value, name: &str) -> Option<Value> {
+    let path = name
+        .strip_prefix(entry["key"].as_str()?)?
+        .strip_prefix('.')?;
+    let value = path.split('.').try_fold(&entry["value"], Value::get)?;
+    Some(serde_json::json!({ "key": name, "value": value, "origin": entry["origin"] }))
 }
 
 /// The key, value and origin of an API entry.

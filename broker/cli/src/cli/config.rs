@@ -38,7 +38,7 @@ pub enum ConfigCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Make a running broker read its configuration file again; exit code 1 if it refuses the file
+    /// Make a running broker read its configuration file again; an invalid file changes nothing
     Reload {
         /// The target broker.
         #[command(flatten)]

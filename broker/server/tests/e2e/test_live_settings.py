@@ -45,6 +45,13 @@ def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
     assert new.message().topic == "y/old"
 
 
+def test_a_field_of_a_connector_is_read_as_it_is_set(broker):
+    change(broker, {"connectors.http.a": {"url": f"http://{HOST}:{free_port()}", "enable": False}})
+    for field, value, shown in ("pool_size", "3", "3"), ("headers.authorization", "secret", "******"):
+        run(broker, "config", "set", f"connectors.http.a.{field}", value)
+        assert run(broker, "config", "get", f"connectors.http.a.{field}") == f"{shown}\n"
+
+
 def test_zones_are_added_changed_and_deleted_while_they_have_clients(broker):
     ports = {name: free_port() for name in "za"}
 
