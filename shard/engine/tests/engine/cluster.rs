@@ -1,6 +1,7 @@
 //! Clusters of engines, driven by hand. The simulator covers replication under random faults.
 
 mod barriers;
+mod disks;
 mod evacuation;
 mod failover;
 mod frames;
