@@ -11,6 +11,7 @@
 //!
 //! Sockets and threads are not covered. Start with [`run()`]; `world` has the phases of a run.
 
+mod balance;
 mod client;
 mod context;
 mod defect;
@@ -33,6 +34,7 @@ mod trace;
 mod violation;
 mod world;
 
+pub use balance::{BalanceDefect, run_balance};
 pub use defect::Defect;
 pub use replicated::{
     ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_replicated,

@@ -4,6 +4,7 @@
 //! `isolation`, `takeover` and `well_formed`.
 
 mod acknowledged;
+mod balance;
 mod delivered;
 mod duplicates;
 mod ended_sessions;
@@ -17,6 +18,7 @@ mod wills;
 
 use shard_engine::Counters;
 
+pub(crate) use self::balance::check_reasons;
 pub(crate) use self::entries::check as check_entries;
 pub(crate) use self::retained::check as check_retained;
 pub(crate) use self::rule_outputs::check as check_rule_outputs;
@@ -39,7 +41,7 @@ pub(crate) fn check(
     counters: &Counters,
 ) -> Result<u64, Violation> {
     delivered::check(history, counters)?;
-    let required = acknowledged::check(history)?;
+    let (required, missed) = acknowledged::check(history)?;
     duplicates::check(history)?;
     let full = context.storage.as_ref().map_or(0, Storage::full);
     ordered::check(history, context.stats.disk_full + full > 0)?;
@@ -48,5 +50,6 @@ pub(crate) fn check(
     shared::check(history, counters)?;
     entries::check(history, context)?;
     ended_sessions::check(history)?;
+    balance::check(&context.plan, missed, &counters.discards)?;
     Ok(required)
 }

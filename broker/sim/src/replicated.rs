@@ -37,6 +37,7 @@
 
 mod action;
 mod backlog;
+mod balance;
 mod client;
 mod consensus;
 mod context;

@@ -3,6 +3,7 @@
 #[path = "runs/seeds.rs"]
 mod seeds;
 
+mod balance;
 mod defects;
 mod replicated;
 mod replicated_defects;

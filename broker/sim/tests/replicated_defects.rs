@@ -40,6 +40,7 @@ defects! {
     a_pause_between_clean_sessions_is_detected: LinksBlocked by "latency" "is late",
     a_repeated_qos2_message_is_detected: ProducersLost by "exactly_once" "twice: Qos2",
     a_lost_message_of_a_queue_is_detected: QueueBacklogLost by "queue" "neither settled",
+    a_discard_that_nobody_asked_for_is_detected: QueueLimited by "balance" "QueueLimit",
     a_missing_retained_copy_is_detected: RetainedCopyLost by "retained" "without two copies",
     an_undelivered_retained_message_is_detected: RetainedQueryLost by "retained" "subscriber",
     a_lost_message_of_a_session_is_detected: SessionEntriesLost by "acknowledged" "misses",

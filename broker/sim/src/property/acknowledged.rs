@@ -12,8 +12,8 @@ use crate::violation::{Violation, ensure};
 
 /// Checks that no client misses more messages than the engines report as dropped for it.
 ///
-/// Returns the number of required deliveries.
-pub(super) fn check(history: &History) -> Result<u64, Violation> {
+/// Returns the number of required deliveries, and of those that are missing.
+pub(super) fn check(history: &History) -> Result<(u64, u64), Violation> {
     let (mut missed, mut required) = (BTreeMap::<ClientNumber, Vec<_>>::new(), 0);
     for session in history
         .sessions
@@ -46,7 +46,7 @@ pub(super) fn check(history: &History) -> Result<u64, Violation> {
         "acknowledged",
         || format!("missing {missed:?}; dropped {drops:?} and {unattributed} unattributed"),
     )?;
-    Ok(required)
+    Ok((required, missed.values().map(|it| it.len() as u64).sum()))
 }
 
 /// The quality of service at which the session must get the message, if it must.

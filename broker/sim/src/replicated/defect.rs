@@ -1,6 +1,8 @@
 //! Defects in the simulated store and runtime of a cluster, which test its oracle.
 
-use shard_engine::{Output, RingMessage};
+use std::sync::Arc;
+
+use shard_engine::{Output, RingMessage, Settings};
 use store_model::{Answer, Operation, StoredSession, UnixMillis, stream_name};
 
 use super::context::Context;
@@ -27,6 +29,8 @@ pub enum ReplicatedDefect {
     ProducersLost,
     /// A new leader takes all messages of a queue for settled.
     QueueBacklogLost,
+    /// A queue has a limit that the scenario does not know of.
+    QueueLimited,
     /// Only the first machine stores retained messages.
     RetainedCopyLost,
     /// A query for retained messages under `$` does not reach the other shards.
@@ -45,7 +49,7 @@ pub enum ReplicatedDefect {
 
 impl ReplicatedDefect {
     /// Every defect.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::BufferEntriesLost,
         Self::DelayedEarly,
         Self::DelayedLost,
@@ -54,6 +58,7 @@ impl ReplicatedDefect {
         Self::LinksBlocked,
         Self::ProducersLost,
         Self::QueueBacklogLost,
+        Self::QueueLimited,
         Self::RetainedCopyLost,
         Self::RetainedQueryLost,
         Self::SessionEntriesLost,
@@ -69,7 +74,9 @@ impl ReplicatedDefect {
             Self::BufferEntriesLost => context.has_rule,
             Self::DisconnectLost | Self::ProducersLost | Self::WillLost => context.has_qos2(),
             Self::LinksBlocked => context.has_clean_traffic,
-            Self::QueueBacklogLost | Self::StreamRecordLost => context.has_streams,
+            Self::QueueBacklogLost | Self::QueueLimited | Self::StreamRecordLost => {
+                context.has_streams
+            }
             Self::DelayedEarly
             | Self::DelayedLost
             | Self::GroupEntriesLost
@@ -78,6 +85,15 @@ impl ReplicatedDefect {
             | Self::SessionEntriesLost
             | Self::SessionLost
             | Self::SubscriptionsLost => true,
+        }
+    }
+
+    /// Applies the defect to a node's settings.
+    pub(super) fn corrupt_settings(self, settings: &mut Settings) {
+        for stream in Arc::make_mut(&mut settings.streams) {
+            if self == Self::QueueLimited && stream.queue.is_some() {
+                stream.messages_max = 1;
+            }
         }
     }
 

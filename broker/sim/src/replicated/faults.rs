@@ -258,6 +258,7 @@ impl World {
                 self.network.send(socket, Segment::Close, context);
             }
         }
+        self.balance.add(&node);
         host.persisted = node.crash();
         // Leave a gap: clearing a link consumes the incarnation numbers that follow.
         host.process.member.incarnation.0 += 1000;

@@ -74,6 +74,9 @@ impl Node {
         if context.has_streams {
             settings.streams = super::streams::definitions();
         }
+        if let Some(defect) = context.defect {
+            defect.corrupt_settings(&mut settings);
+        }
         if context.has_rule {
             settings.rules = action::rules();
         }

@@ -7,6 +7,7 @@ use shard_replication::{Incarnation, Member, PartitionId};
 use store_model::{Family, Operation};
 use wire_message::Instant;
 
+use super::balance::Balance;
 use super::client::{Client, Environment};
 use super::consensus::Consensus;
 use super::context::{Context, REPLICAS, SESSION_WAIT, label, machine_index};
@@ -55,6 +56,7 @@ pub(super) struct World {
     pub(super) schedule: Schedule,
     /// Whether all replicas have been in sync since the last loss of a disk.
     pub(super) may_lose_disk: bool,
+    pub(super) balance: Balance,
     oracle: Oracle,
     streams: Streams,
     clean_traffic: CleanTraffic,
@@ -105,6 +107,7 @@ impl World {
             clients: Client::all(members.len(), &mut context),
             schedule: Schedule::default(),
             may_lose_disk: true,
+            balance: Balance::default(),
             oracle: Oracle::default(),
             streams: Streams::new(&mut context),
             clean_traffic: CleanTraffic::new(members.len(), &context),
@@ -122,6 +125,7 @@ impl World {
         self.advance(FAULTS_MS)?;
         self.end_faults();
         self.clean_traffic.stop();
+        self.balance.check(&self.nodes)?;
         let deadline = self.context.now + RECOVERY;
         let first_probe = self.oracle.next_message();
         self.wait_for(deadline, Self::check_recovered)?;
@@ -155,6 +159,7 @@ impl World {
                 .reload(node.process.member.node, node.machine.image())?;
             check_store(node.process.member.node, node.machine.image())?;
         }
+        self.balance.check(&self.nodes)?;
         self.oracle.check_order()?;
         self.oracle.check_withdrawn()?;
         self.read_retained()
