@@ -7,7 +7,7 @@ use wire_mqtt::{
 
 use super::Engine;
 use super::connect::guess_protocol;
-use crate::clients::limit;
+use crate::clients::{Wait, limit};
 use crate::interface::{MemoryPressure, Next, Outputs, Received};
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
@@ -93,7 +93,11 @@ impl Engine {
                 return stop(Next::Gone);
             };
             if connection.is_waiting() {
-                return stop(Next::Paused);
+                match self.receive_behind_will(key, rest, now, out) {
+                    Ok(size) => consumed += size,
+                    Err(next) => return stop(next),
+                }
+                continue;
             }
             let connected = connection.session.is_some();
             if rest.is_empty() {
@@ -110,6 +114,33 @@ impl Engine {
         }
         let next = Next::Again;
         Received { consumed, next }
+    }
+
+    /// Like [`Self::receive_packet`] for a waiting connection. Only acknowledgements and DISCONNECT pass the wait for an earlier
+    /// will, so that a DISCONNECT is not left unread until a takeover or a move publishes the new will.
+    #[cold]
+    fn receive_behind_will(
+        &mut self,
+        key: ConnectionKey,
+        rest: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<usize, Next> {
+        use PacketType::{Disconnect, Puback, Pubcomp, Pubrec};
+        let Some(wait @ Wait::Will(_)) = self.clients.pending(key).and_then(|it| it.waiting) else {
+            return Err(Next::Paused);
+        };
+        let first = rest.first().ok_or(Next::More { wanted: 2 })?;
+        if !matches!(
+            PacketType::of(*first),
+            Some(Disconnect | Puback | Pubcomp | Pubrec)
+        ) {
+            return Err(Next::Paused);
+        }
+        let result = self.receive_packet(key, rest, true, now, out);
+        // This replaces any other wait, which the packet meets again afterwards.
+        self.clients.park(key, wait);
+        result
     }
 
     /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version};
 
-use super::harness::Broker;
+use super::harness::{Broker, Client};
 use super::real_clients::{retained, with_will};
 use super::stored::{restarted, stored};
 
@@ -89,14 +89,14 @@ fn connack_does_not_wait_for_the_write_of_a_will() {
     assert_eq!(broker.count(|it| it.store_operations), 1);
 }
 
-#[test]
-fn a_will_that_is_stuck_holds_the_next_connection_for_a_bounded_time() {
+/// A device's second connection, while the will of its first cannot reach the returned subscriber.
+fn behind_stuck_will() -> (Broker, Client, Client) {
     let mut broker = stored(2);
     let watcher = (0..)
         .map(|it| format!("watcher{it}"))
         .take(100)
         .find(|it| broker.home(it) != broker.home("device"));
-    broker.subscriber(
+    let watcher = broker.subscriber(
         &watcher.expect("some id lives there"),
         "state",
         Qos::AtMostOnce,
@@ -105,6 +105,26 @@ fn a_will_that_is_stuck_holds_the_next_connection_for_a_bounded_time() {
     let client = broker.open(broker.home("device"));
     broker.set_room(0);
     broker.send(client, &Packet::Connect(device(false)));
+    (broker, client, watcher)
+}
+
+#[test]
+fn a_disconnect_does_not_wait_behind_a_stuck_will() {
+    let (mut broker, client, watcher) = behind_stuck_will();
+    // PUBACK and DISCONNECT.
+    broker.send_bytes(client, &[0x40, 2, 0, 1, 0xE0, 0]);
+    assert!(broker.is_closed(client));
+    broker.set_room(100);
+    broker.connect(&device(false));
+    broker.advance(SECOND);
+    assert_eq!(broker.messages(watcher).len(), 1, "only the first will");
+}
+
+#[test]
+fn a_will_that_is_stuck_holds_the_next_connection_for_a_bounded_time() {
+    let (mut broker, client, _) = behind_stuck_will();
+    // A PUBACK is read, and does not end the wait.
+    broker.send_bytes(client, &[0x40, 2, 0, 1]);
     broker.send(client, &Packet::Pingreq);
     assert_eq!(broker.take(client).len(), 1, "only CONNACK");
     broker.advance(Duration::from_mins(1));
