@@ -37,7 +37,8 @@ mod world;
 pub use balance::{BalanceDefect, run_balance};
 pub use defect::Defect;
 pub use replicated::{
-    ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_replicated,
+    ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_permanent_fault,
+    run_replicated,
 };
 pub use run::{Failure, run};
 pub use stats::Stats;

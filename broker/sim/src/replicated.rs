@@ -3,9 +3,12 @@
 //! Engines, stores, the controller, the balancer and the partition map are real. Consensus, gossip, TCP and the
 //! drivers are models. Time advances by milliseconds, and only a shard with work takes a turn.
 //! Faults overlap freely; then they end, and the cluster must recover. Seeds that are
-//! divisible by three use only QoS 1; the others add QoS 2 and wills. In half of the seeds the
+//! divisible by three use only QoS 1, and have devices whose wills get a grace period; the others add QoS 2, and wills without one. In half of the seeds the
 //! logs are so short that followers need snapshots. One seed in thirteen has six to nine nodes, some of
 //! them replicants; the others have three to five core nodes.
+//! Two seeds in eleven begin at feature level 1, and one of them is raised during the faults.
+//!
+//! [`run_permanent_fault`] has one fault that does not heal instead, beside random moves and delays.
 //!
 //! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
 //! published after the faults, to check that service has returned.
@@ -30,6 +33,10 @@
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |
 //! | `store` | Each store passes its consistency check. |
 //! | `liveness` | Service returns, with one connection per client ID, and the outboxes drain. |
+//! | `progress` | Under a permanent fault: a device of each partition, on a healthy node, completes a round trip every six failover timeouts. |
+//! | `exclusion` | Under a permanent fault: no healthy node is failed, nor any if all are equally slow, and a wrong clock is never admitted. |
+//! | `presence` | A device that is gone gets its will, also with a clean session on a lost node. One that returns in time or has sent DISCONNECT gets none. |
+//! | `balance` | No node discards a message for a reason that the scenario rules out. |
 //! | `balanced` | In a quarter of the runs, which are extended for this check: the balancer evens out the map. |
 //! | `latency` | In runs with clean traffic: a message between clean sessions on healthy nodes arrives within 400 ms, also during a failover. |
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
@@ -42,6 +49,7 @@ mod client;
 mod consensus;
 mod context;
 mod defect;
+mod devices;
 mod faults;
 mod inbound;
 mod latency;
@@ -51,6 +59,7 @@ mod moves;
 mod network;
 mod node;
 mod oracle;
+mod permanent;
 mod streams;
 mod world;
 
@@ -75,6 +84,9 @@ pub struct ReplicatedRun {
 #[must_use]
 pub fn find_violation(seed: u64, defect: ReplicatedDefect) -> Option<Violation> {
     let mut context = Context::new(seed, false);
+    if defect.needs_permanent_fault() {
+        context.choose_permanent_fault(seed);
+    }
     if !defect.affects(&context) {
         return None;
     }
@@ -85,7 +97,19 @@ pub fn find_violation(seed: u64, defect: ReplicatedDefect) -> Option<Violation> 
 /// Runs one seed.
 #[must_use]
 pub fn run_replicated(seed: u64, with_trace: bool) -> ReplicatedRun {
-    let mut world = World::new(Context::new(seed, with_trace));
+    run(Context::new(seed, with_trace))
+}
+
+/// Runs one seed with a fault that does not heal. Nine consecutive seeds cover all kinds.
+#[must_use]
+pub fn run_permanent_fault(seed: u64, with_trace: bool) -> ReplicatedRun {
+    let mut context = Context::new(seed, with_trace);
+    context.choose_permanent_fault(seed);
+    run(context)
+}
+
+fn run(context: Context) -> ReplicatedRun {
+    let mut world = World::new(context);
     let violation = catch_panic(|| world.run()).err();
     ReplicatedRun {
         violation,

@@ -1,11 +1,11 @@
 //! Clusters that replicate their sessions. `SIM_SEEDS=500..600` selects seeds, and
-//! `SIM_SEED=7 cargo test -p broker-sim replicated:: -- --no-capture` prints the trace of one.
+//! `SIM_SEED=7 cargo test -p broker-sim replicated::sessions -- --no-capture` prints the trace of one.
 
 #![allow(clippy::print_stdout, reason = "a test reports")]
 
 use std::collections::BTreeMap;
 
-use broker_sim::run_replicated;
+use broker_sim::{run_permanent_fault, run_replicated};
 
 use crate::seeds::{default_seeds, selected};
 
@@ -35,6 +35,9 @@ fn part(part: u64) {
             ("deadlines", run.stats.deadlines),
             ("failover deadlines", run.stats.failover_deadlines),
             ("withdrawn wills", run.stats.withdrawn_wills),
+            ("dropped wills", run.stats.dropped_wills),
+            ("deferred wills", run.stats.deferred_wills),
+            ("clean wills", run.stats.clean_wills),
             ("disk losses", run.stats.disk_losses),
             ("forgotten", run.stats.forgotten),
             ("proxied", run.stats.proxied),
@@ -81,6 +84,36 @@ parts! {
     sessions_survive_faults_in_part_1 = 1,
     sessions_survive_faults_in_part_2 = 2,
     sessions_survive_faults_in_part_3 = 3,
+}
+
+/// By default this runs an eighth of the seeds, and at least one for each fault.
+fn permanent_part(part: u64) {
+    let seeds = selected().unwrap_or_else(|| 0..(default_seeds().end / 8).max(9));
+    let with_trace = seeds.end - seeds.start == 1;
+    let (mut failed, mut stats) = (Vec::new(), Vec::new());
+    for seed in seeds.filter(|seed| seed % 2 == part) {
+        let run = run_permanent_fault(seed, with_trace);
+        print!("{}", run.trace);
+        failed.extend(run.violation.map(|it| format!("SIM_SEED={seed}: {it}")));
+        stats.push(run.stats);
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    if selected().is_none() && default_seeds().end >= COVERING_SEEDS {
+        assert!(stats.iter().any(|it| it.dropped_wills > 0));
+        assert!(stats.iter().any(|it| it.deferred_wills > 0));
+        assert!(stats.iter().any(|it| it.clean_wills > 0));
+        assert!(stats.iter().any(|it| it.disconnects_in_moves > 0));
+    }
+}
+
+#[test]
+fn devices_progress_despite_a_permanent_fault_in_part_0() {
+    permanent_part(0);
+}
+
+#[test]
+fn devices_progress_despite_a_permanent_fault_in_part_1() {
+    permanent_part(1);
 }
 
 #[test]

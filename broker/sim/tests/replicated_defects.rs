@@ -45,7 +45,11 @@ defects! {
     an_undelivered_retained_message_is_detected: RetainedQueryLost by "retained" "subscriber",
     a_lost_message_of_a_session_is_detected: SessionEntriesLost by "acknowledged" "misses",
     a_lost_session_is_detected: SessionLost by "session" "lost its session",
+    a_failover_among_equally_slow_nodes_is_detected: StallsUneven by "exclusion" "was failed",
+    a_leader_that_stays_with_a_hung_disk_is_detected: StallsUnreported by "progress" "no progress",
     a_gap_in_a_stream_is_detected: StreamRecordLost by "reader" "in place of",
     a_lost_subscription_is_detected: SubscriptionsLost by "copies" "without two copies",
+    the_will_of_a_returning_device_is_detected: WillGraceIgnored by "presence" "returned in time",
     a_lost_will_is_detected: WillLost by "wills" "misses",
+    a_will_that_is_lost_with_its_node_is_detected: WillUpdatesLost by "presence" "is missing",
 }

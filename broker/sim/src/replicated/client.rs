@@ -4,6 +4,7 @@ mod act;
 mod leaving_member;
 mod receive;
 
+use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use cluster_link::NodeId;
@@ -115,6 +116,7 @@ pub(super) struct Client {
     number: usize,
     id: String,
     version: Version,
+    receive_max: Option<NonZeroU16>,
     /// Zero for a clean client.
     expiry_s: u32,
     /// Empty for a publisher.
@@ -177,6 +179,7 @@ impl Client {
                     number,
                     id: format!("c{number}-{}", rng.below(1000)),
                     version: if is_v311 { Version::V311 } else { Version::V5 },
+                    receive_max: NonZeroU16::new(rng.pick(&[0, 0, 1, 3])).filter(|_| !is_v311),
                     expiry_s,
                     filters,
                     home: (number < machines || rng.chance(150)).then_some(number % machines),

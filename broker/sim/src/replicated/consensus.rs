@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{
-    Balancer, Command, Controller, Heartbeat, Member, PartitionMap, Registration,
+    Balancer, Command, Controller, Exclusion, Health, Heartbeat, Member, PartitionMap, Registration,
 };
 use wire_message::Instant;
 
 use super::context::{
     Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, VOTERS_MAX, label, machine_index,
 };
+use super::defect::ReplicatedDefect;
 use super::moves::random_move;
 use super::network::{Network, Process};
 
@@ -50,8 +51,11 @@ impl Consensus {
                 .iter()
                 .map(|it| registration(*it, context.cores)),
         );
-        let map = map.expect("the sizes are valid");
+        let mut map = map.expect("the sizes are valid");
         log_map(&map, None, context);
+        if !context.injects(ReplicatedDefect::WillUpdatesLost) {
+            map.raise_level(context.level);
+        }
         Self {
             maps: vec![Arc::new(map)],
             cut_until: vec![Instant::ZERO; machines],
@@ -113,22 +117,30 @@ impl Consensus {
         }
     }
 
+    /// Returns why the node is excluded, once the map says so.
     pub(super) fn heartbeat(
         &mut self,
         member: Member,
         unreachable: BTreeSet<NodeId>,
+        health: Health,
         now: Instant,
-    ) {
-        if let Some((_, controller)) = &mut self.leader {
-            let heartbeat = Heartbeat {
-                registration: registration(member, self.cores),
-                store_failed: false,
-                stopping: false,
-                release_rate: 0,
-                unreachable,
-            };
-            controller.handle_heartbeat(heartbeat, now);
-        }
+    ) -> Option<Exclusion> {
+        let is_failed = self.map().live_node(member.node).is_none();
+        let (_, controller) = self.leader.as_mut()?;
+        let heartbeat = Heartbeat {
+            registration: registration(member, self.cores),
+            store_failed: false,
+            stopping: false,
+            release_rate: 0,
+            unreachable,
+            health: Some(health),
+        };
+        controller.handle_heartbeat(heartbeat, now);
+        controller
+            .exclusions()
+            .get(&member.node)
+            .copied()
+            .filter(|_| is_failed)
     }
 
     /// Runs elections, the controller and the operator, once per heartbeat interval.
@@ -146,6 +158,17 @@ impl Consensus {
                 ));
                 self.leader = Some((candidate, Controller::new(FAILOVER_TIMEOUT, now)));
             }
+        }
+        if context.raises_level
+            && context.has_faults
+            && self.leader.is_some()
+            && context.rng.chance(30)
+        {
+            context.log(format_args!("the feature level is raised"));
+            context.raises_level = false;
+            let mut map = PartitionMap::clone(self.map());
+            map.raise_level(FeatureLevel::LATEST);
+            self.maps.push(Arc::new(map));
         }
         let map = Arc::clone(self.map());
         let Some((_, controller)) = &mut self.leader else {

@@ -3,11 +3,12 @@
 use core::fmt::Arguments;
 use core::time::Duration;
 
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use store_memory::Rng;
 use wire_message::{Instant, Qos};
 
 use super::defect::ReplicatedDefect;
+use super::permanent::PermanentFault;
 use crate::trace::Trace;
 
 pub(super) const PARTITIONS: u16 = 8;
@@ -40,6 +41,14 @@ pub struct ReplicatedStats {
     pub failover_deadlines: u64,
     /// Wills that a DISCONNECT is known to have withdrawn.
     pub withdrawn_wills: u64,
+    /// Wills of devices that returned within the grace period.
+    pub dropped_wills: u64,
+    /// Wills that were due after the grace period.
+    pub deferred_wills: u64,
+    /// Wills of clean sessions that were due because of their node.
+    pub clean_wills: u64,
+    /// DISCONNECT packets that were sent to a deposed leader.
+    pub disconnects_in_moves: u64,
     /// Disks lost.
     pub disk_losses: u64,
     /// Nodes that gossip forgot.
@@ -99,7 +108,16 @@ pub(super) struct Context {
     pub(super) cores: usize,
     /// Whether the fault phase is running.
     pub(super) has_faults: bool,
-    /// The QoS of all subscriptions. Only runs with QoS 2 have wills.
+    /// The fault that takes the place of the random ones.
+    pub(super) permanent: Option<PermanentFault>,
+    /// The machines that it hits.
+    pub(super) faulty: Vec<usize>,
+    /// The feature level of the first map.
+    pub(super) level: FeatureLevel,
+    pub(super) raises_level: bool,
+    /// With zero, the ordinary clients have wills; otherwise the devices do.
+    pub(super) will_grace_s: u32,
+    /// The QoS of all subscriptions.
     pub(super) qos_max: Qos,
     pub(super) log_bytes_max: u64,
     /// Whether one partition is larger than a snapshot chunk.
@@ -146,6 +164,15 @@ impl Context {
             machines,
             cores,
             has_faults: false,
+            permanent: None,
+            faulty: Vec::new(),
+            level: if seed % 11 < 9 {
+                FeatureLevel::LATEST
+            } else {
+                FeatureLevel::FIRST
+            },
+            raises_level: seed % 11 == 10,
+            will_grace_s: if seed.is_multiple_of(3) { 4 } else { 0 },
             qos_max: if seed.is_multiple_of(3) {
                 Qos::AtLeastOnce
             } else {
@@ -158,6 +185,21 @@ impl Context {
             has_clean_traffic: is_large || variant % 2 == 1,
             gossip_timeout,
         }
+    }
+
+    pub(super) fn choose_permanent_fault(&mut self, seed: u64) {
+        let fault = PermanentFault::of(seed);
+        (self.permanent, self.faulty) = (Some(fault), fault.pick_machines(self));
+        // The grace period is longer than the bound on progress.
+        (self.will_grace_s, self.qos_max) = (7, Qos::ExactlyOnce);
+        // The bound on latency assumes that an open link delivers.
+        self.has_clean_traffic &= !matches!(fault, PermanentFault::LossyPaths(_));
+    }
+
+    /// Whether most nodes work throughout the run.
+    pub(super) fn has_healthy_majority(&self) -> bool {
+        self.permanent
+            .is_some_and(|it| it != PermanentFault::SlowCluster)
     }
 
     pub(super) fn has_qos2(&self) -> bool {

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use shard_engine::{Output, RingMessage, Settings};
+use shard_replication::{Health, Stalls};
 use store_model::{Answer, Operation, StoredSession, UnixMillis, stream_name};
 
 use super::context::Context;
+use super::permanent::PermanentFault;
 
 /// An outbox record with an earlier time is not a delayed message.
 const FIRST_DUE: UnixMillis = UnixMillis(1_000_000);
@@ -39,17 +41,25 @@ pub enum ReplicatedDefect {
     SessionEntriesLost,
     /// A new leader does not load the sessions of publishers.
     SessionLost,
+    /// Only the first machine reports its stalls.
+    StallsUneven,
+    /// No heartbeat reports a stall.
+    StallsUnreported,
     /// Reads of a stream skip a message.
     StreamRecordLost,
     /// A new leader does not load subscriptions.
     SubscriptionsLost,
+    /// Wills have no grace period.
+    WillGraceIgnored,
     /// A new leader does not load wills.
     WillLost,
+    /// Wills are neither copied to partitions nor withdrawn there.
+    WillUpdatesLost,
 }
 
 impl ReplicatedDefect {
     /// Every defect.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 20] = [
         Self::BufferEntriesLost,
         Self::DelayedEarly,
         Self::DelayedLost,
@@ -63,16 +73,32 @@ impl ReplicatedDefect {
         Self::RetainedQueryLost,
         Self::SessionEntriesLost,
         Self::SessionLost,
+        Self::StallsUneven,
+        Self::StallsUnreported,
         Self::StreamRecordLost,
         Self::SubscriptionsLost,
+        Self::WillGraceIgnored,
         Self::WillLost,
+        Self::WillUpdatesLost,
     ];
+
+    pub(super) const fn needs_permanent_fault(self) -> bool {
+        matches!(
+            self,
+            Self::StallsUneven | Self::StallsUnreported | Self::WillGraceIgnored
+        )
+    }
 
     /// Whether a run has the workload that the defect harms.
     pub(super) fn affects(self, context: &Context) -> bool {
         match self {
             Self::BufferEntriesLost => context.has_rule,
             Self::DisconnectLost | Self::ProducersLost | Self::WillLost => context.has_qos2(),
+            Self::StallsUneven => context.permanent == Some(PermanentFault::SlowCluster),
+            Self::StallsUnreported | Self::WillGraceIgnored => {
+                context.permanent == Some(PermanentFault::HungDisk)
+            }
+            Self::WillUpdatesLost => context.will_grace_s > 0,
             Self::LinksBlocked => context.has_clean_traffic,
             Self::QueueBacklogLost | Self::QueueLimited | Self::StreamRecordLost => {
                 context.has_streams
@@ -85,6 +111,13 @@ impl ReplicatedDefect {
             | Self::SessionEntriesLost
             | Self::SessionLost
             | Self::SubscriptionsLost => true,
+        }
+    }
+
+    /// Applies the defect to a machine's heartbeat.
+    pub(super) fn corrupt_health(self, health: &mut Health, machine: usize) {
+        if self == Self::StallsUnreported || self == Self::StallsUneven && machine > 0 {
+            health.stalls = Stalls::default();
         }
     }
 

@@ -246,7 +246,7 @@ impl World {
         }
     }
 
-    fn crash(&mut self, target: usize, restart_at: Instant) {
+    pub(super) fn crash(&mut self, target: usize, restart_at: Instant) {
         let (host, context) = (&mut self.hosts[target], &mut self.context);
         host.start_at = restart_at;
         let Some(mut node) = self.nodes[target].take() else {

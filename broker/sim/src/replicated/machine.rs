@@ -29,6 +29,8 @@ pub(crate) struct Machine {
 pub(crate) struct Tap {
     pub(crate) defect: Option<ReplicatedDefect>,
     pub(crate) buffer_events: Vec<BufferEvent>,
+    /// Whether the store has had a request since it was last idle.
+    has_request: bool,
     /// Submitted operations that are not synced yet.
     unsynced: Vec<(ShardId, Sequence, Vec<Operation>)>,
 }
@@ -44,6 +46,7 @@ impl Hook for Tap {
             }
             return None;
         }
+        self.has_request |= matches!(output, Output::Ask(..) | Output::Store(_));
         if let Output::Store(batch) = &output {
             self.unsynced
                 .push((shard, batch.sequence, batch.operations.clone()));
@@ -115,12 +118,20 @@ impl Machine {
         self.connections.remove(&id);
     }
 
-    /// Runs a few steps of the store, and returns the operations that they synced.
-    pub(crate) fn step_store(&mut self) -> Vec<Operation> {
+    /// Whether the store has a write or a read to complete.
+    pub(crate) const fn has_store_work(&self) -> bool {
+        self.node.hook.has_request
+    }
+
+    /// Runs a few steps of the store, or all if it `drains`, and returns the operations that they synced.
+    pub(crate) fn step_store(&mut self, drains: bool) -> Vec<Operation> {
         let mut synced = Vec::new();
+        self.hook.has_request &= !drains;
         if !self.store_mut().step() {
+            self.hook.has_request = false;
             return synced;
         }
+        while drains && self.store_mut().step() {}
         while self.rng.chance(600) {
             self.store_mut().step();
         }

@@ -5,10 +5,22 @@ use std::collections::BTreeMap;
 use shard_replication::{Endpoint, Member};
 use wire_message::{Instant, ShardId};
 
-use super::context::{Context, machine_index};
+use super::context::{Context, FAILOVER_TIMEOUT, machine_index};
 
 /// The longest delay of a segment, unless a fault hits its connection.
 pub(super) const LATE_MS: u32 = 300;
+
+/// The largest segment that passes despite [`Loss::LargePackets`].
+pub(super) const MTU: usize = 1400;
+
+/// What a path loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// One segment in ten, which TCP retransmits.
+    Random,
+    /// An MTU black hole: connections open, and hang at their first large segment.
+    LargePackets,
+}
 
 /// A running node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +95,10 @@ pub(super) type Arrival = (Socket, Segment);
 pub(super) struct Network {
     /// The nodes that run and are not paused.
     pub(super) responsive: Vec<Process>,
+    /// The machine whose paths lose traffic.
+    pub(super) loss: Option<(usize, Loss)>,
+    /// Since when a socket's segments have not arrived, by its ID and sending machine.
+    hung: BTreeMap<(u64, usize), Instant>,
     /// When each broken pair of machines heals.
     cuts: BTreeMap<(usize, usize), Instant>,
     in_transit: BTreeMap<Instant, Vec<Arrival>>,
@@ -132,9 +148,28 @@ impl Network {
     }
 
     pub(super) fn send(&mut self, socket: &mut Socket, segment: Segment, context: &mut Context) {
+        let ends = [socket.local, socket.remote].map(|(it, _)| it.machine_index());
+        match (self.loss.filter(|(it, _)| ends.contains(it)), &segment) {
+            (Some((_, Loss::Random)), _) if context.rng.chance(100) => {
+                socket.busy_until = socket.busy_until.max(context.after(200, 400));
+            }
+            (Some((_, Loss::LargePackets)), Segment::Data(bytes)) if bytes.len() > MTU => {
+                self.hung.entry((socket.id, ends[0])).or_insert(context.now);
+            }
+            _ => {}
+        }
+        if self.hung.contains_key(&(socket.id, ends[0])) && !matches!(segment, Segment::Close) {
+            return;
+        }
         socket.busy_until = socket.busy_until.max(context.arrival(4, LATE_MS));
         let due = self.in_transit.entry(socket.busy_until).or_default();
         due.push((socket.other_end(), segment));
+    }
+
+    /// Whether `TCP_USER_TIMEOUT` ends a hung connection. It equals the default failover timeout.
+    pub(super) fn has_timed_out(&self, socket: &Socket, now: Instant) -> bool {
+        let since = self.hung.get(&(socket.id, socket.local.0.machine_index()));
+        since.is_some_and(|at| now.since(*at) >= FAILOVER_TIMEOUT)
     }
 
     /// Ends the cuts that are over, and returns what arrives now.

@@ -7,12 +7,13 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use shard_engine::{OutboundLink, Settings};
+use shard_engine::{Engine, OutboundLink, Settings};
 use shard_replication::{
-    Endpoint, NodeGeneration, PartitionId, PartitionMap, ReplicationSettings, Version,
+    Endpoint, Health, NodeGeneration, PartitionId, PartitionMap, ReplicationSettings, Stalls,
+    Version,
 };
 use store_memory::Disk;
-use store_model::{UnixMillis, WallClock};
+use store_model::WallClock;
 use wire_message::{Instant, ShardId};
 
 use self::gossip::KnownPeer;
@@ -27,6 +28,8 @@ use crate::replicated::machine::{Machine, Start};
 /// What survives a crash.
 #[derive(Default)]
 pub(super) struct Persisted {
+    /// The error of the next process's clock.
+    pub(super) clock_error_ms: i64,
     disk: Disk,
     peers: Vec<Process>,
     map: Option<Arc<PartitionMap>>,
@@ -56,6 +59,13 @@ pub(super) struct Node {
     pub(super) shards: Vec<Shard>,
     pub(super) paused_until: Instant,
     pub(super) disk_stalled_until: Instant,
+    /// How long a slow store takes to complete what it has been given.
+    pub(super) disk_latency: Duration,
+    disk_busy_since: Option<Instant>,
+    pub(super) stores_maps: bool,
+    clock: WallClock,
+    /// Until when the controller's last reply excludes it.
+    excluded_until: Instant,
     /// Indexed by peer number.
     peers: Vec<KnownPeer>,
     map: Option<Arc<PartitionMap>>,
@@ -70,28 +80,14 @@ impl Node {
         context.log(format_args!(
             "n{name} starts incarnation {run} with {shards} shards"
         ));
-        let mut settings = Settings::default();
-        if context.has_streams {
-            settings.streams = super::streams::definitions();
-        }
-        if let Some(defect) = context.defect {
-            defect.corrupt_settings(&mut settings);
-        }
-        if context.has_rule {
-            settings.rules = action::rules();
-        }
-        if context.rng.chance(300) {
-            settings.mqtt.queue.spill_bytes = 200;
-        }
-        if context.rng.chance(200) {
-            settings.store_wait_max = Duration::from_secs(2);
-        }
-        let skew = u64::from(context.rng.between(0, CLOCK_SKEW_MS));
+        let settings = settings(context);
+        let skew = i64::from(context.rng.between(0, CLOCK_SKEW_MS));
+        let clock = WallClock::ahead_by(1_700_000_000_000 + skew + persisted.clock_error_ms);
         let start = Start {
             disk: Some(persisted.disk),
             is_in_cluster: true,
             shards: shards.into(),
-            clock: WallClock::new(UnixMillis(1_700_000_000_000 + skew)),
+            clock,
             rng_seed: context.rng.number(),
         };
         let replication = ReplicationSettings {
@@ -99,6 +95,11 @@ impl Node {
             partitions: PARTITIONS,
             failover_timeout: FAILOVER_TIMEOUT,
             session_wait: SESSION_WAIT,
+            will_grace_s: if context.injects(ReplicatedDefect::WillGraceIgnored) {
+                0
+            } else {
+                context.will_grace_s
+            },
             log_bytes_max: context.log_bytes_max,
             generation: NodeGeneration::default(),
         };
@@ -108,6 +109,11 @@ impl Node {
             shards: (0..shards).map(|_| Shard::default()).collect(),
             paused_until: Instant::ZERO,
             disk_stalled_until: Instant::ZERO,
+            disk_latency: Duration::ZERO,
+            disk_busy_since: None,
+            stores_maps: true,
+            clock,
+            excluded_until: Instant::ZERO,
             peers: Vec::new(),
             map: None,
             map_due: None,
@@ -129,9 +135,63 @@ impl Node {
     pub(super) fn crash(self) -> Persisted {
         let peers = self.known_peers();
         Persisted {
+            clock_error_ms: 0,
             disk: self.machine.crash(),
             peers,
             map: self.map,
+        }
+    }
+
+    /// Whether its store advances now.
+    pub(super) fn poll_disk(&mut self, now: Instant) -> bool {
+        if self.disk_latency.is_zero() {
+            return now >= self.disk_stalled_until;
+        }
+        if self.machine.has_store_work() {
+            self.disk_busy_since.get_or_insert(now);
+        }
+        self.disk_busy_since
+            .take_if(|at| now.since(*at) >= self.disk_latency)
+            .is_some()
+    }
+
+    /// Runs the control plane for one interval, sends a heartbeat, and tells the shards of the reply.
+    pub(super) fn heartbeat(
+        &mut self,
+        consensus: &mut Consensus,
+        network: &mut Network,
+        context: &mut Context,
+    ) {
+        let (now, member) = (context.now, self.process.member);
+        let unreachable = self.tick(network, context);
+        if consensus.is_reachable(self.process, network, now) {
+            let stalls = self.machine.engines.iter().map(Engine::stalls);
+            let mut health = Health {
+                stalls: stalls.fold(Stalls::default(), Stalls::longest),
+                map_version: self.map.as_ref().map(|it| it.version()),
+                wall_ms: self.clock.at(now).0,
+            };
+            if let Some(defect) = context.defect {
+                defect.corrupt_health(&mut health, self.process.machine_index());
+            }
+            if health.stalls != Stalls::default() {
+                context.log(format_args!(
+                    "n{} reports {:?}",
+                    label(member.node),
+                    health.stalls
+                ));
+            }
+            let reason = consensus.heartbeat(member, unreachable, health, now);
+            if let Some(reason) = reason.filter(|_| now >= self.excluded_until) {
+                context.log(format_args!(
+                    "n{} is excluded: {reason:?}",
+                    label(member.node)
+                ));
+            }
+            self.excluded_until = reason.map_or(Instant::ZERO, |_| now + FAILOVER_TIMEOUT);
+        }
+        for engine in &mut self.machine.engines {
+            engine.set_excluded(now < self.excluded_until);
         }
     }
 
@@ -189,6 +249,7 @@ impl Node {
             .map
             .as_ref()
             .is_none_or(|it| it.version() < latest.version())
+            && self.stores_maps
             && consensus.is_reachable(self.process, network, now)
             && now
                 >= *self
@@ -269,4 +330,24 @@ impl Node {
             });
         }
     }
+}
+
+fn settings(context: &mut Context) -> Settings {
+    let mut settings = Settings::default();
+    if context.has_streams {
+        settings.streams = super::streams::definitions();
+    }
+    if let Some(defect) = context.defect {
+        defect.corrupt_settings(&mut settings);
+    }
+    if context.has_rule {
+        settings.rules = action::rules();
+    }
+    if context.rng.chance(300) {
+        settings.mqtt.queue.spill_bytes = 200;
+    }
+    if context.rng.chance(200) {
+        settings.store_wait_max = Duration::from_secs(2);
+    }
+    settings
 }

@@ -11,6 +11,7 @@ use super::balance::Balance;
 use super::client::{Client, Environment};
 use super::consensus::Consensus;
 use super::context::{Context, REPLICAS, SESSION_WAIT, label, machine_index};
+use super::devices::Devices;
 use super::faults::{Schedule, Trigger};
 use super::latency::CleanTraffic;
 use super::logs::{check_store, records, replicated_state};
@@ -19,12 +20,16 @@ use super::moves::check_balanced;
 use super::network::{Network, Process, Segment};
 use super::node::{Node, Persisted};
 use super::oracle::Oracle;
+use super::permanent::PermanentFault;
 use super::streams::Streams;
 use crate::violation::{Checked, ensure};
 
 const HEARTBEAT_MS: u64 = 100;
 const WARM_UP_MS: u64 = 700;
 const FAULTS_MS: u64 = 10_000;
+
+/// The time for which progress is checked under a permanent fault. Its first third has the full workload and random moves.
+const PERMANENT_MS: u64 = 12_000;
 
 /// The time after the faults within which service must have returned.
 const RECOVERY: Duration = Duration::from_secs(12);
@@ -59,6 +64,7 @@ pub(super) struct World {
     pub(super) balance: Balance,
     oracle: Oracle,
     streams: Streams,
+    devices: Devices,
     clean_traffic: CleanTraffic,
 }
 
@@ -94,7 +100,7 @@ impl World {
         });
         let mut hosts: Vec<_> = hosts.collect();
         let mut initial_size = members.len();
-        if initial_size > REPLICAS && context.rng.chance(300) {
+        if initial_size > REPLICAS && context.permanent.is_none() && context.rng.chance(300) {
             initial_size -= 1;
             hosts[initial_size].start_at = context.after(1000, 6000);
             context.stats.joins += 1;
@@ -110,6 +116,7 @@ impl World {
             balance: Balance::default(),
             oracle: Oracle::default(),
             streams: Streams::new(&mut context),
+            devices: Devices::new(&context),
             clean_traffic: CleanTraffic::new(members.len(), &context),
             context,
         }
@@ -122,9 +129,13 @@ impl World {
         }
         self.advance(HEARTBEAT_MS)?;
         self.context.has_faults = true;
-        self.advance(FAULTS_MS)?;
+        match self.context.permanent {
+            Some(fault) => self.endure(fault)?,
+            None => self.advance(FAULTS_MS)?,
+        }
         self.end_faults();
         self.clean_traffic.stop();
+        self.devices.stop();
         self.balance.check(&self.nodes)?;
         let deadline = self.context.now + RECOVERY;
         let first_probe = self.oracle.next_message();
@@ -145,6 +156,11 @@ impl World {
         if self.context.has_streams {
             self.wait_for(deadline, |it| it.streams.check_complete(&it.nodes))?;
         }
+        self.wait_for(deadline, |it| {
+            it.devices.check_stopped()?;
+            it.devices.wills().check()?;
+            it.devices.wills().check_evicted()
+        })?;
         self.wait_for(deadline, Self::check_replicas)?;
         if self.context.rng.chance(250) {
             self.wait_for(deadline + BALANCING, |world| {
@@ -163,6 +179,26 @@ impl World {
         self.oracle.check_order()?;
         self.oracle.check_withdrawn()?;
         self.read_retained()
+    }
+
+    /// Checks that the cluster serves its devices despite a fault, which is repaired only afterwards.
+    fn endure(&mut self, fault: PermanentFault) -> Checked {
+        let delay_ms = self.context.rng.between(1, 700);
+        self.advance(delay_ms.into())?;
+        self.inject_permanent(fault);
+        for interval in 0..PERMANENT_MS / HEARTBEAT_MS {
+            self.context.has_faults = 3 * interval * HEARTBEAT_MS < PERMANENT_MS;
+            self.advance(HEARTBEAT_MS)?;
+            if self.context.has_healthy_majority() {
+                self.devices.check_progress(self.context.now)?;
+            }
+        }
+        if self.context.has_healthy_majority() {
+            self.wait_for(self.context.now + RECOVERY, |it| it.devices.wills().check())?;
+        }
+        self.check_exclusions(fault)?;
+        self.repair();
+        Ok(())
     }
 
     /// A new subscriber on each node must get all retained messages.
@@ -219,13 +255,15 @@ impl World {
             self.run_nodes()?;
             self.run_clients()?;
             self.streams.step(&mut self.nodes, &mut self.context)?;
+            self.devices
+                .step(&mut self.nodes, self.consensus.map(), &mut self.context)?;
             self.clean_traffic.step(
                 &mut self.nodes,
                 &self.network,
                 self.consensus.map(),
                 &mut self.context,
             )?;
-            if self.context.has_faults {
+            if self.context.has_faults && self.context.permanent.is_none() {
                 self.inject_fault();
             }
             for client in &mut self.clients {
@@ -292,7 +330,7 @@ impl World {
             .filter(|it| now >= it.paused_until)
         {
             let member = node.process.member;
-            if now >= node.disk_stalled_until {
+            if node.poll_disk(now) {
                 step_store(node, oracle, consensus, schedule, context)?;
             }
             if node.update_maps(consensus, network, context)
@@ -302,10 +340,7 @@ impl World {
             }
             let phase = 17 * u64::from(label(member.node));
             if (now.as_millis() + phase).is_multiple_of(HEARTBEAT_MS) {
-                let unreachable = node.tick(network, context);
-                if consensus.is_reachable(node.process, network, now) {
-                    consensus.heartbeat(member, unreachable, now);
-                }
+                node.heartbeat(consensus, network, context);
             }
             node.run_shards(consensus, network, context);
             node.action.step(&mut node.machine, oracle, context);
@@ -402,7 +437,7 @@ fn step_store(
     let Oracle { logs, retained, .. } = oracle;
     let id = node.process.member.node;
     let (name, mut wiped) = (label(id), Vec::new());
-    for operation in node.machine.step_store() {
+    for operation in node.machine.step_store(!node.disk_latency.is_zero()) {
         if let Operation::BeginSnapshot { partition } = operation {
             context.log(format_args!("n{name} p{partition} begins a snapshot"));
             wiped.push(partition);

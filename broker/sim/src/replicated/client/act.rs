@@ -97,7 +97,7 @@ impl Client {
             self.unreleased = 0;
         }
         // A will from after the faults would be mistaken for a probe.
-        let may_have_will = context.has_qos2() && (context.has_faults || self.connects == 0);
+        let may_have_will = context.will_grace_s == 0 && (context.has_faults || self.connects == 0);
         let will = (may_have_will && expiry_s > 0 && context.rng.chance(500)).then(|| {
             let topic = context.rng.pick(&TOPICS);
             let will = environment.oracle.add_will(number, topic, now);
@@ -152,6 +152,7 @@ impl Client {
         };
         connect.properties.session_expiry_interval_s =
             (self.version == Version::V5).then_some(expiry_s);
+        connect.properties.receive_maximum = self.receive_max;
         let mut bytes = Vec::new();
         self.protocol
             .connect(&connect, now, &mut bytes)

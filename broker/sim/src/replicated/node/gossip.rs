@@ -131,8 +131,14 @@ impl Node {
                 self.mark_alive(other, network, context);
             }
         }
+        let sockets = self.shards.iter().flat_map(|it| &it.sockets);
+        let timed_out: Vec<_> = sockets
+            .filter(|it| network.has_timed_out(it, now))
+            .map(|it| it.id)
+            .collect();
         let is_silent = |it: &Socket| {
             it.role == Role::Channel && now.since(it.last_received) >= FAILOVER_TIMEOUT
+                || timed_out.contains(&it.id)
         };
         self.close_where(is_silent, network, context);
         let mut unreachable = BTreeSet::new();
