@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes, BytesMut, TryGetError};
 use cluster_link::NodeId;
+use store_model::PooledBody;
 use wire_message::ShardId;
 
+use crate::bodies::{ReceivedBodies, SentBodies};
 use crate::limits::{CHANNEL_BYTES_MAX, FRAME_BYTES_MAX};
 use crate::map::{Incarnation, Member, PartitionId};
 
@@ -70,6 +72,8 @@ struct Channel {
     taken: usize,
     /// The start of the last frame, until the driver takes bytes.
     last: Option<usize>,
+    sent_bodies: SentBodies,
+    received_bodies: ReceivedBodies,
 }
 
 impl Channels {
@@ -82,6 +86,8 @@ impl Channels {
             output: Vec::new(),
             taken: 0,
             last: None,
+            sent_bodies: SentBodies::default(),
+            received_bodies: ReceivedBodies::default(),
         };
         self.open.insert(to, channel);
     }
@@ -137,6 +143,33 @@ impl Channels {
         });
         let start = last.unwrap_or_else(|| channel.begin(service, header));
         channel.write(start, write);
+    }
+
+    /// Queues those of the pooled messages that the other end lacks. The frame that links to them must follow at once.
+    pub(crate) fn send_bodies(&mut self, to: Endpoint, bodies: &[PooledBody]) {
+        if let Some(channel) = self.open.get_mut(&to) {
+            let mut sent = core::mem::take(&mut channel.sent_bodies);
+            sent.add(bodies, |parts| channel.send_log(parts));
+            channel.sent_bodies = sent;
+        }
+    }
+
+    /// Lets the other ends free the pooled messages that they have cached.
+    pub(crate) fn clear_bodies(&mut self) {
+        for channel in self.open.values_mut() {
+            core::mem::take(&mut channel.sent_bodies).clear(|parts| channel.send_log(parts));
+        }
+    }
+
+    pub(crate) fn received_bodies(
+        &mut self,
+        from: Endpoint,
+    ) -> Result<&mut ReceivedBodies, MalformedFrame> {
+        Ok(&mut self
+            .open
+            .get_mut(&from)
+            .ok_or(MalformedFrame)?
+            .received_bodies)
     }
 
     /// Queues a heartbeat on each idle channel.
@@ -232,6 +265,13 @@ impl Channel {
         self.output.extend([0, 0, 0, 0, service as u8]);
         self.output.extend_from_slice(header);
         start
+    }
+
+    fn send_log(&mut self, parts: &[&[u8]]) {
+        let start = self.begin(Service::Log, &[]);
+        for part in parts {
+            self.write(start, |out| out.extend_from_slice(part));
+        }
     }
 
     /// Appends to the last frame, and updates its length.

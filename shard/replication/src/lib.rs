@@ -3,6 +3,7 @@
 //! A consensus group holds the [`PartitionMap`] and applies [`Command`]s to it. The group's leader runs the [`Controller`],
 //! which detects failed nodes. Each copy of a partition is a [`Replica`], which follows the map and holds no elections.
 
+mod bodies;
 mod channel;
 mod claims;
 mod codec;

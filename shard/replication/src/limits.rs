@@ -46,3 +46,9 @@ pub(crate) const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
 /// How often the exclusion of a node that stalls again doubles. Further relapses do not lengthen it.
 pub(crate) const RELAPSES_MAX: u32 = 7;
+
+/// Bytes of pooled messages that the other end of a channel caches. At the limit, the sender clears that cache.
+pub(crate) const CACHED_BODY_BYTES_MAX: usize = 128 << 20;
+
+/// How often those caches are cleared while no entry waits to be sent.
+pub(crate) const CACHED_BODY_LIFETIME: Duration = Duration::from_secs(1);

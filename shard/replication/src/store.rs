@@ -20,10 +20,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_link::FeatureLevel;
 use cluster_link::link::{Epoch, MessageIdentity};
 use store_model::{
-    Batch, Event, LogEncoder, LogEntry, Number, Operation, Read, RequestId, Sequence, StoreState,
-    StoredDelayed, StoredSession, WallClock,
+    Batch, BodyLink, Event, LogEncoder, LogEntry, Number, Operation, Read, RequestId, Sequence,
+    StoreState, StoredDelayed, StoredSession, WallClock,
 };
 use wire_message::{Instant, ShardId};
 
@@ -35,8 +36,10 @@ use self::retention::LogLimit;
 use self::snapshots::Snapshots;
 use self::stalls::StallMeter;
 use self::tail::{Tail, send_message};
+use crate::bodies::{Bodies, ReceivedBodies};
 use crate::channel::{Channels, Endpoint, MalformedFrame};
 use crate::codec;
+use crate::limits::CACHED_BODY_LIFETIME;
 use crate::map::{Command, Member, PartitionId, PartitionMap, Version};
 use crate::protocol::{Input, Message, Output, WriteId};
 use crate::replica::Replica;
@@ -72,6 +75,10 @@ pub struct ReplicatedStore {
     /// The shard's partitions whose logs have been read.
     slots: BTreeMap<PartitionId, Slot>,
     encoder: LogEncoder,
+    /// The pooled messages of the entries that were written or recovered since the last timeout.
+    pooled: Bodies,
+    /// When the channels' caches of pooled messages are cleared next.
+    clear_bodies_at: Instant,
     disk: Disk<Purpose>,
     has_failed: bool,
     stall_meter: StallMeter,
@@ -135,6 +142,8 @@ impl ReplicatedStore {
             map: None,
             slots: BTreeMap::new(),
             encoder: LogEncoder::new(clock),
+            pooled: Bodies::new(),
+            clear_bodies_at: Instant::ZERO,
             disk: Disk::new(),
             has_failed: false,
             stall_meter: StallMeter::default(),
@@ -171,6 +180,9 @@ impl ReplicatedStore {
                 self.step(id, Input::Map(&map), now, channels);
             }
         }
+        // Level 1 only: each partition gets its own copy of a body.
+        self.encoder
+            .set_pooling(map.level() >= FeatureLevel::BODY_POOL);
         self.map = Some(map);
         self.snapshots.expire(&self.slots, now, &mut self.disk);
     }
@@ -200,6 +212,9 @@ impl ReplicatedStore {
         let mut local = Vec::new();
         self.encoder.set_clock(clock);
         let entries = self.encoder.encode(batch.operations, next, &mut local);
+        if let Some(pooled) = self.encoder.take_pooled() {
+            self.pooled.extend(pooled);
+        }
         if !local.is_empty() {
             self.last_local = self.disk.write(local.into_iter(), batch.urgent);
         } else if batch.urgent && self.last_local > self.disk.durable() {
@@ -270,6 +285,9 @@ impl ReplicatedStore {
         now: Instant,
         channels: &mut Channels,
     ) -> Result<(), MalformedFrame> {
+        if ReceivedBodies::takes(&frame) {
+            return channels.received_bodies(from)?.handle_frame(&frame);
+        }
         if codec::is_snapshot(&frame) {
             return self.handle_snapshot_frame(from, frame, now, channels);
         }
@@ -279,6 +297,10 @@ impl ReplicatedStore {
             for entry in entries {
                 let next = LogEntry::next_number(&entry.data).ok_or(MalformedFrame)?;
                 self.next_number = self.next_number.max(next);
+                for (_, link) in BodyLink::all_in(&entry.data) {
+                    self.pooled
+                        .insert(link.digest, channels.received_bodies(from)?.get(&link)?);
+                }
             }
         }
         if let Some(member) = channels.member(from) {
@@ -303,6 +325,13 @@ impl ReplicatedStore {
         }
         self.snapshots.expire(&self.slots, now, &mut self.disk);
         self.clear_dropped();
+        if self.unread == 0 || self.map.is_some() {
+            self.pooled.clear();
+        }
+        if self.sending.is_empty() && now >= self.clear_bodies_at {
+            self.clear_bodies_at = now + CACHED_BODY_LIFETIME;
+            channels.clear_bodies();
+        }
         for (id, slot) in &mut self.slots {
             slot.trim(*id, &self.snapshots, &mut self.disk);
         }
@@ -379,7 +408,9 @@ impl ReplicatedStore {
                         let clear = Operation::ClearPartition { partition: id.0 };
                         self.disk.write(once(clear), false);
                     }
-                    let batch = self.disk.write(once(slot.tail.write(after, entries)), true);
+                    let batch = self
+                        .disk
+                        .write(once(slot.tail.write(after, entries, &self.pooled)), true);
                     self.unsynced.push_back((batch, id, write));
                 }
                 Output::Replicate(to, header, indexes) => {

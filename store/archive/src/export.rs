@@ -230,6 +230,8 @@ impl<'a, S: Source> Selector<'a, S> {
                     session
                 })
             }
+            // Only partitions link to pooled messages, and their copy includes those.
+            Stored::Pool(_) => Ok(Disposition::Ended),
             // Peers never retransmit to the store that imports the archive.
             Stored::Receipt(record_key, _) if record_key.origin.is_of_link() => {
                 Ok(Disposition::Ended)

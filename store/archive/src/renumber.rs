@@ -79,6 +79,7 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
         }
         Stored::Dropped(_)
         | Stored::Format(_)
+        | Stored::Pool(_)
         | Stored::Refcount(..)
         | Stored::Next(_)
         | Stored::Quarantine(..)

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::limits::{DAMAGED_MAX, SWEEP_CHUNK};
 use crate::log::writes::Writes;
+use crate::pool::{self, PoolSweep};
 use crate::snapshot::is_incomplete;
 use crate::{
     EntryKey, EntryPlace, Family, Number, Operation, Purged, SessionKey, SessionPart, Sink, Source,
@@ -23,6 +24,8 @@ type Record = (Vec<u8>, Vec<u8>);
 pub struct Gc {
     /// Cursor of the sweep in progress.
     sweep: Option<Vec<u8>>,
+    /// The second phase of a sweep, which sees the links that the first one has deleted.
+    pool_sweep: Option<PoolSweep>,
     /// Whether there may be an ended session with records left.
     dropped: bool,
     /// Key of the session purged last. Resuming there avoids scanning deleted keys.
@@ -60,6 +63,7 @@ impl Gc {
     pub const fn new() -> Self {
         Self {
             sweep: None,
+            pool_sweep: None,
             dropped: true,
             purged: None,
             purge: Purge {
@@ -108,7 +112,7 @@ impl Gc {
     #[must_use]
     pub const fn is_due(&self, writer: &Writer, is_idle: bool) -> bool {
         !self.damaged.is_empty()
-            || self.sweep.is_some()
+            || self.is_sweeping()
             || self.dropped
             || writer.is_sweep_due()
             || is_idle && writer.unswept() > 0
@@ -117,7 +121,7 @@ impl Gc {
     /// Whether a sweep for unreferenced bodies is in progress.
     #[must_use]
     pub const fn is_sweeping(&self) -> bool {
-        self.sweep.is_some()
+        self.sweep.is_some() || self.pool_sweep.is_some()
     }
 
     /// Performs one step.
@@ -146,6 +150,10 @@ impl Gc {
                 writer.apply(&Operation::DropSession { session }, sink);
                 self.dropped = true;
             }
+            return Ok(());
+        }
+        if let Some(sweep) = self.pool_sweep {
+            self.pool_sweep = sweep.step(source, &mut writer.pool, sink)?;
             return Ok(());
         }
         if self.sweep.is_some() || writer.is_sweep_due() {
@@ -256,6 +264,9 @@ impl Gc {
             last = Some(key.to_vec());
             ControlFlow::Break(())
         })?;
+        if last.is_none() {
+            self.pool_sweep = PoolSweep::begin(source, &mut writer.pool)?;
+        }
         if self.sweep.is_none() {
             writer.begin_sweep();
         }
@@ -310,7 +321,7 @@ fn is_intact<S: Source>(
         Ok(Stored::Entry(entry_key, entry)) if entry.body.is_none() => {
             let key = entry_key.number.body_for(entry_key.session).0.to_be_bytes();
             let body = source.value(Family::Bodies, &key)?;
-            Ok(body.is_some_and(|body| Stored::decode(Family::Bodies, &key, &body).is_ok()))
+            Ok(pool::resolve(source, &key, &body.unwrap_or_default(), |_| ())?.is_some())
         }
         Ok(Stored::Subscription(session, ..) | Stored::Will(session, _)) => {
             has_session_record(session, source)

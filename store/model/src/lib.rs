@@ -28,6 +28,7 @@ mod log;
 
 mod number;
 mod operation;
+mod pool;
 mod reader;
 mod recent_refcounts;
 mod record;
@@ -67,6 +68,7 @@ pub use operation::{
     Batch, Enqueue, EntryPlace, Operation, Origin, PutSequence, PutSession, PutSubscription,
     PutWill, Queued, Sequence,
 };
+pub use pool::{BodyDigest, BodyLink, PoolRecord, PooledBody};
 pub use reader::Reader;
 pub use record::stream::{StreamEntry, StreamHead, StreamItem};
 pub use record::{

@@ -65,3 +65,12 @@ pub const INDEX_LOOKUPS_MAX: usize = 1024;
 
 /// Segments that one update of the index deletes. The next update continues.
 pub const INDEX_REMOVALS_MAX: usize = 256;
+
+/// Bytes of a message that is copied into each partition that wants it. A larger one is pooled.
+pub const UNPOOLED_BYTES_MAX: usize = 512;
+
+/// Pooled messages that the writer knows to be stored. At the limit it forgets them, and may write one again.
+pub const RECENT_POOLED_MAX: usize = 1 << 16;
+
+/// Bytes of newly pooled messages that count as one of [`SWEEP_RELEASES`].
+pub const POOLED_BYTES_PER_RELEASE: u64 = 4096;

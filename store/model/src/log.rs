@@ -8,7 +8,7 @@ use bytes::Bytes;
 pub use self::encoder::LogEncoder;
 use self::writes::Writes;
 use crate::record::{begin, finish, open};
-use crate::{Family, KeyError, Number, RecordError, Source};
+use crate::{Family, KeyError, Number, PooledBody, RecordError, Source};
 
 /// A key of [`crate::Family::Log`].
 ///
@@ -60,9 +60,18 @@ pub struct LogEntry {
     pub epoch: u64,
     /// The output of a [`LogEncoder`], or empty.
     pub data: Bytes,
+    /// The pooled messages that it links to.
+    pub bodies: Vec<PooledBody>,
 }
 
 impl LogEntry {
+    /// The size of its data and its pooled messages, each of which it may be the last to keep.
+    #[must_use]
+    #[inline]
+    pub fn size_bytes(&self) -> usize {
+        self.data.len() + self.bodies.iter().map(|it| it.record.len()).sum::<usize>()
+    }
+
     /// The leader's next free number when it encoded `data`; 0 if `data` is empty.
     ///
     /// `None` unless all of `data` consists of well-formed writes to replicated keys. The records in them have
@@ -117,7 +126,7 @@ pub struct LogState {
     pub unapplied: Vec<LogEntry>,
     /// The last index that is no longer stored; 0 if none.
     pub trimmed: u64,
-    /// The mean data size of the stored applied entries, estimated from a sample.
+    /// The mean [size](LogEntry::size_bytes) of the stored applied entries, estimated from a sample.
     pub entry_bytes: u64,
     /// Whether the records are part of an unfinished snapshot. The log is then empty, and the partition must be
     /// [cleared](crate::Operation::ClearPartition) before it gets an entry.

@@ -9,7 +9,8 @@ use wire_mqtt::PacketId;
 
 use crate::record::{Flight, Receipt, Subscription};
 use crate::{
-    Append, EntryKey, Home, LwwTimestamp, Number, Release, StreamWrite, UnixMillis, WriteLog,
+    Append, EntryKey, Home, LwwTimestamp, Number, PooledBody, Release, StreamWrite, UnixMillis,
+    WriteLog,
 };
 
 /// A batch's sequence number: consecutive per shard, starting at 1 in each run of the process.
@@ -175,8 +176,8 @@ pub enum Operation {
     },
     /// Append to a partition's log, or replace its tail.
     WriteLog(Box<WriteLog>),
-    /// Store the [data](crate::SnapshotChunk::data) of a snapshot's next chunk, and raise the next free number.
-    WriteSnapshot(Bytes),
+    /// Store the [data](crate::SnapshotChunk::data) and pooled messages of a snapshot's next chunk, and raise the next free number.
+    WriteSnapshot(Bytes, Vec<PooledBody>),
 }
 
 /// A message's identity for deduplication.

@@ -14,7 +14,7 @@ use wire_message::Message;
 use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{
     Answer, Body, BodyKey, Entry, EntryKey, Family, FlightStage, Number, QueueChunk, Queued, Read,
-    Source, Stored, StoredEntry, StoredFlight, StoredReceipt, WallClock,
+    Source, Stored, StoredEntry, StoredFlight, StoredReceipt, WallClock, pool,
 };
 
 /// Serves reads from one [`Source`] and collects the keys of damaged records.
@@ -188,11 +188,11 @@ impl<'a, S: Source> Reader<'a, S> {
         let Some(value) = self.source.value(Family::Bodies, &key)? else {
             return Ok(None);
         };
-        if let Ok(Stored::Body(_, body)) = Stored::decode(Family::Bodies, &key, &value) {
-            return Ok(Some(self.message(&body)));
+        let message = pool::resolve(self.source, &key, &value, |body| self.message(body))?;
+        if message.is_none() {
+            self.quarantine(Family::Bodies, &key);
         }
-        self.quarantine(Family::Bodies, &key);
-        Ok(None)
+        Ok(message)
     }
 
     /// A session's in-flight deliveries, in retransmission order (by `rank`).

@@ -12,7 +12,9 @@ use crate::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::log::Trimmed;
 use crate::log::writes::WriteBuffer;
 use crate::record::read_number;
-use crate::{Answer, Family, LogEntry, LogKey, MetaKey, Number, Read, Sink, Source};
+use crate::{
+    Answer, BodyLink, Family, LogEntry, LogKey, MetaKey, Number, PooledBody, Read, Sink, Source,
+};
 
 /// A part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +25,8 @@ pub struct SnapshotChunk {
     pub epoch: u64,
     /// The store's next free number and the records, encoded like the data of a [`LogEntry`].
     pub data: Bytes,
+    /// The pooled messages that the records link to.
+    pub bodies: Vec<PooledBody>,
     /// Whether the snapshot ends here.
     pub is_last: bool,
 }
@@ -122,6 +126,7 @@ impl<S: Source> Snapshot<S> {
         let start = Number(0).in_partition(partition).0.to_be_bytes();
         let end = Number::partition_end(partition).0.to_be_bytes();
         let mut buffer = WriteBuffer::new(self.next);
+        let mut pooled_bytes = 0;
         while let Some((&family, rest)) = self.families.split_first() {
             let cursor = self.cursor.take();
             let from = Bound::Included(cursor.as_deref().unwrap_or(&start));
@@ -129,12 +134,17 @@ impl<S: Source> Snapshot<S> {
                 if key >= end.as_slice() {
                     return ControlFlow::Break(());
                 }
-                if buffer.size_bytes() >= SNAPSHOT_CHUNK_BYTES_MAX {
+                if buffer.size_bytes() as u64 + pooled_bytes >= SNAPSHOT_CHUNK_BYTES_MAX as u64 {
                     self.cursor = Some(key.to_vec());
                     return ControlFlow::Break(());
                 }
-                // A truncated key would make the whole chunk malformed.
-                if partition_of(key).is_some() {
+                if family == Family::Bodies
+                    && let Some(link) = BodyLink::find(key, value)
+                {
+                    pooled_bytes += link.size_bytes;
+                    buffer.put_link(key, value);
+                } else if partition_of(key).is_some() {
+                    // A truncated key would make the whole chunk malformed.
                     buffer.put(family, key, value);
                 }
                 ControlFlow::Continue(())
@@ -144,10 +154,12 @@ impl<S: Source> Snapshot<S> {
             }
             self.families = rest;
         }
+        let data = buffer.finish();
         Ok(SnapshotChunk {
             index: self.index,
             epoch: self.epoch,
-            data: buffer.finish(),
+            bodies: PooledBody::read_linked(&data, &self.source)?,
+            data,
             is_last: self.families.is_empty(),
         })
     }

@@ -13,7 +13,7 @@ use crate::record::{
 };
 use crate::{
     BufferEntry, BufferKey, Family, FormatError, LogEntry, LogKey, LwwTimestamp, Number,
-    StreamItem, check_format,
+    PoolRecord, StreamItem, check_format,
 };
 
 /// A record with its key.
@@ -43,6 +43,8 @@ pub enum Stored<'a> {
     Refcount(Number, Refcount),
     /// The next free number: all stored numbers are lower.
     Next(Number),
+    /// A record of the body pool.
+    Pool(PoolRecord),
     /// A damaged record, as it was found.
     Quarantine(QuarantineKey<'a>, &'a [u8]),
     /// A shard's dedup record of a QoS 2 message.
@@ -103,7 +105,10 @@ impl<'a> Stored<'a> {
 
 fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
     Ok(match family {
-        Family::Bodies => Stored::Body(BodyKey::decode(key)?.0, Body::read(key, value)?),
+        Family::Bodies => match PoolRecord::decode(key, value)? {
+            Some(record) => Stored::Pool(record),
+            None => Stored::Body(BodyKey::decode(key)?.0, Body::read(key, value)?),
+        },
         Family::Buffers | Family::PartitionBuffers => {
             Stored::Buffered(BufferKey::decode(key)?, BufferEntry::read(key, value)?)
         }

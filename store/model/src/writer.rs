@@ -17,6 +17,7 @@ use crate::key::{
 };
 use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Operation, Origin, PutSequence, PutSession, PutSubscription, PutWill};
+use crate::pool::PoolWriter;
 use crate::recent_refcounts::RecentRefcounts;
 use crate::record::{Body, Flight, Receipt, Refcount, Session, Will, write_number};
 use crate::{
@@ -47,6 +48,7 @@ pub trait Sink {
 pub struct Writer {
     clock: WallClock,
     recent_refcounts: RecentRefcounts,
+    pub(crate) pool: PoolWriter,
     /// Exclusive upper bound of all numbers seen.
     next: Number,
     /// The stored value of `next`.
@@ -67,6 +69,7 @@ impl Writer {
         Self {
             clock,
             recent_refcounts: RecentRefcounts::new(recent_max),
+            pool: PoolWriter::new(),
             next,
             next_written: next,
             releases: SWEEP_RELEASES,
@@ -150,7 +153,7 @@ impl Writer {
                 epoch,
             } => self.trim_log(*partition, *after, *through, *epoch, sink),
             Operation::WriteLog(write) => self.write_log(write, sink),
-            Operation::WriteSnapshot(data) => self.write_snapshot(data, sink),
+            Operation::WriteSnapshot(data, bodies) => self.write_snapshot(data, bodies, sink),
         }
     }
 

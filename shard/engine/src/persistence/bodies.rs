@@ -21,8 +21,11 @@ impl Bodies {
     /// Replaces each shared message by the copy that is in memory already, if there is one.
     pub(crate) fn share(&mut self, entries: &mut [StoredEntry]) {
         for entry in entries.iter_mut().filter(|entry| entry.is_shared) {
-            let number = entry.number.body_for(entry.queued.session);
-            if let Some(message) = self.known.get(&number).and_then(Weak::upgrade) {
+            // Partitions that had different leaders may use one number for different messages.
+            let (number, is_unique) = (entry.number, entry.queued.session.partition().is_none());
+            if let Some(message) = self.known.get(&number).and_then(Weak::upgrade)
+                && (is_unique || message == entry.message)
+            {
                 entry.message = message;
             } else {
                 (0..PRUNED_PER_INSERT).for_each(|_| self.prune_next());

@@ -5,9 +5,13 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
+use shard_replication::PARTITIONS_MAX;
+use store_model::limits::{
+    BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX, UNPOOLED_BYTES_MAX,
+};
 use store_model::{
-    Batch, DiskPressure, Number, Numbers, Operation, Sequence, StoreState, StreamWrite, WallClock,
+    Batch, DiskPressure, Enqueue, Number, Numbers, Operation, Sequence, StoreState, StreamWrite,
+    WallClock,
 };
 use wire_message::{Instant, ShardId};
 
@@ -354,7 +358,7 @@ fn size_bytes(operation: &Operation) -> u64 {
         | Operation::PutRetained(message) => message,
         Operation::Enqueue(enqueue) => {
             let entries = OPERATION_BYTES * enqueue.entries.len() as u64;
-            return entries + enqueue.message.cost_bytes() as u64;
+            return entries + enqueue.message.cost_bytes() as u64 + partition_bytes(enqueue);
         }
         Operation::Append(append) | Operation::AppendAt(_, append) => {
             return OPERATION_BYTES + append.output.len() as u64;
@@ -386,8 +390,19 @@ fn size_bytes(operation: &Operation) -> u64 {
         | Operation::FinishSnapshot { .. }
         | Operation::TrimLog { .. }
         | Operation::WriteLog(_)
-        | Operation::WriteSnapshot(_)
+        | Operation::WriteSnapshot(..)
         | Operation::Remove(_) => return OPERATION_BYTES,
     };
     OPERATION_BYTES + message.cost_bytes() as u64
+}
+
+/// At most what the further partitions of a message add to it: each gets a copy of a small one, or a link to a pooled one.
+fn partition_bytes(enqueue: &Enqueue) -> u64 {
+    match &enqueue.entries[..] {
+        [first, others @ ..] if !others.is_empty() && first.session.partition().is_some() => {
+            let partitions = others.len().min(PARTITIONS_MAX.into());
+            (partitions * enqueue.message.cost_bytes().min(UNPOOLED_BYTES_MAX)) as u64
+        }
+        _ => 0,
+    }
 }

@@ -3,7 +3,7 @@
 use core::iter::once;
 
 use bytes::Bytes;
-use store_model::{LogEntry, Operation};
+use store_model::{BodyLink, LogEntry, Operation};
 use wire_message::Instant;
 
 use super::disk::{Disk, LocalBatch};
@@ -58,17 +58,28 @@ impl ReplicatedStore {
         channels: &mut Channels,
     ) -> Result<(), MalformedFrame> {
         let (id, message) = codec::decode_snapshot(frame)?;
-        let Some(from) = channels.member(from) else {
+        let Some(member) = channels.member(from) else {
             return Ok(());
         };
         match message {
             SnapshotMessage::Ack(header) => {
-                self.snapshots.handle_ack(from, header, now, &mut self.disk);
+                self.snapshots
+                    .handle_ack(member, header, now, &mut self.disk);
             }
             SnapshotMessage::Chunk(header, data) => {
                 let next = LogEntry::next_number(&data).ok_or(MalformedFrame)?;
                 self.next_number = self.next_number.max(next);
-                self.install(id, from, header, data, channels);
+                let cached = channels.received_bodies(from)?;
+                let bodies = BodyLink::all_in(&data)
+                    .map(|(_, link)| cached.get(&link))
+                    .collect::<Result<_, _>>()?;
+                self.install(
+                    id,
+                    member,
+                    header,
+                    Operation::WriteSnapshot(data, bodies),
+                    channels,
+                );
             }
         }
         Ok(())
@@ -87,7 +98,7 @@ impl ReplicatedStore {
         id: PartitionId,
         from: Member,
         header: ChunkHeader,
-        data: Bytes,
+        write: Operation,
         channels: &mut Channels,
     ) {
         let Some(slot) = self.slots.get_mut(&id) else {
@@ -104,7 +115,7 @@ impl ReplicatedStore {
         if header.chunk == 0 {
             operations.push(Operation::BeginSnapshot { partition });
         }
-        operations.push(Operation::WriteSnapshot(data));
+        operations.push(write);
         if header.is_last {
             operations.push(Operation::FinishSnapshot {
                 partition,
@@ -329,6 +340,7 @@ mod tests {
             assert_eq!(node.reads.len(), reads);
         }
         let chunk = SnapshotChunk {
+            bodies: Vec::new(),
             index: 5,
             epoch: 1,
             data: Bytes::new(),

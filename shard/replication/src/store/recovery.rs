@@ -162,7 +162,14 @@ impl ReplicatedStore {
         }
     }
 
-    fn create_replica(&mut self, id: PartitionId, state: LogState) {
+    fn create_replica(&mut self, id: PartitionId, mut state: LogState) {
+        for body in state.unapplied.iter_mut().flat_map(|it| &mut it.bodies) {
+            *body = self
+                .pooled
+                .entry(body.digest)
+                .or_insert_with(|| body.clone())
+                .clone();
+        }
         let stored = state.applied - state.trimmed;
         let retention = Retention::new(self.log_limit.of_partition(), stored, state.entry_bytes);
         let applied = LogIndex(state.applied);

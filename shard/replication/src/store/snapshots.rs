@@ -139,6 +139,9 @@ impl Snapshots {
         };
         transfer.header.is_last = chunk.is_last;
         (transfer.stage, transfer.progressed_at) = (Stage::AwaitingAck, now);
+        if let Some(to) = channels.route(transfer.to, transfer.partition) {
+            channels.send_bodies(to, &chunk.bodies);
+        }
         let message = SnapshotMessage::Chunk(transfer.header, chunk.data);
         send_snapshot(transfer.to, transfer.partition, &message, channels);
     }

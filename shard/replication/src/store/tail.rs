@@ -4,9 +4,10 @@ use core::ops::Range;
 use std::collections::VecDeque;
 
 use cluster_link::link::Epoch;
-use store_model::{LogEntry, Operation, Read, WriteLog};
+use store_model::{BodyLink, LogEntry, Operation, Read, WriteLog};
 
 use super::retention::Retention;
+use crate::bodies::Bodies;
 use crate::channel::{Channels, Service};
 use crate::codec;
 use crate::limits::APPEND_BYTES_MAX;
@@ -59,11 +60,19 @@ impl Tail {
         self.applied + self.entries.len() as u64
     }
 
-    /// Replaces the entries after an index, and returns the operation that does the same on the disk.
-    pub(super) fn write(&mut self, after: LogIndex, entries: Vec<Entry>) -> Operation {
+    /// Replaces the entries after an index, and returns the operation that does the same on the disk. `pooled` has their messages.
+    pub(super) fn write(
+        &mut self,
+        after: LogIndex,
+        entries: Vec<Entry>,
+        pooled: &Bodies,
+    ) -> Operation {
         let previous_last = self.last();
         let stored = |Entry { epoch, data }| LogEntry {
             epoch: epoch.0,
+            bodies: BodyLink::all_in(&data)
+                .map(|(_, it)| pooled[&it.digest].clone())
+                .collect(),
             data,
         };
         let entries: Vec<_> = entries.into_iter().map(stored).collect();
@@ -84,7 +93,7 @@ impl Tail {
             .pop_front()
             .expect("committed entries are in the log");
         self.applied = self.applied + 1;
-        self.retention.push(entry.data.len() as u64);
+        self.retention.push(entry.size_bytes() as u64);
         Operation::ApplyLog {
             partition: self.partition.0,
             index: self.applied.0,
@@ -210,14 +219,21 @@ impl Transfer {
         channels: &mut Channels,
     ) -> bool {
         let (header, mut entries, mut bytes) = (self.header, Vec::new(), 0);
+        let mut bodies = Vec::new();
         for (index, entry) in (self.first().0..self.end.0).map(LogIndex).zip(available) {
             let (epoch, data) = (Epoch(entry.epoch), entry.data.clone());
-            bytes += data.len();
+            bytes += entry.size_bytes();
+            bodies.extend_from_slice(&entry.bodies);
             entries.push(Entry { epoch, data });
             self.header.previous = LogId { epoch, index };
             if bytes >= APPEND_BYTES_MAX {
                 break;
             }
+        }
+        if !bodies.is_empty()
+            && let Some(to) = channels.route(self.to, partition)
+        {
+            channels.send_bodies(to, &bodies);
         }
         send_message(
             self.to,

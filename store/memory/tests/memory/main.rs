@@ -8,6 +8,7 @@ mod faults;
 mod operations;
 mod oracle;
 mod partitions;
+mod pool;
 mod purge;
 mod replication;
 mod retransmission;

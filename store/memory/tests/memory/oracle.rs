@@ -44,7 +44,7 @@ impl Oracle {
             | Operation::FinishSnapshot { .. }
             | Operation::TrimLog { .. }
             | Operation::WriteLog(_)
-            | Operation::WriteSnapshot(_) => unreachable!("the scripts have none of these"),
+            | Operation::WriteSnapshot(..) => unreachable!("the scripts have none of these"),
             Operation::DropDelayed { due, number } => _ = self.delayed.remove(&(*due, *number)),
             Operation::DropFlight { session, packet_id } => {
                 let (session, packet_id) = (*session, *packet_id);
@@ -188,6 +188,7 @@ impl Oracle {
             Stored::Body(..)
             | Stored::Dropped(_)
             | Stored::Format(_)
+            | Stored::Pool(_)
             | Stored::Refcount(..)
             | Stored::Next(_)
             | Stored::Buffered(..)

@@ -139,7 +139,7 @@ fn an_unfinished_snapshot_passes_the_check_and_can_be_discarded_after_a_crash() 
         1,
         vec![
             Operation::BeginSnapshot { partition },
-            Operation::WriteSnapshot(data),
+            Operation::WriteSnapshot(data, Vec::new()),
         ],
     );
     let mut store = open(store.crash(), WallClock::default());

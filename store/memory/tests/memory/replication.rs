@@ -2,8 +2,8 @@
 
 use store_model::limits::CHUNK_BYTES_MAX;
 use store_model::{
-    Answer, LogEncoder, LogEntry, LogState, Number, Operation, PutSequence, Read, SnapshotChunk,
-    UnixMillis, WallClock, WriteLog,
+    Answer, BodyLink, LogEncoder, LogEntry, LogState, Number, Operation, PutSequence, Read,
+    SnapshotChunk, UnixMillis, WallClock, WriteLog,
 };
 
 use crate::operations::{enqueue, message, put_session};
@@ -21,7 +21,11 @@ pub(crate) fn entry(epoch: u64, operations: Vec<Operation>) -> LogEntry {
     let mut encoded =
         LogEncoder::new(WallClock::default()).encode(operations, NEXT, &mut Vec::new());
     let (_, data) = encoded.pop().unwrap_or_default();
-    LogEntry { epoch, data }
+    LogEntry {
+        epoch,
+        data,
+        bodies: Vec::new(),
+    }
 }
 
 pub(crate) fn write_log(
@@ -41,12 +45,17 @@ pub(crate) fn write_log(
 /// The local operations, then those that write and apply the others at `index` of their partitions, in epoch 1.
 pub(crate) fn replicate(index: u64, operations: Vec<Operation>) -> Vec<Operation> {
     let mut all = Vec::new();
-    for (partition, data) in
-        LogEncoder::new(WallClock::default()).encode(operations, NEXT, &mut all)
-    {
+    let mut encoder = LogEncoder::new(WallClock::default());
+    encoder.set_pooling(true);
+    let entries = encoder.encode(operations, NEXT, &mut all);
+    let pooled = encoder.take_pooled().unwrap_or_default();
+    for (partition, data) in entries {
         let entry = LogEntry {
             epoch: 1,
             data: data.clone(),
+            bodies: BodyLink::all_in(&data)
+                .map(|(_, it)| pooled[&it.digest].clone())
+                .collect(),
         };
         all.push(write_log(partition, index - 1, index - 1, &[entry]));
         all.push(Operation::ApplyLog {
@@ -305,7 +314,7 @@ fn a_snapshot_ignores_later_writes_and_replaces_only_its_partition() {
     let mut operations = replicate(1, vec![publish(&[session(3, 5), session(4, 5)], b"old")]);
     operations.extend([
         Operation::BeginSnapshot { partition },
-        Operation::WriteSnapshot(first.data),
+        Operation::WriteSnapshot(first.data, first.bodies),
     ]);
     follower.write(operations);
     assert_eq!(
@@ -316,7 +325,7 @@ fn a_snapshot_ignores_later_writes_and_replaces_only_its_partition() {
         }
     );
     follower.write(vec![
-        Operation::WriteSnapshot(last.data),
+        Operation::WriteSnapshot(last.data, last.bodies),
         Operation::FinishSnapshot {
             partition,
             index: 1,
@@ -342,4 +351,44 @@ fn a_snapshot_ignores_later_writes_and_replaces_only_its_partition() {
         }),
         Answer::Sequences(vec![(7, 1)])
     );
+}
+
+#[test]
+fn a_pooled_message_reaches_followers_by_log_and_by_snapshot() {
+    let (mut leader, partition) = (Rig::new(), 3);
+    let (sessions, payload) = ([session(3, 1), session(4, 1)], vec![7; 4096]);
+    leader.write(replicate(
+        1,
+        vec![put_session(sessions[0]), publish(&sessions, &payload)],
+    ));
+    let Answer::Log(entries) = leader.ask(read_log(3, 1, 2)) else {
+        unreachable!("the log is intact");
+    };
+    let (chunk, data) = (
+        next_chunk(&mut leader, true).unwrap(),
+        entries[0].data.clone(),
+    );
+    assert!(data.len() + chunk.data.len() < payload.len());
+    let by_log = vec![
+        write_log(3, 0, 0, &entries),
+        Operation::ApplyLog {
+            partition,
+            index: 1,
+            data,
+        },
+    ];
+    let by_snapshot = vec![
+        Operation::BeginSnapshot { partition },
+        Operation::WriteSnapshot(chunk.data, chunk.bodies),
+        Operation::FinishSnapshot {
+            partition,
+            index: 1,
+            epoch: 1,
+        },
+    ];
+    for operations in [by_log, by_snapshot] {
+        let mut follower = Rig::new();
+        follower.write(operations);
+        assert_eq!(payloads(&mut follower, sessions[0]), [&payload[..]]);
+    }
 }

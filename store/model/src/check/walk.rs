@@ -8,8 +8,8 @@ use super::{Check, Wrong};
 use crate::limits::CHECK_BODIES_MAX;
 use crate::snapshot::is_incomplete;
 use crate::{
-    BodyKey, DelayedKey, Entry, EntryKey, Family, FlightStage, LogKey, MetaKey, Number, SessionKey,
-    SessionPart, Source, Stored,
+    BodyKey, DelayedKey, Entry, EntryKey, Family, FlightStage, LogKey, MetaKey, Number, PoolRecord,
+    SessionKey, SessionPart, Source, Stored,
 };
 
 /// The state of the session that owns a record.
@@ -104,11 +104,19 @@ where
         });
     }
 
-    /// Checks that each shared body has a reference count.
+    /// Checks that each shared body has a reference count, and each link its pooled message.
     pub(super) fn bodies(&mut self) {
         let family = Family::Bodies;
         self.for_each_record(family, |walk, key, stored| {
-            if let Stored::Body(number, _) = stored {
+            if let Stored::Pool(PoolRecord::Link(_, link)) = stored {
+                if !link.is_referenced(key, walk.source)? {
+                    walk.check.report(family, key, Wrong::RefcountMissing);
+                }
+                if link.target(walk.source)?.record.is_empty() {
+                    walk.check.report(family, key, Wrong::BodyMissing);
+                }
+            }
+            if let Stored::Body(number, _) | Stored::Pool(PoolRecord::Link(number, _)) = stored {
                 walk.check_number(family, key, number);
                 if walk.source.value(Family::Holders, key)?.is_none() {
                     walk.check.report(family, key, Wrong::RefcountMissing);

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::writes::WriteBuffer;
-use crate::{Enqueue, Number, Operation, PutSequence, WallClock, Writer};
+use crate::limits::UNPOOLED_BYTES_MAX;
+use crate::{BodyDigest, Enqueue, Number, Operation, PooledBody, PutSequence, WallClock, Writer};
 
 /// Encodes operations on a partition's leader, so that all replicas store the same bytes.
 ///
@@ -14,6 +15,8 @@ use crate::{Enqueue, Number, Operation, PutSequence, WallClock, Writer};
 #[derive(Debug)]
 pub struct LogEncoder {
     writer: Writer,
+    /// The pooled messages of the last entries; `None` while bodies are not pooled.
+    pooled: Option<BTreeMap<BodyDigest, PooledBody>>,
 }
 
 impl LogEncoder {
@@ -22,12 +25,26 @@ impl LogEncoder {
     pub const fn new(clock: WallClock) -> Self {
         Self {
             writer: Writer::new(clock, Number(0), 0),
+            pooled: None,
         }
     }
 
     /// Sets the clock for subsequent timestamps.
     pub const fn set_clock(&mut self, clock: WallClock) {
         self.writer.set_clock(clock);
+    }
+
+    /// Sets whether large messages for several partitions are pooled, which all replicas must support.
+    pub fn set_pooling(&mut self, is_on: bool) {
+        self.pooled = is_on.then(BTreeMap::new);
+    }
+
+    /// Takes the messages that the encoded entries link to.
+    pub fn take_pooled(&mut self) -> Option<BTreeMap<BodyDigest, PooledBody>> {
+        self.pooled
+            .as_mut()
+            .filter(|it| !it.is_empty())
+            .map(core::mem::take)
     }
 
     /// Moves the local operations to `local`, and encodes the others into one entry per partition, in ascending
@@ -39,16 +56,24 @@ impl LogEncoder {
         local: &mut Vec<Operation>,
     ) -> Vec<(u16, Bytes)> {
         let mut buffers = BTreeMap::new();
-        let mut route = |operation| match partition_of(&operation) {
-            Some(partition) => {
-                let buffer = buffers
-                    .entry(partition)
-                    .or_insert_with(|| WriteBuffer::new(next));
-                self.writer.apply(&operation, buffer);
-            }
-            None => local.push(operation),
-        };
         for operation in operations {
+            if let Operation::Enqueue(enqueue) = &operation
+                && let Some(pooled) = &mut self.pooled
+                && is_pooled(enqueue)
+            {
+                let body = self.writer.enqueue_pooled(enqueue, next, &mut buffers);
+                pooled.insert(body.digest, body);
+                continue;
+            }
+            let mut route = |operation| match partition_of(&operation) {
+                Some(partition) => {
+                    let buffer = buffers
+                        .entry(partition)
+                        .or_insert_with(|| WriteBuffer::new(next));
+                    self.writer.apply(&operation, buffer);
+                }
+                None => local.push(operation),
+            };
             if let Operation::Enqueue(enqueue) = &operation
                 && spans_partitions(enqueue)
             {
@@ -105,7 +130,7 @@ fn partition_of(operation: &Operation) -> Option<u16> {
         | Operation::FinishSnapshot { .. }
         | Operation::TrimLog { .. }
         | Operation::WriteLog(_)
-        | Operation::WriteSnapshot(_) => None,
+        | Operation::WriteSnapshot(..) => None,
     }
 }
 
@@ -114,6 +139,14 @@ fn partitions(enqueue: &Enqueue) -> impl Iterator<Item = Option<u16>> {
     let sessions = enqueue.entries.iter().map(|queued| queued.session);
     let origin = enqueue.receipt.map(|(origin, ..)| origin.number);
     sessions.chain(origin).map(Number::partition)
+}
+
+fn is_pooled(enqueue: &Enqueue) -> bool {
+    enqueue.entries.len() > 1
+        && enqueue.message.cost_bytes() > UNPOOLED_BYTES_MAX
+        && enqueue.receipt.is_none()
+        && spans_partitions(enqueue)
+        && partitions(enqueue).all(|it| it.is_some())
 }
 
 fn spans_partitions(enqueue: &Enqueue) -> bool {

@@ -14,39 +14,56 @@ use crate::{Family, Number, Refcount, Sink};
 const ADD: u8 = 0;
 const DELETE: u8 = 1;
 const PUT: u8 = 2;
+const NEXT_BYTES: usize = 8;
 
 /// The data of an entry that is being encoded.
-pub(crate) struct WriteBuffer(Vec<u8>);
+pub(crate) struct WriteBuffer {
+    data: Vec<u8>,
+    /// The encoded puts of links to pooled messages, which go before the other writes.
+    links: Vec<u8>,
+}
 
 impl WriteBuffer {
     pub(crate) fn new(next: Number) -> Self {
-        Self(next.0.to_be_bytes().to_vec())
+        Self {
+            data: next.0.to_be_bytes().to_vec(),
+            links: Vec::new(),
+        }
     }
 
-    pub(crate) fn finish(self) -> Bytes {
-        self.0.into()
+    pub(crate) fn finish(mut self) -> Bytes {
+        if !self.links.is_empty() {
+            self.data.splice(NEXT_BYTES..NEXT_BYTES, self.links);
+        }
+        self.data.into()
+    }
+
+    pub(crate) fn put_link(&mut self, key: &[u8], value: &[u8]) {
+        let start = self.data.len();
+        self.put(Family::Bodies, key, value);
+        self.links.extend(self.data.drain(start..));
     }
 
     pub(crate) const fn size_bytes(&self) -> usize {
-        self.0.len()
+        self.data.len() + self.links.len()
     }
 
     fn begin(&mut self, kind: u8, family: Family, key: &[u8]) {
-        self.0.extend_from_slice(&[kind, family.tag()]);
+        self.data.extend_from_slice(&[kind, family.tag()]);
         self.field(key);
     }
 
     fn field(&mut self, bytes: &[u8]) {
         let length = u32::try_from(bytes.len()).expect("a record is below 4 GiB");
-        self.0.extend_from_slice(&length.to_be_bytes());
-        self.0.extend_from_slice(bytes);
+        self.data.extend_from_slice(&length.to_be_bytes());
+        self.data.extend_from_slice(bytes);
     }
 }
 
 impl Sink for WriteBuffer {
     fn add(&mut self, family: Family, key: &[u8], refcount: Refcount) {
         self.begin(ADD, family, key);
-        self.0.extend_from_slice(&refcount.to_bytes());
+        self.data.extend_from_slice(&refcount.to_bytes());
     }
 
     fn delete(&mut self, family: Family, key: &[u8]) {
@@ -89,6 +106,16 @@ impl<'a> Writes<'a> {
         Self::parse(data).map_or(Self(&[]), |(_, writes)| writes)
     }
 
+    /// The same, but none unless the first one is to `family`.
+    #[inline]
+    pub(crate) fn if_first_is_to(family: Family, data: &'a [u8]) -> Self {
+        if data.get(NEXT_BYTES + 1) == Some(&family.tag()) {
+            Self::of(data)
+        } else {
+            Self(&[])
+        }
+    }
+
     /// Whether all writes are well-formed and touch only replicated keys.
     pub(super) fn are_valid(mut self) -> bool {
         let are_replicated = self.all(|(family, mut key, _)| {
@@ -102,6 +129,7 @@ impl<'a> Writes<'a> {
 impl<'a> Iterator for Writes<'a> {
     type Item = (Family, &'a [u8], Change<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let (&[kind, tag], mut rest) = self.0.split_first_chunk()?;
         let (family, key) = (Family::from_tag(tag)?, field(&mut rest)?);

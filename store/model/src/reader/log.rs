@@ -10,7 +10,7 @@ use super::{Reader, continue_if};
 use crate::limits::CHUNK_BYTES_MAX;
 use crate::log::Trimmed;
 use crate::record::read_number;
-use crate::{Answer, Family, LogEntry, LogKey, LogState, Source, Stored};
+use crate::{Answer, BodyLink, Family, LogEntry, LogKey, LogState, PooledBody, Source, Stored};
 
 /// Entries that are read to estimate the size of a log.
 const SAMPLES: u64 = 16;
@@ -77,14 +77,15 @@ impl<S: Source> Reader<'_, S> {
         }))
     }
 
-    /// The mean data size of evenly spaced entries.
+    /// The mean size of evenly spaced entries.
     fn entry_bytes(&self, partition: u16, after: u64, through: u64) -> Result<u64, S::Error> {
         let (samples, mut bytes) = (SAMPLES.min(through - after), 0);
         for sample in 1..=samples {
             let index = after + (through - after) * sample / samples;
             let key = LogKey { partition, index }.to_bytes();
             let value = self.source.value(Family::Log, &key)?.unwrap_or_default();
-            bytes += LogEntry::read(&key, &value).map_or(0, |(_, data)| data.len() as u64);
+            bytes += LogEntry::read(&key, &value)
+                .map_or(0, |(_, data)| data.len() as u64 + pooled_bytes(data));
         }
         Ok(bytes / samples.max(1))
     }
@@ -110,15 +111,23 @@ impl<S: Source> Reader<'_, S> {
         source.walk(Family::Log, &prefix, from, &mut |key, value| {
             match Stored::decode(Family::Log, key, value) {
                 Ok(Stored::LogEntry(found, epoch, data)) if found == expected => {
+                    bytes += pooled_bytes(data);
                     let data = Bytes::copy_from_slice(data);
-                    entries.push(LogEntry { epoch, data });
+                    entries.push(LogEntry {
+                        epoch,
+                        data,
+                        bodies: Vec::new(),
+                    });
                 }
                 _ => return ControlFlow::Break(()),
             }
             expected.index += 1;
-            bytes += key.len() + value.len();
-            continue_if(expected.index - first < count && bytes < bytes_max)
+            bytes += (key.len() + value.len()) as u64;
+            continue_if(expected.index - first < count && bytes < bytes_max as u64)
         })?;
+        for entry in &mut entries {
+            entry.bodies = PooledBody::read_linked(&entry.data, source)?;
+        }
         Ok(entries)
     }
 
@@ -149,4 +158,10 @@ impl<S: Source> Reader<'_, S> {
         let value = self.source.value(Family::Log, &key)?;
         Ok(value.and_then(|value| Some(LogEntry::read(&key, &value).ok()?.0)))
     }
+}
+
+fn pooled_bytes(data: &[u8]) -> u64 {
+    BodyLink::all_in(data)
+        .map(|(_, link)| link.size_bytes)
+        .sum()
 }

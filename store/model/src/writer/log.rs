@@ -1,10 +1,11 @@
 //! Writing, applying and trimming log entries, and installing snapshots.
 
 use super::{Sink, Writer};
+use crate::limits::POOLED_BYTES_PER_RELEASE;
 use crate::log::Trimmed;
 use crate::log::writes::{Change, Writes};
 use crate::record::write_number;
-use crate::{Family, LogKey, Number, WriteLog};
+use crate::{Family, LogKey, Number, PooledBody, WriteLog};
 
 impl Writer {
     pub(super) fn write_log(&mut self, write: &WriteLog, sink: &mut impl Sink) {
@@ -14,6 +15,10 @@ impl Writer {
             let key = LogKey { partition, index }.to_bytes();
             entry.write(&key, &mut self.value);
             sink.put(Family::Log, &key, &self.value);
+            if !entry.bodies.is_empty() {
+                self.releases += self.pool.put(&entry.data, &entry.bodies, Some(index), sink)
+                    / POOLED_BYTES_PER_RELEASE;
+            }
             if let Some((next, _)) = Writes::parse(&entry.data) {
                 self.next = self.next.max(next);
             }
@@ -51,6 +56,7 @@ impl Writer {
         epoch: u64,
         sink: &mut impl Sink,
     ) {
+        self.releases += u64::from(self.pool.is_used());
         for index in after + 1..=through {
             sink.delete(Family::Log, &LogKey { partition, index }.to_bytes());
         }
@@ -73,6 +79,7 @@ impl Writer {
         let [start, end] = [partition, partition + 1].map(u16::to_be_bytes);
         sink.delete_range(Family::Log, &start, &end);
         self.applied.remove(&partition);
+        self.releases += u64::from(self.pool.is_used());
     }
 
     pub(super) fn begin_snapshot(&mut self, partition: u16, sink: &mut impl Sink) {
@@ -80,11 +87,17 @@ impl Writer {
         self.put_trimmed(partition, Trimmed::INCOMPLETE, sink);
     }
 
-    pub(super) fn write_snapshot(&mut self, data: &[u8], sink: &mut impl Sink) {
+    pub(super) fn write_snapshot(
+        &mut self,
+        data: &[u8],
+        bodies: &[PooledBody],
+        sink: &mut impl Sink,
+    ) {
         let Some((next, writes)) = Writes::parse(data) else {
             return;
         };
         self.next = self.next.max(next);
+        self.pool.put(data, bodies, None, sink);
         for (family, key, change) in writes {
             if let Change::Put(value) = change {
                 sink.put(family, key, value);

@@ -1,14 +1,16 @@
 //! Writing and deleting queue entries and shared bodies.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use super::{Sink, Writer};
 use crate::key::{BodyKey, EntryKey};
 use crate::limits::SWEEP_RELEASES;
+use crate::log::writes::WriteBuffer;
 use crate::operation::{Enqueue, EntryPlace, Queued};
 use crate::recent_refcounts::Released;
 use crate::record::{Body, Entry, Refcount};
-use crate::{Family, Number};
+use crate::{Family, Number, PooledBody};
 
 /// Whether a purge step finishes a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,13 +90,7 @@ impl Writer {
                 let value = Refcount(i64::from(refcount)).to_bytes();
                 sink.put(Family::Holders, &self.key, &value);
                 self.recent_refcounts.stored(shared, refcount);
-                // Entries already in flight are short-lived, so only waiting ones are charged for the body.
-                let waits = |queued: &&Queued| queued.packet_id.is_none();
-                let waiting = several.iter().filter(waits).count().max(1);
-                let share = message.cost_bytes().div_ceil(waiting);
-                let share = u32::try_from(share).unwrap_or(u32::MAX);
-                for queued in several {
-                    let share = if waits(&queued) { share } else { 0 };
+                for (queued, share) in shares(enqueue) {
                     self.put_entry(number, queued, (None, share), sink);
                 }
             }
@@ -102,6 +98,42 @@ impl Writer {
         if let Some((origin, part, receipt)) = enqueue.receipt {
             self.put_receipt(origin, part, receipt, sink);
         }
+    }
+
+    /// Encodes a message for replicated sessions into the entries of their partitions, with a link in place of each shared body.
+    pub(crate) fn enqueue_pooled(
+        &mut self,
+        enqueue: &Enqueue,
+        next: Number,
+        entries: &mut BTreeMap<u16, WriteBuffer>,
+    ) -> PooledBody {
+        let (body, link) =
+            PooledBody::split(&Body::of(&enqueue.message.as_ref().as_ref(), self.clock));
+        let mut by_partition = BTreeMap::<_, Vec<_>>::new();
+        for (queued, share) in shares(enqueue) {
+            let partition = queued
+                .session
+                .partition()
+                .expect("the sessions are replicated");
+            by_partition
+                .entry(partition)
+                .or_default()
+                .push((queued, share));
+        }
+        for (partition, holders) in by_partition {
+            let entry = entries
+                .entry(partition)
+                .or_insert_with(|| WriteBuffer::new(next));
+            self.set_key(|key| BodyKey(enqueue.number.in_partition(partition)).write_to(key));
+            link.write(&self.key, &mut self.value);
+            entry.put_link(&self.key, &self.value);
+            let refcount = Refcount(holders.len().try_into().unwrap_or(i64::MAX));
+            entry.put(Family::Holders, &self.key, &refcount.to_bytes());
+            for (queued, share) in holders {
+                self.put_entry(enqueue.number, queued, (None, share), entry);
+            }
+        }
+        body
     }
 
     fn put_entry(
@@ -165,4 +197,21 @@ impl Writer {
         sink.delete(Family::Bodies, &self.key);
         sink.delete(Family::Holders, &self.key);
     }
+}
+
+/// Each entry with its share of the body's size. Entries already in flight are short-lived, so only waiting ones are charged.
+fn shares(enqueue: &Enqueue) -> impl Iterator<Item = (&Queued, u32)> {
+    let waits = |queued: &&Queued| queued.packet_id.is_none();
+    let waiting = enqueue.entries.iter().filter(waits).count().max(1);
+    let share = enqueue
+        .message
+        .as_ref()
+        .as_ref()
+        .cost_bytes()
+        .div_ceil(waiting);
+    let share = u32::try_from(share).unwrap_or(u32::MAX);
+    enqueue
+        .entries
+        .iter()
+        .map(move |queued| (queued, if waits(&queued) { share } else { 0 }))
 }

@@ -261,6 +261,7 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
         Stored::Dropped(number) => return dropped(*number),
         Stored::Buffered(..)
         | Stored::Format(_)
+        | Stored::Pool(_)
         | Stored::Refcount(..)
         | Stored::Quarantine(..)
         | Stored::LogApplied(..)

@@ -303,7 +303,7 @@ fn operations() -> Vec<(&'static str, Operation)> {
             | Operation::ClearPartition { .. } | Operation::DropRetained(_)
             | Operation::FinishSnapshot { .. } | Operation::PutReplica { .. }
             | Operation::PutRetained(_) | Operation::TrimLog { .. } | Operation::WriteLog(_)
-            | Operation::WriteSnapshot(_)
+            | Operation::WriteSnapshot(..)
     );
     all
 }

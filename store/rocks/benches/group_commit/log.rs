@@ -74,6 +74,7 @@ impl Workload {
                 after: *last,
                 previous_last: *last,
                 entries: vec![LogEntry {
+                    bodies: Vec::new(),
                     epoch: 1,
                     data: data.clone(),
                 }],

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::{fs, io};
 
 use store_model::{
-    Answer, Family, Number, Operation, Read, Reader, Refcount, Sink, Source as _, WallClock, Writer,
+    Answer, Family, Number, Operation, PooledBody, Read, Reader, Refcount, Sink, Source as _,
+    WallClock, Writer,
 };
 use wire_message::Seed;
 
@@ -78,6 +79,11 @@ impl Database {
                 &REPLICATED.1.to_be_bytes(),
             );
         }
+        group.delete_range(
+            Family::Bodies,
+            &PooledBody::KEYS.0.to_be_bytes(),
+            &[u8::MAX; 64],
+        );
         group.delete_range(Family::Log, &[], &[u8::MAX; 16]);
         self.write_synced(&group).map_err(io::Error::other)?;
         Ok(counts)
@@ -145,6 +151,9 @@ pub(crate) fn copy_partitions(
             emit(&table_key(family, key), value)
         })?;
     }
+    scan(view, Family::Bodies, PooledBody::KEYS, &mut |key, value| {
+        emit(&table_key(Family::Bodies, key), value)
+    })?;
     let last = view.last_key(Family::Log, &[]).map_err(io::Error::other)?;
     let last = last
         .and_then(|key| key.first_chunk().copied())
