@@ -62,6 +62,10 @@ impl Engine {
             && bytes.first().and_then(|it| PacketType::of(*it)) != Some(PacketType::Disconnect)
     }
 
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.stopping == Stopping::Over
+    }
+
     /// Whether a will outlasts the process, because its delay is not over.
     fn keeps_will(&self, key: SessionKey) -> bool {
         let session = self.clients.sessions.get(key);

@@ -102,6 +102,15 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
+        let state = self.cluster.replication();
+        let leader = state
+            .store
+            .map()
+            .and_then(|map| map.partition(partition_of(tag.target))?.leader);
+        if leader.is_none_or(|it| it.epoch > state.producer.view().epoch) {
+            state.producer.skip();
+            return true;
+        }
         let to = self.cluster.leader_shard(tag.target);
         let waits = to.and_then(|to| {
             self.transmit_to(to, &mut Envelope::shared(message, now), tag, now, out)

@@ -89,8 +89,8 @@ impl Cluster {
         self.replication().readiness.enqueue(from, id);
     }
 
-    /// The current view, if there is work to do and this shard has loaded the partitions that it leads.
-    pub(super) fn view_to_advance(&self) -> Option<View> {
+    /// The current view, if there is work to do, and whether all partitions have leaders and this shard has loaded its own.
+    pub(super) fn view_to_advance(&self) -> Option<(View, bool)> {
         let state = self
             .replicated
             .as_ref()
@@ -100,12 +100,13 @@ impl Cluster {
             .partitions()
             .skip(self.members.own_shard().index())
             .step_by(self.members.own_shards());
-        if here.any(|(id, it)| {
-            it.leader.is_some_and(|it| it.member == own) && !state.store.is_loaded(id)
-        }) {
+        let is_loaded = here.all(|(id, it)| {
+            it.leader.is_none_or(|it| it.member != own) || state.store.is_loaded(id)
+        }) && map.partitions().all(|(_, it)| it.leader.is_some());
+        if !is_loaded && !state.readiness.has_waiters() {
             return None;
         }
-        View::new(map, own, &self.members)
+        Some((View::new(map, own, &self.members)?, is_loaded))
     }
 }
 

@@ -20,6 +20,10 @@ use crate::key::SessionKey;
 impl Engine {
     /// Applies a committed partition map. Versions may be skipped, and an older one is ignored.
     pub fn set_partition_map(&mut self, map: Arc<PartitionMap>, now: Instant, out: &mut Outputs) {
+        if self.has_stopped() {
+            // The other nodes keep the filters of its sessions, which tell them what must wait for the next leaders.
+            return;
+        }
         self.clients.now = now;
         self.poll_replicas(now, out);
         let state = self.cluster.replication();
@@ -55,6 +59,9 @@ impl Engine {
         }
         let has_new_stamp = state.settings.generation.update(&map, own);
         state.readiness.set_epoch(map.epoch());
+        state
+            .producer
+            .set_deposed(state.producer.view().deposed(&map));
         let share = leader_share(&map, own.node);
         self.clients.store.quota_mut().set_leader_share(share);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
@@ -309,12 +316,14 @@ impl Engine {
 
     /// Advances the stages of `readiness.rs`, resumes routing after the last one, and completes barriers.
     pub(super) fn advance_readiness(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(view) = self.cluster.view_to_advance() else {
+        let Some((view, is_loaded)) = self.cluster.view_to_advance() else {
             return;
         };
         let readiness = &mut self.cluster.replication().readiness;
         let before = readiness.stage();
-        readiness.advance(&view);
+        if is_loaded {
+            readiness.advance(&view);
+        }
         let begins_routing = before != Stage::Routing && readiness.stage() == Stage::Routing;
         let (passed, recipients) = (readiness.take_passed(&view), readiness.recipients(&view));
         self.cluster

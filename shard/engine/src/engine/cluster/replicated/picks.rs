@@ -32,6 +32,10 @@ impl Picks {
         }));
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn contains(&self, group: u64) -> bool {
         self.0.iter().any(|it| it.group == group)
     }

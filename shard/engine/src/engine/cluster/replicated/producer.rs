@@ -23,6 +23,9 @@ use crate::routing::PinnedRoute;
 /// The pseudo shard whose watermark counts the confirmed messages. Acknowledgements wait for it.
 pub(super) const CONFIRMED: ShardId = ShardId(u8::MAX);
 
+/// The same for messages that are sent while a leader is replaced. It passes the earlier ones that wait for the successor.
+pub(super) const UNAFFECTED: ShardId = ShardId(u8::MAX - 1);
+
 /// The subscriptions that get a message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Audience {
@@ -38,14 +41,22 @@ pub(super) struct Producer {
     /// The producer ID of the messages that come from no outbox.
     id: ProducerId,
     view: View,
+    /// The destinations of `view` that have failed or lost a partition since. They confirm nothing any more.
+    deposed: ShardSet,
     /// The first epoch of this node's current generation in which it has sent.
     since: Option<Epoch>,
+    /// Messages before `messages` that wait for the next view.
+    held: VecDeque<Unconfirmed>,
+    /// The first of those that [`UNAFFECTED`] must not pass.
+    held_unaffected: Option<QueuePosition>,
+    /// The highest watermark of [`UNAFFECTED`] that is not reached yet.
+    last_unaffected: Option<QueuePosition>,
     messages: VecDeque<Unconfirmed>,
     bytes: usize,
     /// How many of the messages have been sent to the leaders of `view`.
     sent: usize,
-    /// The position of the first of `messages`. All before it are confirmed.
-    front: QueuePosition,
+    /// The position that the next message gets.
+    end: QueuePosition,
     assigning: VecDeque<Assigning>,
     /// This turn's answers to offers. A local one precedes [`Self::push`].
     answers: Vec<Picked>,
@@ -54,8 +65,10 @@ pub(super) struct Producer {
     last_number: Option<ProducerNumber>,
     /// The last transmission that each node has confirmed.
     reached: BTreeMap<ShardId, Transmission>,
-    /// Whether a publish has been turned away.
+    /// Whether a publish has been turned away for lack of room, or behind a retransmission.
     has_blocked: bool,
+    /// Whether one has been turned away until the next view.
+    has_deferred: bool,
     /// Whether the route of the next retransmission is being queried.
     is_resolving: bool,
     /// The answer to that query.
@@ -67,10 +80,14 @@ pub(super) struct Producer {
 struct Assigning {
     message: QueuePosition,
     assignments: QueuePosition,
+    is_unaffected: bool,
 }
 
 #[derive(Debug)]
 struct Unconfirmed {
+    position: QueuePosition,
+    /// Whether its acknowledgement waits for [`UNAFFECTED`].
+    is_unaffected: bool,
     message: Arc<Message>,
     audience: Audience,
     /// The picks at destinations whose fencing tokens (stamps) have not changed since.
@@ -97,9 +114,21 @@ impl Producer {
         &self.view
     }
 
+    pub(super) const fn set_deposed(&mut self, deposed: ShardSet) {
+        self.deposed = deposed;
+    }
+
+    /// Whether a message for these destinations may concern a session whose leader is being replaced.
+    pub(super) fn is_affected(&self, storing: &ShardSet) -> bool {
+        storing.iter().any(|id| self.deposed.contains(id))
+    }
+
     /// Stops waiting for deposed leaders, and schedules the retransmission to their successors.
     pub(super) fn set_view(&mut self, view: View) {
         debug_assert!(view.epoch > self.view.epoch, "epochs only grow");
+        self.held.append(&mut self.messages);
+        self.messages = core::mem::take(&mut self.held);
+        (self.deposed, self.held_unaffected) = (ShardSet::EMPTY, None);
         // Others may have discarded their confirmations to a failed node, and local watermarks pass abandoned entries.
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
@@ -131,12 +160,14 @@ impl Producer {
     /// Whether a new message may be sent. It must not overtake a retransmission.
     pub(super) fn admit(&mut self, is_routing: bool) -> bool {
         let is_open = is_routing && self.is_open();
-        self.has_blocked |= !is_open;
+        self.has_blocked |= is_routing && !is_open;
+        self.has_deferred |= !is_routing;
         is_open
     }
 
     /// Returns true once when the publishes that were turned away may try again.
-    pub(super) fn take_reopened(&mut self) -> bool {
+    pub(super) fn take_reopened(&mut self, is_routing: bool) -> bool {
+        self.has_blocked |= is_routing && core::mem::take(&mut self.has_deferred);
         self.is_open() && core::mem::take(&mut self.has_blocked)
     }
 
@@ -175,7 +206,7 @@ impl Producer {
         self.last_transmission = Some(Transmission::after(self.last_transmission));
         let target = if identity.is_some() && has_picks {
             Target::Offer {
-                position: self.front.advanced_by(self.sent),
+                position: self.position_at(self.sent),
                 node: None,
                 shard: self.shard.0,
             }
@@ -212,7 +243,12 @@ impl Producer {
         debug_assert_eq!(self.unsent(), 0, "no message overtakes a retransmission");
         self.append(message, audience, tag.target, tag.identity);
         self.mark_sent(picks, waits);
-        self.watermark()
+        if self.deposed.is_empty() {
+            return self.watermark();
+        }
+        self.messages[self.sent - 1].is_unaffected = true;
+        self.last_unaffected = Some(self.end);
+        Watermarks::on(UNAFFECTED, self.end.0)
     }
 
     /// Queues a message for a partition. Without a producer ID and number, it gets this shard's when it is first sent.
@@ -237,7 +273,11 @@ impl Producer {
         identity: Option<MessageIdentity>,
     ) {
         self.bytes += message.cost_bytes();
+        let position = self.end;
+        self.end = position.advanced_by(1);
         self.messages.push_back(Unconfirmed {
+            position,
+            is_unaffected: false,
             message,
             audience,
             picks: Picks::default(),
@@ -268,12 +308,31 @@ impl Producer {
 
     /// The watermark that is reached when all messages so far are confirmed.
     pub(super) fn watermark(&self) -> Watermarks {
-        Watermarks::on(CONFIRMED, self.end().0)
+        Watermarks::on(CONFIRMED, self.end.0)
     }
 
-    /// The position that the next message gets.
-    fn end(&self) -> QueuePosition {
-        self.front.advanced_by(self.messages.len())
+    fn position_at(&self, index: usize) -> QueuePosition {
+        self.messages.get(index).map_or(self.end, |it| it.position)
+    }
+
+    /// The watermark of [`UNAFFECTED`], while anything waits for it.
+    pub(super) fn unaffected(&mut self) -> Option<QueuePosition> {
+        let awaited = self.last_unaffected?;
+        let first = self.held_unaffected.unwrap_or_else(|| self.position_at(0));
+        // A retransmission may have turned such a message into an offer.
+        let reached = self
+            .assigning
+            .iter()
+            .find(|it| it.is_unaffected)
+            .map_or(first, |it| first.min(it.message));
+        self.last_unaffected.take_if(|_| reached >= awaited);
+        Some(reached)
+    }
+
+    /// Leaves the next message to the next view, because its partition has a new leader or none.
+    pub(super) fn skip(&mut self) {
+        self.messages[self.sent].sent_through = None;
+        self.sent += 1;
     }
 
     /// The next message to retransmit, unless it waits for its route.
@@ -343,29 +402,64 @@ impl Producer {
         shards: usize,
     ) -> QueuePosition {
         for answer in self.answers.drain(..) {
-            let index = answer.position.offset_from(self.front);
-            if let Some(one) = index.and_then(|it| self.messages.get_mut(it))
+            let is_held = self
+                .held
+                .back()
+                .is_some_and(|it| answer.position <= it.position);
+            let queue = if is_held {
+                &mut self.held
+            } else {
+                &mut self.messages
+            };
+            let index = queue.binary_search_by_key(&answer.position, |it| it.position);
+            if let Some(one) = index.ok().and_then(|it| queue.get_mut(it))
                 && one.identity.map(|it| it.number) == ProducerNumber::from_bits(answer.number)
             {
                 one.picks.record(answer);
             }
         }
         let is_leading = self.view.own_stamp() == Some(stamp);
-        while is_leading
-            && self.sent > 0
-            && let Some(one) = self.pop_confirmed(store, shards)
-        {
-            self.bytes -= one.message.cost_bytes();
+        while is_leading && self.sent > 0 {
+            let first = &self.messages[0];
+            let is_confirmed = self.is_confirmed(first, store, shards);
+            let is_next = is_confirmed && self.held.is_empty();
+            let is_held = !is_next && !self.deposed.is_empty() && self.must_hold(first);
+            if !is_held && !is_confirmed {
+                break;
+            }
+            let one = self.messages.pop_front().expect("it has been sent");
             self.sent -= 1;
-            let position = self.front;
-            self.front = position.advanced_by(1);
-            self.assigning.pop_front_if(|it| it.assignments <= position);
-            self.enqueue_assignments(&one, position);
+            if is_held {
+                self.held_unaffected = self
+                    .held_unaffected
+                    .or(one.is_unaffected.then_some(one.position));
+                self.held.push_back(one);
+            } else {
+                self.bytes -= one.message.cost_bytes();
+                self.assigning
+                    .pop_front_if(|it| it.assignments == one.position);
+                self.enqueue_assignments(&one);
+            }
         }
-        self.assigning.front().map_or(self.front, |it| it.message)
+        let first = self
+            .held
+            .front()
+            .map_or(self.position_at(0), |it| it.position);
+        self.assigning
+            .front()
+            .map_or(first, |it| first.min(it.message))
     }
 
-    fn pop_confirmed(&mut self, store: &Persistence, shards: usize) -> Option<Unconfirmed> {
+    /// Whether a message needs the next view. Offers and assignments do, because they must be confirmed in order.
+    #[cold]
+    fn must_hold(&self, one: &Unconfirmed) -> bool {
+        one.sent_through.is_none()
+            || one.waits.shards().any(|id| self.deposed.contains(id))
+            || one.identity.is_some() && !one.picks.is_empty()
+            || matches!(one.target, Target::Partition(_, Purpose::Group))
+    }
+
+    fn is_confirmed(&self, one: &Unconfirmed, store: &Persistence, shards: usize) -> bool {
         let is_met = |(id, mark): (ShardId, u64)| {
             if id.index() < shards {
                 store.unmet(&Watermarks::on(id, mark)).is_none()
@@ -375,14 +469,13 @@ impl Producer {
                     .is_some_and(|it| Some(*it) >= Transmission::from_bits(mark))
             }
         };
-        self.messages
-            .pop_front_if(|it| it.picks.are_answered() && it.waits.marks().all(is_met))
+        one.sent_through.is_some() && one.picks.are_answered() && one.waits.marks().all(is_met)
     }
 
     /// Sends a message that has just been confirmed on to the replicated members that were picked for it. Only now are all its groups known.
     ///
     /// Those of an outbox record go to its own partition first, which keeps the first picks that any leader has made.
-    fn enqueue_assignments(&mut self, one: &Unconfirmed, position: QueuePosition) {
+    fn enqueue_assignments(&mut self, one: &Unconfirmed) {
         let assignments = one.picks.assignments();
         let Some(first) = assignments.first() else {
             return;
@@ -396,15 +489,19 @@ impl Producer {
             (first.member.map_or(0, |it| it.partition), None)
         };
         self.assigning.push_back(Assigning {
-            message: position,
-            assignments: self.end(),
+            message: one.position,
+            assignments: self.end,
+            is_unaffected: one.is_unaffected,
         });
         let target = Target::Partition(partition, Purpose::Group);
         self.enqueue(add_header(&assignments, &one.message), target, identity);
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.messages.is_empty() && self.answers.is_empty() && !self.has_blocked
+        self.messages.is_empty()
+            && self.answers.is_empty()
+            && !self.has_blocked
+            && !self.has_deferred
     }
 }
 

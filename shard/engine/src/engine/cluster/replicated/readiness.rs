@@ -21,10 +21,23 @@ pub(super) enum Stage {
     Loaded,
     /// All local shards are loaded, and it has announced the filters that it owns.
     Announced,
-    /// All shards of live nodes have announced, so its part of any route is complete.
+    /// All shards of live nodes have announced, and it has stopped sending to the leaders of the previous epoch.
+    Paused,
+    /// All local shards have paused, so it has dropped the fallback routes. Its part of any route is complete.
     Complete,
     /// All local shards are complete, so it may route messages for stored sessions.
     Routing,
+}
+
+impl Stage {
+    /// The number in a status. Other nodes know no [`Self::Paused`].
+    const fn code(self, is_local: bool) -> u8 {
+        if is_local || (self as u8) < Self::Paused as u8 {
+            self as u8
+        } else {
+            self as u8 - 1
+        }
+    }
 }
 
 /// Numbers a shard's status requests, from one.
@@ -41,6 +54,8 @@ impl BarrierNumber {
 pub(super) struct Readiness {
     epoch: Epoch,
     stage: Stage,
+    /// Whether this shard has been routing, and has not paused since.
+    is_sending: bool,
     /// The last epoch in which this shard was complete. Its leaders' filters stay in force during a failover.
     complete: View,
     /// Leaders that get all messages, because they may have withdrawn the filters of sessions that still exist.
@@ -60,6 +75,8 @@ struct Report {
     status: Status,
     /// `None` from a local shard.
     stamp: Option<Stamp>,
+    /// The last epoch in which that shard was complete.
+    completed: Option<Epoch>,
 }
 
 impl Readiness {
@@ -74,6 +91,15 @@ impl Readiness {
 
     pub(super) const fn stage(&self) -> Stage {
         self.stage
+    }
+
+    /// Whether messages may go to the leaders of the last epoch in which this shard was routing, even if a later one has begun.
+    pub(super) const fn is_sending(&self) -> bool {
+        self.is_sending
+    }
+
+    pub(super) fn has_waiters(&self) -> bool {
+        !self.waiters.is_empty()
     }
 
     pub(super) const fn fallback(&self) -> ShardSet {
@@ -124,7 +150,17 @@ impl Readiness {
         {
             status.request = status.request.max(before.status.request);
         }
-        self.peers.insert(from, Report { status, stamp });
+        let completed =
+            (status.stage >= Stage::Complete.code(from.node.is_none())).then_some(status.epoch);
+        let completed = completed.or_else(|| self.peers.get(&from)?.completed);
+        self.peers.insert(
+            from,
+            Report {
+                status,
+                stamp,
+                completed,
+            },
+        );
     }
 
     /// This shard's status for another. A request asks for the other's in return.
@@ -135,7 +171,7 @@ impl Readiness {
             .filter(|it| it.status.epoch == self.epoch);
         Status {
             epoch: self.epoch,
-            stage: self.stage as u8,
+            stage: self.stage.code(to.node.is_none()),
             position,
             request: if is_request { self.barrier.0 } else { 0 },
             reply: known.map_or(0, |it| it.status.request),
@@ -149,7 +185,8 @@ impl Readiness {
             let (next, is_local) = match self.stage {
                 Stage::Loading => (Stage::Loaded, true),
                 Stage::Loaded => (Stage::Announced, true),
-                Stage::Announced => (Stage::Complete, false),
+                Stage::Announced => (Stage::Paused, false),
+                Stage::Paused => (Stage::Complete, true),
                 Stage::Complete => (Stage::Routing, true),
                 Stage::Routing => return,
             };
@@ -161,6 +198,9 @@ impl Readiness {
                 return;
             }
             (self.stage, self.is_broadcast_due) = (next, true);
+            if next >= Stage::Paused {
+                self.is_sending = next == Stage::Routing;
+            }
             if next == Stage::Complete {
                 (self.complete, self.fallback) = (view.clone(), ShardSet::EMPTY);
             }
@@ -174,7 +214,12 @@ impl Readiness {
 
     /// Takes the requests whose barrier has completed.
     pub(super) fn take_passed(&mut self, view: &View) -> Vec<(ShardId, RequestId)> {
-        if self.stage != Stage::Routing || self.missing(view).next().is_some() {
+        let has_passed = if self.stage == Stage::Routing {
+            self.missing(view).next().is_none()
+        } else {
+            self.has_passed_early(view)
+        };
+        if !has_passed {
             return Vec::new();
         }
         let count = self
@@ -184,6 +229,23 @@ impl Readiness {
             .drain(..count)
             .map(|(_, from, id)| (from, id))
             .collect()
+    }
+
+    /// Whether the barrier has completed while other leaders still load.
+    ///
+    /// Until this shard is complete, its node serves only partitions that it has led in the previous epoch. Another shard sends to
+    /// those if it was complete then. One whose generation has begun since confirms nothing before it is complete again.
+    fn has_passed_early(&self, view: &View) -> bool {
+        let knows_leaders = |shard: &LiveShard| {
+            self.peers.get(&shard.address).and_then(|it| it.completed) >= Some(self.complete.epoch)
+                || !self.complete.shards.contains(shard)
+        };
+        let mut remote = view.shards.iter().filter(|it| it.address.node.is_some());
+        self.is_sending
+            && self.complete.own_stamp() == view.own_stamp()
+            && remote.all(|it| {
+                self.has_reached(*it, Stage::Loading, Some(self.barrier)) && knows_leaders(it)
+            })
     }
 
     /// The shards to send a request to now.
@@ -215,9 +277,9 @@ impl Readiness {
     fn has_reached(&self, shard: LiveShard, stage: Stage, barrier: Option<BarrierNumber>) -> bool {
         self.peers
             .get(&shard.address)
-            .is_some_and(|Report { status, stamp }| {
+            .is_some_and(|Report { status, stamp, .. }| {
                 status.epoch == self.epoch
-                    && status.stage >= stage as u8
+                    && status.stage >= stage.code(shard.address.node.is_none())
                     && barrier.is_none_or(|it| BarrierNumber(status.reply) >= it)
                     && stamp.is_none_or(|it| it == shard.stamp)
             })

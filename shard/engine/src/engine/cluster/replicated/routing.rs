@@ -8,9 +8,10 @@ use shard_replication::{PartitionId, Stamp};
 use shard_topics::{FilterId, Lookup, Route, TopicKey};
 use wire_message::{Instant, Qos, ShardId, ShardSet, TopicRef};
 
+use super::Replicated;
 use super::addressed::Offer;
 use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
-use super::producer::{Audience, CONFIRMED};
+use super::producer::{Audience, CONFIRMED, UNAFFECTED};
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
@@ -46,6 +47,25 @@ impl<'a> Targets<'a> {
             storing,
             picks,
         }
+    }
+}
+
+impl Replicated {
+    /// Whether a new message can go to the previous epoch's leaders, without waiting for those that still load.
+    #[cold]
+    fn can_bypass(&self, envelope: &Envelope<'_>, targets: &Targets<'_>, scope: Scope) -> bool {
+        let (view, is_numbered) = (
+            self.producer.view(),
+            envelope.outbox_record.is_some() || envelope.message().qos == Qos::ExactlyOnce,
+        );
+        self.readiness.is_sending()
+            && scope == Scope::All
+            && view.own_stamp() == Some(self.settings.generation.stamp())
+            && !self.producer.is_affected(&targets.storing)
+            && targets
+                .picks
+                .iter()
+                .all(|(to, _)| !is_numbered && view.destination(*to).is_some())
     }
 }
 
@@ -106,10 +126,9 @@ impl Engine {
             return Routed::Sent(true, self.transmit(envelope, &targets, tag, now, out));
         }
         let state = self.cluster.replication();
-        if self.clients.store.journal().holds(envelope.is_new)
-            || !state
-                .producer
-                .admit(state.readiness.stage() == Stage::Routing)
+        let is_routing = state.readiness.stage() == Stage::Routing
+            || state.can_bypass(envelope, &targets, scope);
+        if self.clients.store.journal().holds(envelope.is_new) || !state.producer.admit(is_routing)
         {
             return Routed::Behind;
         }
@@ -266,7 +285,7 @@ impl Engine {
     }
 
     pub(super) fn retransmit(&mut self, now: Instant, out: &mut Outputs) {
-        if self.cluster.replication().readiness.stage() != Stage::Routing {
+        if !self.cluster.replication().readiness.is_sending() {
             return;
         }
         for _ in 0..RETRANSMISSIONS_PER_TURN_MAX {
@@ -330,8 +349,9 @@ impl Engine {
             self.retransmit(now, out);
         }
         let (state, store) = (self.cluster.replication(), &self.clients.store);
-        let has_reopened =
-            state.readiness.stage() == Stage::Routing && state.producer.take_reopened();
+        let has_reopened = state
+            .producer
+            .take_reopened(state.readiness.stage() == Stage::Routing);
         for (link, tag) in state.confirmations.take_committed(store) {
             let mut sender = RpcSender::new(&self.cluster.members, &mut self.rings);
             sender.send_interest(link.peer, link.shard, Content::Confirm(tag), out);
@@ -340,5 +360,8 @@ impl Engine {
             self.resume_store_waiters(out);
         }
         self.handle_durable(CONFIRMED, confirmed.0, now, out);
+        if let Some(reached) = self.cluster.replication().producer.unaffected() {
+            self.handle_durable(UNAFFECTED, reached.0, now, out);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! What routing needs of one epoch of the partition map.
 
+use cluster_link::NodeId;
 use shard_replication::{Epoch, Member, PartitionMap, Stamp};
 use shard_topics::node_shard;
 use wire_message::{ShardId, ShardSet};
@@ -18,7 +19,7 @@ pub(super) struct View {
 }
 
 /// A shard of a live node.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LiveShard {
     pub(super) address: Address,
     /// The fencing token of its node.
@@ -29,6 +30,7 @@ pub(super) struct LiveShard {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Destination {
     pub(super) id: ShardId,
+    pub(super) node: NodeId,
     /// The fencing token of its node.
     pub(super) stamp: Stamp,
     /// The highest leader epoch of its node; `None` if that leads nothing.
@@ -38,12 +40,9 @@ pub(super) struct Destination {
 }
 
 impl View {
-    /// Returns `None` unless `own` is live, every partition is open and has a leader, and every live node has been linked.
+    /// Returns `None` unless `own` is live, the partitions are open, and every live node has been linked.
     pub(super) fn new(map: &PartitionMap, own: Member, members: &Members) -> Option<Self> {
-        if !map.is_live(own)
-            || map.importing().next().is_some()
-            || map.partitions().any(|(_, it)| it.leader.is_none())
-        {
+        if !map.is_live(own) || map.importing().next().is_some() {
             return None;
         }
         let mut view = Self {
@@ -60,6 +59,7 @@ impl View {
                 .min();
             let destination = |id| Destination {
                 id,
+                node,
                 stamp,
                 last_leader_epoch,
                 first_leader_epoch,
@@ -97,6 +97,14 @@ impl View {
             .collect()
     }
 
+    /// The destinations that have failed or lost a partition, according to a later map.
+    pub(super) fn deposed(&self, map: &PartitionMap) -> ShardSet {
+        let all = self.destinations.iter();
+        all.filter(|it| Stamp::expected(map, it.node) != Some(it.stamp))
+            .map(|it| it.id)
+            .collect()
+    }
+
     pub(super) fn stamp(&self, id: ShardId) -> Option<Stamp> {
         self.destination(id).map(|it| it.stamp)
     }
@@ -112,6 +120,7 @@ impl View {
     pub(super) fn with_remote_leader(epoch: Epoch, stamp: Stamp) -> Self {
         let destination = |id, epoch, stamp| Destination {
             id: ShardId(id),
+            node: NodeId([id; 16]),
             stamp,
             last_leader_epoch: Some(epoch),
             first_leader_epoch: Some(epoch),

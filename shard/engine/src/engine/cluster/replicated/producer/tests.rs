@@ -89,3 +89,32 @@ fn a_new_leader_epoch_gets_the_retransmissions_first_and_in_order() {
     }
     assert!(producer.admit(true));
 }
+
+#[test]
+fn a_message_for_a_deposed_leader_holds_up_no_later_one() {
+    let mut producer = producer();
+    let (stuck, own) = (send(&mut producer), producer.view().own_stamp().unwrap());
+    producer.set_deposed(ShardSet::one(NODE));
+    assert!(producer.is_affected(&ShardSet::one(NODE)));
+    let (message, audience) = (
+        Arc::clone(&producer.messages[0].message),
+        producer.messages[0].audience,
+    );
+    let tag = producer.first_tag(None, false);
+    let waits = producer.push(message, audience, &[], tag, &Watermarks::NONE);
+    assert_eq!(waits, Watermarks::on(UNAFFECTED, 2));
+    // As if its leader had been deposed only after it was sent.
+    let later = send(&mut producer);
+    assert_eq!(confirmed(&mut producer, own), QueuePosition(0));
+    assert_eq!(producer.unaffected(), Some(QueuePosition(2)));
+
+    producer.set_view(View::with_remote_leader(Epoch(3), RESTARTED));
+    for (original, position) in [(stuck, 2), (later, 3)] {
+        let (_, tag) = producer.plan_retransmission(&mut Vec::new());
+        assert_eq!(tag.identity, original.identity);
+        producer.mark_sent(&[], &waits_for(tag));
+        producer.handle_confirmation(NODE, RESTARTED, tag);
+        assert_eq!(confirmed(&mut producer, own), QueuePosition(position));
+        assert_eq!(producer.unaffected(), Some(QueuePosition(position)));
+    }
+}
