@@ -142,12 +142,6 @@ impl QueuePosition {
     pub const fn advanced_by(self, count: usize) -> Self {
         Self(self.0 + count as u64)
     }
-
-    /// The distance from `first`, unless that is later.
-    #[must_use]
-    pub fn offset_from(self, first: Self) -> Option<usize> {
-        self.0.checked_sub(first.0)?.try_into().ok()
-    }
 }
 
 #[inline]

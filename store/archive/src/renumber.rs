@@ -20,10 +20,8 @@ pub fn renumber(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec
 
 fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Option<()> {
     let add = |number: Number| number.0.checked_add(by).map(Number);
-    let part = |session, part, key: &mut Vec<u8>| -> Option<()> {
-        let session = add(session)?;
-        SessionKey { session, part }.write_to(key);
-        Some(())
+    let part = |session, part, key: &mut Vec<u8>| {
+        add(session).map(|session| SessionKey { session, part }.write_to(key))
     };
     match stored {
         Stored::Session(session, head) => {

@@ -55,7 +55,7 @@ pub(super) struct Nodes {
     /// Why this node cannot serve persistent clients, if so.
     pub(super) unready: watch::Sender<Option<super::Unready>>,
     /// When a shard last found that its log lacks committed entries.
-    pub(super) rolled_back_at: watch::Sender<Option<std::time::Instant>>,
+    pub(super) rolled_back_at: watch::Sender<Option<Instant>>,
     /// Ends the pause between two heartbeats.
     pub(super) report_now: Notify,
     table: Mutex<Table>,

@@ -108,7 +108,7 @@ fn publish(nodes: &Nodes, unready: Option<Unready>) {
         None => info!(code = "node_ready", "This node is ready"),
         Some(Unready::Starting) => {}
         Some(why) => {
-            warn!(code = "node_not_ready", reason = why.name(), %why, "This node is not ready")
+            warn!(code = "node_not_ready", reason = why.name(), %why, "This node is not ready");
         }
     }
 }

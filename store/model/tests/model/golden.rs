@@ -199,10 +199,14 @@ fn receipt_of_link(groups: u64) -> Stored<'static> {
     Stored::Receipt(key, receipt)
 }
 
+fn part(session: Number, part: SessionPart<'_>, out: &mut Vec<u8>) {
+    SessionKey { session, part }.write_to(out);
+}
+
 /// Family and key, and the value as this version writes it.
 fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
     let (mut key, mut value) = (Vec::new(), Vec::new());
-    let part = |session, part, out: &mut Vec<u8>| SessionKey { session, part }.write_to(out);
+
     let family = match stored {
         Stored::Body(number, body) => {
             store_model::BodyKey(*number).write_to(&mut key);

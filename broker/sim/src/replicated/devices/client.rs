@@ -319,7 +319,7 @@ impl Device {
                 }
             }
             Incoming::Delivered(will) if self.role == Role::Monitor => {
-                oracle.received(will, context)
+                oracle.received(will, context);
             }
             Incoming::Delivered(message) => {
                 if let Some(sent_at) = self.awaited.take_if(|_| message == self.sent) {

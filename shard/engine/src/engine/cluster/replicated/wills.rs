@@ -140,13 +140,13 @@ impl ReplicatedWills<'_> {
         if !clients.needs_will_record(session) {
             return;
         }
-        let (client, wall) = (
+        let (client, time) = (
             clients.hash_of(session.client.as_str()),
             clients.store.clock().at(clients.now),
         );
         let claimed = clients.cluster.claim_number(key);
         let number = claimed
-            .unwrap_or_else(|| state.claimant.new_claim(client, wall).number)
+            .unwrap_or_else(|| state.claimant.new_claim(client, time).number)
             .0;
         let (id, will) = (WillId { client, number }, Box::new(will.clone()));
         let update = WillUpdate::Copy(id, state.settings.member, session.client.clone(), will);

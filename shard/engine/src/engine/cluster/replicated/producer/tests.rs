@@ -55,7 +55,11 @@ fn confirmed(producer: &mut Producer, own: Stamp) -> QueuePosition {
         store: None,
         rng_seed: 0,
     };
-    producer.advance(own, &Persistence::new(&info, 0), info.shards)
+    producer.advance(
+        own,
+        &Persistence::new(&info, &crate::Settings::default()),
+        info.shards,
+    )
 }
 
 #[test]
