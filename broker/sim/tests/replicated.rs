@@ -56,6 +56,7 @@ fn part(part: u64) {
             ("stream deliveries", run.stats.stream_deliveries),
             ("stream gaps", run.stats.stream_gaps),
             ("dead letters", run.stats.dead_letters),
+            ("pooled", run.stats.pooled),
             ("snapshots", run.stats.snapshots),
             ("inherited outputs", run.stats.inherited_outputs),
             ("partial snapshots", run.stats.partial_snapshots),

@@ -85,6 +85,8 @@ pub struct ReplicatedStats {
     pub stream_gaps: u64,
     /// Messages of the queue that have reached its delivery limit.
     pub dead_letters: u64,
+    /// Pooled messages that were written to a log.
+    pub pooled: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Buffer entries that a new leader found.

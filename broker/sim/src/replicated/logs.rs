@@ -63,7 +63,14 @@ pub(super) struct Logs([Replicas; PARTITIONS as usize]);
 impl Logs {
     /// The number of disks that have synced a message in the log or a snapshot of a partition.
     pub(super) fn copies(&self, partition: PartitionId, message: usize) -> usize {
-        let holds = |entry: &LogEntry| messages_in(&entry.data).any(|it| it == message);
+        let holds = |entry: &LogEntry| {
+            let parts = entry
+                .bodies
+                .iter()
+                .map(|it| &it.record)
+                .chain([&entry.data]);
+            parts.flat_map(|it| messages_in(it)).any(|it| it == message)
+        };
         let disks = self.0[usize::from(partition.0)].disks.values();
         disks
             .filter(|log| log.entries.iter().rev().any(holds))

@@ -447,6 +447,8 @@ fn step_store(
         {
             context.log(format_args!("n{name} p{partition} has snapshot {index}"));
             context.stats.snapshots += 1;
+        } else if let Operation::WriteLog(write) = &operation {
+            context.stats.pooled += write.entries.iter().flat_map(|it| &it.bodies).count() as u64;
         } else if let Operation::PutReplica { message, .. } = &operation {
             retained.synced(id, message.payload());
         } else if let Operation::ClearPartition { partition } = operation {

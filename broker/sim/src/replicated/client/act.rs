@@ -234,7 +234,11 @@ impl Client {
             return;
         };
         let (now, message) = (environment.context.now, environment.oracle.next_message());
-        let text = payload(message);
+        let mut text = payload(message);
+        if topic == TOPICS[0] && !message.is_multiple_of(3) {
+            // Three stored sessions want this topic, so a large message is pooled.
+            text.push_str(&".".repeat(600));
+        }
         let retain = topic == RETAINED;
         // Only clean publishers stay on one machine. A deposed leader may stamp a stored one's old message with a later time.
         let full_topic = match (retain, self.expiry_s) {
