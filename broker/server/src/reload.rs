@@ -220,7 +220,7 @@ impl Reload {
         self.check_feature_level(&loaded.config)?;
         let stream_warnings = self.check_streams(&loaded.config).await?;
         let (overrides, warnings) = (loaded.overrides.clone(), loaded.warnings.clone());
-        let mut report = self.apply(loaded, None, Reread::Always, control).await?;
+        let mut report = Box::pin(self.apply(loaded, None, Reread::Always, control)).await?;
         report.notes.extend(stream_warnings);
         startup_log::config_warnings(&overrides, &warnings);
         report

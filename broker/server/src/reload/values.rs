@@ -169,9 +169,8 @@ impl Reload {
             // An explicit change replaces a temporary override of the level.
             self.log_level = control.broker().log_level();
         }
-        let outcome = self
-            .apply(validated.loaded, catalog, Reread::IfChanged, control)
-            .await;
+        let outcome =
+            Box::pin(self.apply(validated.loaded, catalog, Reread::IfChanged, control)).await;
         if outcome.is_err() {
             self.log_level = log_level;
             let restored = match former {

@@ -169,6 +169,10 @@ fn errors_name_the_line_and_field() {
         let problem = read(FileFormat::Csv, head).expect_err(head);
         assert!(problem.starts_with(expected), "{problem}");
     }
+}
+
+#[test]
+fn errors_in_json_name_the_line_and_field() {
     let rule = r#"{"topic": "a", "permission": "allow", "action": "all"}"#;
     for (text, expected) in [
         (
