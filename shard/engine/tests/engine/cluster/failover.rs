@@ -11,6 +11,7 @@ use store_model::{ImportItem, ImportRecord};
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
 
 use super::nodes::Nodes;
+use super::partitions::member;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -139,4 +140,80 @@ fn an_excluded_node_disconnects_its_persistent_clients_without_a_new_map() {
         clients.map(|it| nodes.brokers[0].is_closed(it)),
         [true, false]
     );
+}
+
+#[test]
+fn only_affected_publishes_wait_for_a_leader_that_is_missing_or_cannot_load() {
+    for is_leaderless in [false, true] {
+        let mut nodes = Nodes::new(&[1, 1, 1, 2, 1]);
+        let failing = if is_leaderless { &[1, 2, 0][..] } else { &[0] };
+        let (name, other) = (
+            nodes.partitions.client_on([0, 1, 2]),
+            nodes.partitions.client_on([3, 4, 0]),
+        );
+        let (affected, _) = nodes.resume(0, &name);
+        nodes.subscribe(0, affected, "affected", Qos::AtLeastOnce);
+        nodes.brokers[0].drop_connection(affected);
+        let [waiting, free] = ["waiting", "free"].map(|it| nodes.connect_clean(4, it).0);
+        assert!(nodes.publish(4, waiting, "affected", "1"));
+        nodes.isolate(0, true);
+        assert!(!nodes.publish(4, waiting, "affected", "2"));
+        for node in [1, 2] {
+            nodes.brokers[node].is_store_stalled = !is_leaderless;
+        }
+        for node in failing {
+            nodes.partitions.mark_failed(member(*node, 1));
+            nodes.isolate(*node, true);
+        }
+        nodes.advance(SECOND);
+        assert!(!nodes.publish(4, waiting, "affected", "3"));
+
+        let (bystander, _) = nodes.resume(4, &other);
+        nodes.subscribe(4, bystander, "free", Qos::AtLeastOnce);
+        assert!(nodes.publish(4, free, "free", "x"), "{is_leaderless}");
+        assert_eq!(nodes.receive(4, bystander), ["x"]);
+
+        for node in [1, 2] {
+            nodes.brokers[node].resume_store();
+        }
+        for node in failing {
+            nodes.isolate(*node, false);
+            nodes.partitions.register(member(*node, 1));
+        }
+        nodes.advance(2 * SECOND);
+        assert_eq!(nodes.brokers[4].take(waiting).len(), 2);
+        let (affected, _) = nodes.resume(4, &name);
+        assert_eq!(nodes.receive(4, affected), ["1", "2", "3"]);
+    }
+}
+
+#[test]
+fn a_pooled_broadcast_survives_a_failover_and_a_restart_of_all_nodes() {
+    let mut nodes = Nodes::new(&[1, 2, 3]);
+    nodes.partitions.raise_level();
+    let names: Vec<_> = (0..24).map(|number| format!("s{number}")).collect();
+    for name in &names {
+        let (client, _) = nodes.resume(1, name);
+        nodes.subscribe(1, client, "t", Qos::AtLeastOnce);
+        nodes.brokers[1].drop_connection(client);
+    }
+    let (publisher, payloads) = (nodes.publisher(2), ["a", "b"].map(|it| it.repeat(10_000)));
+    let collect = |nodes: &mut Nodes, names: &[String]| {
+        for name in names {
+            let (client, _) = nodes.resume(1, name);
+            assert!(nodes.receive(1, client) == payloads, "{name}");
+        }
+    };
+    assert!(nodes.publish(2, publisher, "t", &payloads[0]));
+    nodes.fail(0);
+    nodes.advance(SECOND);
+    assert!(nodes.publish(2, publisher, "t", &payloads[1]));
+    collect(&mut nodes, &names[..12]);
+    // Node 0 gets the second message from the logs, and leads after the other restarts.
+    nodes.isolate(0, false);
+    for node in 0..3 {
+        nodes.restart(node);
+        nodes.advance(SECOND);
+    }
+    collect(&mut nodes, &names[12..]);
 }

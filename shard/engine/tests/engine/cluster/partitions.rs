@@ -56,6 +56,18 @@ impl Partitions {
         })));
     }
 
+    /// A client ID whose partition has these replicas, with the first as its leader.
+    pub(crate) fn client_on(&self, replicas: [usize; 3]) -> String {
+        let ids = BTreeSet::from(replicas.map(|it| member(it, 1).node));
+        let mut names = (0..100).map(|number| format!("client{number}"));
+        let name = names.find(|name| {
+            let partition = self.map.partition(self.map.partition_of(name));
+            partition.is_some_and(|it| it.replicas == ids)
+                && self.leader_of(name) == Some(member(replicas[0], 1))
+        });
+        name.expect("there is such a partition")
+    }
+
     pub(crate) fn is_live(&self, node: usize) -> bool {
         self.map.live_node(member(node, 0).node).is_some()
     }
