@@ -19,6 +19,7 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 import wire
+from bridges import action, connector, ok, rule as add_rule
 from broker import HOST, free_port, until
 from test_access import Files
 from unpacked import program
@@ -86,6 +87,10 @@ def rules_of(prometheus):
 
 @pytest.mark.config({"api.metrics_without_key": HOST, "node.shards": 2})
 def test_a_real_prometheus_shows_all_that_the_dashboard_and_the_rules_want(broker, tmp_path):
+    connector(broker, "http", {"url": f"http://{HOST}:{broker.api_port}"})
+    action(broker, "http", {})
+    add_rule(broker, 'SELECT * FROM "unused"', "http:a")
+    ok(broker, "POST", "/queues", {"name": "jobs", "topic_filter": "a"})
     prometheus = Prometheus(tmp_path, broker)
     try:
         until(lambda: prometheus.value('up{job="skein"} == 1'), "it is scraped", 30, 0.2)
@@ -100,6 +105,10 @@ def test_a_real_prometheus_shows_all_that_the_dashboard_and_the_rules_want(broke
         for query in queries + [dashboard["annotations"]["list"][0]["expr"].removesuffix(" > 0")]:
             query = query.replace("$job", "skein").replace("$instance", ".*").replace("$__rate_interval", "10s")
             assert "$" not in query
+            if "skein_cluster_" in query:
+                # Prometheus parses it here, and test_cluster_demo.py finds its metric on a cluster.
+                assert prometheus.ask("query", query=query)["result"] == []
+                continue
             until(lambda: prometheus.value(query), f"there is something to show for {query}", 20, 0.2)
         until(lambda: all(rule["health"] != "unknown" for rule in prometheus.ask("rules")["groups"][0]["rules"]), "the rules are evaluated", 20, 0.2)
         rules = prometheus.ask("rules")["groups"][0]["rules"]
