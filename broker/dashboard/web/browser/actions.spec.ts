@@ -37,6 +37,8 @@ test("a rejecting target shows everywhere, and its dead letters are replayed and
 
   await open(page, broker, "/actions");
   await expect(page.getByRole("row", { name: /^bad/ })).toContainText(/Failing.*temp is not a number/);
+  await page.getByRole("row", { name: /^good/ }).getByRole("switch").press("Space");
+  await answer(page, "Disable", "is discarded", "Cancel");
   await page.getByRole("link", { name: "Rules" }).click();
   await expect(page.getByRole("row", { name: /^heat/ })).toContainText("http:good Connectedhttp:bad Failing");
   await page.getByRole("link", { name: "Flows" }).click();

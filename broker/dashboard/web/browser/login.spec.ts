@@ -52,6 +52,14 @@ test("a viewer sees no button that changes something", async ({ page, broker }) 
   await page.goto(`${broker.url}/live-topics?selected=t`);
   await expect.poll(() => client.publishAsync("t", "on").then(() => page.locator("pre").count())).toBe(1);
   await expect(button(page, "Create rule")).toHaveCount(0);
+
+  await page.goto(`${broker.url}/packets?value=t`);
+  await button(page, "Start").click();
+  const packets = page.getByRole("row", { name: /PUBLISH/i });
+  await expect.poll(() => client.publishAsync("t", "on").then(() => packets.count())).toBeGreaterThan(0);
+  await page.goto(`${broker.url}/mqtt-client`);
+  await button(page, "Connect").click();
+  await expect.poll(async () => JSON.stringify(await broker.api("GET", "/clients"))).toContain("ws:default");
 });
 
 test("the first error loads the Chinese messages, and is shown even if that fails", async ({ page, broker }) => {

@@ -16,6 +16,7 @@ import wire
 from broker import HOST, until
 from databases import KINDS, PASSWORDS, SECRET, MongoMember, MySql, hashed
 from test_fleet_login import at_once, hashes, slow_hash
+from test_prefilled_forms import assert_serves_alice, save_form
 
 pytestmark = pytest.mark.skein
 MALFORMED_PACKET, BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, SERVER_UNAVAILABLE, SERVER_BUSY = 0x81, 0x86, 0x87, 0x88, 0x89
@@ -101,6 +102,15 @@ def test_the_api_takes_flat_keys_with_the_password_and_the_ca_inline(start, serv
     flat = place | {"backend": backend, "password": SECRET, "password_hash_algorithm": {"name": "auto"}}
     assert SECRET not in broker.ask("POST", "/api/v5/authentication", flat) + broker.get("/api/v5/configs")
     assert (code(broker, "alice"), code(broker, "alice", "wrong")) == (0, BAD_USER_NAME_OR_PASSWORD)
+
+
+def test_the_prefilled_forms_of_the_dashboard_work(start, server):
+    broker, place = start(), server.place(False)
+    typed = {"server": f"{HOST}:{server.port}", "username": place["username"], "password": SECRET}
+    typed |= {field: place[key] for field, key in (("database", "name"), ("base_dn", "base_dn")) if key in place}
+    for chain, collection in (("authenticators", "mqtt_user"), ("sources", "mqtt_acl")):
+        save_form(broker, chain, server.kind, typed | ({"collection": collection} if server.kind == "mongodb" else {}))
+    assert_serves_alice(broker, PASSWORDS["alice"].encode(), "up/c/x")
 
 
 def test_no_name_is_more_than_a_name(start, server):

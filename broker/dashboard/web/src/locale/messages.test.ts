@@ -47,7 +47,7 @@ test("every message that an API error is constructed with has a translation", ()
 });
 
 test("every translation has its message in the broker, and keeps its arguments", () => {
-  const crates = ["api", "config", "connectors", "control", "net", "plugins", "server", "values"];
+  const crates = ["access", "api", "config", "connectors", "control", "net", "plugins", "server", "values"];
   const known = new Set(crates.flatMap((name) => literals(`${name}/src`)).map(({ text }) => text));
   expect(Object.keys(zh).filter((format) => !known.has(format))).toEqual([]);
   for (const [format, chinese] of Object.entries(zh))

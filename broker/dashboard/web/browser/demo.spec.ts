@@ -1,0 +1,44 @@
+import { expect } from "@playwright/test";
+import { button, expectAccessible, fill, open, test } from "./fixtures";
+
+test("the demo fills the pages, the client stays connected across them, and one click removes it", async ({
+  page,
+  brokers,
+}) => {
+  const broker = brokers();
+  await broker.start({ "listeners.ws.default.enable": "false" });
+  await broker.api("POST", "/authentication", { mechanism: "password_based", backend: "built_in_database" });
+  const link = (name: string) => page.locator("nav").getByRole("link", { name, exact: true });
+  const banner = page.getByRole("region", { name: "Demo" });
+  await open(page, broker, "/");
+  await button(page, "Start the demo").click();
+  await expect(banner).toContainText("simulated");
+  await expectAccessible(page);
+
+  await link("Diagnose").click();
+  await link("MQTT client").click();
+  await fill(page, { Username: "nobody", Password: "wrong" });
+  await button(page, "Connect").click();
+  await expect(page.getByText("Connection refused")).toBeVisible();
+  await fill(page, { Username: "", Password: "" });
+  await button(page, "Connect").click();
+  await button(page, "Subscribe").click();
+  await expect(page.getByRole("cell", { name: "demo/fleet/alerts/heat" }).first()).toBeVisible();
+
+  await banner.getByRole("link", { name: "Flows" }).click();
+  await page.locator(".react-flow__node:visible", { hasText: "too warm" }).press("Enter");
+  await expect(page).toHaveURL(/designer\?id=demo_alerts$/);
+  await link("Clients").click();
+  await expect(page.getByRole("cell", { name: "dashboard:admin" })).toBeVisible();
+  await page.getByRole("link", { name: "skein-demo-sensor-01" }).click();
+  await expect(page.getByRole("main")).toContainText(/From the client[1-9]\d* messages/);
+  await banner.getByRole("link", { name: "Streams" }).click();
+  await expect(page.getByText("demo_readings")).toBeVisible();
+  await button(page, "Remove the demo").click();
+  await expect(banner).toHaveCount(0);
+  await expect(page.getByText("demo_readings")).toHaveCount(0);
+
+  await button(page, "admin").click();
+  await page.getByRole("menuitem", { name: "Log out" }).click();
+  await expect.poll(async () => (await broker.api("GET", "/clients")).data).toEqual([]);
+});
