@@ -1,1 +1,0 @@
-import "../../assets/index-D7O0zPdf.js";
