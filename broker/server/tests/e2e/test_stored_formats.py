@@ -5,26 +5,58 @@
 
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import pytest
 
 import old_cluster
 import test_bridge_http
+import wire
 from bridges import ok, rule
 from broker import HOST, Broker, free_port, until
 from old_cluster import DEVICES, EVE, FOREVER
 from replicated import store_session, wait_until_settled
-from streams import await_stats, declare, stored
+from streams import await_stats, declare, numbers, stored, subscriber
 from test_backup import data
 from test_replication_import import SMALL, drain, start_old
 
 pytestmark = pytest.mark.skein
 target = test_bridge_http.target
+# Enough messages for a topic index.
+INDEXED = 1100
+# A message that is large enough for the partitions of its sessions to share one copy.
+BROADCAST, FLEET = "broadcast." * 200, [f"fleet-{number}" for number in range(20)]
+
+
+def add_level_2_records(node: Broker) -> None:
+    """Adds what the samples have from 0.4.0 on: a topic index, a dead letter and a pooled body."""
+    declare(node, name="indexed", topic_filter="i/#", data_retention_period="infinity")
+    declare(node, "queue", "failing", "f", max_deliveries=1, dead_letter_ttl="infinity")
+    publisher, worker = node.client("p", **EVE), subscriber(node, "$queue/failing", **EVE)
+    publisher.publish_many((f"i/{number % 100}", str(number)) for number in range(INDEXED))
+    assert publisher.publish("f", "dead", 1).code == 0
+    worker.send(wire.ack(wire.PUBACK, worker.expect(wire.PUBLISH).packet_id, 0x80))
+    await_stats(node, "/queue/failing", messages=0, stored_dead_letters=1)
+    for device in FLEET:
+        store_session(node, device, ("fleet", 1), **FOREVER)
+    assert publisher.publish("fleet", BROADCAST, 1).code == 0
+    # The API does not show when the index is written.
+    time.sleep(2)
+
+
+def assert_level_2_records(node: Broker) -> None:
+    for device in FLEET:
+        assert drain(node, device, 1, **FOREVER) == [BROADCAST]
+    for topic_filter in ("i/7", "%2B/7"):
+        assert stored(node, "/stream/indexed", f"topic={topic_filter}") == numbers(7, INDEXED, 100)
+    assert ok(node, "POST", "/queue/failing/dead_letters/replay") == {"count": 1, "remaining": 0}
+    assert stored(node, "/queue/failing") == [b"dead"]
 
 
 def fill(node):
     ok(node, "POST", "/authentication/password_based:built_in_database/users", {"user_id": "eve", "password": "x"})
+    add_level_2_records(node)
     kept = {"data_retention_period": "infinity"}
     declare(node, **kept)
     declare(node, name="last", is_lastvalue=True, **kept)
@@ -57,12 +89,15 @@ def standalone(settings, folder):
     return own | {"node.data_dir": str(folder / "single")}
 
 
-def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target):
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target, version):
     target.start()
-    settings = old_cluster.unpack("0.3.0", tmp_path, target.url)
+    settings = old_cluster.unpack(version, tmp_path, target.url)
     nodes = [start_old(start, it | SMALL) for it in settings]
     wait_until_settled(nodes)
     assert_filled(nodes[0], target)
+    if version != "0.3.0":
+        assert_level_2_records(nodes[0])
     assert not any("import_started" in it.log() for it in nodes)
 
 
@@ -72,6 +107,17 @@ def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     settings = old_cluster.unpack("0.3.0", tmp_path, target.url)
     data(idle, 0, "import", "--data-dir", "single", "--from", archive)
     assert_filled(start(standalone(settings[0], tmp_path)), target)
+
+
+@pytest.mark.parametrize("archive", ["n0.skein", "single.skein"])
+def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, target, archive):
+    target.start()
+    settings = old_cluster.unpack("0.4.0", tmp_path, target.url)
+    data(idle, 0, "check", "--data-dir", "n0")
+    data(idle, 0, "import", "--data-dir", "single", "--from", archive)
+    node = start(standalone(settings[0], tmp_path))
+    assert_filled(node, target)
+    assert_level_2_records(node)
 
 
 def write(version, folder):
