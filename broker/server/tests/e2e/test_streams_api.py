@@ -134,7 +134,7 @@ def test_a_rollback_names_the_messages_that_it_affects_and_can_be_undone(broker)
     assert "the oldest of its 5 messages" in run(broker, "config", "rollback", "1", "--dry-run")
     for options in (["--dry-run"], []):
         assert "its 5 messages are deleted in 24 hours" in run(broker, "config", "rollback", "0", *options)
-    assert "topic_filter" in refusal(broker, "POST", "/streams", {"name": "s", "topic_filter": "u"})
+    assert 'topic_filter = "t/#"' in refusal(broker, "POST", "/streams", {"name": "s", "topic_filter": "u"})
     broker.expect_log("stream_deletion_pending")
     assert "`s` is recovered" in run(broker, "config", "rollback", "2") and stored(broker) == numbers(5)
     run(broker, "config", "rollback", "0")

@@ -15,9 +15,12 @@ pub const STREAM_GRACE_PERIOD: Duration = Duration::from_hours(24);
 pub struct StreamIdentity {
     /// Whether it is a queue.
     pub is_queue: bool,
-    pub(crate) filter: TopicFilter,
-    pub(crate) is_last_value: bool,
-    pub(crate) key: MessageKey,
+    /// The topics that it stores.
+    pub filter: TopicFilter,
+    /// Whether a message replaces the one with its key.
+    pub is_last_value: bool,
+    /// The part of a message that is its key.
+    pub key: MessageKey,
 }
 
 /// The limits beyond which a stream's oldest messages are deleted.

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_config::stream_key;
+use broker_config::{key_expression, stream_key};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use shard_engine::{
@@ -103,7 +103,13 @@ impl Change {
         };
         identity.conflict(new).map_or(Ok(()), |field| {
             let key = stream_key(&new.name, identity.is_queue);
-            Err(format!("the `{field}` of the stored `{key}` can't be changed; delete the stream or queue first"))
+            Err(format!(
+                "the `{field}` of the stored `{key}` can't be changed. To keep its messages, declare it with \
+                 topic_filter = {:?}, is_lastvalue = {} and key_expression = {:?}; otherwise delete it first",
+                identity.filter.as_str(),
+                identity.is_last_value,
+                key_expression(&identity.key)
+            ))
         })
     }
 
@@ -130,7 +136,7 @@ impl Change {
         };
         let Some(new) = &self.new else {
             return Some(format!(
-                "`{name}` is no longer declared: its {messages} are deleted {when}"
+                "`{name}` is no longer declared and stops storing: its {messages} are deleted {when}"
             ));
         };
         let is_truncated = match stored {
