@@ -247,9 +247,11 @@ impl Queue {
             } else {
                 log.head.redeliveries += 1;
                 let mut all = self.consumers.iter();
-                let has_others = all.any(|(id, it)| *id != from && selects(&it.filter, &record));
+                let other = all.find(|(id, it)| {
+                    **id != from && !it.is_stalled() && selects(&it.filter, &record)
+                });
                 self.retries
-                    .insert(&record, (from, has_others), settings, now);
+                    .insert(&record, (from, other.map(|(id, _)| *id)), settings, now);
             }
             log.replace(record, store);
         }
@@ -310,7 +312,9 @@ impl Queue {
         replies: &mut Replies,
     ) {
         self.backlog.set_ordered(settings.is_ordered);
-        while let Some(offset) = self.retries.next_due(now) {
+        let is_responsive =
+            |id: Requester| self.consumers.get(&id).is_some_and(|it| !it.is_stalled());
+        while let Some(offset) = self.retries.next_due(now, is_responsive) {
             self.backlog.release(offset);
         }
         let prefetch = if now < self.dispatch_at {

@@ -221,6 +221,26 @@ fn an_exhausted_job_is_deleted_only_after_it_is_stored_once_as_a_dead_letter() {
 }
 
 #[test]
+fn the_last_attempt_waits_for_a_busy_worker_until_it_leaves() {
+    let mut queue = Fixture::new(|it| (it.deliveries_max, it.prefetch) = (3, 1));
+    let [busy, broken] = ["busy", "broken"].map(|id| queue.worker(id, "$queue/q"));
+    queue.fill("t/a", 0..40);
+    for _ in 0..30 {
+        let jobs = queue.take(busy);
+        queue.answer(busy, &jobs, ReasonCode::Success);
+        queue.refuse(broken);
+        queue.broker.advance(SECOND);
+    }
+    assert_eq!(["q", DEAD].map(|name| queue.stats(name).messages), [10, 0]);
+    queue.broker.drop_connection(busy);
+    for _ in 0..10 {
+        queue.refuse(broken);
+        queue.broker.advance(SECOND);
+    }
+    assert_eq!(["q", DEAD].map(|name| queue.stats(name).messages), [0, 10]);
+}
+
+#[test]
 fn dead_letters_expire() {
     let mut queue =
         Fixture::new(|it| (it.deliveries_max, it.dead_letter_age_max) = (1, 10 * SECOND));

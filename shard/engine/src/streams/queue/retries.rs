@@ -8,6 +8,7 @@ use wire_message::Instant;
 
 use crate::settings::QueueDefinition;
 use crate::streams::Requester;
+use crate::streams::limits::HEARTBEAT;
 
 /// The jitter grows with the offset and then starts again, so that neighbours are read and retried together.
 const JITTER_STEPS: u32 = 1024;
@@ -24,6 +25,8 @@ struct Retry {
     consumer: Requester,
     others_at: Instant,
     same_at: Instant,
+    /// For the last attempt: another consumer that could take it, and the interval at which to check that it still can.
+    fallback: Option<(Requester, Duration)>,
 }
 
 impl Retries {
@@ -36,20 +39,21 @@ impl Retries {
         self.by_offset.get(&offset).map(|it| it.consumer)
     }
 
-    /// Schedules a message that has just failed at `consumer`. `has_others` is whether other consumers could take it.
+    /// Schedules a message that has just failed at `consumer`. `other` is another consumer that could take it.
     pub(super) fn insert(
         &mut self,
         record: &StreamRecord,
-        (consumer, has_others): (Requester, bool),
+        (consumer, other): (Requester, Option<Requester>),
         settings: &QueueDefinition,
         now: Instant,
     ) {
         let delay = backoff(record, settings);
-        let (others_at, same_at) = match (record.failures, has_others) {
+        let (others_at, same_at) = match (record.failures, other.is_some()) {
             (1, _) => (now, now + delay),
             (_, true) => (now + delay, now + 2 * delay),
             (_, false) => (now + delay, now + delay),
         };
+        let is_last = record.failures.saturating_add(1) == settings.deliveries_max;
         self.timers
             .extend([others_at, same_at].map(|at| (at, record.offset)));
         self.by_offset.insert(
@@ -58,6 +62,9 @@ impl Retries {
                 consumer,
                 others_at,
                 same_at,
+                fallback: other
+                    .filter(|_| is_last)
+                    .map(|it| (it, delay.max(HEARTBEAT))),
             },
         );
     }
@@ -70,15 +77,27 @@ impl Retries {
     }
 
     /// Takes a message that more consumers may get from now on.
-    pub(super) fn next_due(&mut self, now: Instant) -> Option<u64> {
+    ///
+    /// The last attempt waits for a busy consumer, so that one which refuses everything cannot exhaust the backlog.
+    pub(super) fn next_due(
+        &mut self,
+        now: Instant,
+        is_responsive: impl Fn(Requester) -> bool,
+    ) -> Option<u64> {
         let (_, offset) = *self.timers.first().filter(|(at, _)| *at <= now)?;
         self.timers.pop_first();
-        if self
+        if let Some(retry) = self
             .by_offset
-            .get(&offset)
-            .is_some_and(|it| it.same_at <= now)
+            .get_mut(&offset)
+            .filter(|it| it.same_at <= now)
         {
-            self.remove(offset);
+            if let Some((_, interval)) = retry.fallback.filter(|it| is_responsive(it.0)) {
+                self.timers.remove(&(retry.same_at, offset));
+                retry.same_at = now + interval;
+                self.timers.insert((retry.same_at, offset));
+            } else {
+                self.remove(offset);
+            }
         }
         Some(offset)
     }
