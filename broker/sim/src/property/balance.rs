@@ -13,6 +13,8 @@ pub(super) fn check(plan: &Plan, missed: u64, discards: &Discards) -> Checked {
     let (settings, default) = (&plan.settings, Settings::default());
     let mut allowed = vec![
         Discard::Expired,
+        // Clients unsubscribe from what is queued for them.
+        Discard::Revoked,
         Discard::SessionEnded,
         Discard::SessionExpired,
     ];

@@ -73,6 +73,13 @@ impl Devices {
         self.clients.iter_mut().for_each(Device::stop);
     }
 
+    /// Disconnects the clean sessions, after which no outbox may hold the copy of a will.
+    pub(super) fn end_clean_sessions(&mut self, nodes: &mut [Option<Node>], now: Instant) {
+        for device in self.clients.extract_if(.., |it| it.is_clean()) {
+            device.leave(nodes, now);
+        }
+    }
+
     pub(super) fn check_stopped(&self) -> Checked {
         self.clients.iter().try_for_each(Device::check_stopped)
     }

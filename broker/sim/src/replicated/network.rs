@@ -16,7 +16,7 @@ pub(super) const MTU: usize = 1400;
 /// What a path loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
-    /// One segment in ten, which TCP retransmits.
+    /// One segment in ten, which TCP retransmits. Like the failover timeout, that takes a third of the real time.
     Random,
     /// An MTU black hole: connections open, and hang at their first large segment.
     LargePackets,
@@ -151,7 +151,7 @@ impl Network {
         let ends = [socket.local, socket.remote].map(|(it, _)| it.machine_index());
         match (self.loss.filter(|(it, _)| ends.contains(it)), &segment) {
             (Some((_, Loss::Random)), _) if context.rng.chance(100) => {
-                socket.busy_until = socket.busy_until.max(context.after(200, 400));
+                socket.busy_until = socket.busy_until.max(context.after(70, 140));
             }
             (Some((_, Loss::LargePackets)), Segment::Data(bytes)) if bytes.len() > MTU => {
                 self.hung.entry((socket.id, ends[0])).or_insert(context.now);

@@ -161,6 +161,8 @@ impl World {
             it.devices.wills().check()?;
             it.devices.wills().check_evicted()
         })?;
+        self.devices
+            .end_clean_sessions(&mut self.nodes, self.context.now);
         self.wait_for(deadline, Self::check_replicas)?;
         if self.context.rng.chance(250) {
             self.wait_for(deadline + BALANCING, |world| {

@@ -198,6 +198,16 @@ impl Device {
         Ok(())
     }
 
+    pub(super) fn leave(self, nodes: &mut [Option<Node>], now: Instant) {
+        if let Some(mut connection) = self.connection
+            && let Some(node) = running(nodes, connection.node)
+        {
+            connection.unsent.extend(DISCONNECT);
+            node.machine
+                .send(connection.socket(), &connection.unsent, now);
+        }
+    }
+
     pub(super) fn stop(&mut self) {
         self.round_trips_left = self.round_trips_left.min(1);
     }
@@ -227,7 +237,7 @@ impl Device {
         map.partition(self.partition())?.leader
     }
 
-    const fn is_clean(&self) -> bool {
+    pub(super) const fn is_clean(&self) -> bool {
         matches!(self.role, Role::Clean(_))
     }
 
