@@ -126,6 +126,17 @@ async fn has_undeclared_stream(broker: &BrokerHandle) -> Result<bool, Problem> {
     Ok(has_store(broker) && Kind::STREAM.is_recoverable(broker, STREAM).await?)
 }
 
+/// A rollback leaves the stream's messages, and nothing says whose they are. So the operator decides.
+async fn check_no_leftover(broker: &BrokerHandle) -> Result<(), Problem> {
+    if has_undeclared_stream(broker).await? {
+        let message = format!(
+            "an undeclared stream still has messages; delete it with `skein streams delete {STREAM}`"
+        );
+        return Err(Problem::new(ErrorCode::AlreadyExists, message));
+    }
+    Ok(())
+}
+
 /// Fails if something else has a name that the demo needs.
 async fn check_names(broker: &BrokerHandle, integration: &Integration) -> Result<(), Problem> {
     let taken = |kind: &str, name: &str| {
@@ -137,9 +148,7 @@ async fn check_names(broker: &BrokerHandle, integration: &Integration) -> Result
     if is_declared && !has_own_stream(broker, integration) {
         return taken("stream", STREAM);
     }
-    if has_undeclared_stream(broker).await? {
-        return taken("undeclared stream", STREAM);
-    }
+    check_no_leftover(broker).await?;
     let catalog = integration.catalog();
     let is_taken =
         |it: &&DemoRule| catalog.rules.contains_key(it.id) && it.node(integration).is_none();
@@ -210,6 +219,7 @@ pub(crate) async fn remove_demo(
     let (context, integration) = (&documents.context, &documents.integration);
     let keys = installed_keys(integration);
     if keys.is_empty() {
+        check_no_leftover(&context.broker).await?;
         return Ok(StatusCode::NO_CONTENT);
     }
     let is_declared = has_own_stream(&context.broker, integration);

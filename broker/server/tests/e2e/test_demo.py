@@ -54,6 +54,17 @@ def test_the_demo_leaves_alone_what_has_its_names(broker):
         ok(broker, "DELETE", path)
 
 
+def test_a_rollback_stops_the_demo_and_its_stream_can_be_deleted(broker):
+    broker.expect_log("demo_readings")
+    run(broker, "demo")
+    ok(broker, "POST", "/config/rollback", {"version": 0})
+    assert_no_demo(broker)
+    for method in ("POST", "DELETE"):
+        assert "skein streams delete demo_readings" in api(broker, method, "/demo")[1]["message"]
+    run(broker, "streams", "delete", "demo_readings")
+    run(broker, "demo", "--remove")
+
+
 @pytest.mark.config({"store.enabled": False})
 def test_the_demo_needs_no_store_and_says_what_the_acl_denies(broker):
     broker.expect_log("denied|publishes_failing")
@@ -103,7 +114,7 @@ def test_the_api_client_is_for_administrators_and_ends_with_their_key(broker):
     assert connack_code(sockets[0]) == 0
     assert ok(broker, "GET", "/clients/browser")["username"].startswith("dashboard:")
     entries = ok(broker, "GET", "/audit")["data"]
-    assert {it["operation_result"] for it in entries if it["http_status_code"] == 101} == {"success"}
+    assert {it["operation_result"] for it in entries if it.get("http_status_code") == 101} == {"success"}
     ok(broker, "DELETE", "/api_key/ops")
     until(lambda: not ok(broker, "GET", "/clients")["data"], "the client is disconnected")
     for socket in (device, *sockets):

@@ -121,6 +121,7 @@ def test_a_file_of_users_is_uploaded_as_a_form(broker):
         "user_id,password,is_superuser\nada,one,false\nbob,two,true\n\r\n--b--\r\n"
     )
     headers = {"Authorization": f"Bearer {add_user(broker, 'root')}", "Content-Type": "multipart/form-data; boundary=b"}
+    broker.expect_log('api_parameters_ignored.*parameters="type"')
     path = f"/api/v5{BUILT_IN}/import_users?type=plain"
     answer = request(broker, "POST", path, form, headers)[2]
     assert json.loads(answer) == {"total": 2, "success": 2, "failed": 0, "skipped": 0}
