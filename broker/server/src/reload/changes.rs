@@ -53,14 +53,35 @@ pub(super) fn check_not_overridden(
     Ok(())
 }
 
-/// The warnings about the values that `request` sets.
+/// The warnings about the values that `request` sets, and about the access control of the file that they override.
 pub(super) fn warnings(request: &ConfigChange, loaded: &Loaded) -> Vec<String> {
     let origin = Origin::Change {
         by: request.by.as_str().into(),
         at: request.at.as_str().into(),
     };
     let own = loaded.warnings.iter().filter(|it| it.origin == origin);
-    own.map(|it| it.message.clone()).collect()
+    let overridden = loaded.overrides.iter().filter(|it| {
+        it.is_access_control() && (request.restores.is_some() || affects(request, &it.changed_key))
+    });
+    own.map(|it| it.message.clone())
+        .chain(overridden.map(ToString::to_string))
+        .collect()
+}
+
+/// Names the keys whose values a rollback from `before` to `after` changes.
+pub(super) fn describe_rollback(before: &Changes, after: &Changes) -> Option<String> {
+    let differs = |key: &&String| {
+        before.0.get(*key).map(|it| &it.value) != after.0.get(*key).map(|it| &it.value)
+    };
+    let added = after.0.keys().filter(|key| !before.0.contains_key(*key));
+    let keys: Vec<_> = before
+        .0
+        .keys()
+        .filter(differs)
+        .chain(added)
+        .cloned()
+        .collect();
+    listed(&keys).map(|keys| format!("the rollback changes {keys}"))
 }
 
 /// The effective values: reloadable ones from `read`, and the others from startup.
@@ -80,13 +101,18 @@ pub(super) fn needs_restart(before: &[Effective], after: &[Effective]) -> Vec<St
 
 /// Describes the edits to the file that have not been reloaded.
 pub(super) fn pending_edits(applied: &[Effective], on_disk: &[Effective]) -> Option<String> {
-    let keys = differing(applied, on_disk);
+    let keys = listed(&differing(applied, on_disk))?;
+    Some(format!("the file has changes that need a reload: {keys}"))
+}
+
+/// The first keys and the number of the others, if there are any keys.
+fn listed(keys: &[String]) -> Option<String> {
     let more = match keys.len().saturating_sub(NAMED_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let named = keys.get(..NAMED_MAX).unwrap_or(&keys).join(", ");
-    (!keys.is_empty()).then(|| format!("the file has changes that need a reload: {named}{more}"))
+    let named = keys.get(..NAMED_MAX).unwrap_or(keys).join(", ");
+    (!keys.is_empty()).then(|| format!("{named}{more}"))
 }
 
 /// Describes the first error in the file.

@@ -202,9 +202,12 @@ impl Reload {
         let Validated {
             loaded,
             pending_edits,
-            ..
+            changes,
         } = self.validate(former, changes, request)?;
         let mut notes = changes::warnings(request, &loaded);
+        if request.restores.is_some() {
+            notes.extend(changes::describe_rollback(former, &changes));
+        }
         notes.extend(self.check_streams(&loaded.config).await?);
         let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);

@@ -107,6 +107,8 @@ def test_an_overridden_acl_is_named_everywhere_until_it_is_reset(broker):
     run(broker, *advice.split()[1:])
     assert ok(broker, "GET", "/config/overrides") == []
     assert broker.client("c").subscribe("secret/#").codes == [0x87]
+    assert advice in run(broker, "config", "set", "authorization.sources", "[]")
+    assert "changes alarms.memory, authorization.sources" in run(broker, "config", "rollback", "0", "--dry-run")
 
 
 @pytest.mark.config({"mqtt.max_inflight": 7})
