@@ -49,6 +49,8 @@ pub enum ClaimMessage {
     Hosted,
     /// From the leader: a later connection has the client ID.
     Evicted,
+    /// From the leader: the same, and it is too late for the will. The client is online again, or the will's copy was published.
+    Superseded,
 }
 
 impl ClaimMessage {
@@ -62,6 +64,7 @@ impl ClaimMessage {
             Self::Hosted => (4, ""),
             Self::Evicted => (5, ""),
             Self::GrantedAfterEviction => (6, ""),
+            Self::Superseded => (7, ""),
         };
         out.put_u64(claim.client);
         out.put_u64(claim.number.0);
@@ -84,6 +87,7 @@ impl ClaimMessage {
             (4, _) => Self::Hosted,
             (5, _) => Self::Evicted,
             (6, _) => Self::GrantedAfterEviction,
+            (7, _) => Self::Superseded,
             _ => return Err(MalformedFrame),
         };
         Ok((Claim { client, number }, message))

@@ -133,6 +133,7 @@ fn claims_match_their_samples() {
         ("granted-after-eviction", ClaimMessage::GrantedAfterEviction),
         ("hosted", ClaimMessage::Hosted),
         ("evicted", ClaimMessage::Evicted),
+        ("superseded", ClaimMessage::Superseded),
     ];
     assert_every_variant!(
         messages.iter().map(|it| &it.1),
@@ -142,7 +143,8 @@ fn claims_match_their_samples() {
         ClaimMessage::Granted,
         ClaimMessage::GrantedAfterEviction,
         ClaimMessage::Hosted,
-        ClaimMessage::Evicted
+        ClaimMessage::Evicted,
+        ClaimMessage::Superseded
     );
     for (name, message) in messages {
         let mut encoded = Vec::new();

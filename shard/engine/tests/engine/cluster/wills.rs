@@ -222,13 +222,21 @@ fn a_will_that_has_ended_does_not_come_when_its_node_is_lost() {
 }
 
 #[test]
-fn a_clean_device_that_has_reconnected_gets_no_will_from_its_lost_node() {
-    for node in [0, 1] {
+fn a_device_that_has_reconnected_gets_no_will_when_its_node_is_lost_or_returns() {
+    for (node, is_clean) in [(0, true), (1, true), (1, false)] {
         let mut scene = Scene::new();
-        scene.connect_clean(node);
+        let stale = scene.connect_clean(node);
         scene.nodes.fail(node);
-        let client = scene.connect_clean(SAFE);
+        let client = if is_clean {
+            scene.connect_clean(SAFE)
+        } else {
+            scene.connect_stored(SAFE)
+        };
         assert_eq!(scene.received_in(10), 0);
+        scene.nodes.isolate(node, false);
+        scene.nodes.partitions.register(member(node, 1));
+        assert_eq!(scene.received_in(3), 0);
+        assert!(scene.nodes.brokers[node].is_closed(stale));
         assert!(!scene.nodes.brokers[SAFE].is_closed(client));
     }
 }
@@ -242,7 +250,7 @@ fn a_device_that_was_only_cut_off_is_disconnected_if_its_will_was_published() {
         assert_eq!(scene.received_in(seconds), usize::from(is_published));
         scene.nodes.isolate(1, false);
         scene.nodes.partitions.register(member(1, 1));
-        assert!(scene.received_in(10) == 0 || is_published);
+        assert_eq!(scene.received_in(10), 0);
         assert_eq!(scene.nodes.brokers[1].is_closed(client), is_published);
     }
 }

@@ -80,9 +80,17 @@ impl Replicated {
             return [None, None];
         }
         let session = clients.find(client.as_str());
+        // A report finds a conflict only after both connections have been open, as when a node was cut off.
+        let is_late = !is_request && self.has_will_updates();
         let is_ending = is_request && clients.store.ending(client) > 0;
         if is_ending || session.is_some_and(|key| clients.cluster.claim_number(key).is_none()) {
-            return [None, Some(Outgoing::new(from, claim, ClaimMessage::Hosted))];
+            let is_online = session.is_some_and(|key| clients.connection_of(key).is_some());
+            let answer = if is_late && is_online {
+                ClaimMessage::Superseded
+            } else {
+                ClaimMessage::Hosted
+            };
+            return [None, Some(Outgoing::new(from, claim, answer))];
         }
         let loser = if is_request {
             self.claims.grant(from, claim)
@@ -94,8 +102,13 @@ impl Replicated {
         } else {
             ClaimMessage::Granted
         };
+        let eviction = if is_late {
+            ClaimMessage::Superseded
+        } else {
+            ClaimMessage::Evicted
+        };
         [
-            loser.map(|(holder, lost)| Outgoing::new(holder, lost, ClaimMessage::Evicted)),
+            loser.map(|(holder, lost)| Outgoing::new(holder, lost, eviction)),
             is_request.then_some(Outgoing::new(from, claim, answer)),
         ]
     }

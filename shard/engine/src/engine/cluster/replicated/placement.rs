@@ -284,7 +284,8 @@ impl Engine {
             ClaimMessage::Granted
             | ClaimMessage::GrantedAfterEviction
             | ClaimMessage::Hosted
-            | ClaimMessage::Evicted => {
+            | ClaimMessage::Evicted
+            | ClaimMessage::Superseded => {
                 return self.handle_claim_answer(from, claim, message, out);
             }
         };
@@ -312,6 +313,9 @@ impl Engine {
             let session = self.clients.find_hashed(claim.client);
             let session =
                 session.filter(|key| self.clients.cluster.claim_number(*key) == Some(claim.number));
+            if let Some(key) = session.filter(|_| *answer == ClaimMessage::Superseded) {
+                self.clients.discard_will(key);
+            }
             if !is_granted
                 && let Some(session) = session.and_then(|key| self.clients.sessions.get(key))
             {
@@ -335,7 +339,7 @@ impl Engine {
         }
         if !is_granted {
             state.claimant.remove(claim.client);
-            if *answer == ClaimMessage::Evicted {
+            if *answer != ClaimMessage::Hosted {
                 return self.close_claimant(key, out);
             }
             if let Some(connection) = self.clients.connections.get_mut(key) {
