@@ -205,9 +205,21 @@ impl Round<'_> {
         mut load: Load,
         filter: Filter,
     ) -> BTreeMap<PartitionId, NodeId> {
-        let ids = (0..).map(PartitionId).take(self.map.partitions.len());
-        let mut scans: BTreeMap<_, _> =
-            self.map.nodes.keys().map(|id| (*id, ids.clone())).collect();
+        let mut ids: Vec<_> = self.map.partitions().map(|(id, _)| id).collect();
+        if step == MoveStep::Lead {
+            // The oldest first, so that a leader which this change has moved already stays.
+            ids.sort_by_key(|id| {
+                self.map.partitions[usize::from(id.0)]
+                    .leader
+                    .map(|it| it.epoch)
+            });
+        }
+        let mut scans: BTreeMap<_, _> = self
+            .map
+            .nodes
+            .keys()
+            .map(|id| (*id, ids.iter().copied()))
+            .collect();
         let mut moved = BTreeMap::new();
         while moved.len() < self.moves_max {
             let sources = scans.iter_mut().filter(|(id, _)| self.has_quota(**id));
