@@ -70,6 +70,7 @@ impl fmt::Display for Unready {
 pub(super) async fn run(nodes: Arc<Nodes>, consensus: Consensus, failover_timeout: Duration) {
     let (started, patience) = (Instant::now(), failover_timeout + FAILOVER_MARGIN);
     let mut served_at: Option<Instant> = None;
+    let mut connected_at = started;
     loop {
         let map = nodes.map().filter(|map| is_registered(&nodes, map));
         let (committing, all) = map.as_ref().map_or((0, 0), |map| {
@@ -82,7 +83,15 @@ pub(super) async fn run(nodes: Arc<Nodes>, consensus: Consensus, failover_timeou
         if serves {
             served_at = Some(Instant::now());
         }
-        let unready = if let Some(reason) = consensus.exclusion() {
+        let exclusion = consensus.exclusion();
+        let is_cut_off = exclusion == Some(Exclusion::CutOff);
+        if !is_cut_off {
+            connected_at = Instant::now();
+        }
+        let unready = if is_cut_off && connected_at.elapsed() < patience {
+            // The others report any node that returns as unreachable, until they have dialled it again.
+            Some(Unready::Starting)
+        } else if let Some(reason) = exclusion {
             Some(Unready::Excluded(reason))
         } else if served_at.unwrap_or(started).elapsed() < patience {
             (map.is_none() || served_at.is_none()).then_some(Unready::Starting)
