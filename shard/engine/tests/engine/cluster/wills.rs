@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use shard_engine::{Cause, Input};
+use shard_engine::{AdminQuery, AdminReply, Cause, Input};
 use wire_message::Qos;
 use wire_mqtt::{Connect, Version};
 
 use super::nodes::Nodes;
 use super::partitions::member;
 use crate::engine_stored::clients::persistent;
-use crate::engine_stored::harness::Client;
-use crate::engine_stored::real_clients::{diagnostics, with_will};
+use crate::engine_stored::harness::{Broker, Client};
+use crate::engine_stored::real_clients::with_will;
 
 /// The node that never fails, where the watcher is connected.
 const SAFE: usize = 2;
@@ -83,6 +83,19 @@ impl Scene {
     }
 }
 
+/// What `skein why` shows for a client, from all shards of a node.
+fn causes(broker: &mut Broker, client: &str) -> Vec<Cause> {
+    let all = (0..broker.engines.len()).flat_map(|shard| {
+        let AdminReply::Diagnostics(noted) =
+            broker.query(shard, AdminQuery::Diagnostics(client.into()))
+        else {
+            unreachable!("the reply matches the query")
+        };
+        noted
+    });
+    all.map(|it| it.cause).collect()
+}
+
 #[test]
 fn a_will_waits_for_the_grace_period_when_the_cluster_ends_its_connection() {
     for (case, (node, change)) in CHANGES.into_iter().enumerate() {
@@ -145,11 +158,8 @@ fn a_disconnect_by_the_cluster_has_one_event_and_a_cause() {
         assert_eq!(count, usize::from(case != 5), "case {case}");
         let mut noted = live
             .iter()
-            .flat_map(|it| diagnostics(&mut nodes.brokers[*it], device));
-        assert!(
-            noted.any(|it| it.cause == Cause::ClusterChange),
-            "case {case}"
-        );
+            .flat_map(|it| causes(&mut nodes.brokers[*it], device));
+        assert!(noted.any(|it| it == Cause::ClusterChange), "case {case}");
     }
 }
 
