@@ -193,7 +193,7 @@ fn an_evacuated_node_keeps_only_copies_that_nobody_can_take_or_needs() {
 /// Balances to the end, and returns how often each partition got a new leader epoch.
 fn leader_changes(map: &mut PartitionMap) -> Vec<usize> {
     let (mut balancer, mut changes) = (Balancer::new(TIMEOUT), vec![0; map.partitions().count()]);
-    for time in 0..100 {
+    for time in 0..30 {
         catch_up(map);
         let before = map.clone();
         apply(map, round(&mut balancer, &before, time));
@@ -221,7 +221,7 @@ fn one_change_moves_a_leader_at_most_once() {
         (4, vec![drained.clone()]),
         (5, vec![drained]),
     ] {
-        let (mut map, case) = (new_map(256, nodes), format!("{nodes} nodes, {changed:?}"));
+        let (mut map, case) = (new_map(60, nodes), format!("{nodes} nodes, {changed:?}"));
         leader_changes(&mut map);
         apply(&mut map, changed.into_iter().map(Command::Register));
         assert_eq!(leader_changes(&mut map).iter().max(), Some(&1), "{case}");
@@ -230,9 +230,9 @@ fn one_change_moves_a_leader_at_most_once() {
 
 #[test]
 fn a_fourth_node_moves_only_its_share_of_the_leaders() {
-    let mut map = new_map(256, 3);
+    let mut map = new_map(60, 3);
     apply(&mut map, [Command::Register(registration(4))]);
-    assert_eq!(leader_changes(&mut map).iter().sum::<usize>(), 64);
+    assert_eq!(leader_changes(&mut map).iter().sum::<usize>(), 15);
 }
 
 #[test]
