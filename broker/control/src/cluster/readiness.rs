@@ -95,7 +95,7 @@ pub(super) async fn run(nodes: Arc<Nodes>, consensus: Consensus, failover_timeou
             Some(Unready::Excluded(reason))
         } else if served_at.unwrap_or(started).elapsed() < patience {
             (map.is_none() || served_at.is_none()).then_some(Unready::Starting)
-        } else if lacks_majority(&nodes, &consensus) {
+        } else if nodes.map().is_some() && lacks_majority(&nodes, &consensus) {
             Some(Unready::NoMajority)
         } else if committing < all && map.is_some_and(|it| it.importing().next().is_none()) {
             Some(Unready::PartitionsUnavailable)

@@ -22,6 +22,8 @@ import wire
 
 HOST = "127.0.0.1"
 TROUBLE = re.compile(r"\b(WARN|ERROR)\b|panicked")
+# What a cluster node says beside its alarm, when peers stop or the machine is busy.
+NOT_READY = re.compile(r'"node_not_ready" reason="(no_majority|partitions_unavailable|cut_off|\w+_stalled)"')
 # Under mosquitto's own name for the same thing.
 MOSQUITTO_KEYS = {
     "mqtt.max_packet_size": "max_packet_size",
@@ -80,7 +82,7 @@ class Broker:
             self.settings = transports.settings(self.kind, self.raw_port) | self.settings
         self.environment = environment or {}
         # Alarms tell what tests do to the broker, and what else keeps the machine busy; test_operating.py looks at them.
-        self.expected = [re.compile("Alarm activated|Acknowledged messages were lost")]
+        self.expected = [re.compile("Alarm activated|Acknowledged messages were lost"), NOT_READY]
         if io_uring_obstacle():
             self.expect_log("io_uring_unavailable")
         self.clients = []

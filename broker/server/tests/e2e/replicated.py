@@ -15,7 +15,7 @@ SHARDS = (1, 2, 3)
 PERSISTENT = {"clean": False, "props": {"session_expiry": 3600}}
 SERVER_UNAVAILABLE = 0x88
 # What a node warns of when another one stops, as at the end of every test.
-PEER_WARNINGS = 'A node is down|code="node_not_ready" reason="(no_majority|partitions_unavailable)"'
+PEER_WARNINGS = "A node is down"
 # Longer than a busy machine stalls a node.
 LONG_FAILOVER_TIMEOUT = "30s"
 # Further settings for the nodes of the running test, set by conftest.py.
