@@ -78,7 +78,13 @@ impl Engine {
             }
             // An abandoned CONNECT must not take the session from the client's next connection.
             Request::Closed => self.end_tunneled(connection, now, out),
-            Request::Interrupted => tunnel.is_interrupted = true,
+            Request::Interrupted => {
+                tunnel.is_interrupted = true;
+                // A paused connection can be taken over before it is read to its end.
+                if let Some((session, _)) = self.clients.session_of(connection) {
+                    self.replicated_wills().begin_grace(session);
+                }
+            }
             Request::PartialPacket => self.part_received(connection, now),
             Request::Activity => self.bytes_arrived(connection, now),
             Request::Sent(bytes) => {
