@@ -13,8 +13,6 @@ pub(super) fn check(plan: &Plan, missed: u64, discards: &Discards) -> Checked {
     let (settings, default) = (&plan.settings, Settings::default());
     let mut allowed = vec![
         Discard::Expired,
-        // Clients unsubscribe from what is queued for them.
-        Discard::Revoked,
         Discard::SessionEnded,
         Discard::SessionExpired,
     ];
@@ -27,6 +25,8 @@ pub(super) fn check(plan: &Plan, missed: u64, discards: &Discards) -> Checked {
             Discard::DiskBudget,
             settings.waiting_bytes_max < default.waiting_bytes_max,
         ),
+        // With an ACL, a session loses what is queued for a filter that it has unsubscribed from.
+        (Discard::Revoked, !settings.access.permits_all()),
         (Discard::SlowConsumer, plan.has_slow_consumers()),
     ];
     allowed.extend(limits.iter().filter(|it| it.1).map(|it| it.0));

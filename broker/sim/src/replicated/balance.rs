@@ -7,10 +7,8 @@ use crate::property::check_reasons;
 use crate::violation::Checked;
 
 /// No limit is reached, so no fault may make a node discard what nobody asked it to.
-const ALLOWED: [Discard; 6] = [
+const ALLOWED: [Discard; 5] = [
     Discard::Expired,
-    // Clients unsubscribe from what is queued for them.
-    Discard::Revoked,
     Discard::SessionEnded,
     Discard::SessionExpired,
     Discard::StreamRetention,

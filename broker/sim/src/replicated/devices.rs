@@ -24,6 +24,8 @@ const PROGRESS_BOUND: Duration = FAILOVER_TIMEOUT.saturating_mul(6);
 pub(super) struct Devices {
     clients: Vec<Device>,
     oracle: WillOracle,
+    /// Whether the device of each partition must complete its round trips within the bound.
+    pub(super) must_progress: bool,
 }
 
 impl Devices {
@@ -46,7 +48,7 @@ impl Devices {
             clients: clients
                 .map(|(number, (role, partition))| Device::new(number, role, partition))
                 .collect(),
-            oracle: WillOracle::default(),
+            ..Self::default()
         }
     }
 
@@ -56,16 +58,12 @@ impl Devices {
         map: &PartitionMap,
         context: &mut Context,
     ) -> Checked {
+        for device in self.clients.iter().filter(|_| self.must_progress) {
+            device.check_progress(PROGRESS_BOUND, context.now)?;
+        }
         self.clients
             .iter_mut()
             .try_for_each(|it| it.step(nodes, map, &mut self.oracle, context))
-    }
-
-    /// Checks that the device of each partition has completed a round trip within the bound.
-    pub(super) fn check_progress(&self, now: Instant) -> Checked {
-        self.clients
-            .iter()
-            .try_for_each(|it| it.check_progress(PROGRESS_BOUND, now))
     }
 
     /// Lets each device complete one last round trip.

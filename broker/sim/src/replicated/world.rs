@@ -188,17 +188,16 @@ impl World {
         let delay_ms = self.context.rng.between(1, 700);
         self.advance(delay_ms.into())?;
         self.inject_permanent(fault);
+        self.devices.must_progress = self.context.has_healthy_majority();
         for interval in 0..PERMANENT_MS / HEARTBEAT_MS {
             self.context.has_faults = 3 * interval * HEARTBEAT_MS < PERMANENT_MS;
             self.advance(HEARTBEAT_MS)?;
-            if self.context.has_healthy_majority() {
-                self.devices.check_progress(self.context.now)?;
-            }
         }
         if self.context.has_healthy_majority() {
             self.wait_for(self.context.now + RECOVERY, |it| it.devices.wills().check())?;
         }
         self.check_exclusions(fault)?;
+        self.devices.must_progress = false;
         self.repair();
         Ok(())
     }
