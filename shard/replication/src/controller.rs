@@ -1,5 +1,6 @@
 //! The failure detector that runs on the leader of the consensus group.
 
+mod flapping;
 mod health;
 
 use core::time::Duration;
@@ -12,6 +13,7 @@ use wire_message::Instant;
 use self::health::HealthMonitor;
 use crate::map::{Command, PartitionMap, Registration, encoding};
 
+pub use self::flapping::FlapDetector;
 pub use self::health::{Health, Stalls};
 
 /// What every node sends the controller, several times per failover timeout.

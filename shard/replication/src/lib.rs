@@ -23,7 +23,7 @@ mod store;
 pub use channel::{Channels, Endpoint, MalformedFrame, Service};
 pub use claims::{Claim, ClaimMessage, ClaimNumber, ClaimTable};
 pub use cluster_link::link::Epoch;
-pub use controller::{Controller, Exclusion, Health, Heartbeat, Stalls};
+pub use controller::{Controller, Exclusion, FlapDetector, Health, Heartbeat, Stalls};
 pub use generation::{NodeGeneration, Stamp};
 pub use limits::{PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
 pub use log::{Entry, Log, LogId};

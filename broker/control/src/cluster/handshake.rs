@@ -75,7 +75,7 @@ const TLS_ONLY: [u8; 8] = *b"skein \xff\x01";
 ///
 /// Without it, a connection that is cut in one direction would block publishers for 15 minutes while gossip reports the node
 /// as up. This plus the time allowed for reconnecting is less than publishers wait before they are refused.
-const USER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const USER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The idle time before and between TCP keepalive probes. They detect a half-open connection, whose sender would otherwise
 /// wait forever for acknowledgements.

@@ -415,8 +415,11 @@ impl Nodes {
     pub(super) fn set_open(&self, peer: Peer, shard: ShardId, open: Option<bool>) {
         let mut table = self.table();
         let node = table.nodes.get_mut(usize::from(peer.0));
-        if let Some(link) = node.and_then(|node| node.links.get_mut(shard.index())) {
-            link.open = open;
+        if let Some(node) = node
+            && let Some(link) = node.links.get_mut(shard.index())
+            && core::mem::replace(&mut link.open, open).is_some()
+        {
+            node.channels.record_loss();
         }
     }
 

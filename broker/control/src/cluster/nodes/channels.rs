@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cluster_link::NodeId;
+use shard_replication::{FlapDetector, Incarnation};
 use shard_runtime::{ChannelHandle, ClusterCommand};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -22,7 +23,7 @@ use crate::cluster::handshake::{self, PeerConnection, Purpose};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The channels with one node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Channels {
     /// The node's shard count; zero before the first handshake.
     shards: u16,
@@ -30,9 +31,28 @@ pub(super) struct Channels {
     handles: BTreeMap<(ShardId, ShardId), (ChannelHandle, bool)>,
     /// Since when a channel or a link has been missing.
     pub(super) broken_since: Option<Instant>,
+    /// The losses of both channels and links, timed from `created`.
+    flaps: FlapDetector,
+    created: Instant,
+}
+
+impl Default for Channels {
+    fn default() -> Self {
+        Self {
+            shards: 0,
+            handles: BTreeMap::new(),
+            broken_since: None,
+            flaps: FlapDetector::new(handshake::USER_TIMEOUT),
+            created: Instant::now(),
+        }
+    }
 }
 
 impl Channels {
+    pub(super) fn record_loss(&mut self) {
+        self.flaps.record_loss(self.created.elapsed());
+    }
+
     pub(super) fn close(&mut self) {
         self.handles.clear();
     }
@@ -75,9 +95,13 @@ impl Nodes {
         let channels = channels.ok_or_else(refused)?;
         let (own, handle) = ChannelHandle::pair();
         channels.shards = identity.shards;
-        channels
+        channels.flaps.set_incarnation(Incarnation(partner.run));
+        let replaced = channels
             .handles
             .insert((local, connection.shard), (own, is_tls));
+        if replaced.is_some() {
+            channels.record_loss();
+        }
         self.send(
             local,
             ClusterCommand::Channel(identity.node, connection, handle),
@@ -85,11 +109,18 @@ impl Nodes {
         Ok(())
     }
 
-    /// The nodes with which a channel or a link was missing in all calls during the last `duration`.
+    /// The nodes with which a channel or a link was missing in all calls during the last `duration`, or is lost again and again.
     pub(in crate::cluster) fn unreachable_for(&self, duration: Duration) -> BTreeSet<NodeId> {
         let (mut table, mut unreachable) = (self.table(), BTreeSet::new());
         for node in &mut table.nodes {
             let is_connected = self.is_connected(node);
+            if node
+                .channels
+                .flaps
+                .is_flapping(node.channels.created.elapsed())
+            {
+                unreachable.insert(node.id);
+            }
             let since = &mut node.channels.broken_since;
             if is_connected {
                 *since = None;

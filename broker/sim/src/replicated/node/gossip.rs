@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer};
 use shard_engine::{MemberInfo, MemberSet, Origin, OutboundLink, PeerIncarnation};
-use shard_replication::PartitionMap;
+use shard_replication::{FlapDetector, PartitionMap};
 use wire_message::Instant;
 
 use super::Node;
@@ -27,6 +27,7 @@ pub(super) struct KnownPeer {
     last_received: Instant,
     /// When all links and channels to it were last open.
     connected_at: Instant,
+    flaps: FlapDetector,
 }
 
 impl Node {
@@ -71,6 +72,13 @@ impl Node {
         }
     }
 
+    /// A channel or an outbound link has closed.
+    pub(super) fn record_loss(&mut self, process: Process, now: Instant) {
+        if let Some(peer) = self.peers.iter_mut().find(|it| it.process == process) {
+            peer.flaps.record_loss(now.since(Instant::ZERO));
+        }
+    }
+
     fn add_peer(&mut self, process: Process, now: Instant) -> Peer {
         let number = Peer(u8::try_from(self.peers.len()).expect("there are few nodes"));
         self.peers.push(KnownPeer {
@@ -79,6 +87,7 @@ impl Node {
             state: State::Down,
             last_received: now,
             connected_at: now,
+            flaps: FlapDetector::new(FAILOVER_TIMEOUT),
         });
         for shard in self.machine.shards() {
             let origin = Origin {
@@ -145,6 +154,9 @@ impl Node {
         for index in 0..self.peers.len() {
             self.age_peer(index, network, context);
             let peer = self.peers[index];
+            if peer.flaps.is_flapping(now.since(Instant::ZERO)) {
+                unreachable.insert(peer.process.member.node);
+            }
             let is_reachable = network.reaches(own, peer.process);
             if self.is_connected(peer.process) {
                 self.peers[index].connected_at = now;
@@ -174,6 +186,7 @@ impl Node {
         let index = usize::from(self.identify(other, context.now).peer.0);
         let peer = &mut self.peers[index];
         peer.last_received = context.now;
+        peer.flaps.set_incarnation(other.member.incarnation);
         if peer.state != State::Up || peer.process != other {
             peer.process = other;
             let is_stale = |it: &Socket| {

@@ -101,6 +101,9 @@ impl Node {
                 self.shards[id.index()].wake_at = Some(now);
                 log(&socket, "closes", context);
                 network.send(&mut socket, Segment::Close, context);
+                if socket.role != Role::Inbound {
+                    self.record_loss(socket.remote.0, now);
+                }
                 match socket.role {
                     Role::Channel => self.machine.call(id, now, |engine, now, out| {
                         engine.channel_closed(socket.endpoint(), now, out);

@@ -1,0 +1,86 @@
+//! Detects a path on which connections open but do not last, such as one that loses all large packets.
+
+use core::time::Duration;
+
+use crate::map::Incarnation;
+
+/// The number of successive losses from which a path is flapping.
+const LOSSES_MIN: u8 = 3;
+
+/// The recently lost connections to one node. Times are measured from any fixed instant.
+#[derive(Clone, Copy, Debug)]
+pub struct FlapDetector {
+    timeout: Duration,
+    incarnation: Option<Incarnation>,
+    losses: u8,
+    lost_at: Duration,
+}
+
+impl FlapDetector {
+    /// `timeout` is the time after which a hung connection is closed.
+    #[must_use]
+    pub const fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            incarnation: None,
+            losses: 0,
+            lost_at: Duration::ZERO,
+        }
+    }
+
+    /// Forgets the losses if the node has restarted.
+    pub fn set_incarnation(&mut self, incarnation: Incarnation) {
+        if self.incarnation.replace(incarnation) != Some(incarnation) {
+            self.losses = 0;
+        }
+    }
+
+    /// Records a lost connection. Those that are lost at about the same time count once.
+    pub fn record_loss(&mut self, now: Duration) {
+        let recent = self.recent_losses(now);
+        if recent == 0 || now >= self.lost_at + self.timeout * 4 / 5 {
+            (self.losses, self.lost_at) = (recent.saturating_add(1), now);
+        }
+    }
+
+    /// Whether the node counts as unreachable even while all connections are open.
+    #[must_use]
+    pub fn is_flapping(&self, now: Duration) -> bool {
+        self.recent_losses(now) >= LOSSES_MIN
+    }
+
+    fn recent_losses(&self, now: Duration) -> u8 {
+        if now < self.lost_at + self.timeout * 2 {
+            self.losses
+        } else {
+            0
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(losses_s: &[u64]) -> FlapDetector {
+        let mut detector = FlapDetector::new(Duration::from_secs(3));
+        detector.set_incarnation(Incarnation(1));
+        for at in losses_s {
+            detector.record_loss(Duration::from_secs(*at));
+        }
+        detector
+    }
+
+    #[test]
+    fn only_successive_losses_of_one_process_are_flapping() {
+        let now = Duration::from_secs(20);
+        assert!(!after(&[19, 19, 20, 20]).is_flapping(now));
+        assert!(!after(&[5, 17, 20]).is_flapping(now));
+        assert!(!after(&[8, 11, 14]).is_flapping(now));
+        let mut detector = after(&[12, 15, 18]);
+        detector.set_incarnation(Incarnation(1));
+        assert!(detector.is_flapping(now));
+        detector.set_incarnation(Incarnation(2));
+        assert!(!detector.is_flapping(now));
+    }
+}
