@@ -39,6 +39,6 @@ test("the demo fills the pages, the client stays connected across them, and one 
   await expect(page.getByText("demo_readings")).toHaveCount(0);
 
   await button(page, "admin").click();
-  await page.getByRole("menuitem", { name: "Log out" }).click();
+  await button(page, "Log out").click();
   await expect.poll(async () => (await broker.api("GET", "/clients")).data).toEqual([]);
 });

@@ -9,7 +9,7 @@ test("the one-time link creates the administrator, who can log in again", async 
   await expect(page.getByRole("heading", { name: "Connect your first client" })).toBeVisible();
 
   await button(page, "admin").click();
-  await page.getByRole("menuitem", { name: "Log out" }).click();
+  await button(page, "Log out").click();
   await fill(page, { Username: "admin", Password: "not the password" });
   await button(page, "Log in").click();
   await expect(page.locator("[role=alert], [aria-invalid=true]").first()).toBeVisible();

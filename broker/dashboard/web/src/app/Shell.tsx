@@ -1,4 +1,4 @@
-import { Menu, Modal, useComputedColorScheme, useMantineColorScheme } from "@mantine/core";
+import { Button, Modal, useComputedColorScheme, useMantineColorScheme } from "@mantine/core";
 import { CircleUser, Moon, Sun } from "lucide-react";
 import { Component, Suspense, type ReactNode } from "react";
 import { Link, NavLink, Route, Routes, useLocation } from "react-router";
@@ -8,7 +8,7 @@ import { LOGO } from "../base";
 import { language, switchLanguage, t } from "../locale/translate";
 import { changePassword } from "../pages/manage/password";
 import { Page } from "../ui/layout";
-import { Overlays } from "../ui/overlays";
+import { openDialog, Overlays } from "../ui/overlays";
 import { Empty, Failure, Loading } from "../ui/states";
 import { mayDiscard } from "../ui/unsaved";
 import { Login } from "./Login";
@@ -38,20 +38,24 @@ function Account({ user }: { user: Session }) {
       .POST("/logout")
       .catch(() => null)
       .then(() => setSession(null));
+  // A dropdown menu would add a positioning library to the first page.
+  const openAccount = () =>
+    openDialog(
+      user.username,
+      <>
+        <Button variant="default" onClick={() => changePassword(user.username)}>
+          {t("Change password")}
+        </Button>
+        <Button onClick={logOut}>{t("Log out")}</Button>
+      </>,
+      320,
+    );
   return (
     <footer>
-      <Menu position="top-start" shadow="md">
-        <Menu.Target>
-          <button>
-            <CircleUser />
-            <span className="clip">{user.username}</span>
-          </button>
-        </Menu.Target>
-        <Menu.Dropdown>
-          <Menu.Item onClick={() => changePassword(user.username)}>{t("Change password")}</Menu.Item>
-          <Menu.Item onClick={logOut}>{t("Log out")}</Menu.Item>
-        </Menu.Dropdown>
-      </Menu>
+      <button onClick={openAccount}>
+        <CircleUser />
+        <span className="clip">{user.username}</span>
+      </button>
       <button onClick={() => switchLanguage(language() === "en" ? "zh" : "en")}>
         {language() === "en" ? "中文" : "EN"}
       </button>
