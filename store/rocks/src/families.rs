@@ -1,8 +1,8 @@
 //! `RocksDB` options for the database and its column families.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
-    MergeOperands, Options as DbOptions, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
+    DBRecoveryMode, MergeOperands, Options as DbOptions, WriteBufferManager,
 };
 use store_model::{Family, Refcount};
 
@@ -80,6 +80,10 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
     // Indexes and filters count against the cache, so that memory has one bound.
     tables.set_cache_index_and_filter_blocks(true);
     tables.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    if family == Family::Streams {
+        // The whole index of a large table does not fit a shard of the cache, so each lookup would read it again.
+        tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    }
     if is_read_by_key(family) {
         tables.set_bloom_filter(10.0, false);
     }
