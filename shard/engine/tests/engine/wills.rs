@@ -114,7 +114,7 @@ fn a_disconnect_does_not_wait_behind_a_stuck_will() {
     // PUBACK and DISCONNECT.
     broker.send_bytes(client, &[0x40, 2, 0, 1, 0xE0, 0]);
     assert!(broker.is_closed(client));
-    broker.set_room(100);
+    broker.set_room(4096);
     broker.connect(&device(false));
     broker.advance(SECOND);
     assert_eq!(broker.messages(watcher).len(), 1, "only the first will");
