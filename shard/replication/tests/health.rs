@@ -146,7 +146,7 @@ fn nothing_fails_over_when_half_of_the_nodes_are_slow() {
 }
 
 #[test]
-fn the_last_node_to_recover_from_a_common_stall_is_not_excluded() {
+fn the_last_node_to_recover_from_a_shared_stall_is_not_excluded() {
     let mut cluster = Cluster::new(3);
     cluster.run(2_000, &[1, 2, 3], hang);
     assert_eq!(

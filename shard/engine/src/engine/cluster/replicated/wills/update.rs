@@ -49,8 +49,9 @@ impl WillUpdate {
             payload.put_slice(&owner.node.0);
             payload.put_u64(owner.incarnation.0);
         }
+        let topic = TopicRef::new("$will");
         let mut message = MessageRef {
-            topic: TopicRef::new("$will").expect("the topic is valid"),
+            topic: topic.expect("the topic is valid"),
             payload: &[],
             properties: &[],
             qos: Qos::AtLeastOnce,
