@@ -22,6 +22,7 @@ test("the demo fills the pages, the client stays connected across them, and one 
   await expect(page.getByText("Connection refused")).toBeVisible();
   await fill(page, { Username: "", Password: "" });
   await button(page, "Connect").click();
+  await fill(page, { "Topic filter": "demo/fleet/alerts/#" });
   await button(page, "Subscribe").click();
   await expect(page.getByRole("cell", { name: "demo/fleet/alerts/heat" }).first()).toBeVisible();
 

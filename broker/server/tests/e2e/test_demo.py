@@ -119,3 +119,15 @@ def test_the_api_client_is_for_administrators_and_ends_with_their_key(broker):
     until(lambda: not ok(broker, "GET", "/clients")["data"], "the client is disconnected")
     for socket in (device, *sockets):
         socket.shutdown()
+
+
+@pytest.mark.config({"node.shards": 1})
+def test_an_api_client_that_stops_reading_holds_up_nobody(broker):
+    socket = open_socket(broker, new_key(broker, "ops"))
+    assert connack_code(socket) == 0
+    ok(broker, "POST", "/clients/browser/subscribe", {"topic": "t", "qos": 0})
+    publisher = broker.client("publisher")
+    for _ in range(32):
+        assert publisher.publish("t", bytes(500_000), 1).code == 0
+    socket.shutdown()
+    until(lambda: api(broker, "GET", "/clients/browser")[0] == 404, "the client is disconnected")

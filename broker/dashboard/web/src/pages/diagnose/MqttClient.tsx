@@ -45,7 +45,7 @@ function Session({ client }: { client: Connection }) {
         <Form
           verb={t("Subscribe")}
           submit={subscribe}
-          fields={[{ name: "topic", label: t("Topic filter"), required: true, initial: "demo/#" }, qosField]}
+          fields={[{ name: "topic", label: t("Topic filter"), required: true, initial: "demo/+" }, qosField]}
         />
         {subscribed.map((topic) => (
           <div key={topic} className="row">
