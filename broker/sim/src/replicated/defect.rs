@@ -153,7 +153,12 @@ impl ReplicatedDefect {
     pub(super) fn corrupt_answer(self, answer: &mut Answer) {
         match (self, answer) {
             (Self::DelayedEarly, Answer::Delayed(page)) => {
-                for message in &mut page.messages {
+                // The latest possible time marks the copy of a will.
+                for message in page
+                    .messages
+                    .iter_mut()
+                    .filter(|it| it.key.due.0 < u64::MAX)
+                {
                     message.key.due = message.key.due.min(FIRST_DUE);
                 }
             }

@@ -198,6 +198,16 @@ impl Clients {
                 .is_some_and(|it| self.is_durable_listener(it))
     }
 
+    /// Deletes the local record of a will, if it has one.
+    pub(crate) fn drop_will_record(&mut self, key: SessionKey) {
+        if let Some(will) = self.sessions.get_mut(key).and_then(Session::will_mut)
+            && let Some(DelayedKey { due, number }) = record_of(will)
+        {
+            will.set_record(None);
+            self.store.push(Operation::DropDelayed { due, number });
+        }
+    }
+
     /// Forgets a session's will without publishing it, in memory and in the store.
     pub(crate) fn discard_will(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {

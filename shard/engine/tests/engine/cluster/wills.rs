@@ -37,8 +37,14 @@ const CHANGES: [(usize, Change); 7] = [
 
 impl Scene {
     fn new() -> Self {
+        let mut scene = Self::at_first_level();
+        scene.nodes.partitions.raise_level();
+        scene.nodes.settle();
+        scene
+    }
+
+    fn at_first_level() -> Self {
         let mut nodes = Nodes::with(&[1, 2, 1], |_, it| it.events.disconnected = true);
-        nodes.partitions.raise_level();
         let (watcher, _) = nodes.connect_clean(SAFE, "watcher");
         nodes.subscribe(SAFE, watcher, "state", Qos::AtLeastOnce);
         let device = nodes.led_by(0, "device");
@@ -203,6 +209,19 @@ fn the_will_of_a_clean_session_comes_once_when_its_node_restarts_or_stops() {
             "{node} {is_graceful}"
         );
     }
+}
+
+#[test]
+fn the_will_of_a_connected_clean_session_is_copied_when_the_level_is_raised() {
+    let mut scene = Scene::at_first_level();
+    scene.connect_clean(1);
+    scene.nodes.partitions.raise_level();
+    assert_eq!(scene.received_in(1), 0);
+    scene.nodes.fail(1);
+    assert_eq!(scene.received_in(8), 1);
+    scene.nodes.restart(1);
+    scene.nodes.isolate(1, false);
+    assert_eq!(scene.received_in(10), 0);
 }
 
 #[test]

@@ -50,22 +50,22 @@ impl Engine {
                 }
             }
         }
-        if state
-            .store
-            .map()
-            .is_some_and(|before| has_node_from_other_map(before, &map))
-        {
+        let before = state.store.map();
+        if before.is_some_and(|it| has_node_from_other_map(it, &map)) {
             self.clients.cluster.filter_mut().forget_unreplicated();
         }
         let has_new_stamp = state.settings.generation.update(&map, own);
         state.readiness.set_epoch(map.epoch());
-        state
-            .producer
-            .set_deposed(state.producer.view().deposed(&map));
+        let deposed = state.producer.view().deposed(&map);
+        state.producer.set_deposed(deposed);
         let share = leader_share(&map, own.node);
         self.clients.store.quota_mut().set_leader_share(share);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
+        let had_will_updates = state.has_will_updates();
         state.store.set_map(map, now, &mut state.channels);
+        if !had_will_updates && state.has_will_updates() {
+            self.replicated_wills().copy_all();
+        }
         if has_new_stamp {
             self.cluster
                 .update_fallback(&mut self.router, self.info.shard);

@@ -137,7 +137,7 @@ impl ReplicatedWills<'_> {
         else {
             return;
         };
-        if !clients.needs_will_record(session) {
+        if will.copy().is_some() || !clients.needs_will_record(session) {
             return;
         }
         let (client, time) = (
@@ -157,6 +157,19 @@ impl ReplicatedWills<'_> {
         ) && let Some(will) = clients.sessions.get_mut(key).and_then(Session::will_mut)
         {
             will.set_copy(NonZeroU64::new(number));
+            clients.drop_will_record(key);
+        }
+    }
+
+    /// Copies the wills of the clients that connected before this node had a map whose level allows it.
+    #[cold]
+    pub(super) fn copy_all(&mut self) {
+        let sessions = self.clients.sessions.iter();
+        let keys: Vec<_> = sessions
+            .filter_map(|(key, it)| it.will().map(|_| key))
+            .collect();
+        for key in keys {
+            self.copy(key);
         }
     }
 
