@@ -25,12 +25,12 @@ export function Drain({ node }: { node: string }) {
     done: t("Drained"),
   };
   return (
-    <>
-      <span className="warn">{progress[drain.state ?? "leaving"]}</span>
+    <div>
+      <div className="warn">{progress[drain.state ?? "leaving"]}</div>
       <Command
         label={t("Stop draining")}
         onClick={() => perform(() => api.POST("/load_rebalance/{node}/evacuation/stop", { params }))}
       />
-    </>
+    </div>
   );
 }
