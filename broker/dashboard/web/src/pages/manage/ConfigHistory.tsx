@@ -24,7 +24,7 @@ export function ConfigHistory() {
       <>
         {t("Return these settings to version {version}?", { version })}
         <Mono>{[...keys].join(", ")}</Mono>
-        <p className="muted">{preview?.message}</p>
+        <div className="banner muted">{preview?.message}</div>
         <Banner tone="warn">
           {t(
             "Administrators and API keys are rolled back too. A stream, queue or action that is removed loses its messages.",
