@@ -40,6 +40,16 @@ fn variables(more: Option<(String, String)>) -> impl Iterator<Item = (String, St
     listeners.into_iter().chain(gateways).chain(more)
 }
 
+/// The settings that a key's description requires.
+fn prerequisites(key: &Key) -> Vec<(String, String)> {
+    if !key.about.contains("Requires `isolate`") {
+        return Vec::new();
+    }
+    [("ATTRIBUTE", "tenant"), ("ISOLATE", "true")]
+        .map(|(name, value)| (format!("SKEIN__TENANTS__{name}"), value.to_owned()))
+        .into()
+}
+
 /// Neither in a list nor a document.
 fn is_scalar(key: &Key) -> bool {
     !key.path.contains("[]") && !key.path.ends_with("<id>")
@@ -72,7 +82,8 @@ fn every_default_is_inside_its_range_and_shown() {
         let ends = key.range.iter().flat_map(|range| range.split(" to "));
         for text in ends.chain((!key.default.is_empty()).then_some(key.default.as_str())) {
             let name = format!("SKEIN__{}", path.replace('.', "__").to_uppercase());
-            let result = load(None, variables(Some((name, text.to_owned()))));
+            let environment = variables(Some((name, text.to_owned())));
+            let result = load(None, environment.chain(prerequisites(key)));
             assert!(result.is_ok(), "{path} = {text}: {}", result.unwrap_err());
         }
     }
