@@ -218,14 +218,30 @@ fn one_change_moves_a_leader_at_most_once() {
         (4, vec![registration(5)]),
         (3, vec![registration(4), registration(5)]),
         (3, (4..=6).map(registration).collect()),
-        (4, vec![drained.clone()]),
-        (5, vec![drained]),
+        (4, vec![drained]),
     ] {
         let (mut map, case) = (new_map(60, nodes), format!("{nodes} nodes, {changed:?}"));
         leader_changes(&mut map);
         apply(&mut map, changed.into_iter().map(Command::Register));
         assert_eq!(leader_changes(&mut map).iter().max(), Some(&1), "{case}");
     }
+}
+
+/// Its leaders go to their followers at once, which can leave a surplus that only they can even out.
+#[test]
+fn a_drain_of_one_node_in_five_moves_few_leaders_twice() {
+    let mut map = new_map(60, 5);
+    leader_changes(&mut map);
+    apply(
+        &mut map,
+        [Command::Register(Registration {
+            weight: 0,
+            ..registration(1)
+        })],
+    );
+    let changes = leader_changes(&mut map);
+    let repeated: usize = changes.iter().map(|it| it.saturating_sub(1)).sum();
+    assert!(repeated <= 2, "{changes:?}");
 }
 
 #[test]

@@ -174,9 +174,16 @@ impl Round<'_> {
             });
             // The plan of a previous controller is unknown.
             let node = surplus.max_by_key(|it| {
+                let (is_drained, in_rack, load) = self.cost(partition, *it, *it, &replicas);
+                let follows = partition
+                    .leader
+                    .is_none_or(|leader| leader.member.node != *it);
                 (
                     leaving.get(&id) == Some(it),
-                    self.cost(partition, *it, *it, &replicas),
+                    is_drained,
+                    in_rack,
+                    follows,
+                    load,
                 )
             });
             let Some(node) = node.filter(|it| dropped < self.moves_max && self.has_quota(*it))
