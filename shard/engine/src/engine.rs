@@ -239,6 +239,13 @@ impl Engine {
         self.settle(now, out);
     }
 
+    /// Like [`Self::handle_input`] with [`Input::Sent`], which follows every send, but without the cost of the dispatch.
+    pub fn sent(&mut self, connection: ConnectionKey, bytes: u32, now: Instant, out: &mut Outputs) {
+        self.clients.now = now;
+        self.handle_sent(connection, bytes, now, out);
+        self.settle(now, out);
+    }
+
     fn handle_room(&mut self, to: ShardId, slots: usize, out: &mut Outputs) {
         self.rings.set_room(to, slots, out);
         self.resume_ring_waiters(to, out);

@@ -440,11 +440,12 @@ impl Bench {
                     bytes,
                     packet_id,
                 );
-                let input = Input::Sent {
+                counted_sent(
+                    &mut self.engines[shard],
                     connection,
-                    bytes: length,
-                };
-                counted_input(&mut self.engines[shard], input, &mut self.sent_outputs);
+                    length,
+                    &mut self.sent_outputs,
+                );
                 assert!(self.sent_outputs.is_empty(), "clients are fast");
             }
             Output::Push { entry, .. } if self.settings.is_cluster => {
@@ -568,6 +569,11 @@ fn counted_end(engine: &mut Engine, out: &mut Outputs) {
 #[inline(never)]
 fn counted_input(engine: &mut Engine, input: Input, out: &mut Outputs) {
     engine.handle_input(input, NOW, out);
+}
+
+#[inline(never)]
+fn counted_sent(engine: &mut Engine, key: ConnectionKey, bytes: u32, out: &mut Outputs) {
+    engine.sent(key, bytes, NOW, out);
 }
 
 #[inline(never)]

@@ -131,7 +131,9 @@ impl Shard {
             u32::try_from(bytes).unwrap_or(u32::MAX)
         };
         if bytes > 0 {
-            self.handle_input(Input::Sent { connection, bytes });
+            self.engine
+                .sent(connection, bytes, self.state.now, &mut self.state.out);
+            self.perform();
         }
     }
 

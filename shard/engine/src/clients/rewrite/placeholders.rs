@@ -25,7 +25,9 @@ impl Placeholders<'_> {
         let mut text = String::with_capacity(template.len());
         let mut rest = template;
         // A single pass, so that placeholders inside values are not expanded.
-        while let Some((before, after)) = rest.split_once("${") {
+        while !rest.is_empty()
+            && let Some((before, after)) = rest.split_once("${")
+        {
             text.push_str(before);
             let place = after.split_once('}');
             let known = place.and_then(|(name, left)| Some((self.value(name)?, left)));

@@ -191,6 +191,8 @@ impl Engine {
     }
 
     /// The driver has sent bytes: a slow client may have caught up.
+    #[expect(clippy::inline_always, reason = "runs for every send")]
+    #[inline(always)]
     pub(crate) fn handle_sent(
         &mut self,
         key: ConnectionKey,
@@ -208,6 +210,16 @@ impl Engine {
             return;
         };
         connection.unsent = unsent;
+        if connection.congested || connection.has_backlog {
+            self.resume_sending(key, now, out);
+        }
+    }
+
+    #[inline(never)]
+    fn resume_sending(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
         if !connection.congested {
             if core::mem::take(&mut connection.has_backlog)
                 && let Some(session) = connection.session

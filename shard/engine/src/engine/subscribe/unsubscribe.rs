@@ -218,6 +218,9 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
+        if session.outbound.is_empty() && session.queue.is_empty() {
+            return;
+        }
         let sent = session.outbound.take_group_deliveries().into_iter();
         let sent = self.redispatch_each(key, sent.map(|(id, delivery)| (Some(id), delivery)));
         let queued = self.redispatch_queued_if(key, |delivery| delivery.group().is_some());
