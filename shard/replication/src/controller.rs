@@ -72,6 +72,8 @@ pub struct Controller {
     heartbeats: BTreeMap<NodeId, (Instant, Heartbeat)>,
     monitor: HealthMonitor,
     exclusions: BTreeMap<NodeId, Exclusion>,
+    /// When the live nodes last reported no broken link among them.
+    connected_at: Option<Instant>,
 }
 
 impl Controller {
@@ -84,6 +86,7 @@ impl Controller {
             heartbeats: BTreeMap::new(),
             monitor: HealthMonitor::new(failover_timeout),
             exclusions: BTreeMap::new(),
+            connected_at: None,
         }
     }
 
@@ -159,9 +162,26 @@ impl Controller {
         let working = self.remaining().map(|it| it.registration.member).collect();
         self.exclusions
             .extend(self.monitor.judge(map, &working, &holders, now));
-        for node in self.cut_off(map, &holders) {
-            self.exclusions.insert(node, Exclusion::CutOff);
+        let mut cut_off = self.cut_off(map, &holders);
+        let is_live = |id: &NodeId| map.is_live(self.heartbeats[id].1.registration.member);
+        if !cut_off.iter().any(is_live) {
+            self.connected_at = Some(now);
+        } else if self
+            .connected_at
+            .is_some_and(|at| now.since(at) < self.failover_timeout / 3)
+        {
+            // A node's links are reported one by one, and the first does not show which end is at fault.
+            cut_off.retain(|id| !is_live(id) || self.broken_links(*id) > 1);
         }
+        self.exclusions
+            .extend(cut_off.into_iter().map(|id| (id, Exclusion::CutOff)));
+    }
+
+    fn broken_links(&self, node: NodeId) -> usize {
+        let own = &self.heartbeats[&node].1;
+        self.remaining()
+            .filter(|it| it.is_cut_off_from(own))
+            .count()
     }
 
     /// One end of each broken link. The end with replicas stays, or else the one with fewer broken links to nodes like

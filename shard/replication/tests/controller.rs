@@ -80,3 +80,25 @@ fn a_stopping_node_is_failed_at_once_despite_a_late_heartbeat() {
         [Command::MarkFailed(member(1))]
     );
 }
+
+#[test]
+fn a_single_broken_link_is_judged_once_others_could_have_been_reported() {
+    let (map, mut controller) = (new_map(1, 3), Controller::new(TIMEOUT, Instant::ZERO));
+    let mut report = |now, unreachable: &[u8]| {
+        for one in [
+            heartbeat(1, unreachable),
+            heartbeat(2, &[]),
+            heartbeat(3, &[]),
+        ] {
+            controller.handle_heartbeat(one, now);
+        }
+        let mut commands = Vec::new();
+        controller.reconcile(&map, now, &mut commands);
+        commands
+    };
+    let (soon, later) = (Instant::ZERO + TIMEOUT / 6, Instant::ZERO + TIMEOUT / 2);
+    assert_eq!(report(Instant::ZERO, &[]), []);
+    assert_eq!(report(soon, &[2]), []);
+    assert_eq!(report(soon, &[2, 3]), [Command::MarkFailed(member(1))]);
+    assert_eq!(report(later, &[2]), [Command::MarkFailed(member(2))]);
+}
