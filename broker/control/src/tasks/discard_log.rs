@@ -43,7 +43,7 @@ impl DiscardLog {
             } else {
                 info!(
                     code = "messages_discarded",
-                    reason, messages, holder, why, "Messages were discarded as requested"
+                    reason, messages, holder, why, "Messages were discarded on request"
                 );
             }
         }
