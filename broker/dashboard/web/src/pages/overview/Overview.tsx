@@ -42,6 +42,13 @@ function FirstClient() {
           </span>
         </div>
       )}
+      <p className="muted">
+        {t("The manual is in {packaged} (Debian package), {archived} (tarball) and {source} (source code).", {
+          packaged: "/usr/share/doc/skein/guide",
+          archived: "share/guide",
+          source: "broker/docs/guide",
+        })}
+      </p>
     </Card>
   );
 }
