@@ -20,8 +20,8 @@ pub(crate) use self::names::last_line;
 pub use self::names::{Names, NamesError};
 pub use self::pattern::{Level, Pattern, PatternError, Placeholder};
 pub(crate) use self::record::{
-    PATTERNS_BYTES_MAX, RULES_MAX, parse_bool, pattern, record_from_strings, rule_from_record,
-    rules_from_records,
+    PATTERNS_BYTES_MAX, RULE_FIELDS, RULES_MAX, parse_bool, pattern, record_from_strings,
+    rule_from_record, rules_from_records,
 };
 pub use self::rule::{AclRule, Actions, Condition, Effect, RuleOrigin};
 pub use self::rule_set::RuleSet;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use broker_access::{Answer, Breaker, Request};
+use broker_access::{Answer, Breaker, Request, SqlTemplate};
 use ring::rand::{self, SystemRandom};
 use shard_table::Recent;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -53,6 +53,8 @@ pub struct BackendSettings {
     pub caches_denials: bool,
     /// The protocol and address of a backend.
     pub service: Service,
+    /// The query of an SQL database, whose columns [`Backend::probe`] checks.
+    pub sql_query: Option<SqlTemplate>,
 }
 
 /// Receives the answer to a request, or `None` if there is none.

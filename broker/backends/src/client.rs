@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use broker_access::{Answer, Request};
+use broker_access::{Answer, Request, SqlTemplate};
 
 use crate::backend::BackendSettings;
 use crate::failure::Failure;
@@ -28,6 +28,15 @@ pub(crate) trait Driver: Send + Sync + 'static {
     /// Checks that the server responds. The connection is discarded after a failure.
     async fn ping(&self, connection: &mut Self::Connection) -> Result<(), Failure>;
 
+    /// The result columns of an SQL statement, which is prepared but not executed. `None` if the server cannot tell.
+    async fn columns(
+        &self,
+        _connection: &mut Self::Connection,
+        _statement: &str,
+    ) -> Result<Option<Vec<String>>, Failure> {
+        Ok(None)
+    }
+
     /// Executes a request. The connection is discarded after a failure. `timeout` is for the server's own time limit.
     async fn execute(
         &self,
@@ -40,6 +49,9 @@ pub(crate) trait Driver: Send + Sync + 'static {
 /// The client through which one worker reaches the server, with the type of its driver erased.
 #[async_trait]
 pub(crate) trait BackendClient: Send {
+    /// Checks a new connection, and the result columns of `query`. The caller sets the time limit.
+    async fn probe(&mut self, query: Option<&SqlTemplate>) -> Result<(), Failure>;
+
     /// Executes a request within `timeout`. `None` is a health check, which answers [`Answer::Ignore`].
     async fn send(
         &mut self,
@@ -81,6 +93,20 @@ struct Reconnecting<D: Driver> {
 
 #[async_trait]
 impl<D: Driver> BackendClient for Reconnecting<D> {
+    async fn probe(&mut self, query: Option<&SqlTemplate>) -> Result<(), Failure> {
+        let driver = &self.driver;
+        let mut connection = driver.connect().await?;
+        driver.ping(&mut connection).await?;
+        let Some(query) = query else {
+            return Ok(());
+        };
+        let columns = driver.columns(&mut connection, query.statement()).await?;
+        if let Some(columns) = columns {
+            query.check_columns(&columns)?;
+        }
+        Ok(())
+    }
+
     async fn send(
         &mut self,
         request: Option<&Request>,

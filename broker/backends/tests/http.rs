@@ -102,6 +102,7 @@ fn settings() -> BackendSettings {
         cache_max: 100,
         cache_ttl: Duration::ZERO,
         caches_denials: false,
+        sql_query: None,
         service: Service::Http(HttpServer::default()),
     }
 }

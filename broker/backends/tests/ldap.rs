@@ -151,6 +151,7 @@ fn backend(port: u16, tls_mode: TlsMode) -> Backend {
         cache_max: 1,
         cache_ttl: Duration::ZERO,
         caches_denials: false,
+        sql_query: None,
         service: Service::Ldap(server),
     };
     Backend::open(settings).unwrap()

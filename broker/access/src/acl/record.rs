@@ -14,6 +14,21 @@ pub(crate) const RULES_MAX: usize = 256;
 /// is rejected.
 pub(crate) const PATTERNS_BYTES_MAX: usize = 1 << 20;
 
+/// The fields that [`rule_from_record`] accepts.
+pub(crate) const RULE_FIELDS: &[&str] = &[
+    "permission",
+    "action",
+    "topic",
+    "qos",
+    "retain",
+    "clientid_re",
+    "ipaddr",
+    "ipaddress",
+    "listener_re",
+    "username_re",
+    "zone_re",
+];
+
 /// Maximum length of an MQTT string.
 const TEXT_BYTES_MAX: usize = 65_535;
 

@@ -5,8 +5,18 @@ use shard_engine::Grant;
 
 use super::claims::client_rule_set;
 use super::reply::{Answer, StoredUser};
-use crate::acl::{AclRule, Effect, parse_bool, record_from_strings, rule_from_record};
+use crate::acl::{AclRule, Effect, RULE_FIELDS, parse_bool, record_from_strings, rule_from_record};
 use crate::credentials::{HashError, HashSettings};
+
+/// The columns that [`user`] accepts.
+const USER_COLUMNS: &[&str] = &[
+    "password_hash",
+    "password",
+    "salt",
+    "is_superuser",
+    "clientid",
+    "username",
+];
 
 /// Column names and values, without NULL columns.
 pub type Row = Vec<(Box<str>, String)>;
@@ -64,6 +74,9 @@ pub enum ReplyError {
     /// An unknown column, which cannot be ignored because it might be a condition.
     #[error("unknown column `{0}`")]
     Column(String),
+    /// A query does not return a column that every row needs.
+    #[error("the statement must select `{0}`")]
+    NotSelected(&'static str),
     /// A field is missing or invalid.
     #[error("`{0}` is missing or invalid")]
     Field(&'static str),
@@ -98,6 +111,28 @@ pub enum ReplyError {
 }
 
 impl RowKind {
+    /// Checks that rows with these lowercase `columns` can be read. The query filters by `names`.
+    pub(crate) fn check_columns(self, columns: &[&str], names: &[&str]) -> Result<(), ReplyError> {
+        let required: &[&'static str] = match self {
+            Self::Rules => &["permission", "action", "topic"],
+            Self::User(_, false) if !columns.contains(&"password") => &["password_hash"],
+            Self::User(..) => &[],
+        };
+        if let Some(missing) = required.iter().copied().find(|it| !columns.contains(it)) {
+            return Err(ReplyError::NotSelected(missing));
+        }
+        let known = match self {
+            Self::Rules => RULE_FIELDS,
+            Self::User(..) => USER_COLUMNS,
+        };
+        for column in columns {
+            if !known.contains(column) && !names.contains(column) {
+                return Err(ReplyError::Column((*column).to_owned()));
+            }
+        }
+        Ok(())
+    }
+
     /// Converts the rows to an answer.
     pub(crate) fn read(self, rows: &[Row], identity: &ExactMatch) -> Result<Answer, ReplyError> {
         let rows = rows.iter().filter(|row| !row.is_empty());

@@ -98,6 +98,27 @@ impl SqlTemplate {
         }
     }
 
+    /// The statement with bind parameters, as the database gets it.
+    #[must_use]
+    pub fn statement(&self) -> &str {
+        &self.statement
+    }
+
+    /// Checks the names of the statement's result columns.
+    ///
+    /// # Errors
+    ///
+    /// The first column that is missing or unknown.
+    pub fn check_columns(&self, columns: &[String]) -> Result<(), ReplyError> {
+        let lowercase: Vec<_> = columns.iter().map(|it| it.to_ascii_lowercase()).collect();
+        let columns: Vec<_> = lowercase.iter().map(String::as_str).collect();
+        let mut required = self.required_columns().iter().copied();
+        if let Some(missing) = required.find(|it| !columns.contains(it)) {
+            return Err(ReplyError::NameNotSelected(missing));
+        }
+        self.row_kind.check_columns(&columns, self.name_columns())
+    }
+
     /// The names that the statement looks up.
     fn name_columns(&self) -> &'static [&'static str] {
         match (

@@ -38,22 +38,24 @@ impl Backend {
         locked(&self.shared.health).clone()
     }
 
-    /// Runs a health check on a new connection. Blocks for up to the request timeout.
+    /// Runs a health check on a new connection, and checks the columns of an SQL query. Blocks for up to the request timeout.
     ///
     /// # Errors
     ///
-    /// The error of the server or of the connection.
+    /// The error of the server or of the connection, or the column that is missing or unknown.
     pub fn probe(&self) -> Result<(), String> {
         let settings = &self.shared.settings;
         let runtime = runtime::build().map_err(|error| error.to_string())?;
         let result = runtime.block_on(async {
             let clients = client::pool(settings, 1);
             let mut client = clients.map_err(transport_failure)?.remove(0);
-            client.send(None, settings.timeout).await
+            let probe = client.probe(settings.sql_query.as_ref());
+            let result = tokio::time::timeout(settings.timeout, probe).await;
+            result.unwrap_or(Err(Failure::Timeout))
         });
         // Do not wait for a name lookup that hangs.
         runtime.shutdown_background();
-        result.map(drop).map_err(|failure| message(&failure))
+        result.map_err(|failure| message(&failure))
     }
 }
 

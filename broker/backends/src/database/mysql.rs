@@ -38,6 +38,21 @@ impl Driver for MySql {
         connection.ping().await.map_err(failure)
     }
 
+    async fn columns(
+        &self,
+        connection: &mut Conn,
+        statement: &str,
+    ) -> Result<Option<Vec<String>>, Failure> {
+        let prepared = connection.prep(statement).await.map_err(failure)?;
+        let columns = prepared.columns();
+        let names: Vec<String> = columns
+            .iter()
+            .map(|it| it.name_str().into_owned())
+            .collect();
+        // The columns of a stored procedure are unknown until it runs.
+        Ok((!names.is_empty()).then_some(names))
+    }
+
     async fn execute(
         &self,
         connection: &mut Conn,

@@ -53,6 +53,25 @@ impl Driver for PostgreSql {
         checked.map_err(failure)
     }
 
+    async fn columns(
+        &self,
+        connection: &mut Connection,
+        statement: &str,
+    ) -> Result<Option<Vec<String>>, Failure> {
+        let client = &mut connection.session.client;
+        // The transaction keeps a pooler on one server connection until the statement is closed.
+        let transaction = client.transaction().await.map_err(failure)?;
+        let prepared = transaction.prepare(statement).await.map_err(failure)?;
+        let names: Vec<String> = prepared
+            .columns()
+            .iter()
+            .map(|it| it.name().to_owned())
+            .collect();
+        drop(prepared);
+        transaction.commit().await.map_err(failure)?;
+        Ok(Some(names))
+    }
+
     async fn execute(
         &self,
         connection: &mut Connection,

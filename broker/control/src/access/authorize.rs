@@ -261,6 +261,7 @@ mod tests {
             cache_max: 1,
             cache_ttl: Duration::ZERO,
             caches_denials: false,
+            sql_query: None,
             service: Service::Http(HttpServer::default()),
         };
         let open = |_| Backend::open(settings.clone()).expect("startup succeeds");

@@ -12,7 +12,7 @@ use anyhow::{Context as _, anyhow};
 use broker_access::{
     Attributes, BackendId, BackendQuery, HashSettings, HttpRequest, LdapSettings, LdapTemplate,
     Method, OnTimeout, Purpose, QueryTemplate, RequestSettings, RequestTemplate, ScramServer,
-    ScramSettings,
+    ScramSettings, SqlTemplate,
 };
 use broker_backends::{
     Backend, BackendSettings, Backends, HttpServer, LdapServer, Service, TlsMode,
@@ -57,8 +57,13 @@ impl BackendBuilder<'_> {
     fn open(&mut self, template: QueryTemplate, service: Service) -> anyhow::Result<BackendQuery> {
         let ttl = self.questions.cache_ttl.0;
         let caches_denials = self.purpose == Purpose::Authorization;
+        let sql_query = if let QueryTemplate::Sql(query) = &template {
+            Some(query.clone())
+        } else {
+            None
+        };
         Ok(BackendQuery {
-            backend: self.start(service, ttl, caches_denials)?,
+            backend: self.start(service, ttl, caches_denials, sql_query)?,
             template,
             on_timeout: match self.questions.no_answer {
                 value::OnMissing::Deny => OnTimeout::Deny,
@@ -73,6 +78,7 @@ impl BackendBuilder<'_> {
         service: Service,
         cache_ttl: Duration,
         caches_denials: bool,
+        sql_query: Option<SqlTemplate>,
     ) -> anyhow::Result<BackendId> {
         let (path, questions) = (self.path, self.questions);
         let settings = BackendSettings {
@@ -83,6 +89,7 @@ impl BackendBuilder<'_> {
             cache_ttl,
             caches_denials,
             service,
+            sql_query,
         };
         let backend = Backend::open(settings).with_context(|| format!("`{path}`"))?;
         let id = BackendId(self.backends.0.len());
@@ -168,7 +175,8 @@ impl BackendBuilder<'_> {
         })?;
         let trust = http_trust(path, url, config)?;
         let root = root(url);
-        let backend = self.start(Service::Http(HttpServer { root, trust }), cache_ttl, false)?;
+        let service = Service::Http(HttpServer { root, trust });
+        let backend = self.start(service, cache_ttl, false, None)?;
         Ok((backend, request))
     }
 

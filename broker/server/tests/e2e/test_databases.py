@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 import transports
 import wire
+from bridges import ok
 from broker import HOST, until
 from databases import KINDS, PASSWORDS, SECRET, MongoMember, MySql, hashed
 from test_fleet_login import at_once, hashes, slow_hash
@@ -111,6 +112,32 @@ def test_the_prefilled_forms_of_the_dashboard_work(start, server):
     for chain, collection in (("authenticators", "mqtt_user"), ("sources", "mqtt_acl")):
         save_form(broker, chain, server.kind, typed | ({"collection": collection} if server.kind == "mongodb" else {}))
     assert_serves_alice(broker, PASSWORDS["alice"].encode(), "up/c/x")
+
+
+@pytest.mark.parametrize("kind", ["postgresql", "mysql"])
+def test_a_connection_test_checks_the_columns_of_the_query(start, running, kind):
+    broker, server = start(), running(kind)
+    place = {"server": f"{HOST}:{server.port}", "database": server.place(False)["name"], "username": "skein", "password": SECRET}
+    users, rules = ("/authentication/probe", "backend", "mqtt_user"), ("/authorization/probe", "type", "mqtt_acl")
+
+    def probe(chain, columns, name="${username}"):
+        path, key, table = chain
+        query = f"SELECT {columns} FROM {table} WHERE username = {name}"
+        return ok(broker, "POST", path, {"settings": place | {key: kind, "query": query}})
+
+    assert probe(users, "password_hash, salt") == probe(users, "digest AS PASSWORD") == {"result": "connected"}
+    assert probe(rules, "username, permission, action, topic, qos") == {"result": "connected"}
+    for chain, columns, reason in [
+        (users, "salt", "must select `password_hash`"),
+        (users, "*", "unknown column `digest`"),
+        (users, "misspelt", "misspelt"),
+        (rules, "permission, topic", "must select `action`"),
+        (rules, "*", "unknown column `id`"),
+    ]:
+        found = probe(chain, columns)
+        assert found["result"] == "failed" and reason in found["reason"], found
+    if kind == "mysql":
+        assert "must select `username`" in probe(users, "password_hash", "TRIM(${username})")["reason"]
 
 
 def test_no_name_is_more_than_a_name(start, server):
