@@ -47,7 +47,9 @@ async fn a_scoped_key_reaches_only_its_routes() {
                 let pair = format!("{known}:five");
                 // The path parameters and the body name nothing that exists.
                 let (status, body) = broker.request(&pair, &method, &path, "!").await;
-                let is_open = !is_account && scope.is_none_or(|scope| scope == known);
+                // An MQTT connection can do what several scopes permit.
+                let needs_all = is_account || path == "/api/v5/mqtt/client";
+                let is_open = !needs_all && scope.is_none_or(|scope| scope == known);
                 let context = format!("{method} {path} with {known}: {status} {body}");
                 assert_eq!(status == 403, !is_open, "{context}");
                 if !is_open {
