@@ -15,7 +15,7 @@ FAILOVER_DEADLINE = 40
 
 
 def test_qos2_and_a_will_arrive_once_after_the_loss_of_a_node_with_its_data(start, tmp_path, idle):
-    nodes = form(start, tmp_path, idle)
+    nodes = form(start, tmp_path, idle, {"cluster.will_grace": "0s"})
     survivor, victim, _ = nodes
     subscribers = [client_led_by(nodes, node, "subscriber") for node in (survivor, victim)]
     for name in subscribers:
@@ -59,7 +59,7 @@ def test_qos2_and_a_will_arrive_once_after_the_loss_of_a_node_with_its_data(star
 
 
 def test_the_outbox_reports_dropped_messages_and_publishes_a_retained_will(start, tmp_path, idle):
-    nodes = form(start, tmp_path, idle)
+    nodes = form(start, tmp_path, idle, {"cluster.will_grace": "0s"})
     survivor, victim, _ = nodes
     watcher = connect(survivor, client_led_by(nodes, survivor, "watcher"))
     assert watcher.subscribe(("status", 1)).codes == [1]
