@@ -38,8 +38,11 @@ pub(crate) const TRIM_ENTRIES_MAX: u64 = 4096;
 /// Snapshots that a shard sends to one node at once. Full: other partitions wait, and are probed again.
 pub(crate) const SNAPSHOTS_MAX: usize = 4;
 
-/// Replicas, and leaders, that a round of balancing begins to move. Full: the next round continues.
+/// Leaders that a round of balancing begins to move. Full: the next round continues.
 pub(crate) const MOVES_PER_ROUND_MAX: usize = 8;
+
+/// A round moves this many times more followers, which disconnects nobody. The leaders wait for them.
+pub(crate) const FOLLOWER_MOVES_FACTOR: usize = 4;
 
 /// The difference between two clocks, in milliseconds, beyond which the node in the minority is excluded.
 pub(crate) const CLOCK_SKEW_MAX_MS: u64 = 60_000;

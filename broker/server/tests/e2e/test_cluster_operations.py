@@ -249,9 +249,8 @@ def test_the_only_copies_must_be_evacuated_before_leaving(start, tmp_path, idle)
 
 @pytest.mark.slow
 def test_an_evacuation_moves_replicas_and_can_be_cancelled(start, tmp_path, idle):
-    # Leaders return only after all replicas, which move eight at a time.
-    drained, *others = nodes = form(start, tmp_path, idle, {"cluster.partitions": 32}, shards=(1, 1, 1, 1))
-    assert [share(node)["replicas"] for node in nodes] == [24] * 4
+    drained, *others = nodes = form(start, tmp_path, idle, shards=(1, 1, 1, 1))
+    assert [share(node)["replicas"] for node in nodes] == [192] * 4
     names = fill(drained)
     run(drained, "cluster", "evacuate", "--wait", "0", "--until-done")
     assert share(drained)["replicas"] == 0 and "n0" not in group(drained)["voters"]

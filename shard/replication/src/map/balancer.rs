@@ -10,7 +10,7 @@ use wire_message::Instant;
 
 use super::placement::Load;
 use super::{Command, Move, MoveStep, Partition, PartitionId, PartitionMap, Registration, Version};
-use crate::limits::MOVES_PER_ROUND_MAX;
+use crate::limits::{FOLLOWER_MOVES_FACTOR, MOVES_PER_ROUND_MAX};
 
 /// The failover timeouts for which the nodes must be unchanged before the periodic rounds begin.
 const STABLE_TIMEOUTS: u32 = 3;
@@ -116,7 +116,7 @@ impl PartitionMap {
 struct Round<'a> {
     map: PartitionMap,
     quotas: &'a mut Quotas,
-    /// The maximum number of moves of each kind.
+    /// The maximum number of moves of leaders.
     moves_max: usize,
     commands: Vec<Command>,
 }
@@ -138,20 +138,44 @@ impl Round<'_> {
             commands: Vec::new(),
         };
         round.drop_replicas(leaving);
-        round.spread(MoveStep::Lead, round.leaders(), |_, from| from.weight == 0);
+        round.spread(
+            MoveStep::Lead,
+            round.leaders(),
+            |_, from| from.weight == 0,
+            moves_max,
+        );
         // A replica that is still moving would be counted twice. Leaders wait until their final nodes have replicas.
         if round.is_settled() {
             let follows: Filter =
                 |partition, from| partition.leader.is_some_and(|it| it.member != from.member);
-            leaving.extend(round.spread(MoveStep::AddReplica, round.replicas(), follows));
+            leaving.extend(round.spread(
+                MoveStep::AddReplica,
+                round.replicas(),
+                follows,
+                round.followers_max(),
+            ));
         }
         if round.is_settled() {
-            leaving.extend(round.spread(MoveStep::AddReplica, round.replicas(), |_, _| true));
+            leaving.extend(round.spread(
+                MoveStep::AddReplica,
+                round.replicas(),
+                |_, _| true,
+                moves_max,
+            ));
         }
         if round.is_settled() {
-            round.spread(MoveStep::Lead, round.leaders(), |_, from| from.weight > 0);
+            round.spread(
+                MoveStep::Lead,
+                round.leaders(),
+                |_, from| from.weight > 0,
+                moves_max,
+            );
         }
         round.commands
+    }
+
+    const fn followers_max(&self) -> usize {
+        self.moves_max.saturating_mul(FOLLOWER_MOVES_FACTOR)
     }
 
     /// Whether no replica is moving.
@@ -186,7 +210,8 @@ impl Round<'_> {
                     load,
                 )
             });
-            let Some(node) = node.filter(|it| dropped < self.moves_max && self.has_quota(*it))
+            let Some(node) =
+                node.filter(|it| dropped < self.followers_max() && self.has_quota(*it))
             else {
                 continue;
             };
@@ -211,6 +236,7 @@ impl Round<'_> {
         step: MoveStep,
         mut load: Load,
         filter: Filter,
+        moves_max: usize,
     ) -> BTreeMap<PartitionId, NodeId> {
         let mut ids: Vec<_> = self.map.partitions().map(|(id, _)| id).collect();
         if step == MoveStep::Lead {
@@ -228,7 +254,7 @@ impl Round<'_> {
             .map(|id| (*id, ids.iter().copied()))
             .collect();
         let mut moved = BTreeMap::new();
-        while moved.len() < self.moves_max {
+        while moved.len() < moves_max {
             let sources = scans.iter_mut().filter(|(id, _)| self.has_quota(**id));
             let Some((&from, scan)) =
                 sources.max_by_key(|(id, _)| load.per_weight(self.node(**id), 0))
