@@ -18,6 +18,9 @@ use crate::request::BASE;
 
 const HEADER: &str = "skein-ignored-parameters";
 
+/// The route whose query parameters are all arguments for a gateway.
+const GATEWAY_COMMAND: &str = "/gateways/{name}/clients/{clientid}/{command}";
+
 /// Length at which the list of names is truncated.
 const NAMES_BYTES_MAX: usize = 256;
 
@@ -29,7 +32,8 @@ impl KnownParameters {
     /// Reads them from the `OpenAPI` document.
     pub(super) fn of(document: &Value) -> Self {
         let mut known = BTreeMap::new();
-        for (path, methods) in document["paths"].as_object().into_iter().flatten() {
+        let paths = document["paths"].as_object().into_iter().flatten();
+        for (path, methods) in paths.filter(|(path, _)| *path != GATEWAY_COMMAND) {
             for (method, operation) in methods.as_object().into_iter().flatten() {
                 let parameters = operation["parameters"].as_array().into_iter().flatten();
                 let names = parameters
