@@ -160,8 +160,8 @@ fn running_broker() -> Vec<Source> {
     vec![
         calls("one-at-a-time-qos0", 1, 1, Qos::AtMostOnce, 1_520),
         calls("one-at-a-time-qos1", 1, 1, Qos::AtLeastOnce, 820),
-        calls("burst-of-20-qos0", 1, 20, Qos::AtMostOnce, 520),
-        calls("fifty-pairs-qos0", 50, 1, Qos::AtMostOnce, 120),
+        calls("burst-of-20-qos0", 1, 20, Qos::AtMostOnce, 1_520),
+        calls("fifty-pairs-qos0", 50, 1, Qos::AtMostOnce, 220),
         source("stored-for-absent", "message", Method::Stored),
         source("stored-for-many-absent", "session", Method::StoredForMany),
         connection("idle-connection", MemoryItem::Connection),
