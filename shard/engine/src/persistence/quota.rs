@@ -27,7 +27,7 @@ pub(crate) struct Quota {
     /// Present if tenants are isolated.
     shares: Option<Box<Shares>>,
     /// The bytes admitted beyond the limit, which the largest tenants have yet to give up.
-    debt: u64,
+    overshoot: u64,
     /// The session index at which the search for their queues resumes.
     pub(crate) eviction_cursor: u32,
 }
@@ -47,7 +47,7 @@ impl Quota {
             max,
             is_full: false,
             shares,
-            debt: 0,
+            overshoot: 0,
             eviction_cursor: 0,
         }
     }
@@ -111,18 +111,18 @@ impl Quota {
         if !self.may_borrow(tenant, more) {
             return Err(Discard::DiskBudget);
         }
-        self.debt += more.min((self.bytes + more).saturating_sub(self.max));
+        self.overshoot += more.min((self.bytes + more).saturating_sub(self.max));
         Ok(())
     }
 
     /// Whether messages must be evicted for those of smaller tenants.
-    pub(crate) const fn has_debt(&self) -> bool {
-        self.debt > 0 && self.bytes > self.max
+    pub(crate) const fn has_overshoot(&self) -> bool {
+        self.overshoot > 0 && self.bytes > self.max
     }
 
     /// Whether this tenant's messages must be evicted.
     pub(crate) fn must_evict(&self, tenant: TenantId) -> bool {
-        self.has_debt()
+        self.has_overshoot()
             && self
                 .shares
                 .as_ref()
@@ -131,7 +131,7 @@ impl Quota {
 
     /// Whether a tenant may exceed the shard's limit until the largest one has made room.
     fn may_borrow(&self, tenant: TenantId, more: u64) -> bool {
-        self.debt < OVERSHOOT_BYTES_MAX
+        self.overshoot < OVERSHOOT_BYTES_MAX
             && self
                 .shares
                 .as_ref()
@@ -164,7 +164,7 @@ impl Account<'_> {
             shares.add(tenant, 0, after.cast_signed() - before.cast_signed());
             if after < before {
                 let excess = quota.bytes.saturating_sub(quota.max);
-                quota.debt = quota.debt.saturating_sub(before - after).min(excess);
+                quota.overshoot = quota.overshoot.saturating_sub(before - after).min(excess);
             }
         }
     }

@@ -81,7 +81,7 @@ impl Clients {
                 disk.set_waiting(disk.waiting_bytes() + part, self.store.account(tenant));
             }
         }
-        if !waiting.is_empty() && self.store.quota().has_debt() {
+        if !waiting.is_empty() && self.store.quota().has_overshoot() {
             self.evict_from_largest_tenant();
         }
     }

@@ -147,7 +147,7 @@ impl Clients {
         if !fits {
             self.trim(key);
         }
-        if self.store.quota().has_debt() && !record.is_shared {
+        if self.store.quota().has_overshoot() && !record.is_shared {
             self.evict_from_largest_tenant();
         }
         self.note_growth(key);
