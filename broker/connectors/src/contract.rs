@@ -160,6 +160,8 @@ pub enum Failure {
     Retry(String),
     /// Like `Retry`, but the target has said how long to wait. It is never held against an item.
     Throttled(String, Duration),
+    /// Like `Retry`, but the target is known to take nothing at all. So the batch is not halved.
+    Unavailable(String),
     /// The target will never take one or more of the items.
     ///
     /// The batch is halved and sent again until the rejected items are alone. So the target should
@@ -183,7 +185,7 @@ impl Failure {
     /// Whether an item got an error that may mean a broken connection.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::Retry(_) => true,
+            Self::Retry(_) | Self::Unavailable(_) => true,
             Self::Rejected(_) | Self::Throttled(..) => false,
             Self::Each(results) => results.iter().any(|it| matches!(it, Err(Self::Retry(_)))),
         }

@@ -188,7 +188,7 @@ impl Subscriber {
             match session.answer(answer).await {
                 Ok(code) => granted(code).map(|()| inlet.ready()),
                 Err(Failure::Retry(reason) | Failure::Rejected(reason)) => Err(reason),
-                Err(Failure::Each(_) | Failure::Throttled(..)) => {
+                Err(Failure::Each(_) | Failure::Throttled(..) | Failure::Unavailable(_)) => {
                     Err("the subscription has failed".to_owned())
                 }
             }

@@ -205,6 +205,8 @@ impl Schedule {
         });
         if let Some(wait) = answer.retry_after {
             self.throttle(request, detector, now + wait);
+        } else if answer.is_unavailable {
+            self.postpone(request, now);
         } else if count > 1 {
             self.fail_batch(request, &answer, detector, now);
         } else if self.fail_message(&request, sent, &answer, detector, now) {
@@ -279,6 +281,22 @@ impl Schedule {
         }
     }
 
+    /// Keeps a request unchanged for the longest pause, because its failure is no evidence against its messages.
+    fn postpone(&mut self, request: Request, now: Duration) {
+        if !request.is_repeat() {
+            self.backlog(request.client).put_back(request.batch);
+        }
+        if let Some(key) = request.client {
+            self.deferred_pacing = Pacing {
+                failed_at: now,
+                pause: self.pause_max,
+            };
+            self.end_round(key, now);
+        } else {
+            self.batch_due = now + self.pause_max;
+        }
+    }
+
     fn fail_batch(
         &mut self,
         request: Request,
@@ -315,7 +333,10 @@ impl Schedule {
         let client = self.client(message.key);
         let before = request.repeats.map(|index| client.history(index));
         let history = detector.fail(sent, before, is_rejected, now);
-        let is_poison = detector.is_poison(history, client.has_poison, now);
+        // Without evidence, rejections become final in order, however long each request takes.
+        let waits =
+            request.repeats > Some(0) && !history.is_strike && client.history(0).is_rejected;
+        let is_poison = !waits && detector.is_poison(history, client.has_poison, now);
         let mut due = now;
         if is_poison {
             client.has_poison |= !is_rejected;

@@ -359,10 +359,11 @@ fn a_message_that_closes_the_connection_is_found_and_the_others_keep_their_order
         }
     };
     let bench = Bench::new((0..20).map(|n| (0, value(n))));
-    bench.apply(
-        json!({"batch_size": 8, "reject_after": "100ms"}),
-        |_| Ok(()),
-    );
+    let options = |reject_after: &str| json!({"batch_size": 8, "reject_after": reject_after});
+    // All messages fail until the first loss is noticed, which must take less than `reject_after`.
+    bench.apply(options("1h"), |_| Ok(()));
+    bench.until(|it| it.metrics.success == 2);
+    bench.apply(options("100ms"), |_| Ok(()));
     assert_eq!(bench.drained().failed, 1);
     assert_eq!(
         bench.confirmed(),
@@ -394,11 +395,10 @@ fn a_stuck_client_holds_up_no_other_and_a_change_repeats_nothing_finished() {
         },
     );
     let alarmed = || lock(&bench.broker.calls).contains(&"action:mqtt:a true".to_owned());
-    let report = bench.until(|it| it.metrics.success == each as u64 && alarmed());
-    assert_eq!(
-        (report.status, &*report.reason),
-        (Status::Disconnected, "overloaded")
-    );
+    bench.until(|it| it.metrics.success == each as u64);
+    // It counts as connected for a moment after its last success.
+    let report = bench.until(|it| it.status == Status::Disconnected && alarmed());
+    assert_eq!(report.reason, "overloaded");
     assert_eq!(
         report.metrics.queuing + report.metrics.inflight,
         each as u64

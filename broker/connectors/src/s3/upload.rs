@@ -215,7 +215,15 @@ impl Action for S3Action {
         };
         let url = session.s3.url(&bucket, &key).map_err(Failure::Rejected)?;
         let put = session.request(Method::PUT, url, self.headers.clone(), content);
-        put.await.map_err(|refusal| self.failure(refusal))
+        match put.await.map_err(|refusal| self.failure(refusal)) {
+            // Halving helps if an object is too large. In an outage it would only leave many small ones.
+            Err(Failure::Retry(message))
+                if self.key.is_some() && self.check(session).await.is_err() =>
+            {
+                Err(Failure::Unavailable(message))
+            }
+            result => result,
+        }
     }
 
     async fn check(&self, session: &Session) -> Result<(), String> {

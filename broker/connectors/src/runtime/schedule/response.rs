@@ -22,14 +22,16 @@ pub(in crate::runtime) enum Verdict {
 pub(super) struct Answer {
     pub(super) text: String,
     pub(super) is_rejected: bool,
+    pub(super) is_unavailable: bool,
     pub(super) retry_after: Option<Duration>,
 }
 
 impl Answer {
     fn new(failure: Failure) -> Self {
+        let is_unavailable = matches!(failure, Failure::Unavailable(_));
         let (text, is_rejected, retry_after) = match failure {
             Failure::Rejected(text) => (text, true, None),
-            Failure::Retry(text) => (text, false, None),
+            Failure::Retry(text) | Failure::Unavailable(text) => (text, false, None),
             Failure::Throttled(text, wait) => (text, false, Some(wait.min(RETRY_AFTER_MAX))),
             Failure::Each(_) => (
                 "the response does not match the request".to_owned(),
@@ -40,6 +42,7 @@ impl Answer {
         Self {
             text,
             is_rejected,
+            is_unavailable,
             retry_after,
         }
     }

@@ -3,7 +3,7 @@
 use core::ops::Range;
 
 use super::*;
-use crate::limits::PAUSE_MAX;
+use crate::limits::{LONE_REJECTION_WAIT, PAUSE_MAX};
 
 const MINUTE: Duration = Duration::from_mins(1);
 
@@ -242,6 +242,44 @@ fn rejections_without_a_later_message_are_final_until_there_are_too_many() {
     assert_eq!(lane.rejected, [0, 1, 2, 3]);
     lane.run(MINUTE, |_| Ok(()));
     lane.assert_finished(0..4);
+}
+
+#[test]
+fn rejections_become_final_in_order_whichever_request_is_slow() {
+    for steps in 1..20 {
+        let mut lane = Lane::new(1, 3);
+        for _ in 0..steps {
+            lane.now = lane.step(&mut |_| Err(rejected())).unwrap_or(lane.now);
+        }
+        lane.now += LONE_REJECTION_WAIT;
+        lane.run(MINUTE, |_| Err(rejected()));
+        lane.assert_finished(0..3);
+    }
+}
+
+fn unavailable() -> Failure {
+    Failure::Unavailable("no such bucket".to_owned())
+}
+
+#[test]
+fn an_unavailable_target_gets_the_same_batches_later() {
+    let mut lane = Lane::new(2, 4);
+    lane.run(MINUTE, |_| Err(unavailable()));
+    assert_eq!(lane.status.as_deref(), Some("no such bucket"));
+    assert_eq!(core::mem::take(&mut lane.requests), [[0, 1]; 12]);
+    lane.run(MINUTE, |_| Ok(()));
+    assert_eq!(lane.requests, [[0, 1], [2, 3]]);
+}
+
+#[test]
+fn an_unavailable_target_gets_no_probes_of_a_deferred_client() {
+    let mut lane = Lane::new(2, 4);
+    lane.run(Duration::from_secs(1), |_| Err(retry()));
+    lane.requests.clear();
+    lane.run(MINUTE, |_| Err(unavailable()));
+    assert_eq!(lane.requests, [[0]; 12]);
+    lane.run(MINUTE, |_| Ok(()));
+    lane.assert_finished([]);
 }
 
 #[test]
