@@ -248,8 +248,14 @@ class Bridge:
         return self
 
     def reports(self, text: str, section: str | None = None) -> None:
-        until(lambda: text in (self.state(section).get("status_reason") or ""), f"it reports {text}", 30, pause=0.05)
-        assert self.state(section)["status"] != "connected"
+        seen = {}
+
+        def has_reason() -> bool:
+            seen["last"] = self.state(section)
+            return text in (seen["last"].get("status_reason") or "")
+
+        until(has_reason, (text, seen), 30, pause=0.05)
+        assert seen["last"]["status"] != "connected"
 
     def disconnected(self) -> None:
         until(lambda: self.state("connectors")["status"] != "connected", "it notices the outage", 30, pause=0.05)

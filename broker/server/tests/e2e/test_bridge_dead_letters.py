@@ -157,7 +157,7 @@ def test_what_no_fallback_action_takes_is_kept_until_the_action_is_deleted(broke
     action(broker, "http", {}, fallback_actions=[{"kind": "reference", "type": "http", "name": "off"}])
     rule(broker, SELECT, "http:a")
     publish(broker, "x")
-    await_metrics(broker, ACTION, {"fallback.failed": 1, "dead_letters": 1})
+    await_metrics(broker, ACTION, {"failed": 1, "fallback.failed": 1, "dead_letters": 1})
     ok(broker, "PUT", f"{ACTION}/enable/false")
     for method, path, status in [
         ("POST", f"{LETTERS}/replay", 400),
