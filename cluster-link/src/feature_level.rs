@@ -21,6 +21,8 @@ impl FeatureLevel {
     pub const SELF_HEALING: Self = Self(2);
     /// Copies and withdrawals of wills are addressed to partitions, and proxies report why a connection ends.
     pub const WILL_UPDATES: Self = Self(2);
+    /// A proxy tells the leader the address of the listener that has accepted the connection.
+    pub const PROXY_ADDRESS: Self = Self(2);
     /// A large message for several partitions is sent and stored apart from their entries, which link to it.
     pub const BODY_POOL: Self = Self(2);
 

@@ -1,6 +1,7 @@
 //! Session state that only a cluster needs, stored separately so that a single node uses no memory
 //! for it.
 
+use core::net::SocketAddr;
 use core::num::NonZeroU64;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use wire_message::{ClientId, PublisherId};
 use super::Session;
 use super::delivery_filter::DeliveryFilter;
 use crate::interface::Evacuation;
-use crate::key::SessionKey;
+use crate::key::{ConnectionKey, SessionKey};
 
 /// The cluster state of a shard's sessions.
 #[derive(Debug, Default)]
@@ -26,6 +27,8 @@ pub(crate) struct ClusterSessions {
     has_outbox: bool,
     /// At most one for each copy that this shard has made.
     ended_wills: VecDeque<EndedWill>,
+    /// The address of the listener that has accepted each tunneled connection, unless this node's has the same.
+    proxy_addresses: BTreeMap<ConnectionKey, SocketAddr>,
 }
 
 /// A will whose copy is yet to be deleted from its partition.
@@ -52,6 +55,18 @@ impl ClusterSessions {
 
     pub(crate) fn take_claim_number(&mut self, key: SessionKey) -> Option<ClaimNumber> {
         self.claim_numbers.remove(&key.index())
+    }
+
+    pub(crate) fn proxy_address(&self, key: ConnectionKey) -> Option<SocketAddr> {
+        self.proxy_addresses.get(&key).copied()
+    }
+
+    pub(crate) fn set_proxy_address(&mut self, key: ConnectionKey, address: SocketAddr) {
+        self.proxy_addresses.insert(key, address);
+    }
+
+    pub(crate) fn take_proxy_address(&mut self, key: ConnectionKey) -> Option<SocketAddr> {
+        self.proxy_addresses.remove(&key)
     }
 
     /// Notes that a session's will is being published or discarded.

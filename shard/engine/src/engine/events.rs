@@ -54,6 +54,7 @@ impl EventHandler<'_> {
             return;
         };
         let (now_s, clients) = (self.unix_s(), &mut *self.clients);
+        let proxy_address = clients.cluster.proxy_address(connection);
         let connection = clients.connections.get(connection);
         let Some((connection, session)) = connection.zip(clients.sessions.get(key)) else {
             return;
@@ -66,7 +67,7 @@ impl EventHandler<'_> {
             receive_maximum: negotiated.window,
             mountpoint: Some(session.mount()).filter(|mount| !mount.is_empty()),
             properties: Some(&connect.properties),
-            ..clients.event_connection(&client, connection)
+            ..clients.event_connection(&client, connection, proxy_address)
         };
         let event = Event::Connected(&connection);
         if to_rules {
@@ -81,6 +82,7 @@ impl EventHandler<'_> {
         &mut self,
         key: SessionKey,
         connection: &Connection,
+        proxy_address: Option<SocketAddr>,
         reason: &str,
         properties: Option<&DisconnectProperties<'_>>,
     ) {
@@ -96,7 +98,7 @@ impl EventHandler<'_> {
         };
         let view = EventClient::new(session, Some(connection));
         let client = view.client();
-        let connection = &clients.event_connection(&client, connection);
+        let connection = &clients.event_connection(&client, connection, proxy_address);
         let event = Event::Disconnected {
             connection,
             reason,
@@ -161,12 +163,14 @@ impl EventHandler<'_> {
             return;
         }
         let clients = &*self.clients;
+        let proxy_address = clients.cluster.proxy_address(connection);
         let connection = clients.connections.get(connection);
         let Some((connection, session)) = connection.zip(clients.sessions.get(key)) else {
             return;
         };
         let view = EventClient::new(session, Some(connection));
-        let mut fields = client_fields(&clients.event_connection(&view.client(), connection));
+        let mut fields =
+            client_fields(&clients.event_connection(&view.client(), connection, proxy_address));
         let port = SocketAddr::from(connection.peer).port();
         let _ = write!(fields, ",\"port\":{port},\"before\":\"{before}\"");
         self.notify(key, Some(("moved", fields)));

@@ -105,15 +105,20 @@ impl Tap {
 }
 
 impl Clients {
+    /// The bind address of this node's listener; `None` for a Unix socket.
+    pub(crate) fn listener_address(&self, name: &str) -> Option<SocketAddr> {
+        self.rules.state.set.options.listeners.get(name).copied()
+    }
+
     /// The event fields of a connection that need neither its CONNECT nor its session.
     pub(crate) fn event_connection<'a>(
         &self,
         client: &'a Client<'a>,
         connection: &Connection,
+        proxy_address: Option<SocketAddr>,
     ) -> shard_rules::Connection<'a> {
         let listener = &self.listeners.of(connection.listener).name;
         let connected_at = self.store.clock().at(connection.accepted_at);
-        let local = &self.rules.state.set.options.listeners;
         let mqtt = if connection.version == Version::V31 {
             "MQIsdp"
         } else {
@@ -130,7 +135,7 @@ impl Clients {
             .find(|(prefix, _)| listener.starts_with(prefix));
         shard_rules::Connection {
             client,
-            local: local.get(listener).copied(),
+            local: proxy_address.or_else(|| self.listener_address(listener)),
             protocol_name: gateway.map_or(mqtt, |(_, name)| name),
             protocol_version: match connection.version {
                 Version::V31 => 3,
@@ -260,7 +265,7 @@ impl Clients {
             let connection = shard_rules::Connection {
                 keep_alive_s: connection.keep_alive.interval_s(percent),
                 session_expiry_s: session.expiry.interval_s(),
-                ..self.event_connection(&client, connection)
+                ..self.event_connection(&client, connection, self.cluster.proxy_address(key))
             };
             let event = Event::Ping(&connection);
             self.rules
@@ -285,7 +290,7 @@ impl Clients {
                 clean_start: connect.clean_start,
                 session_expiry_s: connect.properties.session_expiry_interval_s.unwrap_or(0),
                 properties: Some(&connect.properties),
-                ..self.event_connection(&client, connection)
+                ..self.event_connection(&client, connection, self.cluster.proxy_address(key))
             };
             let reason_code = &reason_name(reason);
             let event = Event::Connack {

@@ -272,7 +272,7 @@ impl Clients {
             clean_start: connect.clean_start,
             properties: Some(&connect.properties),
             connected_at_ms: 0,
-            ..self.event_connection(&client, connection)
+            ..self.event_connection(&client, connection, self.cluster.proxy_address(key))
         };
         let time = (self.store.clock(), self.now);
         self.rules

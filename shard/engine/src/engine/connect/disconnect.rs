@@ -160,10 +160,13 @@ impl Engine {
         let Some(connection) = self.clients.remove_connection(key) else {
             return;
         };
-        if !self.cluster.is_tunneled(key) {
+        let local = if self.cluster.is_tunneled(key) {
+            self.clients.cluster.take_proxy_address(key)
+        } else {
             let listener = self.clients.listeners.of(connection.listener);
             listener.limiter.leave();
-        }
+            None
+        };
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
             self.cluster.forget_proxied(key);
@@ -176,8 +179,8 @@ impl Engine {
         if self.clients.streams.is_ticking {
             self.stop_readers(session_key);
         }
-        self.event_handler()
-            .notify_disconnected(session_key, &connection, reason, properties);
+        let mut events = self.event_handler();
+        events.notify_disconnected(session_key, &connection, local, reason, properties);
         self.clients.note_end(session_key, &connection, reason);
         if self.cluster.is_replicated() {
             self.replicated_wills()

@@ -1,7 +1,9 @@
 //! One session for each client in a cluster, wherever it connects.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use shard_engine::{ControlInput, RuleOptions, RuleSet};
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
 
@@ -10,6 +12,7 @@ use super::nodes::Nodes;
 use crate::engine_stored::clients::persistent;
 use crate::engine_stored::harness::{Broker, Client};
 use crate::engine_stored::real_clients::retained;
+use crate::engine_stored::rules::{republish, rule};
 use crate::engine_stored::wills::device;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -224,4 +227,38 @@ fn a_will_precedes_what_its_client_sends_to_another_node() {
     nodes.brokers[0].send_subscribe(late, &["state"]);
     nodes.advance(SECOND);
     assert_eq!(nodes.brokers[0].payloads(late), ["online"]);
+}
+
+#[test]
+fn sockname_is_the_accepting_listener_from_level_2_on() {
+    let sql = r#"SELECT sockname FROM "$events/client/connack", "$events/client/connected", "$events/client/ping", "$events/client/disconnected""#;
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    let (watcher, _) = nodes.connect_clean(0, "watcher");
+    nodes.subscribe(0, watcher, "out", Qos::AtMostOnce);
+    let address = |node: usize| format!("192.0.2.{node}:1883");
+    for (node, broker) in nodes.brokers.iter_mut().enumerate() {
+        let bind = address(node).parse().expect("it is an address");
+        let options = RuleOptions {
+            listeners: [("tcp:default".into(), bind)].into(),
+            ..RuleOptions::default()
+        };
+        let rules = vec![rule("r", sql, [republish("out", "${sockname}", "0")])];
+        let set = Arc::new(RuleSet::new(rules, options));
+        broker.control_input(0, ControlInput::Rules(set));
+    }
+    let device = nodes.led_by(0, "device");
+    let visit = |nodes: &mut Nodes, node: usize| {
+        let (client, _) = nodes.resume(node, &device);
+        nodes.brokers[node].send(client, &Packet::Pingreq);
+        nodes.settle();
+        nodes.brokers[node].drop_connection(client);
+        nodes.advance(SECOND / 10);
+        nodes.receive(0, watcher)
+    };
+    assert_eq!(visit(&mut nodes, 1), vec![address(0); 4]);
+    nodes.partitions.raise_level();
+    nodes.settle();
+    for node in [1, 2, 0] {
+        assert_eq!(visit(&mut nodes, node), vec![address(node); 4]);
+    }
 }

@@ -20,8 +20,8 @@ use crate::interface::{
 };
 use crate::rules::BufferLevel;
 
-fn open(transport: TransportInfo) -> Request<'static> {
-    Request::Open(Box::new(Open {
+fn open(transport: TransportInfo, local: Option<&str>) -> Request<'static> {
+    let open = Open {
         partition: PartitionId(300),
         listener: ListenerIdentity {
             name: "ssl:default",
@@ -34,7 +34,8 @@ fn open(transport: TransportInfo) -> Request<'static> {
         peer: "192.0.2.1:50000".parse().unwrap(),
         transport,
         connect: b"connect",
-    }))
+    };
+    Request::Open(Box::new(open), local.map(|it| it.parse().unwrap()))
 }
 
 fn transport() -> TransportInfo {
@@ -66,8 +67,12 @@ fn requests() -> Vec<(&'static str, Request<'static>)> {
         recalled: true,
     };
     let all = vec![
-        ("open", open(TransportInfo::default())),
-        ("open-tls", open(transport())),
+        ("open", open(TransportInfo::default(), None)),
+        ("open-tls", open(transport(), None)),
+        (
+            "open-with-address",
+            open(TransportInfo::default(), Some("192.0.2.3:8883")),
+        ),
         ("client-packets", Request::Packets(&[0xc0, 0])),
         ("partial-packet", Request::PartialPacket),
         ("activity", Request::Activity),
@@ -84,7 +89,8 @@ fn requests() -> Vec<(&'static str, Request<'static>)> {
     ];
     assert_every_variant!(
         all.iter().map(|it| &it.1),
-        Request::Open(_),
+        Request::Open(_, None),
+        Request::Open(_, Some(_)),
         Request::Packets(_),
         Request::PartialPacket,
         Request::Activity,

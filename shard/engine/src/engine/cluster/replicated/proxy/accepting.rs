@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
 use wire_message::{ClientId, Instant};
 use wire_mqtt::{Frame, PacketType, ReasonCode, frame};
@@ -62,7 +63,12 @@ impl Engine {
                 return self.refuse_unavailable(key, why, now, out);
             };
             proxied.stage = Stage::Opening;
-            let open = Request::Open(Box::new(open));
+            // Level 1 only: 0.3.0 does not know the frame with the address.
+            let map = replicated.store.map();
+            let local = map
+                .filter(|it| it.level() >= FeatureLevel::PROXY_ADDRESS)
+                .and_then(|_| self.clients.listener_address(open.listener.name));
+            let open = Request::Open(Box::new(open), local);
             proxied.stream(key).request(&open, &mut replicated.channels);
         }
         Step::Parked

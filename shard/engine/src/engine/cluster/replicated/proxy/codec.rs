@@ -28,6 +28,7 @@ const RECALL: u8 = 7;
 const STREAM_LOST: u8 = 8;
 const CLOSED: u8 = 9;
 const INTERRUPTED: u8 = 10;
+const OPEN_WITH_ADDRESS: u8 = 11;
 
 const ACCEPTED: u8 = 128;
 const REDIRECT: u8 = 129;
@@ -56,7 +57,8 @@ pub(crate) enum Frame<'a> {
 /// A frame from the accepting shard. Most stand for the driver's call or input of the same name.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request<'a> {
-    Open(Box<Open<'a>>),
+    /// With the address of the accepting listener, if it has one and the feature level allows it.
+    Open(Box<Open<'a>>, Option<SocketAddr>),
     /// Whole packets, or the header of an invalid one.
     Packets(&'a [u8]),
     /// Part of a packet has arrived.
@@ -150,7 +152,10 @@ impl<'a> Frame<'a> {
     pub(crate) fn decode(mut bytes: &'a [u8]) -> Result<Self, MalformedFrame> {
         let rest = &mut bytes;
         let frame = match read::<u8>(rest)? {
-            OPEN => Self::Request(Request::Open(Box::new(read(rest)?))),
+            OPEN => Self::Request(Request::Open(Box::new(read(rest)?), None)),
+            OPEN_WITH_ADDRESS => {
+                Self::Request(Request::Open(Box::new(read(rest)?), Some(read(rest)?)))
+            }
             CLIENT_PACKETS => Self::Request(Request::Packets(mem::take(rest))),
             PARTIAL_PACKET => Self::Request(Request::PartialPacket),
             ACTIVITY => Self::Request(Request::Activity),
@@ -180,7 +185,11 @@ impl<'a> Frame<'a> {
 impl Request<'_> {
     fn encode(&self, frame: &mut Vec<u8>) {
         match self {
-            Self::Open(open) => open.write(begin(OPEN, frame)),
+            Self::Open(open, None) => open.write(begin(OPEN, frame)),
+            Self::Open(open, Some(local)) => {
+                open.write(begin(OPEN_WITH_ADDRESS, frame));
+                local.write(frame);
+            }
             Self::Packets(packets) => begin(CLIENT_PACKETS, frame).extend_from_slice(packets),
             Self::PartialPacket => frame.push(PARTIAL_PACKET),
             Self::Activity => frame.push(ACTIVITY),

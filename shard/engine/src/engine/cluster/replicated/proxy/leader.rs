@@ -1,6 +1,7 @@
 //! Dispatching proxy frames, and handling tunneled connections on the shard that has their session.
 
 use core::mem;
+use core::net::SocketAddr;
 
 use bytes::{Buf, Bytes};
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
@@ -61,8 +62,8 @@ impl Engine {
             .proxy_mut()
             .and_then(|(it, _)| it.tunnels.find(stream));
         let Some((connection, tunnel)) = found else {
-            if let Request::Open(open) = request {
-                self.open_tunneled(stream, *open, now, out);
+            if let Request::Open(open, local) = request {
+                self.open_tunneled(stream, *open, local, now, out);
             }
             return Ok(());
         };
@@ -71,7 +72,7 @@ impl Engine {
                 tunnel.unread.extend_from_slice(packets);
                 self.feed_tunneled(connection, now, out);
             }
-            Request::Open(_) | Request::Packets(_) => return Err(MalformedFrame),
+            Request::Open(..) | Request::Packets(_) => return Err(MalformedFrame),
             Request::Closed if tunnel.is_accepted() => {
                 tunnel.is_finished = true;
                 self.feed_tunneled(connection, now, out);
@@ -116,7 +117,14 @@ impl Engine {
         out.close(key);
     }
 
-    fn open_tunneled(&mut self, stream: Stream, open: Open<'_>, now: Instant, out: &mut Outputs) {
+    fn open_tunneled(
+        &mut self,
+        stream: Stream,
+        open: Open<'_>,
+        local: Option<SocketAddr>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         let listener = self.clients.listeners.running(open.listener.name);
         let listener = listener.filter(|it| listener_identity(&self.clients, *it) == open.listener);
         let is_stopping = self.stopping != Stopping::No;
@@ -137,6 +145,11 @@ impl Engine {
         let mut connection = Connection::new(listener, open.peer, now);
         connection.pending_mut().partition = Some(open.partition);
         let key = self.insert_connection(connection, now);
+        if let Some(local) = local
+            && self.clients.listener_address(open.listener.name) != Some(local)
+        {
+            self.clients.cluster.set_proxy_address(key, local);
+        }
         self.set_transport_info(key, open.transport);
         if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.tunnels.insert(key, stream, open.connect);
@@ -248,7 +261,7 @@ impl Engine {
         let stream = Stream::decode(from, &mut frame)?;
         let partitions = self.cluster.replication().settings.partitions;
         match Frame::decode(&frame)? {
-            Frame::Request(Request::Open(open)) if open.partition.0 >= partitions => {
+            Frame::Request(Request::Open(open, _)) if open.partition.0 >= partitions => {
                 Err(MalformedFrame)
             }
             Frame::Response(Response::Redirect(to)) if to.0 >= partitions => Err(MalformedFrame),

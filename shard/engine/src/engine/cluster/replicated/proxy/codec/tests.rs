@@ -8,8 +8,8 @@ use wire_mqtt::Version;
 use super::*;
 use crate::access::{Certificate, PeerProcess, TlsSuite};
 
-fn open(transport: TransportInfo) -> Request<'static> {
-    Request::Open(Box::new(Open {
+fn open(transport: TransportInfo, local: Option<&str>) -> Request<'static> {
+    let open = Open {
         partition: PartitionId(300),
         listener: ListenerIdentity {
             name: "ssl:default",
@@ -22,7 +22,8 @@ fn open(transport: TransportInfo) -> Request<'static> {
         peer: "192.0.2.1:50000".parse().unwrap(),
         transport,
         connect: b"connect",
-    }))
+    };
+    Request::Open(Box::new(open), local.map(|it| it.parse().unwrap()))
 }
 
 /// Every kind of frame but those with packets, which extend to the frame's end.
@@ -57,8 +58,9 @@ fn delimited_frames() -> impl Iterator<Item = Frame<'static>> {
         },
     };
     let requests = [
-        open(transport),
-        open(TransportInfo::default()),
+        open(transport, None),
+        open(TransportInfo::default(), Some("[2001:db8::1]:8883")),
+        open(TransportInfo::default(), None),
         Request::PartialPacket,
         Request::Activity,
         Request::Sent(70_000),
