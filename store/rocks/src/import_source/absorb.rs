@@ -18,6 +18,9 @@ use crate::{Database, Opened};
 /// The due time that marks an outbox record for one shared subscription, which only a cluster can route.
 const FOR_GROUP: UnixMillis = UnixMillis(2);
 
+/// The due time that marks the copy of a clean session's will. No import keeps it: the client may be connected to its old cluster.
+const WILL_COPY: UnixMillis = UnixMillis(u64::MAX);
+
 impl Database {
     /// Moves the sources of `data_dir` into this store, unpartitioned. Of two sessions of one client, loading keeps the
     /// one that was written last. Streams are merged.
@@ -88,9 +91,9 @@ fn operations(
     match record {
         ImportRecord::Buffered(append) => vec![Operation::Append(append)],
         ImportRecord::Entry(_, entry) => entry.into_operations(*session, number).collect(),
-        ImportRecord::Group(..) | ImportRecord::Outbox(FOR_GROUP, _) | ImportRecord::Spooled(_) => {
-            Vec::new()
-        }
+        ImportRecord::Group(..)
+        | ImportRecord::Outbox(FOR_GROUP | WILL_COPY, _)
+        | ImportRecord::Spooled(_) => Vec::new(),
         ImportRecord::Outbox(due, message) => vec![Operation::Delay {
             number,
             due: due.max(now),

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use store_archive::ExportError;
-use store_model::{ImportItem, ImportRecord, Number, Operation, Read, WallClock};
+use store_model::{
+    Family, ImportItem, ImportRecord, Number, Operation, Read, UnixMillis, WallClock,
+};
 use store_rocks::{Existing, ImportPhase, ImportSource, Settings, repair, restore};
 use tempfile::TempDir;
 
@@ -167,6 +169,32 @@ fn an_archive_holds_partitions_with_their_unapplied_entries() {
         ),
         "{records:?}"
     );
+}
+
+#[test]
+fn a_standalone_broker_absorbs_delayed_messages_but_no_copies_of_wills() {
+    let data_dir = folder();
+    let path = data_dir.path().join("store");
+    let (store, mut ports) = start(&path, 1, Settings::default());
+    let mut will_copy = put_outbox(3, 6);
+    if let Operation::Delay { due, .. } = &mut will_copy {
+        *due = UnixMillis(u64::MAX);
+    }
+    write(
+        &mut ports[0],
+        1,
+        replicate(1, vec![put_outbox(3, 5), will_copy]),
+    );
+    drop(store);
+    let (database, mut opened) = open(&path);
+    database
+        .set_aside(data_dir.path())
+        .expect("the disk is writable");
+    assert_eq!(sources(data_dir.path()).concat().len(), 2);
+    database
+        .absorb_sources(data_dir.path(), &mut opened, UnixMillis(10))
+        .expect("the disk is writable");
+    assert_eq!(database.check().check.records[Family::Delayed as usize], 1);
 }
 
 #[test]
