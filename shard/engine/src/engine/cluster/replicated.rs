@@ -62,7 +62,7 @@ use self::outbox::Outbox;
 use self::producer::{CONFIRMED, Producer};
 use self::readiness::Readiness;
 use self::retained::{CopyAnswers, CopyRequests};
-use self::wills::{ReplicatedWills, WillCopies};
+use self::wills::{ReplicatedWills, WillCopies, WillScan};
 use super::Cluster;
 use crate::engine::Engine;
 use crate::interface::Outputs;
@@ -96,6 +96,7 @@ pub(crate) struct Replicated {
     claims: ClaimTable,
     claimant: Claimant,
     will_copies: WillCopies,
+    will_scan: WillScan,
     /// The partitions whose last leader was still reachable when it was replaced, and so has raised the disconnect events.
     handed_over: BTreeSet<PartitionId>,
     proxy: proxy::Proxy,
@@ -195,6 +196,7 @@ impl Engine {
             claims: ClaimTable::default(),
             claimant: Claimant::default(),
             will_copies: WillCopies::default(),
+            will_scan: WillScan::default(),
             handed_over: BTreeSet::new(),
             proxy: proxy::Proxy::default(),
             unplaced: Vec::new(),
@@ -397,6 +399,7 @@ impl Engine {
         }
         self.resume_deferred_claims(now, out);
         self.report_claims(out);
+        self.replicated_wills().copy_skipped();
     }
 
     #[inline]

@@ -225,6 +225,24 @@ fn the_will_of_a_connected_clean_session_is_copied_when_the_level_is_raised() {
 }
 
 #[test]
+fn wills_that_exceed_the_replication_backlog_are_copied_later() {
+    // The backlog has room for 128 of them.
+    let (payload, count) = (vec![0; 65_535], 135);
+    let mut scene = Scene::at_first_level();
+    for number in 1..=count {
+        let id = format!("large{number}");
+        let topic = if number == count { "state" } else { "other" };
+        let mut connect = with_will(&Connect::new(Version::V311, &id), topic, false);
+        connect.will.as_mut().expect("it has one").payload = &payload;
+        scene.nodes.connect(0, &connect);
+    }
+    scene.nodes.partitions.raise_level();
+    assert_eq!(scene.received_in(1), 0);
+    scene.nodes.fail(0);
+    assert_eq!(scene.received_in(10), 1);
+}
+
+#[test]
 fn a_clean_session_on_a_healthy_node_keeps_its_will_through_a_failover() {
     let mut scene = Scene::new();
     let client = scene.connect_clean(1);

@@ -64,7 +64,7 @@ impl Engine {
         let had_will_updates = state.has_will_updates();
         state.store.set_map(map, now, &mut state.channels);
         if !had_will_updates && state.has_will_updates() {
-            self.replicated_wills().copy_all();
+            self.replicated_wills().copy_skipped();
         }
         if has_new_stamp {
             self.cluster

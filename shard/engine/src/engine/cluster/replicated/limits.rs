@@ -36,5 +36,8 @@ pub(crate) const RETAINED_UNSYNCED_BYTES_MAX: usize = 16 << 20;
 /// Import chunks that await their commit on a shard. Full: further ones are refused, and their senders retry.
 pub(crate) const IMPORT_CHUNKS_MAX: usize = 256;
 
+/// Sessions that a shard checks for a will without a copy in a tick. The next tick continues.
+pub(crate) const WILL_SCAN_PER_TICK_MAX: usize = 1024;
+
 /// Wills of a lost node's clean sessions that a shard publishes per retry interval. The next one continues.
 pub(crate) const WILL_COPIES_PER_RETRY_MAX: usize = 4096;

@@ -1,6 +1,7 @@
 //! Wills in a cluster: one is published if its device is gone, and not merely because a node is.
 
 mod copies;
+mod scan;
 mod update;
 
 use core::num::NonZeroU64;
@@ -15,7 +16,7 @@ use wire_message::{Instant, Message, PublisherId, ShardId};
 use self::copies::Presence;
 use super::Replicated;
 use super::forwarding::{OutboxWriter, WILL_DUE};
-use super::limits::WILL_COPIES_PER_RETRY_MAX;
+use super::limits::{WILL_COPIES_PER_RETRY_MAX, WILL_SCAN_PER_TICK_MAX};
 use super::readiness::Stage;
 use crate::clients::{Clients, Session};
 use crate::engine::cluster::Cluster;
@@ -25,6 +26,7 @@ use crate::key::SessionKey;
 use crate::rules::Publisher;
 
 pub(super) use self::copies::WillCopies;
+pub(super) use self::scan::WillScan;
 pub(super) use self::update::{WillId, WillUpdate};
 
 /// The due time that marks an outbox record as the copy of a clean session's will.
@@ -150,25 +152,25 @@ impl ReplicatedWills<'_> {
             .0;
         let (id, will) = (WillId { client, number }, Box::new(will.clone()));
         let update = WillUpdate::Copy(id, state.settings.member, session.client.clone(), will);
-        if state.send_will_update(
-            state.partition_of(session.client.as_str()),
-            &update,
-            clients.now,
-        ) && let Some(will) = clients.sessions.get_mut(key).and_then(Session::will_mut)
-        {
+        let partition = state.partition_of(session.client.as_str());
+        if !state.send_will_update(partition, &update, clients.now) {
+            state.will_scan.request();
+        } else if let Some(will) = clients.sessions.get_mut(key).and_then(Session::will_mut) {
             will.set_copy(NonZeroU64::new(number));
             clients.drop_will_record(key);
         }
     }
 
-    /// Copies the wills of the clients that connected before this node had a map whose level allows it.
-    #[cold]
-    pub(super) fn copy_all(&mut self) {
-        let sessions = self.clients.sessions.iter();
-        let keys: Vec<_> = sessions
-            .filter_map(|(key, it)| it.will().map(|_| key))
-            .collect();
-        for key in keys {
+    /// Continues to copy the wills that were skipped, because no map allowed copies or replication was too far behind.
+    pub(super) fn copy_skipped(&mut self) {
+        for _ in 0..WILL_SCAN_PER_TICK_MAX {
+            let state = self.cluster.replication();
+            if !state.has_will_updates() || !state.producer.is_half_empty() {
+                return;
+            }
+            let Some(key) = state.will_scan.advance(&self.clients.sessions) else {
+                return;
+            };
             self.copy(key);
         }
     }
