@@ -23,6 +23,7 @@ use crate::backup::{Archives, Checkpoints};
 use crate::cluster::{Cluster, ClusterError, ClusterStart, ClusterTls, Discovery};
 use crate::http::{self, CorsPolicy};
 use crate::monitoring::{AlarmLimits, Alarms, MetricHistory, MonitoringSettings};
+use crate::process::{FileCounter, sockets};
 use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
 use crate::tasks::discard_log::DiscardLog;
@@ -128,6 +129,7 @@ impl Control {
             ready: AtomicBool::new(false),
             discards: Mutex::new(discards_of_restores(data_dir.as_deref())),
             peaks: Mutex::default(),
+            files: FileCounter::new(sockets(&loop_counters)),
             loop_counters,
             auth_counters,
             access: Arc::new(access),

@@ -3,6 +3,11 @@
 use core::time::Duration;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
+
+use shard_runtime::Turns;
+
+const DESCRIPTORS: &str = "/proc/self/fd";
 
 /// The resource usage of the machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,13 +35,47 @@ pub struct ProcessMetrics {
     pub cpu: Duration,
 }
 
+/// Counts the open files without listing them, which takes over a second per million.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FileCounter {
+    /// Linux 6.2 and later report the count as the size of a directory.
+    Kernel,
+    /// The shards' sockets, and the other files that were open at startup.
+    Estimate { others: u64 },
+}
+
+impl FileCounter {
+    /// Chooses the method at startup, when the shards have `sockets`.
+    pub(crate) fn new(sockets: u64) -> Self {
+        if Self::Kernel.count(sockets) > 0 {
+            Self::Kernel
+        } else {
+            Self::estimate(sockets)
+        }
+    }
+
+    fn estimate(sockets: u64) -> Self {
+        let all = fs::read_dir(DESCRIPTORS).map_or(0, |entries| entries.count() as u64);
+        Self::Estimate {
+            others: all.saturating_sub(sockets),
+        }
+    }
+
+    fn count(self, sockets: u64) -> u64 {
+        match self {
+            Self::Kernel => fs::metadata(DESCRIPTORS).map_or(0, |folder| folder.len()),
+            Self::Estimate { others } => others + sockets,
+        }
+    }
+}
+
 /// Reads the process's metrics. Unreadable values are zero.
-pub(crate) fn metrics() -> ProcessMetrics {
+pub(crate) fn metrics(files: FileCounter, sockets: u64) -> ProcessMetrics {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     ProcessMetrics {
         resident_bytes: resident_bytes(&status).unwrap_or_default(),
-        open_files: open_files(),
+        open_files: files.count(sockets),
         cpu: cpu(&stat).unwrap_or_default(),
     }
 }
@@ -47,12 +86,9 @@ pub(crate) fn anonymous_bytes() -> u64 {
     line_bytes(&status, "RssAnon:").unwrap_or_default()
 }
 
-/// Counts the open files. Linux 6.2 and later report the count as the directory's size, which avoids a slow listing.
-fn open_files() -> u64 {
-    match fs::metadata("/proc/self/fd").map_or(0, |folder| folder.len()) {
-        0 => fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64),
-        count => count,
-    }
+/// The stream sockets of all shards.
+pub(crate) fn sockets(shards: &[Arc<Turns>]) -> u64 {
+    shards.iter().map(|it| it.sockets()).sum()
 }
 
 fn resident_bytes(status: &str) -> Option<u64> {
@@ -180,10 +216,18 @@ mod tests {
 
     #[test]
     fn this_process_has_memory_and_files() {
-        let usage = metrics();
+        let usage = metrics(FileCounter::new(0), 0);
         assert!(
             usage.resident_bytes > 100_000 && usage.open_files >= 3,
             "{usage:?}"
         );
+    }
+
+    #[test]
+    fn the_estimate_of_open_files_follows_the_sockets() {
+        let files = FileCounter::estimate(1);
+        let at_startup = files.count(1);
+        assert!(at_startup >= 3, "{files:?}");
+        assert_eq!(metrics(files, 1_001).open_files, at_startup + 1_000);
     }
 }

@@ -225,6 +225,7 @@ impl Shard {
         // Handshakes come last, so that they do not delay the output for connected clients.
         self.advance_handshakes();
         self.start_quic_handshakes();
+        self.mailbox.turns().set_sockets(self.driver.sockets());
         self.mailbox.flush();
     }
 

@@ -20,6 +20,7 @@ use crate::limits::GATEWAYS_MAX;
 pub struct Turns {
     count: AtomicU64,
     sleeps: AtomicU64,
+    sockets: AtomicU64,
     handshakes: AtomicU64,
     handshakes_refused: AtomicU64,
     quic: QuicCounters,
@@ -74,6 +75,12 @@ impl Turns {
     #[must_use]
     pub fn sleeps(&self) -> u64 {
         self.sleeps.load(Ordering::Relaxed)
+    }
+
+    /// The shard's stream sockets at the end of its last turn, including closing ones and those to other nodes.
+    #[must_use]
+    pub fn sockets(&self) -> u64 {
+        self.sockets.load(Ordering::Relaxed)
     }
 
     /// The distribution of turn durations, which is the queueing delay that clients see.
@@ -142,6 +149,10 @@ impl Turns {
 
     pub(crate) fn set_overloaded(&self, is_overloaded: bool) {
         self.is_overloaded.store(is_overloaded, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_sockets(&self, sockets: usize) {
+        self.sockets.store(sockets as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn count_sleep(&self) {
