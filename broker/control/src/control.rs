@@ -266,9 +266,11 @@ impl Control {
         }
     }
 
-    /// Keeps the process's memory below `budget` bytes from now on.
+    /// Keeps the process's memory below `budget` bytes from now on, and together with its sockets below the host's limit.
     pub fn limit_memory(&self, budget: u64) {
-        tokio::spawn(memory_limit::watch(self.shared.dispatcher.clone(), budget));
+        let dispatcher = self.shared.dispatcher.clone();
+        let shards = self.shared.loop_counters.clone();
+        tokio::spawn(memory_limit::watch(dispatcher, shards, budget));
     }
 
     /// Records when the listeners' certificates expire.

@@ -1,8 +1,10 @@
 //! The task that compares the process's memory with its budget, and reports the pressure to the shards.
 
 use core::time::Duration;
+use std::sync::Arc;
 
 use shard_engine::MemoryPressure;
+use shard_runtime::Turns;
 use tracing::{info, warn};
 
 use super::dispatcher::DispatcherHandle;
@@ -21,7 +23,43 @@ const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
 /// The shortest and the longest time between samples.
 const INTERVAL_MS: (u64, u64) = (10, 1_000);
 
-/// The budget if none is configured. The rest is for the kernel's socket buffers and page cache.
+/// The kernel's memory for an idle TCP socket with its file, inode and poll. The cgroup's own figure would include other
+/// processes and reclaimable caches.
+const SOCKET_BYTES: u64 = 4096;
+
+/// Bytes in use, and their limit.
+#[derive(Clone, Copy, Debug)]
+struct Usage {
+    used: u64,
+    budget: u64,
+}
+
+impl Usage {
+    /// The process's usage together with its sockets, against the limit of the machine or cgroup. A larger budget overrides that limit.
+    fn with_sockets(self, sockets: u64, host_bytes: u64) -> Self {
+        Self {
+            used: self.used + sockets * SOCKET_BYTES,
+            budget: host_bytes.max(self.budget),
+        }
+    }
+
+    /// The one that uses the larger share of its limit.
+    fn fuller(self, other: Self) -> Self {
+        let scaled = |a: Self, b: Self| u128::from(a.used) * u128::from(b.budget);
+        if scaled(other, self) > scaled(self, other) {
+            other
+        } else {
+            self
+        }
+    }
+
+    /// Bytes until the first threshold.
+    const fn headroom(self) -> u64 {
+        percent_of(self.budget, THRESHOLDS[1].1).saturating_sub(self.used)
+    }
+}
+
+/// The budget if none is configured. The rest is for the kernel's sockets and page cache.
 #[must_use]
 pub fn default_memory_budget() -> Option<u64> {
     let bytes = process::machine().process_bytes_max;
@@ -29,15 +67,19 @@ pub fn default_memory_budget() -> Option<u64> {
 }
 
 /// Samples until the process ends.
-pub(crate) async fn watch(dispatcher: DispatcherHandle, budget: u64) {
+pub(crate) async fn watch(dispatcher: DispatcherHandle, shards: Vec<Arc<Turns>>, budget: u64) {
+    let host_bytes = process::machine().process_bytes_max;
     let mut pressure = MemoryPressure::Normal;
     loop {
-        let used = process::anonymous_bytes();
+        let (used, sockets) = (process::anonymous_bytes(), process::sockets(&shards));
+        let own = Usage { used, budget };
+        let total = own.with_sockets(sockets, host_bytes);
+        let Usage { used, budget } = own.fuller(total);
         let next = pressure_at(used, budget, pressure);
         if next != pressure {
             dispatcher.set_memory_pressure(next).await;
             if next > pressure {
-                warn!(code = "memory_pressure", used, budget, pressure = ?next, "Memory is near `node.max_memory`: requests are refused");
+                warn!(code = "memory_pressure", used, budget, sockets, pressure = ?next, "Memory is near `node.max_memory`: requests are refused");
             } else if next == MemoryPressure::Normal {
                 info!(
                     code = "memory_recovered",
@@ -49,7 +91,7 @@ pub(crate) async fn watch(dispatcher: DispatcherHandle, budget: u64) {
         if pressure > MemoryPressure::Normal {
             release_freed_memory();
         }
-        let headroom = percent_of(budget, THRESHOLDS[1].1).saturating_sub(used);
+        let headroom = own.headroom().min(total.headroom());
         let interval_ms = (headroom / GROWTH_BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1);
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
     }
@@ -97,6 +139,30 @@ mod tests {
         ] {
             pressure = pressure_at(used, 1_000, pressure);
             assert_eq!(pressure, expected, "{used}");
+        }
+    }
+
+    #[test]
+    fn sockets_count_against_the_host_and_not_against_the_budget() {
+        for (used_mib, budget_mib, sockets, host_mib, expected) in [
+            (20, 60, 10_000, 80, Normal),
+            (20, 60, 12_000, 80, High),
+            (20, 60, 14_000, 80, Critical),
+            (50, 60, 0, 80, High),
+            // A small budget on a large machine.
+            (300, 1_024, 500_000, 16_384, Normal),
+            (950, 1_024, 500_000, 16_384, Critical),
+            // A budget that relies on swap, and an unknown host.
+            (100, 200, 100, 80, Normal),
+            (100, 200, 100, 0, Normal),
+        ] {
+            let own = Usage {
+                used: used_mib << 20,
+                budget: budget_mib << 20,
+            };
+            let usage = own.fuller(own.with_sockets(sockets, host_mib << 20));
+            let pressure = pressure_at(usage.used, usage.budget, Normal);
+            assert_eq!(pressure, expected, "{usage:?}");
         }
     }
 }
