@@ -9,9 +9,6 @@ use io_uring::types::BufRingEntry;
 
 use crate::limits::{DATAGRAM_BUFFER_BYTES, DATAGRAM_BUFFERS};
 
-/// Alignment that the kernel requires of a buffer ring.
-const PAGE: usize = 4096;
-
 /// A ring of free buffers, from which the kernel selects one per receive.
 ///
 /// The driver owns a buffer from the completion that reports it until [`Self::recycle`]. At all
@@ -29,9 +26,9 @@ struct Pages {
 }
 
 impl Pages {
-    fn new(bytes: usize) -> Self {
-        let layout =
-            Layout::from_size_align(bytes, PAGE).expect("the size is at most a few megabytes");
+    fn new(bytes: usize, page_bytes: usize) -> Self {
+        let layout = Layout::from_size_align(bytes, page_bytes)
+            .expect("the size is at most a few megabytes");
         assert!(layout.size() > 0, "the allocation is not empty");
         // SAFETY: the size is not zero.
         let start = NonNull::new(unsafe { alloc_zeroed(layout) });
@@ -53,9 +50,19 @@ impl Buffers {
 
     /// Allocates the buffers, which the kernel can use once [`Self::address`] is registered.
     pub(crate) fn new() -> Self {
+        Self::aligned_to(page_bytes())
+    }
+
+    fn aligned_to(page_bytes: usize) -> Self {
         let mut buffers = Self {
-            ring: Pages::new(usize::from(DATAGRAM_BUFFERS) * size_of::<BufRingEntry>()),
-            memory: Pages::new(usize::from(DATAGRAM_BUFFERS) * DATAGRAM_BUFFER_BYTES),
+            ring: Pages::new(
+                usize::from(DATAGRAM_BUFFERS) * size_of::<BufRingEntry>(),
+                page_bytes,
+            ),
+            memory: Pages::new(
+                usize::from(DATAGRAM_BUFFERS) * DATAGRAM_BUFFER_BYTES,
+                page_bytes,
+            ),
             tail: 0,
         };
         for buffer in 0..DATAGRAM_BUFFERS {
@@ -107,6 +114,25 @@ impl Buffers {
             entry.set_bid(buffer);
             let tail = BufRingEntry::tail(entries).cast_mut();
             AtomicU16::from_ptr(tail).store(self.tail, Ordering::Release);
+        }
+    }
+}
+
+/// The page size, to which the kernel requires a buffer ring to be aligned. On arm64 it can be 16 or 64 KiB.
+fn page_bytes() -> usize {
+    // SAFETY: the call takes no pointers.
+    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
+    usize::try_from(bytes).expect("Linux reports its page size")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ring_starts_at_a_page_of_any_size() {
+        for bytes in [page_bytes(), 16 << 10, 64 << 10] {
+            assert_eq!(Buffers::aligned_to(bytes).address() % bytes as u64, 0);
         }
     }
 }
