@@ -41,7 +41,7 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
     });
     let api = config.api.enable.then_some(config.api.bind.0);
     let checks = [
-        cores::assign(&config.node, &shard_runtime::available_cores()).map(drop),
+        cores::assign(config, &shard_runtime::available_cores()).map(drop),
         logging::check(&config.log, Path::new(folder)),
         telemetry::check(config),
         cluster,

@@ -1,8 +1,8 @@
 //! Assigns CPUs to shards.
 
 use anyhow::bail;
-use broker_config::NodeConfig;
 use broker_config::value::{Auto, CpuList};
+use broker_config::{Config, NodeConfig};
 use tracing::warn;
 
 /// By default, one CPU in this many is reserved for the kernel, the store and the control plane.
@@ -28,19 +28,20 @@ pub(crate) struct Assignment {
 }
 
 /// [`assign`] for this process, within its cgroup's CPU quota. To be called on a thread that is not pinned.
-pub(crate) fn assign_here(node: &NodeConfig) -> anyhow::Result<Assignment> {
+pub(crate) fn assign_here(config: &Config) -> anyhow::Result<Assignment> {
     let available = shard_runtime::available_cores();
     // The standard library reads the quotas of cgroup v1 and v2, ancestors included, and rounds down.
     let usable = std::thread::available_parallelism().map_or(usize::MAX, usize::from);
     let quota = (usable < available.len()).then_some(usable);
-    Ok(assign(node, &available)?.with_quota(quota, node))
+    Ok(assign(config, &available)?.with_quota(quota, &config.node))
 }
 
 /// Assigns a CPU to each shard.
 ///
 /// `available` is the process's affinity set. Shards share CPUs if there are too few. Unless the
 /// configuration needs them, the first CPUs, which handle most interrupts, stay free.
-pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<Assignment> {
+pub(crate) fn assign(config: &Config, available: &[usize]) -> anyhow::Result<Assignment> {
+    let node = &config.node;
     let explicit: Option<Vec<usize>> = match &node.cpus {
         Auto::Auto => None,
         Auto::Of(CpuList(cpus)) => Some(cpus.iter().map(|cpu| usize::from(*cpu)).collect()),
@@ -56,11 +57,10 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
     }
     let unreserved = &available[reserved(available.len())..];
     let shards = match (node.shards, &explicit) {
-        (Auto::Auto, Some(explicit)) => explicit.len(),
-        (Auto::Auto, None) => unreserved.len(),
+        (Auto::Auto, Some(explicit)) => explicit.len().min(shards_max(config)),
+        (Auto::Auto, None) => unreserved.len().min(shards_max(config)),
         (Auto::Of(shards), _) => usize::from(shards),
     };
-    let shards = shards.min(wire_message::SHARDS_MAX);
     let is_explicit = explicit.is_some();
     let chosen = match explicit {
         Some(explicit) => explicit,
@@ -124,6 +124,15 @@ pub(crate) fn restrict_affinity(processors: &[usize]) {
     }
 }
 
+/// The most shards with which the broker starts. In a cluster, each needs a partition.
+fn shards_max(config: &Config) -> usize {
+    if config.cluster.key_file.is_empty() {
+        wire_message::SHARDS_MAX
+    } else {
+        shard_runtime::REPLICATED_SHARDS_MAX.min(config.cluster.partitions.into())
+    }
+}
+
 /// How many of `processors` are left free: at least one of two or more.
 fn reserved(processors: usize) -> usize {
     if processors < 2 {
@@ -137,13 +146,13 @@ fn reserved(processors: usize) -> usize {
 mod tests {
     use super::*;
 
-    fn node(shards: &str, cpus: &str) -> NodeConfig {
+    fn node(shards: &str, cpus: &str) -> Config {
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let pairs = [
             pair("SKEIN__NODE__SHARDS", shards),
             pair("SKEIN__NODE__CPUS", cpus),
         ];
-        broker_config::load(None, pairs).unwrap().config.node
+        broker_config::load(None, pairs).unwrap().config
     }
 
     fn shards(shards: &str, cpus: &str, available: &[usize]) -> Vec<usize> {
@@ -180,8 +189,10 @@ mod tests {
             ("8", "auto", Some(4), (8, 0, false)),
             ("auto", "1-6", Some(4), (6, 0, true)),
         ] {
-            let node = node(shards, cpus);
-            let found = assign(&node, &available).unwrap().with_quota(quota, &node);
+            let config = node(shards, cpus);
+            let found = assign(&config, &available)
+                .unwrap()
+                .with_quota(quota, &config.node);
             let found = (found.shards.len(), found.free.len(), found.is_pinned);
             assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
         }
@@ -189,7 +200,7 @@ mod tests {
 
     #[test]
     fn passwords_are_hashed_on_all_cpus_within_the_quota_and_memory() {
-        let (node, available) = (node("2", "auto"), (0..16).collect::<Vec<_>>());
+        let (config, available) = (node("2", "auto"), (0..16).collect::<Vec<_>>());
         for (quota, memory, expected) in [
             (None, None, 16),
             (None, Some(1 << 30), 4),
@@ -197,7 +208,9 @@ mod tests {
             (Some(8), None, 6),
             (Some(1), None, 1),
         ] {
-            let found = assign(&node, &available).unwrap().with_quota(quota, &node);
+            let found = assign(&config, &available)
+                .unwrap()
+                .with_quota(quota, &config.node);
             assert_eq!(found.hash_threads(memory), expected);
         }
     }
@@ -231,5 +244,24 @@ mod tests {
             .unwrap_err()
             .to_string();
         assert!(error.starts_with("`node.cpus` includes CPU 9"), "{error}");
+    }
+
+    #[test]
+    fn auto_stays_within_the_shards_that_a_broker_may_have() {
+        for (shards, cpus, processors, key_file, partitions, expected) in [
+            ("auto", "auto", 192, "", 16, 180),
+            ("auto", "auto", 384, "", 16, 256),
+            ("auto", "auto", 192, "key", 256, 128),
+            ("auto", "0-191", 192, "key", 256, 128),
+            ("auto", "auto", 64, "key", 16, 16),
+            // The start fails with the reason.
+            ("180", "auto", 192, "key", 256, 180),
+        ] {
+            let mut config = node(shards, cpus);
+            config.cluster.key_file = key_file.into();
+            config.cluster.partitions = partitions;
+            let available: Vec<_> = (0..processors).collect();
+            assert_eq!(assign(&config, &available).unwrap().shards.len(), expected);
+        }
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     };
     let loaded = load().map_err(|error| crate::migration::with_hint(error, file))?;
     let config = &loaded.config;
-    let mut cores = cores::assign_here(&config.node)?;
+    let mut cores = cores::assign_here(config)?;
     data_dir::prepare(&config.node.data_dir)?;
     // The guards flush the log when this function returns.
     let (tap, _export_guard) = telemetry::log_tap(config)?.unzip();
@@ -63,7 +63,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         .then(load)
         .transpose()?;
     if let Some(restored) = &restored {
-        cores = cores::assign_here(&restored.config.node)?;
+        cores = cores::assign_here(&restored.config)?;
         let log = &restored.config.log;
         logging::set_outputs(log, data_dir)?;
         if log.level != config.log.level {

@@ -20,7 +20,7 @@ pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
         .filter(|value| ADDRESSES.contains(&&*value.path));
     let held = held.filter_map(|value| value.text.trim_matches('"').parse().ok());
     let held = held.collect::<Vec<_>>();
-    let cores = cores::assign(&config.node, &shard_runtime::available_cores());
+    let cores = cores::assign(config, &shard_runtime::available_cores());
     let cluster = cluster::keys(config).and_then(|keys| {
         // A host name is not resolved here: that could block the control thread.
         match (keys, &config.cluster.bind) {

@@ -57,6 +57,7 @@ pub use cluster::{
     NodeConnection, NodeStream, ReplicatedMode, Unreadable,
 };
 pub use gateway::{GatewayMetrics, GatewayTransport, SharedDtls};
+pub use limits::REPLICATED_SHARDS_MAX;
 pub use listeners::{BoundListener, ChangeError, ListenerPlan, Listeners};
 pub use listening::{ListenAddress, SocketSettings};
 pub use local_connector::LocalConnector;

@@ -119,7 +119,7 @@ pub(crate) const NODE_READS_PER_TURN_MAX: usize = 16;
 pub(crate) const PROPOSALS_MAX: usize = 4096;
 
 /// Shards of a node with replicated sessions. Full: the node does not start.
-pub(crate) const REPLICATED_SHARDS_MAX: usize = 128;
+pub const REPLICATED_SHARDS_MAX: usize = 128;
 
 /// Cluster commands queued for a shard. Full: the control plane retries.
 pub(crate) const CLUSTER_COMMANDS: usize = 1024;
