@@ -308,6 +308,39 @@ fn a_dropped_driver_releases_its_buffers_and_sockets() {
 }
 
 #[test]
+fn a_dropped_driver_ends_open_and_closing_sockets_after_their_data() {
+    if !runs_here() {
+        return;
+    }
+    let mut driver = driver();
+    let pairs: Vec<_> = (0..100).map(|_| pair(&mut driver)).collect();
+    let (mut unread, _) = pair(&mut driver);
+    unread.write_all(b"x").unwrap();
+    for (_, key) in &pairs {
+        driver.output(*key, 3).unwrap().push(b"bye");
+    }
+    let (mut sent, mut has_arrived) = (0, false);
+    turn_until(&mut driver, |_, events| {
+        for event in events.drain(..) {
+            sent += usize::from(matches!(event, Event::Sent { .. }));
+            has_arrived |= matches!(event, Event::Readable { .. });
+        }
+        sent == pairs.len() && has_arrived
+    });
+    for (_, key) in pairs.iter().step_by(2) {
+        driver.close(*key);
+    }
+    drop(driver);
+    for (mut client, _) in pairs {
+        let mut bytes = Vec::new();
+        client.read_to_end(&mut bytes).unwrap();
+        assert_eq!(bytes, b"bye");
+    }
+    let end = unread.read(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(end, Err(ErrorKind::ConnectionReset));
+}
+
+#[test]
 fn events_of_closed_sockets_never_reach_their_successors() {
     if !runs_here() {
         return;

@@ -97,7 +97,7 @@ impl Driver {
         }
     }
 
-    fn cancel_accepts(&mut self, index: u32) {
+    pub(super) fn cancel_accepts(&mut self, index: u32) {
         let token = Token::new(Operation::Accept, index, 0);
         let cancel = opcode::AsyncCancel2::new(CancelBuilder::user_data(token.encode()).all());
         self.push_without_buffer(cancel.build(), Token::new(Operation::Cancel, index, 0));

@@ -5,12 +5,12 @@ use std::os::fd::{IntoRawFd, OwnedFd};
 use std::time::Duration;
 
 use io_uring::opcode;
-use io_uring::types::{CancelBuilder, Fd};
+use io_uring::types::Fd;
 
 use super::Driver;
-use crate::limits::CLOSE_ROUNDS_MAX;
+use crate::limits::{CLOSE_ROUNDS_MAX, SOCKETS_MAX};
 use crate::ring::Wait;
-use crate::slots::{InFlight, Phase, PollState};
+use crate::slots::{InFlight, Phase, PollState, Slot};
 use crate::token::{Operation, Token};
 use crate::{Event, SocketKey};
 
@@ -39,14 +39,7 @@ impl Driver {
         };
         slot.phase = Phase::Closing;
         slot.close_pending = true;
-        let operations = [
-            (slot.watch != PollState::No).then_some(Operation::Poll),
-            match slot.in_flight {
-                InFlight::Connecting(_) => Some(Operation::Connect),
-                InFlight::Idle => None,
-                InFlight::Sending(_) => Some(Operation::Send),
-            },
-        ];
+        let operations = pending_operations(slot);
         if let Some(output) = slot.queued.take() {
             self.pool.recycle(output);
         }
@@ -61,9 +54,7 @@ impl Driver {
         // In-flight operations would keep the connection open after the close. Cancel them by
         // token, because cancelling by descriptor makes the kernel scan the polls of all sockets.
         for operation in operations.into_iter().flatten() {
-            let token = Token::new(operation, index, generation).encode();
-            let cancel = opcode::AsyncCancel::new(token).build();
-            self.push_without_buffer(cancel, Token::new(Operation::Cancel, index, generation));
+            self.cancel(Token::new(operation, index, generation));
         }
         let close = opcode::Close::new(descriptor).build();
         self.push_without_buffer(close, Token::new(Operation::Close, index, generation));
@@ -167,19 +158,40 @@ impl Driver {
         self.slots.remove(index);
     }
 
+    /// Queues the cancellation of one operation.
+    pub(super) fn cancel(&mut self, target: Token) {
+        let cancel = opcode::AsyncCancel::new(target.encode()).build();
+        let token = Token::new(Operation::Cancel, target.index, target.generation);
+        self.push_without_buffer(cancel, token);
+    }
+
+    /// Cancels the operations of all sockets by token. With `IORING_ASYNC_CANCEL_ANY`, the kernel would restart its scan of
+    /// all polls for each one, including those that are cancelled but not completed.
+    fn cancel_all(&mut self) {
+        for index in (0..).take(self.listeners.len()) {
+            self.cancel_accepts(index);
+        }
+        self.cancel_datagrams();
+        for index in 0..SOCKETS_MAX {
+            let Some(slot) = self.slots.at(index) else {
+                return;
+            };
+            let ([poll, transfer], generation) = (pending_operations(slot), slot.generation);
+            let is_open = slot.phase == Phase::Open;
+            if is_open {
+                // Prevents a short write from being resubmitted.
+                slot.phase = Phase::Closing;
+                slot.close_pending = true;
+            }
+            for operation in [transfer, poll.filter(|_| is_open)].into_iter().flatten() {
+                self.cancel(Token::new(operation, index, generation));
+            }
+        }
+    }
+
     /// Cancels all operations, and waits for the kernel to release the memory that they reference.
     fn quiesce(&mut self) {
-        for slot in self
-            .slots
-            .iter_mut()
-            .filter(|slot| slot.phase == Phase::Open)
-        {
-            // Prevents a short write from being resubmitted.
-            slot.phase = Phase::Closing;
-            slot.close_pending = true;
-        }
-        let cancel = opcode::AsyncCancel2::new(CancelBuilder::any()).build();
-        self.push_without_buffer(cancel, Token::new(Operation::Cancel, 0, 0));
+        self.cancel_all();
         let mut events = Vec::new();
         for round in 0..CLOSE_ROUNDS_MAX {
             // The first round submits all entries while the descriptors they name are still open.
@@ -216,4 +228,16 @@ impl Drop for Driver {
         }
         core::mem::forget(core::mem::take(&mut self.datagrams));
     }
+}
+
+/// A socket's poll, and its connect or send.
+fn pending_operations(slot: &Slot) -> [Option<Operation>; 2] {
+    [
+        (slot.watch != PollState::No).then_some(Operation::Poll),
+        match slot.in_flight {
+            InFlight::Connecting(_) => Some(Operation::Connect),
+            InFlight::Idle => None,
+            InFlight::Sending(_) => Some(Operation::Send),
+        },
+    ]
 }

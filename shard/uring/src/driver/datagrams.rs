@@ -220,13 +220,21 @@ impl Driver {
         };
         let descriptor = closed.descriptor.take();
         if closed.armed {
-            let receive = Token::new(Operation::ReceiveDatagrams, socket.0, 0).encode();
-            let cancel = opcode::AsyncCancel::new(receive).build();
-            self.push_without_buffer(cancel, Token::new(Operation::Cancel, socket.0, 0));
+            self.cancel(Token::new(Operation::ReceiveDatagrams, socket.0, 0));
         }
         // Entries that name the descriptor must reach the kernel while it is open.
         _ = self.submit();
         drop(descriptor);
+    }
+
+    /// Cancels all receives and sends. The kernel ignores the tokens that are not in flight.
+    pub(super) fn cancel_datagrams(&mut self) {
+        for index in (0..).take(self.datagrams.sockets.len()) {
+            self.cancel(Token::new(Operation::ReceiveDatagrams, index, 0));
+        }
+        for index in (0..).take(self.datagrams.sends.len()) {
+            self.cancel(Token::new(Operation::SendDatagrams, index, 0));
+        }
     }
 
     /// Starts a multishot receive on each open socket that has none.
