@@ -30,6 +30,18 @@ impl Stamp {
         self.0
     }
 
+    /// Whether its process has ever been live.
+    #[must_use]
+    pub const fn has_begun(self) -> bool {
+        self.0 > 1
+    }
+
+    /// Whether filters that have all been kept since this token include those of the generation `expected`.
+    #[must_use]
+    pub const fn covers(self, expected: Self) -> bool {
+        self.has_begun() && self.0 <= expected.0
+    }
+
     /// The token after the end of this generation, which no map expects.
     const fn ended(self) -> Self {
         Self(self.0 | 1)
@@ -45,13 +57,12 @@ pub struct NodeGeneration {
 }
 
 impl NodeGeneration {
-    /// Applies a new map, and returns whether this shard's generation has begun or ended. Call it
-    /// before unloading a partition.
-    pub fn update(&mut self, map: &PartitionMap, member: Member) -> bool {
+    /// Applies a new map. Call it before unloading a partition.
+    pub fn update(&mut self, map: &PartitionMap, member: Member) {
         let live = Stamp::expected(map, member.node).filter(|_| map.is_live(member));
         let token = live.unwrap_or(self.own.ended());
         self.shared.fetch_max(token.0, Ordering::SeqCst);
-        core::mem::replace(&mut self.own, token) != token
+        self.own = token;
     }
 
     /// The current token. If it is the expected one, the node still had that generation when the

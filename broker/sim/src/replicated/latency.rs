@@ -5,8 +5,8 @@
 //! the state of their disks, the consensus and all other nodes.
 //!
 //! QoS 1 and 2 have one exception. A node that cannot rely on another's filters takes every message for one that
-//! must be stored, until its next status exchange; see [`can_rely_on`]. A third client learns that the exchange is
-//! complete from the acknowledgement of a delayed message, which always waits for it.
+//! must be stored, until its next status exchange; see [`can_rely_on`]. The exchange counts as
+//! complete when the node has adopted its map, and has then acknowledged a third client's delayed message.
 
 mod client;
 

@@ -1,11 +1,13 @@
 //! Durability watermarks of this and other shards, and what waits for them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
+use cluster_link::link::QueuePosition;
 use shard_topics::SessionIndex;
 use wire_message::ShardId;
 
 use super::deferred::DeferredKey;
+use super::message_range::{CONFIRMED, CONFIRMED_RANGE, MessageRange};
 use crate::key::{ConnectionKey, InboundLinkKey, InternalKey};
 
 /// The positions that must be durable before a packet is sent: a batch sequence for this shard, and
@@ -40,7 +42,11 @@ impl Watermarks {
     pub(crate) fn add(&mut self, shard: ShardId, mark: u64) {
         let mut all = self.first.iter_mut().chain(&mut self.others);
         if let Some((_, known)) = all.find(|(other, _)| *other == shard) {
-            *known = mark.max(*known);
+            *known = if shard == CONFIRMED_RANGE {
+                MessageRange(mark).join(MessageRange(*known)).0
+            } else {
+                mark.max(*known)
+            };
         } else if self.first.is_none() {
             self.first = Some((shard, mark));
         } else {
@@ -95,6 +101,8 @@ pub(crate) enum DurableWaiter {
 #[derive(Debug)]
 pub(crate) struct DurableWaiters {
     shards: Vec<Progress>,
+    /// The unconfirmed messages that [`CONFIRMED_RANGE`] has passed. Bounded by what their producer keeps.
+    held: BTreeSet<QueuePosition>,
 }
 
 #[derive(Debug, Default)]
@@ -108,6 +116,7 @@ impl DurableWaiters {
     pub(super) fn new(shards: usize) -> Self {
         Self {
             shards: (0..shards).map(|_| Progress::default()).collect(),
+            held: BTreeSet::new(),
         }
     }
 
@@ -120,7 +129,29 @@ impl DurableWaiters {
     /// The first watermark that is not yet durable.
     pub(super) fn unmet(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
         let unmet = |(shard, mark): &(ShardId, u64)| self.shards[shard.index()].reached < *mark;
-        waits.marks().find(unmet)
+        let first = waits.marks().find(unmet);
+        if first.is_some() || self.held.is_empty() {
+            return first;
+        }
+        self.unmet_held(waits)
+    }
+
+    #[cold]
+    fn unmet_held(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
+        let (_, mark) = waits.marks().find(|(shard, _)| *shard == CONFIRMED_RANGE)?;
+        let last = self
+            .held
+            .range(MessageRange(mark).positions())
+            .next_back()?;
+        Some((CONFIRMED, last.advanced_by(1).0))
+    }
+
+    /// Adds the messages that are newly `held`, and forgets those before `confirmed`. Call it before either pseudo shard advances.
+    pub(crate) fn update_held(&mut self, held: Vec<QueuePosition>, confirmed: QueuePosition) {
+        self.held.extend(held);
+        if self.held.first().is_some_and(|it| *it < confirmed) {
+            self.held = self.held.split_off(&confirmed);
+        }
     }
 
     /// Registers `waiter` for notification when the watermark is durable.
@@ -191,6 +222,36 @@ mod tests {
         waiters.reach(THERE, 9);
         assert_eq!(waiters.unmet(&waits), None);
         assert_eq!(waiters.unmet(&Watermarks::NONE), None);
+    }
+
+    #[test]
+    fn a_range_waits_only_for_the_held_messages_in_it() {
+        let mut waiters = DurableWaiters::new(1);
+        waiters.add_node(CONFIRMED);
+        let unmet = |waiters: &DurableWaiters, positions: &[u64]| {
+            let mut waits = Watermarks::NONE;
+            for position in positions {
+                waits.add(
+                    CONFIRMED_RANGE,
+                    MessageRange::last_before(QueuePosition(position + 1)).0,
+                );
+            }
+            waiters.unmet(&waits)
+        };
+        waiters.update_held(vec![QueuePosition(5)], QueuePosition(5));
+        waiters.reach(
+            CONFIRMED_RANGE,
+            MessageRange::all_before(QueuePosition(10_000)).0,
+        );
+        for free in [&[4][..], &[6], &[6, 9], &[9_999]] {
+            assert_eq!(unmet(&waiters, free), None);
+        }
+        for held in [&[5][..], &[5, 6], &[7, 5], &[5, 9_000, 9_001]] {
+            assert_eq!(unmet(&waiters, held), Some((CONFIRMED, 6)));
+        }
+        assert!(unmet(&waiters, &[10_000]).is_some());
+        waiters.update_held(Vec::new(), QueuePosition(6));
+        assert_eq!(unmet(&waiters, &[5, 6]), None);
     }
 
     #[test]

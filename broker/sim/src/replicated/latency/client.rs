@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use shard_engine::Engine;
 use shard_replication::{Member, PartitionMap};
 use wire_client::{Client, Event, Settings, State};
 use wire_message::{Qos, TopicRef};
@@ -117,7 +118,7 @@ impl CleanClient {
         }
     }
 
-    /// Sends a probe, if it knows of no exchange and all shards of its node are in the epoch of `map`.
+    /// Sends a probe, if it knows of no exchange and all shards of its node have adopted the epoch of `map`.
     pub(super) fn probe_exchange(
         &mut self,
         node: &mut Node,
@@ -131,6 +132,7 @@ impl CleanClient {
             && node
                 .maps()
                 .all(|it| it.is_some_and(|it| it.epoch() == map.epoch()))
+            && node.machine.engines.iter().all(Engine::has_adopted_map)
             && let Ok(probe) = self.protocol.publish(&probe, context.now, &mut bytes)
         {
             let (name, map) = (label(node.process.member.node), Arc::clone(map));

@@ -9,7 +9,7 @@ mod sync;
 use cluster_link::Peer;
 use cluster_link::link::Content;
 use shard_replication::Stamp;
-use wire_message::{Instant, ShardId};
+use wire_message::Instant;
 
 use super::barrier::AfterBarrier;
 use super::rpc::RpcSender;
@@ -28,6 +28,7 @@ impl Engine {
         if known.is_some_and(|known| known.run >= run) {
             return;
         }
+        self.interest_sync().distrust_filters(peer);
         if known.is_some_and(|known| known.shards == shards) {
             self.router.interest_mut().restart_peer(peer);
         } else {
@@ -68,8 +69,7 @@ impl Engine {
 
     /// Removes a node permanently and stops routing to it.
     pub fn forget(&mut self, peer: Peer) {
-        self.interest_sync()
-            .check_stamp(peer, ShardId(0), Stamp::default());
+        self.interest_sync().distrust_filters(peer);
         if self.cluster.members.forget(peer) {
             self.router.interest_mut().close_peer(peer);
             self.cluster
@@ -112,7 +112,8 @@ impl Engine {
         } else {
             (Stamp::default(), content)
         };
-        self.interest_sync().check_stamp(peer, shard, stamp);
+        self.interest_sync()
+            .check_stamp(peer, shard, stamp, &content);
         let needs_repair = match content {
             Content::Confirm(tag) => return self.cluster.handle_confirmation(peer, stamp, tag),
             Content::Stamped(..) => false,

@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | [`ReplicatedStore`] | replicas and commits | `leadership` |
 //! | `readiness` | when all stored filters are known | `interest` |
+//! | `kept_filters` | a deposed leader's filters | `interest` |
 //! | `outbox` | QoS 2 messages, wills and redispatched messages | `forwarding`, `groups` |
 //! | `producer`, `picks`, `confirmations` | unconfirmed messages | `routing`, `addressed` |
 //! | [`DelayedPartitions`] | loading and limits of delayed messages | `addressed`, `leadership` |
@@ -28,6 +29,7 @@ pub mod fuzz;
 mod groups;
 mod import;
 mod interest;
+mod kept_filters;
 mod leadership;
 mod limits;
 mod outbox;
@@ -58,8 +60,9 @@ use self::confirmations::Confirmations;
 use self::delayed::DelayedPartitions;
 use self::forwarding::OutboxWriter;
 use self::interest::Withdrawals;
+use self::kept_filters::KeptFilters;
 use self::outbox::Outbox;
-use self::producer::{CONFIRMED, Producer};
+use self::producer::Producer;
 use self::readiness::Readiness;
 use self::retained::{CopyAnswers, CopyRequests};
 use self::wills::{ReplicatedWills, WillCopies, WillScan};
@@ -67,7 +70,7 @@ use super::Cluster;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
-use crate::persistence::Watermarks;
+use crate::persistence::{CONFIRMED, Watermarks};
 
 pub(crate) use self::forwarding::OutboxRecord;
 pub(crate) use self::limits::PROXY_OPEN_GRACE;
@@ -83,6 +86,7 @@ pub(crate) struct Replicated {
     store: ReplicatedStore,
     readiness: Readiness,
     withdrawals: Withdrawals,
+    kept_filters: KeptFilters,
     outbox: Outbox,
     imports: import::PendingImports,
     delayed: DelayedPartitions,
@@ -183,6 +187,7 @@ impl Engine {
             settings,
             channels: Channels::default(),
             withdrawals: Withdrawals::default(),
+            kept_filters: KeptFilters::default(),
             outbox: Outbox::default(),
             imports: import::PendingImports::default(),
             delayed: DelayedPartitions::default(),
@@ -397,6 +402,7 @@ impl Engine {
             let pressure = self.cluster.replication().exchange_pressure();
             self.set_disk_pressure(pressure, out);
         }
+        self.interest_sync().release_filters(now);
         self.resume_deferred_claims(now, out);
         self.report_claims(out);
         self.replicated_wills().copy_skipped();

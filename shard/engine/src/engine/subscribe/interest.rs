@@ -131,12 +131,18 @@ impl InterestHandler<'_> {
 
     /// The opposite of [`Self::add_interest`].
     pub(crate) fn remove_interest(&mut self, interested: &Interested, shard: ShardId) {
+        let is_kept = self.cluster.keeps_filter(interested, shard);
         self.cluster.update_fallback(self.router, self.info.shard);
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.options {
             InterestOptions::Member(group, presence) => {
+                if is_kept {
+                    // The member itself must not be picked any more.
+                    interest.add(filter, shard, Mark::Persistent);
+                }
                 interest.leave(share_group(group), filter, shard, *presence);
             }
+            InterestOptions::Plain(_) if is_kept => {}
             InterestOptions::Plain(mark) => {
                 interest.remove(filter, shard, *mark);
             }

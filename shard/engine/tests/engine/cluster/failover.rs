@@ -188,6 +188,92 @@ fn only_affected_publishes_wait_for_a_leader_that_is_missing_or_cannot_load() {
 }
 
 #[test]
+fn only_affected_publishes_wait_while_the_deposed_leader_runs() {
+    for (is_move, filter) in [
+        (false, "affected"),
+        (true, "affected"),
+        (false, "$share/g/affected"),
+        (true, "$share/g/affected/#"),
+    ] {
+        let mut nodes = Nodes::new(&[2, 1, 1, 2, 1]);
+        nodes.partitions.raise_level();
+        let [name, other] = [[0, 1, 2], [3, 4, 0]].map(|it| nodes.partitions.client_on(it));
+        let (affected, _) = nodes.resume(0, &name);
+        nodes.subscribe(0, affected, filter, Qos::AtLeastOnce);
+        nodes.brokers[0].drop_connection(affected);
+        // A node that has only lost a partition still serves its publishers.
+        let sources = if is_move { &[0, 4][..] } else { &[4] };
+        let mut publishers = Vec::new();
+        for &node in sources {
+            let names = ["w", "f"].map(|it| nodes.led_by(3, &format!("{it}{node}-")));
+            publishers.push((node, names.map(|it| nodes.connect_clean(node, &it).0)));
+        }
+        for node in [1, 2] {
+            nodes.brokers[node].is_store_stalled = true;
+        }
+        if is_move {
+            nodes.partitions.move_leader(&name, 1);
+        } else {
+            nodes.partitions.mark_failed(member(0, 1));
+        }
+        nodes.advance(SECOND);
+
+        let (bystander, _) = nodes.resume(4, &other);
+        nodes.subscribe(4, bystander, "free", Qos::AtLeastOnce);
+        for &(node, [waiting, free]) in &publishers {
+            assert!(
+                !nodes.publish(node, waiting, "affected", "1"),
+                "{is_move} {filter} {node}"
+            );
+            assert!(
+                nodes.publish(node, free, "free", "x"),
+                "{is_move} {filter} {node}"
+            );
+            assert_eq!(nodes.receive(4, bystander), ["x"]);
+            assert!(nodes.publish(node, free, "$delayed/100/free", "y"));
+        }
+
+        for node in [1, 2] {
+            nodes.brokers[node].resume_store();
+        }
+        nodes.advance(2 * SECOND);
+        for &(node, [waiting, _]) in &publishers {
+            assert_eq!(nodes.brokers[node].take(waiting).len(), 1);
+        }
+        let (affected, _) = nodes.resume(4, &name);
+        assert_eq!(nodes.receive(4, affected), vec!["1"; sources.len()]);
+    }
+}
+
+#[test]
+fn a_publish_from_before_a_failover_does_not_wait_for_an_earlier_affected_one() {
+    let mut nodes = Nodes::new(&[1, 1, 1, 1, 1]);
+    for (replicas, topic) in [([0, 1, 2], "affected"), ([3, 4, 0], "free")] {
+        let name = nodes.partitions.client_on(replicas);
+        let (client, _) = nodes.resume(4, &name);
+        nodes.subscribe(4, client, topic, Qos::AtLeastOnce);
+    }
+    let [waiting, free] = ["waiting", "free"].map(|it| nodes.connect_clean(4, it).0);
+    nodes.isolate(0, true);
+    assert!(!nodes.publish(4, waiting, "affected", "1"));
+    assert!(!nodes.publish(4, free, "free", "2"));
+    for node in [1, 2] {
+        nodes.brokers[node].is_store_stalled = true;
+    }
+    nodes.fail(0);
+    nodes.advance(SECOND);
+    assert_eq!(
+        [waiting, free].map(|it| nodes.brokers[4].take(it).len()),
+        [0, 1]
+    );
+    for node in [1, 2] {
+        nodes.brokers[node].resume_store();
+    }
+    nodes.advance(SECOND);
+    assert_eq!(nodes.brokers[4].take(waiting).len(), 1);
+}
+
+#[test]
 fn a_pooled_broadcast_survives_a_failover_and_a_restart_of_all_nodes() {
     let mut nodes = Nodes::new(&[1, 2, 3]);
     nodes.partitions.raise_level();

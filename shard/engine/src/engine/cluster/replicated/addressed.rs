@@ -35,9 +35,10 @@ impl Cluster {
     /// Whether a message for a partition can be accepted now. If not, its source is resumed with those that wait for the store.
     pub(crate) fn admits_addressed(&mut self) -> bool {
         let state = self.replication();
-        state
-            .producer
-            .admit(state.readiness.stage() == Stage::Routing)
+        // Those that wait for a missing leader must leave room for other traffic.
+        let is_routing = state.readiness.stage() == Stage::Routing
+            || state.is_sending() && state.producer.is_half_empty();
+        state.producer.admit(is_routing)
     }
 
     /// Whether the unconfirmed messages are below their bound, for inputs that cannot wait.
@@ -87,7 +88,7 @@ impl Engine {
     ) -> Watermarks {
         let producer = &mut self.cluster.replication().producer;
         producer.enqueue(message, target, identity);
-        let waits = producer.watermark();
+        let waits = producer.last_watermark();
         if producer.unsent() == 1 {
             self.retransmit(now, out);
         }
@@ -103,11 +104,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> bool {
         let state = self.cluster.replication();
-        let leader = state
-            .store
-            .map()
-            .and_then(|map| map.partition(partition_of(tag.target))?.leader);
-        if leader.is_none_or(|it| it.epoch > state.producer.view().epoch) {
+        if !state.has_routed_to(partition_of(tag.target)) {
             state.producer.skip();
             return true;
         }

@@ -5,8 +5,9 @@ use std::collections::{BTreeSet, VecDeque};
 use cluster_link::Peer;
 use cluster_link::link::{Content, Rpc, Status};
 use shard_replication::{PartitionId, Stamp};
+use shard_topics::Mark;
 use store_model::Sequence;
-use wire_message::ShardId;
+use wire_message::{Instant, ShardId};
 
 use super::view::View;
 use crate::engine::cluster::Cluster;
@@ -60,13 +61,23 @@ impl Cluster {
     /// Routes everything to the leaders whose filters cannot be relied on. Call it before any filter is removed.
     pub(crate) fn update_fallback(&mut self, router: &mut Router, shard: ShardId) {
         if let Some(state) = &mut self.replicated {
-            state
-                .readiness
-                .check_own_stamp(shard, state.settings.generation.stamp());
+            let since = state.kept_filters.since(state.settings.generation.stamp());
+            state.readiness.check_own_stamp(shard, since);
             router
                 .interest_mut()
                 .set_fallback(state.readiness.fallback());
         }
+    }
+
+    /// Whether the filter of a withdrawal by `from` must remain, as that of a stored subscription.
+    pub(crate) fn keeps_filter(&mut self, ended: &Interested, from: ShardId) -> bool {
+        self.replicated.as_mut().is_some_and(|state| {
+            let (stamp, settled) = (
+                state.settings.generation.stamp(),
+                state.readiness.own_stamp(),
+            );
+            state.kept_filters.keep(ended, from, stamp, settled)
+        })
     }
 
     /// Adds this node's fencing token to an interest update. Returns whether the entry must be kept even if the link is full.
@@ -77,7 +88,11 @@ impl Cluster {
         let RingMessage::NodeInterest(update) = entry else {
             return matches!(entry, RingMessage::Publish(publish) if publish.tag().is_some_and(|it| it.transmission.is_some()));
         };
-        let stamp = self.replication().settings.generation.stamp();
+        let state = self.replication();
+        let mut stamp = state.settings.generation.stamp();
+        if changes_filters(&update.content) {
+            stamp = state.kept_filters.since(stamp);
+        }
         let content = core::mem::replace(&mut update.content, Content::Status(Status::default()));
         let is_confirmation = matches!(content, Content::Confirm(_));
         update.content = Content::Stamped(stamp.to_bits(), Box::new(content));
@@ -110,9 +125,52 @@ impl Cluster {
     }
 }
 
+const fn changes_filters(content: &Content) -> bool {
+    matches!(content, Content::Delta(_) | Content::Repair(_))
+}
+
 impl InterestSync<'_> {
-    /// Checks the fencing token of a node whose filters are about to change. A removed node has the default.
-    pub(crate) fn check_stamp(&mut self, peer: Peer, shard: ShardId, stamp: Stamp) {
+    /// Removes kept filters that are no longer needed.
+    pub(super) fn release_filters(&mut self, now: Instant) {
+        let (own, state) = (self.cluster.members.own_shard(), self.cluster.replication());
+        let (stamp, settled) = (
+            state.settings.generation.stamp(),
+            state.readiness.own_stamp(),
+        );
+        let released = state.kept_filters.release(stamp, settled, now);
+        if !released.is_empty() {
+            self.cluster.update_fallback(self.router, own);
+        }
+        for (filter, shard) in released {
+            self.router
+                .interest_mut()
+                .remove(filter.as_ref(), shard, Mark::Persistent);
+        }
+    }
+
+    /// Stops relying on the filters of a node that has restarted or is removed.
+    pub(crate) fn distrust_filters(&mut self, peer: Peer) {
+        let (own, node) = (
+            self.cluster.members.own_shard(),
+            self.cluster.members.node_shard(peer),
+        );
+        if let Some(state) = &mut self.cluster.replicated {
+            state.readiness.forget(peer, node);
+            self.cluster.update_fallback(self.router, own);
+        }
+    }
+
+    /// Checks the token on an update, before that is applied.
+    pub(crate) fn check_stamp(
+        &mut self,
+        peer: Peer,
+        shard: ShardId,
+        stamp: Stamp,
+        content: &Content,
+    ) {
+        if !changes_filters(content) {
+            return;
+        }
         let (node, from) = (
             self.cluster.members.node_shard(peer),
             Address {
@@ -177,7 +235,6 @@ impl InterestSync<'_> {
 
 #[cfg(test)]
 mod tests {
-    use shard_topics::Mark;
     use store_model::{Number, Operation, WallClock};
     use wire_message::FilterRef;
 

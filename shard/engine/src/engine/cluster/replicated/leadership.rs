@@ -54,10 +54,15 @@ impl Engine {
         if before.is_some_and(|it| has_node_from_other_map(it, &map)) {
             self.clients.cluster.filter_mut().forget_unreplicated();
         }
-        let has_new_stamp = state.settings.generation.update(&map, own);
+        state.settings.generation.update(&map, own);
+        state
+            .kept_filters
+            .handle_map(map.level(), state.settings.generation.stamp());
+        state.readiness.check_map(self.info.shard, &map, own);
         state.readiness.set_epoch(map.epoch());
-        let deposed = state.producer.view().deposed(&map);
-        state.producer.set_deposed(deposed);
+        let view = state.producer.view();
+        let (deposed, is_live) = (view.deposed(&map), view.stays_live_in(&map, own));
+        state.producer.set_deposed(deposed, is_live);
         let share = leader_share(&map, own.node);
         self.clients.store.quota_mut().set_leader_share(share);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
@@ -66,25 +71,11 @@ impl Engine {
         if !had_will_updates && state.has_will_updates() {
             self.replicated_wills().copy_skipped();
         }
-        if has_new_stamp {
-            self.cluster
-                .update_fallback(&mut self.router, self.info.shard);
-        }
+        self.cluster
+            .update_fallback(&mut self.router, self.info.shard);
         // Before the next poll, which reports the abandoned entries as durable.
         if !lost.is_empty() {
-            // All claims are reported again in the new epoch.
-            self.cluster.replication().claims = ClaimTable::default();
-            self.unload_sessions(&lost, now, out);
-            // After the sessions, whose redispatches this cancels too.
-            self.unload_delayed(&lost);
-            self.group_backlog.unload(&lost);
-            self.cluster.replication().will_copies.unload(&lost);
-            self.outbox_writer().unload_outbox(&lost);
-            self.cluster.replication().imports.abandon(&lost, out);
-            self.cluster.replication().buffer_terms.end(&lost, out);
-            self.withdraw_lost(&lost, out);
-            self.unload_streams(&lost, out);
-            self.clients.cluster.filter_mut().unload(&lost);
+            self.unload_partitions(&lost, now, out);
         }
         if !moved.is_empty() {
             self.proxy_leaders_deposed(&moved, now, out);
@@ -92,6 +83,28 @@ impl Engine {
         self.resume_unplaced(out);
         self.poll_replicas(now, out);
         self.settle(now, out);
+    }
+
+    fn unload_partitions(&mut self, lost: &BTreeSet<PartitionId>, now: Instant, out: &mut Outputs) {
+        // All claims are reported again in the new epoch.
+        self.cluster.replication().claims = ClaimTable::default();
+        self.unload_sessions(lost, now, out);
+        // After the sessions, whose redispatches this cancels too.
+        self.unload_delayed(lost);
+        self.group_backlog.unload(lost);
+        self.cluster.replication().will_copies.unload(lost);
+        self.outbox_writer().unload_outbox(lost);
+        self.cluster.replication().imports.abandon(lost, out);
+        self.cluster.replication().buffer_terms.end(lost, out);
+        self.withdraw_lost(lost, out);
+        self.unload_streams(lost, out);
+        self.clients.cluster.filter_mut().unload(lost);
+    }
+
+    /// Whether this shard has finished the status exchange for its latest map.
+    #[must_use]
+    pub fn has_adopted_map(&self) -> bool {
+        self.cluster.is_routing_groups()
     }
 
     /// Deletes the partitions of a node that leaves its map, in which it must not be live. Returns true once that is durable.

@@ -15,6 +15,12 @@ pub(crate) const UNCONFIRMED_BYTES_MAX: usize = 16 << 20;
 /// Messages retransmitted to new leaders in a turn. Full: the next turn continues.
 pub(crate) const RETRANSMISSIONS_PER_TURN_MAX: usize = 1024;
 
+/// How long a deposed leader keeps the filters of ended subscriptions. After that, all messages wait for the next leaders.
+pub(crate) const FILTERS_KEPT_FOR: Duration = Duration::from_mins(1);
+
+/// Kept filters that are removed in a tick. The next tick continues.
+pub(crate) const FILTER_RELEASES_PER_TICK_MAX: usize = 4096;
+
 /// How long a clean CONNECT waits for the will of the connection that it evicts on another node. Full: it proceeds at the next tick.
 pub(crate) const EVICTED_WILL_WAIT: Duration = Duration::from_millis(20);
 

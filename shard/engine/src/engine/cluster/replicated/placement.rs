@@ -23,16 +23,18 @@ use crate::key::{ConnectionKey, SessionKey};
 impl Replicated {
     /// Whether this shard leads a partition, and its sessions' filters have been in force since. A change of other leaders does not matter.
     pub(super) fn serves(&self, partition: PartitionId) -> bool {
-        let has_routed = || {
-            let leader = self
-                .store
-                .map()
-                .and_then(|map| map.partition(partition)?.leader);
-            leader.is_some_and(|it| it.epoch <= self.producer.view().epoch)
-        };
         self.store.is_loaded(partition)
-            && (self.readiness.stage() == Stage::Routing || has_routed())
+            && (self.readiness.stage() == Stage::Routing || self.has_routed_to(partition))
             && self.isolated_since.is_none()
+    }
+
+    /// Whether a partition has the same leader as in the last epoch in which this shard was routing.
+    pub(super) fn has_routed_to(&self, partition: PartitionId) -> bool {
+        let leader = self
+            .store
+            .map()
+            .and_then(|map| map.partition(partition)?.leader);
+        leader.is_some_and(|it| it.epoch <= self.producer.view().epoch)
     }
 
     /// The shard that leads a partition of shard `here`, if it can be reached.

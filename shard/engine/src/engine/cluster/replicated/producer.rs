@@ -17,14 +17,19 @@ use super::picks::Picks;
 use super::view::View;
 use crate::engine::publish::Scope;
 use crate::interface::GroupPick;
-use crate::persistence::{Persistence, Watermarks};
+use crate::persistence::{CONFIRMED, CONFIRMED_RANGE, MessageRange, Persistence, Watermarks};
 use crate::routing::PinnedRoute;
 
-/// The pseudo shard whose watermark counts the confirmed messages. Acknowledgements wait for it.
-pub(super) const CONFIRMED: ShardId = ShardId(u8::MAX);
-
-/// The same for messages that are sent while a leader is replaced. It passes the earlier ones that wait for the successor.
-pub(super) const UNAFFECTED: ShardId = ShardId(u8::MAX - 1);
+/// How far a shard's messages are confirmed.
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// All messages before this one are confirmed.
+    pub(super) confirmed: QueuePosition,
+    /// All before this one are confirmed or held.
+    pub(super) passed: QueuePosition,
+    /// Those that have just been held for the next view.
+    pub(super) held: Vec<QueuePosition>,
+}
 
 /// The subscriptions that get a message.
 #[derive(Clone, Copy, Debug)]
@@ -43,14 +48,14 @@ pub(super) struct Producer {
     view: View,
     /// The destinations of `view` that have failed or lost a partition since. They confirm nothing any more.
     deposed: ShardSet,
+    /// Whether a later map shows that this node has been live since `view`.
+    has_stayed_live: bool,
     /// The first epoch of this node's current generation in which it has sent.
     since: Option<Epoch>,
     /// Messages before `messages` that wait for the next view.
     held: VecDeque<Unconfirmed>,
-    /// The first of those that [`UNAFFECTED`] must not pass.
-    held_unaffected: Option<QueuePosition>,
-    /// The highest watermark of [`UNAFFECTED`] that is not reached yet.
-    last_unaffected: Option<QueuePosition>,
+    /// Whether one of those is an assignment or may lead to one.
+    holds_assignments: bool,
     messages: VecDeque<Unconfirmed>,
     bytes: usize,
     /// How many of the messages have been sent to the leaders of `view`.
@@ -80,14 +85,11 @@ pub(super) struct Producer {
 struct Assigning {
     message: QueuePosition,
     assignments: QueuePosition,
-    is_unaffected: bool,
 }
 
 #[derive(Debug)]
 struct Unconfirmed {
     position: QueuePosition,
-    /// Whether its acknowledgement waits for [`UNAFFECTED`].
-    is_unaffected: bool,
     message: Arc<Message>,
     audience: Audience,
     /// The picks at destinations whose fencing tokens (stamps) have not changed since.
@@ -99,6 +101,19 @@ struct Unconfirmed {
     sent_through: Option<Epoch>,
     /// Watermarks of local shards, and transmissions to other nodes.
     waits: Watermarks,
+}
+
+impl Unconfirmed {
+    /// Whether it must be confirmed in order with others of its kind: it is an offer or an assignment.
+    const fn is_for_group(&self) -> bool {
+        self.identity.is_some() && !self.picks.is_empty()
+            || matches!(self.target, Target::Partition(_, Purpose::Group))
+    }
+
+    /// Whether a retransmission can turn it into an offer.
+    const fn can_be_offered(&self) -> bool {
+        self.identity.is_some() && !matches!(self.target, Target::Partition(..))
+    }
 }
 
 impl Producer {
@@ -114,8 +129,13 @@ impl Producer {
         &self.view
     }
 
-    pub(super) const fn set_deposed(&mut self, deposed: ShardSet) {
-        self.deposed = deposed;
+    pub(super) const fn set_deposed(&mut self, deposed: ShardSet, has_stayed_live: bool) {
+        (self.deposed, self.has_stayed_live) = (deposed, has_stayed_live);
+    }
+
+    /// Whether this node, whose token is `stamp`, has been live since the view. Otherwise its routes may lack subscriptions.
+    pub(super) fn is_live(&self, stamp: Stamp) -> bool {
+        self.has_stayed_live || self.view.own_stamp() == Some(stamp)
     }
 
     /// Whether a message for these destinations may concern a session whose leader is being replaced.
@@ -128,7 +148,8 @@ impl Producer {
         debug_assert!(view.epoch > self.view.epoch, "epochs only grow");
         self.held.append(&mut self.messages);
         self.messages = core::mem::take(&mut self.held);
-        (self.deposed, self.held_unaffected) = (ShardSet::EMPTY, None);
+        self.set_deposed(ShardSet::EMPTY, false);
+        self.holds_assignments = false;
         // Others may have discarded their confirmations to a failed node, and local watermarks pass abandoned entries.
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
@@ -243,12 +264,7 @@ impl Producer {
         debug_assert_eq!(self.unsent(), 0, "no message overtakes a retransmission");
         self.append(message, audience, tag.target, tag.identity);
         self.mark_sent(picks, waits);
-        if self.deposed.is_empty() {
-            return self.watermark();
-        }
-        self.messages[self.sent - 1].is_unaffected = true;
-        self.last_unaffected = Some(self.end);
-        Watermarks::on(UNAFFECTED, self.end.0)
+        self.last_watermark()
     }
 
     /// Queues a message for a partition. Without a producer ID and number, it gets this shard's when it is first sent.
@@ -277,7 +293,6 @@ impl Producer {
         self.end = position.advanced_by(1);
         self.messages.push_back(Unconfirmed {
             position,
-            is_unaffected: false,
             message,
             audience,
             picks: Picks::default(),
@@ -311,22 +326,13 @@ impl Producer {
         Watermarks::on(CONFIRMED, self.end.0)
     }
 
-    fn position_at(&self, index: usize) -> QueuePosition {
-        self.messages.get(index).map_or(self.end, |it| it.position)
+    /// The watermark that is reached when the last message is confirmed.
+    pub(super) fn last_watermark(&self) -> Watermarks {
+        Watermarks::on(CONFIRMED_RANGE, MessageRange::last_before(self.end).0)
     }
 
-    /// The watermark of [`UNAFFECTED`], while anything waits for it.
-    pub(super) fn unaffected(&mut self) -> Option<QueuePosition> {
-        let awaited = self.last_unaffected?;
-        let first = self.held_unaffected.unwrap_or_else(|| self.position_at(0));
-        // A retransmission may have turned such a message into an offer.
-        let reached = self
-            .assigning
-            .iter()
-            .find(|it| it.is_unaffected)
-            .map_or(first, |it| first.min(it.message));
-        self.last_unaffected.take_if(|_| reached >= awaited);
-        Some(reached)
+    fn position_at(&self, index: usize) -> QueuePosition {
+        self.messages.get(index).map_or(self.end, |it| it.position)
     }
 
     /// Leaves the next message to the next view, because its partition has a new leader or none.
@@ -394,13 +400,7 @@ impl Producer {
         }
     }
 
-    /// Drops the confirmed messages, and returns the watermark of [`CONFIRMED`]. `stamp` is this node's.
-    pub(super) fn advance(
-        &mut self,
-        stamp: Stamp,
-        store: &Persistence,
-        shards: usize,
-    ) -> QueuePosition {
+    fn record_answers(&mut self) {
         for answer in self.answers.drain(..) {
             let is_held = self
                 .held
@@ -418,8 +418,15 @@ impl Producer {
                 one.picks.record(answer);
             }
         }
-        let is_leading = self.view.own_stamp() == Some(stamp);
-        while is_leading && self.sent > 0 {
+    }
+
+    /// Drops the confirmed messages, and holds those that need the next view. `stamp` is this node's.
+    pub(super) fn advance(&mut self, stamp: Stamp, store: &Persistence, shards: usize) -> Progress {
+        self.record_answers();
+        // The watermarks of a deposed leader pass abandoned entries.
+        let store = (self.view.own_stamp() == Some(stamp)).then_some(store);
+        let (is_live, mut held) = (self.is_live(stamp), Vec::new());
+        while is_live && self.sent > 0 {
             let first = &self.messages[0];
             let is_confirmed = self.is_confirmed(first, store, shards);
             let is_next = is_confirmed && self.held.is_empty();
@@ -430,9 +437,11 @@ impl Producer {
             let one = self.messages.pop_front().expect("it has been sent");
             self.sent -= 1;
             if is_held {
-                self.held_unaffected = self
-                    .held_unaffected
-                    .or(one.is_unaffected.then_some(one.position));
+                let offer = self
+                    .first_assigning(one.position)
+                    .filter(|it| it.assignments == one.position);
+                held.push(offer.map_or(one.position, |it| it.message));
+                self.holds_assignments |= one.is_for_group() || one.can_be_offered();
                 self.held.push_back(one);
             } else {
                 self.bytes -= one.message.cost_bytes();
@@ -441,28 +450,39 @@ impl Producer {
                 self.enqueue_assignments(&one);
             }
         }
-        let first = self
-            .held
-            .front()
-            .map_or(self.position_at(0), |it| it.position);
-        self.assigning
-            .front()
-            .map_or(first, |it| first.min(it.message))
+        let with_offers = |first: QueuePosition| {
+            self.first_assigning(first)
+                .map_or(first, |it| first.min(it.message))
+        };
+        let next = self.position_at(0);
+        Progress {
+            confirmed: with_offers(self.held.front().map_or(next, |it| it.position)),
+            passed: with_offers(next),
+            held,
+        }
     }
 
-    /// Whether a message needs the next view. Offers and assignments do, because they must be confirmed in order.
+    /// The first message whose assignments are at `position` or later.
+    fn first_assigning(&self, position: QueuePosition) -> Option<&Assigning> {
+        self.assigning.get(
+            self.assigning
+                .partition_point(|it| it.assignments < position),
+        )
+    }
+
+    /// Whether a message needs the next view.
     #[cold]
     fn must_hold(&self, one: &Unconfirmed) -> bool {
         one.sent_through.is_none()
             || one.waits.shards().any(|id| self.deposed.contains(id))
-            || one.identity.is_some() && !one.picks.is_empty()
-            || matches!(one.target, Target::Partition(_, Purpose::Group))
+            || self.holds_assignments && one.is_for_group()
     }
 
-    fn is_confirmed(&self, one: &Unconfirmed, store: &Persistence, shards: usize) -> bool {
+    /// Without a `store`, no local shard confirms anything.
+    fn is_confirmed(&self, one: &Unconfirmed, store: Option<&Persistence>, shards: usize) -> bool {
         let is_met = |(id, mark): (ShardId, u64)| {
             if id.index() < shards {
-                store.unmet(&Watermarks::on(id, mark)).is_none()
+                store.is_some_and(|it| it.unmet(&Watermarks::on(id, mark)).is_none())
             } else {
                 self.reached
                     .get(&id)
@@ -491,7 +511,6 @@ impl Producer {
         self.assigning.push_back(Assigning {
             message: one.position,
             assignments: self.end,
-            is_unaffected: one.is_unaffected,
         });
         let target = Target::Partition(partition, Purpose::Group);
         self.enqueue(add_header(&assignments, &one.message), target, identity);

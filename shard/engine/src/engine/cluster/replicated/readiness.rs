@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use cluster_link::Peer;
 use cluster_link::link::{Epoch, Status};
-use shard_replication::Stamp;
+use shard_replication::{Member, PartitionMap, Stamp};
 use wire_message::{ShardId, ShardSet};
 
 use super::view::{LiveShard, View};
@@ -121,26 +122,51 @@ impl Readiness {
         self.is_retry_due = true;
     }
 
-    /// Checks this node's fencing token. If that has changed, the node may have missed other nodes' subscriptions.
-    pub(super) fn check_own_stamp(&mut self, own: ShardId, stamp: Stamp) {
-        if self.complete.own_stamp() != Some(stamp) {
+    /// This node's fencing token in the last epoch in which this shard was complete.
+    pub(super) fn own_stamp(&self) -> Option<Stamp> {
+        self.complete.own_stamp()
+    }
+
+    /// Checks a new map. A node that has been failed may have missed other nodes' subscriptions.
+    pub(super) fn check_map(&mut self, own: ShardId, map: &PartitionMap, member: Member) {
+        if !self.complete.stays_live_in(map, member) {
             self.fallback.insert(own);
         }
     }
 
-    /// Checks the fencing token on an update from a shard of `node`, before the update is applied.
+    /// Checks the token since which this shard has kept the local filters.
+    pub(super) fn check_own_stamp(&mut self, own: ShardId, stamp: Stamp) {
+        if self.own_stamp().is_none_or(|it| !stamp.covers(it)) {
+            self.fallback.insert(own);
+        }
+    }
+
+    /// Checks the same token of a shard of `node`, before its filters are updated.
     pub(super) fn check_stamp(&mut self, from: Address, node: ShardId, stamp: Stamp) {
         if self
-            .peers
-            .get(&from)
-            .is_some_and(|it| it.stamp != Some(stamp))
+            .reported_stamp(from)
+            .is_some_and(|it| !stamp.covers(it))
         {
             self.peers.remove(&from);
         }
+        self.check_leader(node, stamp);
+    }
+
+    /// Handles a node that has restarted or is removed, before its filters are.
+    pub(super) fn forget(&mut self, peer: Peer, node: ShardId) {
+        self.peers.retain(|from, _| from.node != Some(peer));
+        self.check_leader(node, Stamp::default());
+    }
+
+    fn check_leader(&mut self, node: ShardId, stamp: Stamp) {
         let expected = self.complete.destination(node);
-        if expected.is_some_and(|it| it.last_leader_epoch.is_some() && it.stamp != stamp) {
+        if expected.is_some_and(|it| it.last_leader_epoch.is_some() && !stamp.covers(it.stamp)) {
             self.fallback.insert(node);
         }
+    }
+
+    fn reported_stamp(&self, from: Address) -> Option<Stamp> {
+        self.peers.get(&from)?.stamp
     }
 
     /// Records a status. The filters that were sent before it must be in force.
@@ -202,7 +228,17 @@ impl Readiness {
                 self.is_sending = next == Stage::Routing;
             }
             if next == Stage::Complete {
-                (self.complete, self.fallback) = (view.clone(), ShardSet::EMPTY);
+                self.complete(view);
+            }
+        }
+    }
+
+    fn complete(&mut self, view: &View) {
+        (self.complete, self.fallback) = (view.clone(), ShardSet::EMPTY);
+        // A leader may have withdrawn filters while this shard was paused.
+        for shard in view.shards.iter().filter(|it| it.address.node.is_some()) {
+            if self.reported_stamp(shard.address) != Some(shard.stamp) {
+                self.check_leader(shard.destination, Stamp::default());
             }
         }
     }
@@ -234,15 +270,15 @@ impl Readiness {
     /// Whether the barrier has completed while other leaders still load.
     ///
     /// Until this shard is complete, its node serves only partitions that it has led in the previous epoch. Another shard sends to
-    /// those if it was complete then. One whose generation has begun since confirms nothing before it is complete again.
+    /// those if it was complete then. One that may have been failed since confirms nothing before it is complete again.
     fn has_passed_early(&self, view: &View) -> bool {
         let knows_leaders = |shard: &LiveShard| {
             self.peers.get(&shard.address).and_then(|it| it.completed) >= Some(self.complete.epoch)
-                || !self.complete.shards.contains(shard)
+                || !self.complete.stays_live(shard.destination, view)
         };
         let mut remote = view.shards.iter().filter(|it| it.address.node.is_some());
         self.is_sending
-            && self.complete.own_stamp() == view.own_stamp()
+            && self.complete.stays_live(ShardId(0), view)
             && remote.all(|it| {
                 self.has_reached(*it, Stage::Loading, Some(self.barrier)) && knows_leaders(it)
             })
@@ -288,8 +324,6 @@ impl Readiness {
 
 #[cfg(test)]
 mod tests {
-    use cluster_link::Peer;
-
     use super::*;
 
     const OWN: ShardId = ShardId(0);
@@ -305,9 +339,42 @@ mod tests {
             shard: ShardId(0),
         };
         readiness.check_stamp(from, NODE, expected);
+        readiness.check_stamp(from, NODE, Stamp::from_bits(2));
         assert!(readiness.fallback().is_empty());
         readiness.check_stamp(from, NODE, Stamp::from_bits(5));
         assert_eq!(readiness.fallback(), ShardSet::one(NODE));
+    }
+
+    #[test]
+    fn a_leader_that_withdraws_filters_during_the_pause_is_routed_everything() {
+        let (mut readiness, stamp) = (Readiness::new(OWN), Stamp::from_bits(4));
+        let mut view = View::with_remote_leader(Epoch(2), stamp);
+        let [local, remote] = [(None, OWN), (Some(Peer(0)), NODE)].map(|(node, destination)| {
+            let address = Address { node, shard: OWN };
+            view.shards.push(LiveShard {
+                address,
+                destination,
+                stamp,
+            });
+            address
+        });
+        let status = |stage: Stage| Status {
+            epoch: Epoch(2),
+            stage: stage as u8,
+            ..Status::default()
+        };
+        readiness.set_epoch(Epoch(2));
+        readiness.record(local, None, status(Stage::Announced));
+        readiness.record(remote, Some(stamp), status(Stage::Announced));
+        readiness.advance(&view);
+        assert_eq!(readiness.stage(), Stage::Paused);
+        readiness.check_stamp(remote, NODE, Stamp::from_bits(6));
+        readiness.record(local, None, status(Stage::Complete));
+        readiness.advance(&view);
+        assert_eq!(
+            (readiness.stage(), readiness.fallback()),
+            (Stage::Routing, ShardSet::one(NODE))
+        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use wire_message::{Instant, Qos, ShardId, ShardSet, TopicRef};
 use super::Replicated;
 use super::addressed::Offer;
 use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
-use super::producer::{Audience, CONFIRMED, UNAFFECTED};
+use super::producer::{Audience, Progress};
 use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
@@ -19,7 +19,7 @@ use crate::engine::cluster::rpc::RpcSender;
 use crate::engine::publish::{DeliveryMode, RoutePlan, Routed, Scope};
 use crate::interface::{Address, GroupPick, Outputs};
 use crate::key::InboundLinkKey;
-use crate::persistence::Watermarks;
+use crate::persistence::{CONFIRMED, CONFIRMED_RANGE, MessageRange, Watermarks};
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
 /// The destinations of a message.
@@ -51,6 +51,11 @@ impl<'a> Targets<'a> {
 }
 
 impl Replicated {
+    /// Whether messages can go to the leaders of the last view, even if a later epoch has begun.
+    pub(super) fn is_sending(&self) -> bool {
+        self.readiness.is_sending() && self.producer.is_live(self.settings.generation.stamp())
+    }
+
     /// Whether a new message can go to the previous epoch's leaders, without waiting for those that still load.
     #[cold]
     fn can_bypass(&self, envelope: &Envelope<'_>, targets: &Targets<'_>, scope: Scope) -> bool {
@@ -58,10 +63,11 @@ impl Replicated {
             self.producer.view(),
             envelope.outbox_record.is_some() || envelope.message().qos == Qos::ExactlyOnce,
         );
-        self.readiness.is_sending()
+        // A parked record would block the outbox, and cannot be refused anyway.
+        let can_be_held = envelope.outbox_record.is_some() && self.producer.is_half_empty();
+        self.is_sending()
             && scope == Scope::All
-            && view.own_stamp() == Some(self.settings.generation.stamp())
-            && !self.producer.is_affected(&targets.storing)
+            && (can_be_held || !self.producer.is_affected(&targets.storing))
             && targets
                 .picks
                 .iter()
@@ -340,10 +346,13 @@ impl Engine {
     pub(super) fn confirm_commits(&mut self, now: Instant, out: &mut Outputs) {
         let (state, store) = (self.cluster.replication(), &self.clients.store);
         let was_idle = state.producer.unsent() == 0;
-        let confirmed =
-            state
-                .producer
-                .advance(state.settings.generation.stamp(), store, self.info.shards);
+        let Progress {
+            confirmed,
+            passed,
+            held,
+        } = state
+            .producer
+            .advance(state.settings.generation.stamp(), store, self.info.shards);
         if was_idle {
             // Confirmed messages may have left assignments to send.
             self.retransmit(now, out);
@@ -359,9 +368,16 @@ impl Engine {
         if has_reopened {
             self.resume_store_waiters(out);
         }
+        self.clients
+            .store
+            .waiters_mut()
+            .update_held(held, confirmed);
         self.handle_durable(CONFIRMED, confirmed.0, now, out);
-        if let Some(reached) = self.cluster.replication().producer.unaffected() {
-            self.handle_durable(UNAFFECTED, reached.0, now, out);
-        }
+        self.handle_durable(
+            CONFIRMED_RANGE,
+            MessageRange::all_before(passed).0,
+            now,
+            out,
+        );
     }
 }

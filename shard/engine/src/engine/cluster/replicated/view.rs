@@ -22,6 +22,8 @@ pub(super) struct View {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LiveShard {
     pub(super) address: Address,
+    /// Itself if it is local, or else its node.
+    pub(super) destination: ShardId,
     /// The fencing token of its node.
     pub(super) stamp: Stamp,
 }
@@ -52,11 +54,7 @@ impl View {
         for node in map.live_nodes().map(|it| it.member.node) {
             let stamp = Stamp::expected(map, node)?;
             let last_leader_epoch = map.last_appointment(node);
-            let leaders = map.partitions().filter_map(|(_, it)| it.leader);
-            let first_leader_epoch = leaders
-                .filter(|it| it.member.node == node)
-                .map(|it| it.epoch)
-                .min();
+            let first_leader_epoch = first_appointment(map, node);
             let destination = |id| Destination {
                 id,
                 node,
@@ -68,17 +66,22 @@ impl View {
                 for shard in (0..=u8::MAX).map(ShardId).take(members.own_shards()) {
                     view.destinations.push(destination(shard));
                     let address = Address { node: None, shard };
-                    view.shards.push(LiveShard { address, stamp });
+                    view.shards.push(LiveShard {
+                        address,
+                        destination: shard,
+                        stamp,
+                    });
                 }
             } else {
                 let peer = members.incarnation(members.peer(node)?)?.peer;
-                view.destinations
-                    .push(destination(node_shard(peer, members.own_shards())));
-                view.shards.extend(
-                    members
-                        .shards_of(peer)
-                        .map(|address| LiveShard { address, stamp }),
-                );
+                let id = node_shard(peer, members.own_shards());
+                view.destinations.push(destination(id));
+                view.shards
+                    .extend(members.shards_of(peer).map(|address| LiveShard {
+                        address,
+                        destination: id,
+                        stamp,
+                    }));
             }
         }
         view.shards.retain(|it| it.address != members.own_address());
@@ -105,6 +108,33 @@ impl View {
             .collect()
     }
 
+    /// Whether a destination has been live from this epoch until a `later` one.
+    pub(super) fn stays_live(&self, id: ShardId, later: &Self) -> bool {
+        later
+            .destination(id)
+            .is_some_and(|it| self.is_continued_by(id, Some(it.stamp), it.first_leader_epoch))
+    }
+
+    /// The same for this node, until a later map.
+    pub(super) fn stays_live_in(&self, map: &PartitionMap, own: Member) -> bool {
+        map.is_live(own)
+            && self.is_continued_by(
+                ShardId(0),
+                Stamp::expected(map, own.node),
+                first_appointment(map, own.node),
+            )
+    }
+
+    /// A failure ends a node's generation and all its leader epochs, so it has had none if one of them lasts.
+    fn is_continued_by(
+        &self,
+        id: ShardId,
+        stamp: Option<Stamp>,
+        first_leader_epoch: Option<Epoch>,
+    ) -> bool {
+        self.stamp(id) == stamp || first_leader_epoch.is_some_and(|it| it <= self.epoch)
+    }
+
     pub(super) fn stamp(&self, id: ShardId) -> Option<Stamp> {
         self.destination(id).map(|it| it.stamp)
     }
@@ -112,6 +142,15 @@ impl View {
     pub(super) fn own_stamp(&self) -> Option<Stamp> {
         self.stamp(ShardId(0))
     }
+}
+
+/// The lowest leader epoch among the partitions that a node leads.
+fn first_appointment(map: &PartitionMap, node: NodeId) -> Option<Epoch> {
+    let leaders = map.partitions().filter_map(|(_, it)| it.leader);
+    leaders
+        .filter(|it| it.member.node == node)
+        .map(|it| it.epoch)
+        .min()
 }
 
 #[cfg(test)]

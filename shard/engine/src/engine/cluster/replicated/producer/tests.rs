@@ -46,6 +46,10 @@ fn send(producer: &mut Producer) -> DeliveryTag {
 }
 
 fn confirmed(producer: &mut Producer, own: Stamp) -> QueuePosition {
+    advance(producer, own).confirmed
+}
+
+fn advance(producer: &mut Producer, own: Stamp) -> Progress {
     let info = ShardInfo {
         shard: ShardId(0),
         shards: 1,
@@ -98,7 +102,7 @@ fn a_new_leader_epoch_gets_the_retransmissions_first_and_in_order() {
 fn a_message_for_a_deposed_leader_holds_up_no_later_one() {
     let mut producer = producer();
     let (stuck, own) = (send(&mut producer), producer.view().own_stamp().unwrap());
-    producer.set_deposed(ShardSet::one(NODE));
+    producer.set_deposed(ShardSet::one(NODE), true);
     assert!(producer.is_affected(&ShardSet::one(NODE)));
     let (message, audience) = (
         Arc::clone(&producer.messages[0].message),
@@ -106,11 +110,21 @@ fn a_message_for_a_deposed_leader_holds_up_no_later_one() {
     );
     let tag = producer.first_tag(None, false);
     let waits = producer.push(message, audience, &[], tag, &Watermarks::NONE);
-    assert_eq!(waits, Watermarks::on(UNAFFECTED, 2));
+    assert_eq!(
+        waits,
+        Watermarks::on(
+            CONFIRMED_RANGE,
+            MessageRange::last_before(QueuePosition(2)).0
+        )
+    );
     // As if its leader had been deposed only after it was sent.
     let later = send(&mut producer);
-    assert_eq!(confirmed(&mut producer, own), QueuePosition(0));
-    assert_eq!(producer.unaffected(), Some(QueuePosition(2)));
+    let progress = advance(&mut producer, own);
+    assert_eq!(
+        [progress.confirmed, progress.passed],
+        [0, 3].map(QueuePosition)
+    );
+    assert_eq!(progress.held, [0, 2].map(QueuePosition));
 
     producer.set_view(View::with_remote_leader(Epoch(3), RESTARTED));
     for (original, position) in [(stuck, 2), (later, 3)] {
@@ -119,6 +133,5 @@ fn a_message_for_a_deposed_leader_holds_up_no_later_one() {
         producer.mark_sent(&[], &waits_for(tag));
         producer.handle_confirmation(NODE, RESTARTED, tag);
         assert_eq!(confirmed(&mut producer, own), QueuePosition(position));
-        assert_eq!(producer.unaffected(), Some(QueuePosition(position)));
     }
 }
