@@ -41,7 +41,7 @@ pub(crate) const SNAPSHOTS_MAX: usize = 4;
 /// Leaders that a round of balancing begins to move. Full: the next round continues.
 pub(crate) const MOVES_PER_ROUND_MAX: usize = 8;
 
-/// A round moves this many times more followers, which disconnects nobody. The leaders wait for them.
+/// A round moves this many times more followers, which disconnects nobody.
 pub(crate) const FOLLOWER_MOVES_FACTOR: usize = 4;
 
 /// The difference between two clocks, in milliseconds, beyond which the node in the minority is excluded.

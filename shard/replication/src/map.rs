@@ -4,6 +4,7 @@ mod balancer;
 mod command;
 mod delta;
 pub(crate) mod encoding;
+mod layout;
 mod moves;
 mod partition;
 mod placement;

@@ -1,8 +1,11 @@
 //! Planned moves, and the convergence of the balancer.
 
+use std::collections::BTreeSet;
+
 use cluster_link::FeatureLevel;
+use scripts_golden::Random;
 use shard_replication::{
-    Balancer, Command, MapError, Move, MoveStep, PartitionId, PartitionMap, Registration,
+    Balancer, Command, MapError, Member, Move, MoveStep, PartitionId, PartitionMap, Registration,
 };
 use wire_message::Instant;
 
@@ -119,7 +122,7 @@ fn rounds_are_paced_and_need_stable_nodes() {
     let sizes = [10, 12, 13, 13, 14].map(|time| round(&mut balancer, &map, time).len());
     assert_eq!(sizes, [0, 0, 8, 0, 8]);
     apply(&mut map, [Command::MarkFailed(member(3))]);
-    assert!(!map.has_moves(|_| true));
+    assert!(!map.has_moves());
     assert!((15..25).all(|time| round(&mut balancer, &map, time).is_empty()));
 }
 
@@ -166,7 +169,7 @@ fn a_node_releases_its_surplus_at_its_own_rate() {
     let moves = [(5, 0), (5, 999), (5, 1000), (u16::MAX, 2000)];
     let moves = moves.map(|(rate, millis)| release(&mut balancer, &mut map, rate, millis));
     assert_eq!(moves, [5, 0, 5, 30]);
-    assert!(!map.has_moves(|_| true));
+    assert!(!map.has_moves());
 }
 
 #[test]
@@ -201,7 +204,7 @@ fn leader_changes(map: &mut PartitionMap) -> Vec<usize> {
             changes[usize::from(id.0)] += usize::from(old.leader != new.leader);
         }
     }
-    assert!(!map.has_moves(|_| true));
+    assert!(!map.has_moves());
     changes
 }
 
@@ -227,21 +230,114 @@ fn one_change_moves_a_leader_at_most_once() {
     }
 }
 
-/// Its leaders go to their followers at once, which can leave a surplus that only they can even out.
+fn leaders(map: &PartitionMap) -> Vec<Option<Member>> {
+    let all = map.partitions();
+    all.map(|(_, it)| Some(it.leader?.member)).collect()
+}
+
+/// Balances to the end, while node 1 offers `rate`. Checks the pace, and that no leader moves twice.
+fn settle(map: &mut PartitionMap, rate: u16, case: &str) {
+    let (mut balancer, mut moved) = (Balancer::new(TIMEOUT), BTreeSet::new());
+    for time in 0..200 {
+        catch_up(map);
+        let (mut commands, before) = (Vec::new(), moved.len());
+        let now = Instant::ZERO + TIMEOUT * time;
+        if rate > 0 {
+            balancer.release(map, [(id(1), rate)].into(), now, &mut commands);
+        }
+        if commands.is_empty() {
+            balancer.balance(map, now, &mut commands);
+        }
+        if !map.has_moves() {
+            assert_eq!(commands, [], "{case}");
+            return;
+        }
+        for command in &commands {
+            if let Command::Move(it) = command
+                && it.step == MoveStep::Lead
+            {
+                assert!(moved.insert(it.partition), "{case}: {it:?}");
+            }
+        }
+        assert!(moved.len() - before <= rate.max(8).into(), "{case}");
+        apply(map, commands);
+    }
+    unreachable!("{case}: the moves do not end");
+}
+
+/// A node is added, drained, restarted or removed, returns, or gets another weight or rack.
+fn random_change(map: &mut PartitionMap, random: &mut Random, new: u8) {
+    let nodes: Vec<_> = map.live_nodes().cloned().collect();
+    let mut node = nodes[random.below(nodes.len())].clone();
+    match random.below(7) {
+        0 => node = registration(new),
+        1 => node.weight = 0,
+        2 => node.member.incarnation.0 += 1,
+        3 => {
+            // The last copy of a partition is refused.
+            _ = map.apply(Command::Remove(node.member.node));
+            return;
+        }
+        4 => apply(map, [Command::MarkFailed(node.member)]),
+        5 => node.weight = node.weight % 3 + 1,
+        _ => node.rack = random.below(3).to_string(),
+    }
+    if map.live_node(node.member.node) != Some(&node) {
+        apply(map, [Command::Register(node)]);
+    }
+}
+
 #[test]
-fn a_drain_of_one_node_in_five_moves_few_leaders_twice() {
-    let mut map = new_map(60, 5);
-    leader_changes(&mut map);
-    apply(
-        &mut map,
-        [Command::Register(Registration {
+fn no_change_moves_a_leader_twice_in_a_cluster_of_any_size() {
+    for seed in 1..=200 {
+        let mut random = Random(seed);
+        let founders = (1..=12).take(1 + random.below(12)).map(registration);
+        let partitions = [1, 8, 31, 60, 256][random.below(5)];
+        let factor = [1, 2, 3, 3, 5][random.below(5)];
+        let mut map = PartitionMap::new(partitions, factor, founders).unwrap();
+        map.raise_level(FeatureLevel::LATEST);
+        for new in 20..28 {
+            random_change(&mut map, &mut random, new);
+            let rate = [0, 3, u16::MAX][random.below(3)];
+            settle(&mut map, rate, &format!("seed {seed}, change {new}"));
+            assert!(map.partitions().all(|(_, it)| it.replicas.len() <= factor));
+        }
+    }
+}
+
+#[test]
+fn a_drain_moves_each_leader_at_most_once_and_leaves_even_shares() {
+    for nodes in 3..=7 {
+        let mut map = new_map(60, nodes);
+        leader_changes(&mut map);
+        let drained = Registration {
             weight: 0,
             ..registration(1)
-        })],
-    );
-    let changes = leader_changes(&mut map);
-    let repeated: usize = changes.iter().map(|it| it.saturating_sub(1)).sum();
-    assert!(repeated <= 2, "{changes:?}");
+        };
+        apply(&mut map, [Command::Register(drained)]);
+        assert_eq!(leader_changes(&mut map).iter().max(), Some(&1), "{nodes}");
+        for number in 2..=nodes {
+            let led = leaders(&map)
+                .into_iter()
+                .filter(|it| *it == Some(member(number)));
+            assert!(
+                led.count().abs_diff(60 / usize::from(nodes - 1)) <= 1,
+                "{nodes}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_node_reaches_its_share_while_the_others_release_nothing() {
+    for changed in [restarted(3, false), registration(4)] {
+        let (mut map, mut balancer) = (new_map(256, 3), Balancer::new(TIMEOUT));
+        apply(&mut map, [Command::Register(changed)]);
+        assert!(map.exceeds_share(id(1)));
+        while release(&mut balancer, &mut map, u16::MAX, 0) > 0 {}
+        assert!(!map.exceeds_share(id(1)));
+        assert!(map.exceeds_share(id(2)));
+    }
 }
 
 #[test]

@@ -287,7 +287,7 @@ impl Evacuations {
             let moving = map.partitions().filter(|(_, it)| {
                 it.replicas.len() > map.replication_factor() && it.replicas.contains(&own)
             });
-            moving.count() + usize::from(map.has_moves(|id| id == own))
+            moving.count() + usize::from(map.exceeds_share(own))
         };
         Some(connections + partitions as u64)
     }

@@ -1,6 +1,6 @@
-//! Evens out replicas and leaders by rack and weight.
+//! Moves replicas and leaders to their targets, a few at a time.
 //!
-//! A replica or a leader moves only to where it costs strictly less, so the moves come to an end.
+//! The targets are computed once for each change of the nodes, and a leader moves only to its target, so it moves at most once.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use cluster_link::NodeId;
 use wire_message::Instant;
 
-use super::placement::Load;
+use super::layout::{Assignment, Planner};
 use super::{Command, Move, MoveStep, Partition, PartitionId, PartitionMap, Registration, Version};
 use crate::limits::{FOLLOWER_MOVES_FACTOR, MOVES_PER_ROUND_MAX};
 
@@ -18,17 +18,13 @@ const STABLE_TIMEOUTS: u32 = 3;
 /// How many moves may be taken from each node.
 type Quotas = BTreeMap<NodeId, u16>;
 
-/// Whether a node's part in a partition may be moved.
-type Filter = fn(&Partition, &Registration) -> bool;
-
 /// Plans moves while no failed node has replicas. It runs beside the controller.
 #[derive(Debug)]
 pub struct Balancer {
     failover_timeout: Duration,
     nodes: Vec<Registration>,
     next_round: Instant,
-    /// The replicas to drop once their replacements are in sync.
-    leaving: BTreeMap<PartitionId, NodeId>,
+    plan: Option<Plan>,
     /// What is left of the release rates until `next_refill`.
     quotas: Quotas,
     next_refill: Instant,
@@ -44,7 +40,7 @@ impl Balancer {
             failover_timeout,
             nodes: Vec::new(),
             next_round: Instant::ZERO,
-            leaving: BTreeMap::new(),
+            plan: None,
             quotas: BTreeMap::new(),
             next_refill: Instant::ZERO,
             exhausted: None,
@@ -60,12 +56,7 @@ impl Balancer {
         } else if now >= self.next_round {
             self.next_round = now + self.failover_timeout;
             let mut quotas = map.nodes.keys().map(|id| (*id, u16::MAX)).collect();
-            out.extend(Round::plan(
-                map,
-                &mut quotas,
-                MOVES_PER_ROUND_MAX,
-                &mut self.leaving,
-            ));
+            out.extend(self.round(map, &mut quotas, MOVES_PER_ROUND_MAX));
         }
     }
 
@@ -90,20 +81,59 @@ impl Balancer {
         }
         let input = Some((map.version, rates.clone()));
         if input != self.exhausted {
-            let commands = Round::plan(map, &mut rates, usize::MAX, &mut self.leaving);
+            let commands = self.round(map, &mut rates, usize::MAX);
             self.quotas = rates;
             self.exhausted = input.filter(|_| commands.is_empty());
             out.extend(commands);
         }
     }
+
+    fn round(
+        &mut self,
+        map: &PartitionMap,
+        quotas: &mut Quotas,
+        leaders_max: usize,
+    ) -> Vec<Command> {
+        if quotas.is_empty() {
+            return Vec::new();
+        }
+        // Even short of the targets: nothing may move once the cluster has reported that it is balanced.
+        if !map.has_moves() {
+            self.plan = None;
+            return Vec::new();
+        }
+        self.plan.take_if(|it| !it.applies_to(map));
+        let plan = self.plan.get_or_insert_with(|| Plan::new(map));
+        let mut round = Round {
+            map: map.clone(),
+            quotas,
+            commands: Vec::new(),
+        };
+        round.run(&plan.targets, leaders_max);
+        round.commands
+    }
 }
 
 impl PartitionMap {
-    /// Whether the balancer would now take a leader or a replica from a node for which `is_source` holds.
-    pub fn has_moves(&self, is_source: impl Fn(NodeId) -> bool) -> bool {
-        let sources = self.nodes.keys().filter(|id| is_source(**id));
-        let mut quotas = sources.map(|id| (*id, 1)).collect();
-        !Round::plan(self, &mut quotas, 1, &mut BTreeMap::new()).is_empty()
+    /// Whether the balancer has a leader or a replica to move.
+    #[must_use]
+    pub fn has_moves(&self) -> bool {
+        !self.has_failed_replica() && !Planner::new(self).is_balanced()
+    }
+
+    /// Whether a node has more leaders or replicas than its share. One more is tolerated, because the
+    /// balancer may have given it the remainder of a division.
+    #[must_use]
+    pub fn exceeds_share(&self, node: NodeId) -> bool {
+        if !self.has_moves() {
+            return false;
+        }
+        let Plan {
+            origins, targets, ..
+        } = Plan::new(self);
+        let led = |all: &[Assignment]| all.iter().filter(|it| it.leader == Some(node)).count();
+        let held = |all: &[Assignment]| all.iter().filter(|it| it.replicas.contains(&node)).count();
+        led(&origins) > led(&targets) + 1 || held(&origins) > held(&targets) + 1
     }
 
     fn has_failed_replica(&self) -> bool {
@@ -112,252 +142,150 @@ impl PartitionMap {
     }
 }
 
+/// Where each partition was after a change of the nodes, and where it goes.
+#[derive(Debug)]
+struct Plan {
+    nodes: Vec<Registration>,
+    origins: Vec<Assignment>,
+    targets: Vec<Assignment>,
+}
+
+impl Plan {
+    fn new(map: &PartitionMap) -> Self {
+        Self {
+            nodes: map.live_nodes().cloned().collect(),
+            origins: map.partitions.iter().map(Assignment::of).collect(),
+            targets: Planner::new(map).targets(),
+        }
+    }
+
+    /// Whether the nodes are the same, and no failover or other controller has taken a partition elsewhere.
+    fn applies_to(&self, map: &PartitionMap) -> bool {
+        let ends = self.origins.iter().zip(&self.targets);
+        map.live_nodes().eq(&self.nodes)
+            && ends
+                .zip(&map.partitions)
+                .all(|((origin, target), partition)| {
+                    let mut added = partition.replicas.difference(&origin.replicas);
+                    let leader = partition.leader.map(|it| it.member.node);
+                    added.all(|it| target.replicas.contains(it))
+                        && [origin.leader, target.leader].contains(&leader)
+                })
+    }
+}
+
 /// The commands of a round, and the map after them.
 struct Round<'a> {
     map: PartitionMap,
     quotas: &'a mut Quotas,
-    /// The maximum number of moves of leaders.
-    moves_max: usize,
     commands: Vec<Command>,
 }
 
 impl Round<'_> {
-    fn plan(
-        map: &PartitionMap,
-        quotas: &mut Quotas,
-        moves_max: usize,
-        leaving: &mut BTreeMap<PartitionId, NodeId>,
-    ) -> Vec<Command> {
-        if quotas.is_empty() || map.has_failed_replica() {
-            return Vec::new();
-        }
-        let mut round = Round {
-            map: map.clone(),
-            quotas,
-            moves_max,
-            commands: Vec::new(),
-        };
-        round.drop_replicas(leaving);
-        round.spread(
-            MoveStep::Lead,
-            round.leaders(),
-            |_, from| from.weight == 0,
-            moves_max,
-        );
-        // A replica that is still moving would be counted twice. Leaders wait until their final nodes have replicas.
-        if round.is_settled() {
-            let follows: Filter =
-                |partition, from| partition.leader.is_some_and(|it| it.member != from.member);
-            leaving.extend(round.spread(
-                MoveStep::AddReplica,
-                round.replicas(),
-                follows,
-                round.followers_max(),
-            ));
-        }
-        if round.is_settled() {
-            leaving.extend(round.spread(
-                MoveStep::AddReplica,
-                round.replicas(),
-                |_, _| true,
-                moves_max,
-            ));
-        }
-        if round.is_settled() {
-            round.spread(
-                MoveStep::Lead,
-                round.leaders(),
-                |_, from| from.weight > 0,
-                moves_max,
-            );
-        }
-        round.commands
-    }
-
-    const fn followers_max(&self) -> usize {
-        self.moves_max.saturating_mul(FOLLOWER_MOVES_FACTOR)
-    }
-
-    /// Whether no replica is moving.
-    fn is_settled(&self) -> bool {
-        let mut partitions = self.map.partitions.iter();
-        partitions.all(|it| it.replicas.len() <= self.map.replication_factor)
-    }
-
-    /// Drops surplus replicas of fully synced partitions, preferring those in `leaving`. A leader
-    /// first hands over to another replica.
-    fn drop_replicas(&mut self, leaving: &BTreeMap<PartitionId, NodeId>) {
-        let (mut replicas, mut leaders) = (self.replicas(), self.leaders());
-        let mut dropped = 0;
-        for id in (0..).map(PartitionId).take(self.map.partitions.len()) {
-            let partition = &self.map.partitions[usize::from(id.0)];
-            let nodes = partition.replicas.iter().copied();
-            let surplus = nodes.clone().filter(|it| {
-                partition.isr == partition.replicas
-                    && partition.isr.len() > self.map.replicas_after_drop(*it)
-            });
-            // The plan of a previous controller is unknown.
-            let node = surplus.max_by_key(|it| {
-                let (is_drained, in_rack, load) = self.cost(partition, *it, *it, &replicas);
-                let follows = partition
-                    .leader
-                    .is_none_or(|leader| leader.member.node != *it);
-                (
-                    leaving.get(&id) == Some(it),
-                    is_drained,
-                    in_rack,
-                    follows,
-                    load,
-                )
-            });
-            let Some(node) =
-                node.filter(|it| dropped < self.followers_max() && self.has_quota(*it))
-            else {
-                continue;
-            };
-            let others = nodes.filter(|it| *it != node);
-            let successor = others.min_by_key(|it| leaders.per_weight(self.node(*it), 1));
-            let is_leader = partition.leader.is_some_and(|it| it.member.node == node);
-            if is_leader && let Some(successor) = successor {
-                leaders.remove(node);
-                leaders.add(successor);
-                self.charge(node);
-                self.push(id, MoveStep::Lead, successor);
-            }
-            replicas.remove(node);
-            self.push(id, MoveStep::DropReplica, node);
-            dropped += 1;
-        }
-    }
-
-    /// Moves leaders or replicas, always from the most loaded node, and returns where each was. Each node's partitions are scanned once.
-    fn spread(
-        &mut self,
-        step: MoveStep,
-        mut load: Load,
-        filter: Filter,
-        moves_max: usize,
-    ) -> BTreeMap<PartitionId, NodeId> {
-        let mut ids: Vec<_> = self.map.partitions().map(|(id, _)| id).collect();
-        if step == MoveStep::Lead {
-            // The oldest first, so that a leader which this change has moved already stays.
-            ids.sort_by_key(|id| {
-                self.map.partitions[usize::from(id.0)]
-                    .leader
-                    .map(|it| it.epoch)
-            });
-        }
-        let mut scans: BTreeMap<_, _> = self
+    /// Takes the next steps in the partitions whose replicas are all in sync.
+    fn run(&mut self, targets: &[Assignment], leaders_max: usize) {
+        let mut pending: Vec<_> = (0..).map(PartitionId).zip(targets).collect();
+        pending.retain(|(id, _)| self.partition(*id).isr == self.partition(*id).replicas);
+        // Drained leaders first, then the replicas that other leaders wait for.
+        pending.sort_by_cached_key(|(id, target)| {
+            let leader = self.leader(*id);
+            (
+                leader.is_some_and(|it| self.node(it).weight > 0),
+                leader == target.leader,
+            )
+        });
+        let followers_max = leaders_max.saturating_mul(FOLLOWER_MOVES_FACTOR);
+        let is_copying = self
             .map
-            .nodes
-            .keys()
-            .map(|id| (*id, ids.iter().copied()))
-            .collect();
-        let mut moved = BTreeMap::new();
-        while moved.len() < moves_max {
-            let sources = scans.iter_mut().filter(|(id, _)| self.has_quota(**id));
-            let Some((&from, scan)) =
-                sources.max_by_key(|(id, _)| load.per_weight(self.node(**id), 0))
-            else {
-                break;
-            };
-            let mut allowed =
-                scan.filter(|id| filter(&self.map.partitions[usize::from(id.0)], self.node(from)));
-            let Some((id, to)) =
-                allowed.find_map(|id| Some((id, self.target(step, id, from, &load)?)))
-            else {
-                scans.remove(&from);
-                continue;
-            };
-            load.remove(from);
-            load.add(to);
-            moved.insert(id, from);
-            self.charge(from);
-            self.push(id, step, to);
-        }
-        moved
-    }
-
-    /// The best node for the leader or the replica that `from` has of a partition, if that is a better one.
-    fn target(&self, step: MoveStep, id: PartitionId, from: NodeId, load: &Load) -> Option<NodeId> {
-        let partition = self.map.partition(id).filter(|it| {
-            it.replicas.contains(&from)
-                && it.isr == it.replicas
-                && it.replicas.len() <= self.map.replication_factor
-        })?;
-        if step == MoveStep::Lead {
-            partition.leader.filter(|it| it.member.node == from)?;
-            let costs = partition
-                .isr
-                .iter()
-                .map(|it| (load.per_weight(self.node(*it), 1), *it));
-            let (after, to) = costs.min()?;
-            return (after < load.per_weight(self.node(from), 0)).then_some(to);
-        }
-        let free = self.map.spare_nodes(partition);
-        let (after, to) = free
-            .map(|to| (self.cost(partition, from, to, load), to))
-            .min()?;
-        (after < self.cost(partition, from, from, load)).then_some(to)
-    }
-
-    /// The cost of having the replica of `from` on `to`: a weight of zero, the other replicas in its rack, and its load.
-    fn cost(
-        &self,
-        partition: &Partition,
-        from: NodeId,
-        to: NodeId,
-        load: &Load,
-    ) -> (bool, usize, u64) {
-        let node = self.node(to);
-        let in_rack = partition
-            .replicas
+            .partitions
             .iter()
-            .filter(|it| **it != from && self.node(**it).rack == node.rack);
-        (
-            node.weight == 0,
-            in_rack.count(),
-            load.per_weight(node, u64::from(from != to)),
-        )
+            .any(|it| it.replicas.len() > self.map.replication_factor && it.isr != it.replicas);
+        for (step, limit) in [
+            (MoveStep::Lead, leaders_max),
+            (MoveStep::DropReplica, followers_max),
+            (
+                MoveStep::AddReplica,
+                if is_copying { 0 } else { followers_max },
+            ),
+        ] {
+            let end = self.commands.len().saturating_add(limit);
+            for &(id, target) in &pending {
+                if self.commands.len() == end {
+                    break;
+                }
+                let node = match step {
+                    MoveStep::Lead => self.next_leader(id, target),
+                    MoveStep::DropReplica => self.surplus_follower(id, target),
+                    MoveStep::AddReplica => self.next_replica(id, target),
+                };
+                if let Some(node) = node {
+                    self.push(id, step, node);
+                }
+            }
+        }
+    }
+
+    /// The target's leader, once it is in sync. The present one is charged.
+    fn next_leader(&mut self, id: PartitionId, target: &Assignment) -> Option<NodeId> {
+        let (from, to) = (self.leader(id)?, target.leader?);
+        (from != to && self.partition(id).isr.contains(&to) && self.charge(from)).then_some(to)
+    }
+
+    /// A follower that has been replaced: a drained one, or else one in the most used rack.
+    fn surplus_follower(&self, id: PartitionId, target: &Assignment) -> Option<NodeId> {
+        let replicas = &self.partition(id).replicas;
+        let surplus = replicas.difference(&target.replicas).copied().filter(|it| {
+            Some(*it) != self.leader(id) && replicas.len() > self.map.replicas_after_drop(*it)
+        });
+        surplus.max_by_key(|it| {
+            let node = self.node(*it);
+            let in_rack = replicas
+                .iter()
+                .filter(|other| self.node(**other).rack == node.rack);
+            (node.weight == 0, in_rack.count())
+        })
+    }
+
+    /// A missing replica, first that of the target's leader. A node that waits for it is charged.
+    fn next_replica(&mut self, id: PartitionId, target: &Assignment) -> Option<NodeId> {
+        let (partition, leader) = (self.partition(id), self.leader(id));
+        let missing = target.replicas.difference(&partition.replicas).copied();
+        let node = missing.min_by_key(|it| Some(*it) != target.leader)?;
+        let will_lead = Some(node) == target.leader;
+        // A dropped replica returns in a new leader epoch, which the leader's move begins anyway.
+        let awaits_epoch =
+            partition.dropped.contains(&node) && !will_lead && leader != target.leader;
+        if awaits_epoch || partition.replicas.len() > self.map.replication_factor {
+            return None;
+        }
+        let leaving = partition.replicas.difference(&target.replicas).copied();
+        let mut waiting = leaving.chain(leader.filter(|_| will_lead));
+        let source = waiting.find(|it| self.quotas.get(it).is_some_and(|left| *left > 0))?;
+        self.charge(source).then_some(node)
+    }
+
+    fn partition(&self, id: PartitionId) -> &Partition {
+        &self.map.partitions[usize::from(id.0)]
+    }
+
+    fn leader(&self, id: PartitionId) -> Option<NodeId> {
+        self.partition(id).leader.map(|it| it.member.node)
     }
 
     fn node(&self, id: NodeId) -> &Registration {
         &self.map.nodes[&id].registration
     }
 
-    fn replicas(&self) -> Load {
-        Load::count(
-            self.map
-                .partitions
-                .iter()
-                .flat_map(|it| &it.replicas)
-                .copied(),
-        )
-    }
-
-    fn leaders(&self) -> Load {
-        Load::count(
-            self.map
-                .partitions
-                .iter()
-                .filter_map(|it| Some(it.leader?.member.node)),
-        )
-    }
-
-    fn has_quota(&self, node: NodeId) -> bool {
-        self.quotas.get(&node).is_some_and(|left| *left > 0)
-    }
-
-    /// Deducts one move from a node's quota.
-    fn charge(&mut self, node: NodeId) {
-        self.quotas.entry(node).and_modify(|left| *left -= 1);
+    /// Deducts one move from a node's quota, unless that is used up.
+    fn charge(&mut self, node: NodeId) -> bool {
+        let left = self.quotas.get_mut(&node).filter(|left| **left > 0);
+        left.map(|left| *left -= 1).is_some()
     }
 
     fn push(&mut self, partition: PartitionId, step: MoveStep, node: NodeId) {
-        let revision = self.map.partitions[usize::from(partition.0)].revision;
         let command = Command::Move(Move {
             partition,
-            revision,
+            revision: self.partition(partition).revision,
             step,
             node,
         });

@@ -65,32 +65,28 @@ impl PartitionMap {
 
 /// Replicas or leaders per node.
 #[derive(Default)]
-pub(super) struct Load(BTreeMap<NodeId, u64>);
+struct Load(BTreeMap<NodeId, u64>);
 
 impl Load {
-    pub(super) fn count(nodes: impl Iterator<Item = NodeId>) -> Self {
+    fn count(nodes: impl Iterator<Item = NodeId>) -> Self {
         let mut load = Self::default();
         nodes.for_each(|node| load.add(node));
         load
     }
 
-    pub(super) fn add(&mut self, node: NodeId) {
+    fn add(&mut self, node: NodeId) {
         *self.0.entry(node).or_default() += 1;
     }
 
-    pub(super) fn remove(&mut self, node: NodeId) {
-        self.0.entry(node).and_modify(|count| *count -= 1);
-    }
-
-    /// The node's load per weight if it took one more, in fixed point.
+    /// The node's load if it took one more.
     fn rank(&self, node: &Registration) -> u64 {
-        self.per_weight(node, 1)
+        per_weight(self.0.get(&node.member.node).unwrap_or(&0) + 1, node)
     }
+}
 
-    pub(super) fn per_weight(&self, node: &Registration, added: u64) -> u64 {
-        let count = self.0.get(&node.member.node).unwrap_or(&0) + added;
-        (count << 32)
-            .checked_div(node.weight.into())
-            .unwrap_or(u64::MAX)
-    }
+/// The load of a node with `count` replicas or leaders, in fixed point.
+pub(super) fn per_weight(count: u64, node: &Registration) -> u64 {
+    (count << 32)
+        .checked_div(node.weight.into())
+        .unwrap_or(u64::MAX)
 }

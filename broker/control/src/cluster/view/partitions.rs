@@ -151,7 +151,7 @@ impl PartitionsView {
             balanced: leaderless == 0
                 && importing.is_empty()
                 && nodes.iter().all(|it| it.live && it.in_sync == it.replicas)
-                && !map.has_moves(|_| true),
+                && !map.has_moves(),
             importing,
             nodes,
         }
