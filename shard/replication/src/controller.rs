@@ -1,5 +1,6 @@
 //! The failure detector that runs on the leader of the consensus group.
 
+mod backoff;
 mod flapping;
 mod health;
 
@@ -173,8 +174,18 @@ impl Controller {
             // A node's links are reported one by one, and the first does not show which end is at fault.
             cut_off.retain(|id| !is_live(id) || self.broken_links(*id) > 1);
         }
-        self.exclusions
-            .extend(cut_off.into_iter().map(|id| (id, Exclusion::CutOff)));
+        for node in cut_off {
+            self.exclusions.insert(node, Exclusion::CutOff);
+            self.monitor.record_cut_off(node, now);
+        }
+        // A path that loses large packets looks sound while its node is excluded.
+        for node in self.monitor.flapping(now) {
+            let remaining = self.remaining().map(Heartbeat::node);
+            let peers = remaining.filter(|it| holders.contains(it)).collect();
+            if map.live_node(node).is_none() && map.can_continue_without(node, &peers) {
+                self.exclusions.entry(node).or_insert(Exclusion::CutOff);
+            }
+        }
     }
 
     fn broken_links(&self, node: NodeId) -> usize {

@@ -47,7 +47,7 @@ pub(crate) const FOLLOWER_MOVES_FACTOR: usize = 4;
 /// The difference between two clocks, in milliseconds, beyond which the node in the minority is excluded.
 pub(crate) const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
-/// How often the exclusion of a node that stalls again doubles. Further relapses do not lengthen it.
+/// How often the exclusion of a node that stalls or flaps again doubles. Further relapses do not lengthen it.
 pub(crate) const RELAPSES_MAX: u32 = 7;
 
 /// Bytes of pooled messages that the other end of a channel caches. At the limit, the sender clears that cache.

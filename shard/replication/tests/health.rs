@@ -19,6 +19,8 @@ struct Cluster {
     map: PartitionMap,
     controller: Controller,
     running: Vec<u8>,
+    /// The nodes that a sick one cannot reach.
+    unreachable: Vec<u8>,
     now_ms: u64,
 }
 
@@ -28,6 +30,7 @@ impl Cluster {
             map: new_map(6, nodes),
             controller: Controller::new(TIMEOUT, Instant::ZERO),
             running: (1..=nodes).collect(),
+            unreachable: Vec::new(),
             now_ms: 0,
         }
     }
@@ -49,9 +52,11 @@ impl Cluster {
                     stalls: Stalls::default(),
                     map_version: Some(self.map.version()),
                     wall_ms: 100 * HOUR_MS + self.now_ms,
+                    is_flapping: false,
                 });
                 if sick.contains(number) {
                     fault(health, tick * TICK_MS);
+                    report.unreachable = self.unreachable.iter().copied().map(id).collect();
                 }
                 self.controller.handle_heartbeat(report, now);
             }
@@ -111,6 +116,35 @@ fn each_relapse_doubles_the_exclusion_up_to_a_limit() {
     }
     cluster.run(64_000, &[], hang);
     cluster.run(500, &[1], hang);
+    assert_eq!(cluster.readmission_ms(1), Some(500));
+}
+
+#[test]
+fn a_flapping_path_gets_the_backoff_and_a_plainly_broken_one_does_not() {
+    for (is_flapping, expected) in [
+        (true, [TICK_MS, 1_000, 2_000, 4_000]),
+        (false, [TICK_MS; 4]),
+    ] {
+        let mut cluster = Cluster::new(3);
+        cluster.unreachable = vec![2, 3];
+        for millis in expected {
+            let excluded = cluster.run(3_000, &[1], |it, _| it.is_flapping = is_flapping);
+            assert_eq!(excluded, [(id(1), Exclusion::CutOff)]);
+            assert_eq!(cluster.readmission_ms(1), Some(millis));
+            cluster.run(1_000, &[], hang);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_flapped_returns_when_the_partitions_need_it() {
+    let mut cluster = Cluster::new(3);
+    cluster.unreachable = vec![2, 3];
+    for _ in 0..4 {
+        cluster.run(5_000, &[], hang);
+        cluster.run(500, &[1], |it, _| it.is_flapping = true);
+    }
+    cluster.running.pop();
     assert_eq!(cluster.readmission_ms(1), Some(500));
 }
 

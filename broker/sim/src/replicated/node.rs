@@ -170,6 +170,7 @@ impl Node {
                 stalls: stalls.fold(Stalls::default(), Stalls::longest),
                 map_version: self.map.as_ref().map(|it| it.version()),
                 wall_ms: self.clock.at(now).0,
+                is_flapping: self.is_flapping(now),
             };
             if let Some(defect) = context.defect {
                 defect.corrupt_health(&mut health, self.process.machine_index());

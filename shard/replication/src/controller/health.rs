@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use wire_message::Instant;
 
 use super::Exclusion;
-use crate::limits::{CLOCK_SKEW_MAX_MS, RELAPSES_MAX};
+use super::backoff::Backoff;
+use crate::limits::CLOCK_SKEW_MAX_MS;
 use crate::map::{Member, PartitionMap, Version};
 
 /// The kinds of stall, each with its limit in failover timeouts. A commit may wait one timeout for a lagging follower.
@@ -47,6 +48,9 @@ pub struct Health {
     pub map_version: Option<Version>,
     /// Its Unix time.
     pub wall_ms: u64,
+    /// Whether its path to any node is [flapping](super::FlapDetector).
+    #[serde(default)]
+    pub is_flapping: bool,
 }
 
 /// The recent health of all nodes.
@@ -66,9 +70,8 @@ struct History {
     behind_since: Option<Instant>,
     /// For each kind of stall, when it last reached half of the limit.
     slow_at: [Option<Instant>; STALLS.len()],
-    /// The last stall for which it was excluded, and until when.
-    excluded: Option<(Exclusion, Instant)>,
-    relapses: u32,
+    stalled: Backoff,
+    flapped: Backoff,
 }
 
 impl HealthMonitor {
@@ -87,8 +90,8 @@ impl HealthMonitor {
             clock_ms: 0,
             behind_since: None,
             slow_at: [None; STALLS.len()],
-            excluded: None,
-            relapses: 0,
+            stalled: Backoff::default(),
+            flapped: Backoff::default(),
         });
         if history.latest.map_version != health.map_version {
             history.behind_since = None;
@@ -128,7 +131,7 @@ impl HealthMonitor {
         }
         peers.retain(|id| !excluded.contains_key(id));
         for (id, history) in &self.nodes {
-            if let Some((reason, _)) = history.excluded.filter(|(_, until)| now < *until)
+            if let Some(reason) = history.stalled.ongoing(now)
                 && map.can_continue_without(*id, &peers)
             {
                 peers.remove(id);
@@ -136,6 +139,21 @@ impl HealthMonitor {
             }
         }
         excluded
+    }
+
+    /// Notes that a node is excluded for a broken link.
+    pub(super) fn record_cut_off(&mut self, node: NodeId, now: Instant) {
+        if let Some(history) = self.nodes.get_mut(&node).filter(|it| it.latest.is_flapping) {
+            history
+                .flapped
+                .extend(Exclusion::CutOff, self.failover_timeout, now);
+        }
+    }
+
+    /// The nodes that wait out a relapse of a flapping path. The first time, the detector's own delay is enough.
+    pub(super) fn flapping(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        let relapsed = self.nodes.iter().filter(|(_, it)| it.flapped.is_relapse());
+        relapsed.filter_map(move |(id, it)| it.flapped.ongoing(now).map(|_| *id))
     }
 
     /// Excludes the nodes with one kind of stall, if most `peers` are clearly faster and can take over.
@@ -160,19 +178,11 @@ impl HealthMonitor {
             if history.stalls(now)[kind] < limit {
                 continue;
             }
-            let ongoing = history.excluded.filter(|(_, until)| now < *until);
-            if ongoing.is_none() {
-                if 2 * fast.len() <= peers.len() || !map.can_continue_without(*id, &fast) {
-                    continue;
-                }
-                let memory = timeout * (1 << RELAPSES_MAX);
-                let recent = history
-                    .excluded
-                    .filter(|(_, until)| now.since(*until) < memory);
-                history.relapses = recent.map_or(0, |_| RELAPSES_MAX.min(history.relapses + 1));
+            if history.stalled.ongoing(now).is_some()
+                || 2 * fast.len() > peers.len() && map.can_continue_without(*id, &fast)
+            {
+                history.stalled.extend(reason, timeout, now);
             }
-            let reason = ongoing.map_or(reason, |(first, _)| first);
-            history.excluded = Some((reason, now + timeout * (1 << history.relapses)));
         }
     }
 

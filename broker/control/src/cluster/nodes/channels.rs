@@ -53,6 +53,10 @@ impl Channels {
         self.flaps.record_loss(self.created.elapsed());
     }
 
+    pub(super) fn is_flapping(&self) -> bool {
+        self.flaps.is_flapping(self.created.elapsed())
+    }
+
     pub(super) fn close(&mut self) {
         self.handles.clear();
     }
@@ -114,11 +118,7 @@ impl Nodes {
         let (mut table, mut unreachable) = (self.table(), BTreeSet::new());
         for node in &mut table.nodes {
             let is_connected = self.is_connected(node);
-            if node
-                .channels
-                .flaps
-                .is_flapping(node.channels.created.elapsed())
-            {
+            if node.channels.is_flapping() {
                 unreachable.insert(node.id);
             }
             let since = &mut node.channels.broken_since;

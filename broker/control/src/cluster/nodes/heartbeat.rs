@@ -50,10 +50,16 @@ impl Nodes {
     /// What this node measures about itself. Unless it `follows` a map, its last one is from another group.
     pub(in crate::cluster) fn health(&self, follows: bool) -> Health {
         let stalls = self.metrics.iter().map(|it| it.stalls());
+        let is_flapping = self
+            .table()
+            .nodes
+            .iter()
+            .any(|it| it.channels.is_flapping());
         Health {
             stalls: stalls.fold(Stalls::default(), Stalls::longest),
             map_version: self.map().filter(|_| follows).map(|it| it.version()),
             wall_ms: wall_time().0,
+            is_flapping,
         }
     }
 

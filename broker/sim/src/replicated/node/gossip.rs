@@ -79,6 +79,11 @@ impl Node {
         }
     }
 
+    pub(super) fn is_flapping(&self, now: Instant) -> bool {
+        let elapsed = now.since(Instant::ZERO);
+        self.peers.iter().any(|it| it.flaps.is_flapping(elapsed))
+    }
+
     fn add_peer(&mut self, process: Process, now: Instant) -> Peer {
         let number = Peer(u8::try_from(self.peers.len()).expect("there are few nodes"));
         self.peers.push(KnownPeer {
