@@ -3,6 +3,7 @@
 mod backoff;
 mod flapping;
 mod health;
+mod store_pace;
 
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -42,7 +43,7 @@ pub struct Heartbeat {
 pub enum Exclusion {
     /// Its store takes no writes.
     StoreFailed,
-    /// Its store does not complete its syncs or reads.
+    /// Its store does not complete its syncs or reads, or is persistently slow.
     StoreStalled,
     /// It does not apply new versions of the map.
     MapStalled,

@@ -1,5 +1,7 @@
 //! Nodes that send heartbeats, but make no progress or have a wrong clock.
 
+use core::time::Duration;
+
 use cluster_link::NodeId;
 use shard_replication::{
     Command, Controller, Exclusion, Health, PartitionMap, Registration, Stalls,
@@ -246,4 +248,52 @@ fn nodes_without_data_displace_none_with_data() {
     controller.reconcile(&map, Instant::ZERO, &mut commands);
     assert_eq!(commands, [4, 5, 6, 7].map(member).map(Command::MarkFailed));
     assert_eq!(controller.exclusions()[&id(4)], Exclusion::CutOff);
+}
+
+/// A cluster with the default failover timeout.
+fn default_cluster(nodes: u8) -> Cluster {
+    Cluster {
+        controller: Controller::new(Duration::from_secs(3), Instant::ZERO),
+        ..Cluster::new(nodes)
+    }
+}
+
+/// Each sync takes a second, and is sampled every 200 ms.
+const fn crawl(health: &mut Health, millis: u32) {
+    health.stalls.store_ms = millis % 1_000 / 200 * 200;
+}
+
+#[test]
+fn a_store_that_is_slow_for_five_timeouts_is_excluded() {
+    let mut cluster = default_cluster(3);
+    assert_eq!(cluster.run(15_000, &[1], crawl), []);
+    assert_eq!(
+        cluster.run(400, &[1], crawl),
+        [(id(1), Exclusion::StoreStalled)]
+    );
+    assert_eq!(cluster.readmission_ms(1), Some(3_000));
+    assert_eq!(cluster.run(60_000, &[1], crawl), [], "it leads nothing yet");
+}
+
+#[test]
+fn equally_slow_stores_are_not_excluded_even_if_most_nodes_are_idle() {
+    for (nodes, slow) in [
+        (2, &[1][..]),
+        (3, &[1, 2]),
+        (3, &[1, 2, 3]),
+        (9, &[1, 2, 3]),
+    ] {
+        assert_eq!(default_cluster(nodes).run(60_000, slow, crawl), []);
+    }
+}
+
+#[test]
+fn the_stores_of_busy_machines_are_not_excluded() {
+    let (mut bursts, mut shared) = (default_cluster(3), default_cluster(3));
+    for _ in 0..10 {
+        assert_eq!(bursts.run(12_000, &[1], crawl), []);
+        assert_eq!(bursts.run(2_000, &[], crawl), []);
+        assert_eq!(shared.run(12_000, &[1], crawl), []);
+        assert_eq!(shared.run(200, &[2], crawl), []);
+    }
 }

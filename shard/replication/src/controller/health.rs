@@ -9,6 +9,7 @@ use wire_message::Instant;
 
 use super::Exclusion;
 use super::backoff::Backoff;
+use super::store_pace::StorePace;
 use crate::limits::CLOCK_SKEW_MAX_MS;
 use crate::map::{Member, PartitionMap, Version};
 
@@ -70,6 +71,7 @@ struct History {
     behind_since: Option<Instant>,
     /// For each kind of stall, when it last reached half of the limit.
     slow_at: [Option<Instant>; STALLS.len()],
+    pace: StorePace,
     stalled: Backoff,
     flapped: Backoff,
 }
@@ -84,19 +86,24 @@ impl HealthMonitor {
 
     pub(super) fn record(&mut self, member: Member, health: Health, now: Instant) {
         let known = self.nodes.remove(&member.node);
-        let mut history = known.filter(|it| it.member == member).unwrap_or(History {
-            member,
-            latest: health,
-            clock_ms: 0,
-            behind_since: None,
-            slow_at: [None; STALLS.len()],
-            stalled: Backoff::default(),
-            flapped: Backoff::default(),
-        });
+        let mut history = known
+            .filter(|it| it.member == member)
+            .unwrap_or_else(|| History {
+                member,
+                latest: health,
+                clock_ms: 0,
+                behind_since: None,
+                slow_at: [None; STALLS.len()],
+                pace: StorePace::new(self.failover_timeout, now),
+                stalled: Backoff::default(),
+                flapped: Backoff::default(),
+            });
         if history.latest.map_version != health.map_version {
             history.behind_since = None;
         }
         history.latest = health;
+        let stall = Duration::from_millis(health.stalls.store_ms.into());
+        history.pace.record(stall, now);
         history.clock_ms = health.wall_ms.saturating_sub(now.as_millis());
         self.nodes.insert(member.node, history);
     }
@@ -123,6 +130,7 @@ impl HealthMonitor {
         for kind in 0..STALLS.len() {
             self.find_stalls(kind, map, &peers, now);
         }
+        self.find_slow_stores(map, &peers, now);
         let mut excluded = BTreeMap::new();
         for (id, history) in &self.nodes {
             if holders.len() > 2 && self.has_wrong_clock(history, map, &peers) {
@@ -182,6 +190,25 @@ impl HealthMonitor {
                 || 2 * fast.len() > peers.len() && map.can_continue_without(*id, &fast)
             {
                 history.stalled.extend(reason, timeout, now);
+            }
+        }
+    }
+
+    /// Excludes the leaders with a persistently slow store, if most `peers` are fast. Those must include an in-sync
+    /// replica of each of its partitions, because an idle store looks fast too.
+    fn find_slow_stores(&mut self, map: &PartitionMap, peers: &BTreeSet<NodeId>, now: Instant) {
+        let mut fast = peers.clone();
+        fast.retain(|id| self.nodes.get(id).is_some_and(|it| it.pace.is_fast(now)));
+        for (id, history) in &mut self.nodes {
+            // A node that leads nothing may be catching up, and then writes more than the others.
+            if history.pace.is_slow()
+                && 2 * fast.len() > peers.len()
+                && map.last_appointment(*id).is_some()
+                && map.can_continue_without(*id, &fast)
+            {
+                history
+                    .stalled
+                    .extend(Exclusion::StoreStalled, self.failover_timeout, now);
             }
         }
     }
