@@ -19,6 +19,8 @@ impl FeatureLevel {
     pub const MAP_DELTAS: Self = Self(2);
     /// A partition with too few live replicas gets another at once, and a leader can resign.
     pub const SELF_HEALING: Self = Self(2);
+    /// The partition map knows the number of shards of each node, and balances by it.
+    pub const SHARD_BALANCE: Self = Self(2);
     /// Copies and withdrawals of wills are addressed to partitions, and proxies report why a connection ends.
     pub const WILL_UPDATES: Self = Self(2);
     /// A proxy tells the leader the address of the listener that has accepted the connection.

@@ -39,6 +39,7 @@ fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report
         weight: 1,
         lost_data: false,
         min_version: Version(0),
+        shards: None,
     };
     let heartbeat = Heartbeat {
         registration,

@@ -124,8 +124,9 @@ impl Controller {
             }
         }
         for heartbeat in healthy {
-            if map.live_node(heartbeat.node()) != Some(&heartbeat.registration) {
-                out.push(Command::Register(heartbeat.registration.clone()));
+            let registration = heartbeat.registration.at_level(map.level());
+            if map.live_node(heartbeat.node()) != Some(&registration) {
+                out.push(Command::Register(registration));
             }
         }
     }

@@ -10,6 +10,7 @@ mod partition;
 mod placement;
 mod queries;
 mod recovery;
+mod shard_load;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use self::balancer::Balancer;
 pub use self::command::{Command, Incarnation, MapError, Member, Registration};
 pub use self::delta::MapDelta;
+use self::layout::Planner;
 pub use self::moves::{Move, MoveStep};
 pub use self::partition::{Leader, Partition, PartitionId, Version};
 use crate::limits::PARTITIONS_MAX;
@@ -91,6 +93,23 @@ impl PartitionMap {
         }
         map.elect_leaders();
         Ok(map)
+    }
+
+    /// Completes a new map that no node has seen: balances it by node and shard, and sets its level.
+    pub fn start_at(&mut self, level: FeatureLevel) {
+        let targets = Planner::for_new_map(self).targets();
+        for (partition, target) in self.partitions.iter_mut().zip(targets) {
+            partition.isr.clone_from(&target.replicas);
+            partition.replicas = target.replicas;
+            partition.leader = target.leader.map(|id| Leader {
+                member: self.nodes[&id].registration.member,
+                epoch: self.epoch,
+            });
+        }
+        for node in self.nodes.values_mut() {
+            node.registration = node.registration.at_level(level);
+        }
+        self.raise_level(level);
     }
 
     /// Grows by one with each accepted command.

@@ -9,15 +9,15 @@ use shard_replication::{
 };
 use wire_message::Instant;
 
-use crate::nodes::{TIMEOUT, id, member, new_map, registration, restarted};
+use crate::nodes::{TIMEOUT, id, member, new_map, registration, restarted, with_shards};
 
-fn apply(map: &mut PartitionMap, commands: impl IntoIterator<Item = Command>) {
+pub(crate) fn apply(map: &mut PartitionMap, commands: impl IntoIterator<Item = Command>) {
     for command in commands {
         assert_eq!(map.apply(command), Ok(()));
     }
 }
 
-fn catch_up(map: &mut PartitionMap) {
+pub(crate) fn catch_up(map: &mut PartitionMap) {
     let behind = map.partitions().filter(|(_, it)| it.isr != it.replicas);
     let commands: Vec<_> = behind
         .map(|(partition, it)| Command::ChangeIsr {
@@ -236,7 +236,7 @@ fn leaders(map: &PartitionMap) -> Vec<Option<Member>> {
 }
 
 /// Balances to the end, while node 1 offers `rate`. Checks the pace, and that no leader moves twice.
-fn settle(map: &mut PartitionMap, rate: u16, case: &str) {
+pub(crate) fn settle(map: &mut PartitionMap, rate: u16, case: &str) {
     let (mut balancer, mut moved) = (Balancer::new(TIMEOUT), BTreeSet::new());
     for time in 0..200 {
         catch_up(map);
@@ -270,7 +270,7 @@ fn random_change(map: &mut PartitionMap, random: &mut Random, new: u8) {
     let nodes: Vec<_> = map.live_nodes().cloned().collect();
     let mut node = nodes[random.below(nodes.len())].clone();
     match random.below(7) {
-        0 => node = registration(new),
+        0 => node = with_shards(new, [1, 4][random.below(2)]),
         1 => node.weight = 0,
         2 => node.member.incarnation.0 += 1,
         3 => {
@@ -291,11 +291,15 @@ fn random_change(map: &mut PartitionMap, random: &mut Random, new: u8) {
 fn no_change_moves_a_leader_twice_in_a_cluster_of_any_size() {
     for seed in 1..=200 {
         let mut random = Random(seed);
-        let founders = (1..=12).take(1 + random.below(12)).map(registration);
+        let numbers = (1..=12).take(1 + random.below(12));
+        let founders: Vec<_> = numbers
+            .map(|it| with_shards(it, [1, 2, 3, 16][random.below(4)]))
+            .collect();
         let partitions = [1, 8, 31, 60, 256][random.below(5)];
         let factor = [1, 2, 3, 3, 5][random.below(5)];
         let mut map = PartitionMap::new(partitions, factor, founders).unwrap();
-        map.raise_level(FeatureLevel::LATEST);
+        map.start_at(FeatureLevel::LATEST);
+        assert!(!map.has_moves(), "seed {seed}");
         for new in 20..28 {
             random_change(&mut map, &mut random, new);
             let rate = [0, 3, u16::MAX][random.below(3)];

@@ -17,7 +17,7 @@ pub(crate) fn heartbeat(number: u8, unreachable: &[u8]) -> Heartbeat {
 }
 
 /// The commands of a controller that has run for `millis` and has just received `heartbeats`.
-fn decide(map: &PartitionMap, millis: u64, heartbeats: &[Heartbeat]) -> Vec<Command> {
+pub(crate) fn decide(map: &PartitionMap, millis: u64, heartbeats: &[Heartbeat]) -> Vec<Command> {
     let now = Instant::from_millis(millis);
     let mut controller = Controller::new(TIMEOUT, Instant::ZERO);
     for heartbeat in heartbeats {

@@ -9,4 +9,5 @@ mod map;
 mod map_invariants;
 mod nodes;
 mod replica;
+mod shards;
 mod simulation;

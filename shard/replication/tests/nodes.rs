@@ -25,6 +25,14 @@ pub(crate) fn registration(number: u8) -> Registration {
         weight: 1,
         lost_data: false,
         min_version: shard_replication::Version(0),
+        shards: None,
+    }
+}
+
+pub(crate) fn with_shards(number: u8, shards: u16) -> Registration {
+    Registration {
+        shards: shards.try_into().ok(),
+        ..registration(number)
     }
 }
 

@@ -228,7 +228,7 @@ impl Founders {
                 .flat_map(|it| &it.importing)
                 .filter_map(|it| NodeId::parse(it)),
         );
-        map.raise_level(level_of_all_nodes(&map, running, host));
+        map.start_at(level_of_all_nodes(&map, running, host));
         Some(MapChange::Create(CommittedMap {
             id: MapId {
                 created_ms: host.now_ms(),

@@ -39,6 +39,7 @@ fn registration(member: Member, cores: usize) -> Registration {
         weight: u16::from(machine_index(member.node) < cores),
         lost_data: false,
         min_version: shard_replication::Version(0),
+        shards: None,
     }
 }
 

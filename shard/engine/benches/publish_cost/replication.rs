@@ -58,6 +58,7 @@ impl Bench {
             weight: 1,
             lost_data: false,
             min_version: Version(0),
+            shards: None,
         });
         let map =
             Arc::new(PartitionMap::new(PARTITIONS, 2, founders).expect("the sizes are valid"));

@@ -1,6 +1,7 @@
 //! Computes where replicas and leaders should be, by a local search from where they are.
 //!
-//! The search ends, because each shift lowers the sum of `count * (count + 1) / weight` over the nodes.
+//! The search ends, because each shift lowers the sum of `count * (count + 1) / weight` over the nodes,
+//! and each swap keeps that sum and lowers the sum of `count * count` over the shards.
 //!
 //! Whether a step exists depends only on the layout, so a map that has reached the result needs no further move.
 
@@ -11,6 +12,7 @@ use cluster_link::NodeId;
 use cluster_link::link::Epoch;
 
 use super::placement::per_weight;
+use super::shard_load::ShardLoad;
 use super::{Partition, PartitionMap, Registration};
 
 /// The nodes of one partition.
@@ -65,6 +67,29 @@ impl<'a> Planner<'a> {
             rows: rows.collect(),
             nodes,
         }
+    }
+
+    /// Starts over from scattered replicas. A new map has them in rotation, where a node shares all
+    /// its partitions with the same few others, which alone would take over from it.
+    pub(super) fn for_new_map(map: &'a PartitionMap) -> Self {
+        let mut planner = Self::new(map);
+        let mut layout = Layout::new(&planner, Role::Replica);
+        // Among so few, the rotation pairs each node with all others.
+        if layout.weighted().count() <= 3 {
+            return planner;
+        }
+        for partition in 0..planner.rows.len() {
+            while layout.holders[partition].len() < map.replication_factor
+                && let Some(node) = layout.best_spare(partition, None)
+            {
+                layout.add(partition, node);
+            }
+        }
+        let scattered = layout.holders;
+        for (row, replicas) in planner.rows.iter_mut().zip(scattered) {
+            (row.replicas, row.leader) = (replicas, None);
+        }
+        planner
     }
 
     /// The balanced assignment of every partition.
@@ -139,6 +164,7 @@ struct Layout<'a> {
     holders: Vec<Vec<usize>>,
     /// The partitions of each node.
     held: Vec<BTreeSet<usize>>,
+    shards: Vec<ShardLoad>,
 }
 
 impl<'a> Layout<'a> {
@@ -148,12 +174,13 @@ impl<'a> Layout<'a> {
             role,
             holders: vec![Vec::new(); planner.rows.len()],
             held: vec![BTreeSet::new(); planner.nodes.len()],
+            shards: planner.nodes.iter().copied().map(ShardLoad::new).collect(),
         }
     }
 
     /// Takes steps until none is left, and returns the nodes of each partition.
     fn even_out(mut self) -> Vec<Vec<usize>> {
-        while self.shift() {}
+        while self.shift() || self.swap() {}
         self.holders
     }
 
@@ -162,6 +189,9 @@ impl<'a> Layout<'a> {
         let mut holders = self.holders.iter().enumerate();
         holders.all(|(partition, nodes)| nodes == self.present(partition))
             && self.next_shift(&mut BTreeSet::new()).is_none()
+            && self
+                .pairs()
+                .all(|(one, other)| self.next_swap(one, other).is_none())
     }
 
     /// Moves partitions to less loaded nodes. Returns whether there were any.
@@ -194,9 +224,13 @@ impl<'a> Layout<'a> {
                 if exhausted.contains(&(from, to)) {
                     continue;
                 }
-                let best = self
-                    .movable(from, to)
-                    .min_by_key(|it| (self.disconnects(*it, from, to), self.order(*it, from, to)));
+                let best = self.movable(from, to).min_by_key(|it| {
+                    (
+                        self.disconnects(*it, from, to),
+                        Reverse(self.gain(*it, from, to)),
+                        self.order(*it, from, to),
+                    )
+                });
                 if let Some(partition) = best {
                     return Some((partition, from, to));
                 }
@@ -204,6 +238,49 @@ impl<'a> Layout<'a> {
             }
         }
         None
+    }
+
+    /// Lets each pair of nodes exchange two partitions, if that evens out their shards. Returns whether any did.
+    fn swap(&mut self) -> bool {
+        let mut has_moved = false;
+        let pairs: Vec<_> = self.pairs().collect();
+        for (one, other) in pairs {
+            if let Some((given, taken)) = self.next_swap(one, other) {
+                self.transfer(given, one, other);
+                self.transfer(taken, other, one);
+                has_moved = true;
+            }
+        }
+        has_moved
+    }
+
+    /// The partitions that `one` should give to `other`, and take from it.
+    fn next_swap(&self, one: usize, other: usize) -> Option<(usize, usize)> {
+        let best = |from, to| {
+            self.movable(from, to).min_by_key(|it| {
+                (
+                    Reverse(self.gain(*it, from, to)),
+                    self.disconnects(*it, from, to),
+                    self.order(*it, from, to),
+                )
+            })
+        };
+        let (given, taken) = (best(one, other)?, best(other, one)?);
+        // If both are on the same shard of a node, the real gain is higher.
+        let gain = self.gain(given, one, other) + self.gain(taken, other, one);
+        (gain > 0).then_some((given, taken))
+    }
+
+    /// Half of what a move takes off the sum of the squared counts of all shards.
+    fn gain(&self, partition: usize, from: usize, to: usize) -> i32 {
+        self.shards[from].at(partition) - self.shards[to].at(partition) - 1
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.weighted().flat_map(move |one| {
+            let later = self.weighted().filter(move |other| one < *other);
+            later.map(move |other| (one, other))
+        })
     }
 
     /// Drops a partition's worst replica if it is surplus, or moves it off a drained node or to a
@@ -289,9 +366,8 @@ impl<'a> Layout<'a> {
     }
 
     /// Orders the nodes that could take a partition.
-    fn rank(&self, partition: usize, node: usize) -> (u64, bool) {
-        let is_new = !self.planner.rows[partition].replicas.contains(&node);
-        (self.load(node, 1), is_new)
+    fn rank(&self, partition: usize, node: usize) -> (u64, i32) {
+        (self.load(node, 1), self.shards[node].at(partition))
     }
 
     /// The nodes that have the role in the map.
@@ -330,11 +406,13 @@ impl<'a> Layout<'a> {
     fn add(&mut self, partition: usize, node: usize) {
         self.holders[partition].push(node);
         self.held[node].insert(partition);
+        self.shards[node].add(partition, 1);
     }
 
     fn remove(&mut self, partition: usize, node: usize) {
         self.holders[partition].retain(|it| *it != node);
         self.held[node].remove(&partition);
+        self.shards[node].add(partition, -1);
     }
 }
 

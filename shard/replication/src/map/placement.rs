@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_link::{FeatureLevel, NodeId};
 
+use super::shard_load::ShardLoad;
 use super::{Partition, PartitionMap, Registration};
 
 impl PartitionMap {
@@ -45,18 +46,32 @@ impl PartitionMap {
             && partition.isr.iter().any(is_live)
     }
 
-    /// Gives each partition without a leader its least loaded live in-sync replica.
+    /// Gives each partition without a leader its least loaded live in-sync replica. The load of its shard breaks a tie.
     pub(super) fn elect_leaders(&mut self) {
         let leaders = self.partitions.iter().filter_map(|it| it.leader);
         let mut load = Load::count(leaders.map(|leader| leader.member.node));
+        let mut shards: BTreeMap<_, _> = self
+            .nodes
+            .iter()
+            .map(|(id, it)| (*id, ShardLoad::new(&it.registration)))
+            .collect();
+        for (index, partition) in self.partitions.iter().enumerate() {
+            if let Some(leader) = partition.leader {
+                shards
+                    .entry(leader.member.node)
+                    .and_modify(|it| it.add(index, 1));
+            }
+        }
         for index in 0..self.partitions.len() {
             let partition = &self.partitions[index];
             let candidates = partition.isr.iter().filter_map(|id| self.live_node(*id));
             if partition.leader.is_none()
-                && let Some(node) = candidates.min_by_key(|node| load.rank(node))
+                && let Some(node) = candidates
+                    .min_by_key(|node| (load.rank(node), shards[&node.member.node].excess(index)))
             {
                 load.add(node.member.node);
                 let member = node.member;
+                shards.entry(member.node).and_modify(|it| it.add(index, 1));
                 self.appoint(index, member, self.version);
             }
         }

@@ -194,6 +194,7 @@ mod tests {
                 weight: 1,
                 lost_data: false,
                 min_version: Version(0),
+                shards: None,
             });
             let map = Arc::new(PartitionMap::new(1, 2, founders).unwrap());
             node.store.set_map(map, NOW, &mut node.channels);

@@ -226,6 +226,7 @@ mod tests {
             weight: 1,
             lost_data: run > 1,
             min_version: Version(0),
+            shards: None,
         }
     }
 

@@ -1,5 +1,7 @@
 //! What this node asks of the controller: its weight, its departure, and the removal of lost nodes.
 
+use core::num::NonZeroU16;
+
 use cluster_link::NodeId;
 use cluster_link::membership::Profile;
 use shard_replication::{Command, Health, Heartbeat, PartitionMap, Stalls};
@@ -27,7 +29,7 @@ impl Nodes {
         self.table().session_rate = rate;
     }
 
-    /// Fills in this node's weight, whether it is stopping, and how many partitions per second the
+    /// Fills in this node's weight and shards, whether it is stopping, and how many partitions per second the
     /// balancer may move off it.
     pub(in crate::cluster) fn complete(&self, mut heartbeat: Heartbeat) -> Heartbeat {
         let table = self.table();
@@ -35,6 +37,7 @@ impl Nodes {
         if heartbeat.registration.weight > 0 {
             heartbeat.registration.weight = table.weight / Profile::WEIGHT;
         }
+        heartbeat.registration.shards = u16::try_from(self.shards).ok().and_then(NonZeroU16::new);
         heartbeat.stopping = table.departure.is_some();
         let partitions = table.map.iter().flat_map(|map| map.partitions());
         let leaders = partitions.filter_map(|(_, it)| it.leader);

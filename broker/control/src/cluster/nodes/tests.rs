@@ -72,6 +72,7 @@ pub(in crate::cluster) fn map_of(nodes: &Nodes) -> Arc<PartitionMap> {
         weight: 1,
         lost_data: false,
         min_version: shard_replication::Version(0),
+        shards: None,
     };
     Arc::new(PartitionMap::new(8, 3, [founder]).expect("the sizes are valid"))
 }

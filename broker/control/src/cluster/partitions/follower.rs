@@ -59,6 +59,7 @@ impl MapFollower {
             // The store may have been deleted while the node kept its ID.
             lost_data: id.is_none(),
             min_version: Version(0),
+            shards: None,
         };
         Ok(Self {
             state: watch::Sender::new((id, registration)),

@@ -167,6 +167,7 @@ fn registration(member: Member) -> Registration {
         weight: 1,
         lost_data: false,
         min_version: Version(0),
+        shards: None,
     }
 }
 
