@@ -12,6 +12,7 @@ from broker import until
 from test_api import api, run
 from test_bridge_http import ACTION, SELECT, bridge
 from test_persistence import again
+from test_queues import wait_for_alarm
 
 pytestmark = pytest.mark.skein
 target = test_bridge_http.target
@@ -141,7 +142,7 @@ def test_a_drop_at_a_bound_raises_an_alarm(broker, target, bound):
     kept = 3 if "max_dead_letter_bytes" in bound else 0
     await_metrics(broker, ACTION, {"failed": 10, "dead_letters": kept, "dead_letters.dropped": 10 - kept})
     assert payloads(broker) == sent[10 - kept :]
-    until(lambda: ALARM in alarms(broker), "the alarm is raised", 40, pause=0.2)
+    wait_for_alarm(broker, ALARM)
     assert ok(broker, "DELETE", LETTERS) == {"count": kept, "remaining": 0}
     if kept:
         # Every alarm outlasts its cause by 30 seconds and up to two checks.

@@ -113,8 +113,13 @@ def test_the_api_client_is_for_administrators_and_ends_with_their_key(broker):
     assert connack_code(device) >= 0x80
     assert connack_code(sockets[0]) == 0
     assert ok(broker, "GET", "/clients/browser")["username"].startswith("dashboard:")
-    entries = ok(broker, "GET", "/audit")["data"]
-    assert {it["operation_result"] for it in entries if it.get("http_status_code") == 101} == {"success"}
+
+    def upgrades() -> set[str]:
+        return {
+            it["operation_result"] for it in ok(broker, "GET", "/audit")["data"] if it.get("http_status_code") == 101
+        }
+
+    assert until(upgrades, "the upgrades are audited") == {"success"}
     ok(broker, "DELETE", "/api_key/ops")
     until(lambda: not ok(broker, "GET", "/clients")["data"], "the client is disconnected")
     for socket in (device, *sockets):

@@ -14,6 +14,8 @@ from test_persistence import again
 from test_session import kept
 
 pytestmark = pytest.mark.skein
+# It also bounds the commits of a healthy disk on a busy machine.
+WAIT_MAX = "5s"
 
 
 def syncs(broker, fault):
@@ -65,7 +67,7 @@ def test_a_disk_that_breaks(broker):
     client.subscribe(("a", 1))
     client.disconnect()
     syncs(broker, "error=EIO:when=70+")
-    again(broker, False, {"store.wait_max": "200ms"})
+    again(broker, False, {"store.wait_max": WAIT_MAX})
     broker.expect_log("store has failed")
     broker.expect_log("not stored")
     publisher, acknowledged = broker.client("p"), 0
@@ -106,13 +108,13 @@ def test_a_full_store_answers_a_returning_session(small_disk, start):
     broker.expect_log("writes to the store are paused")
     broker.client("new", code=0x97, **kept(wire.V5))
     broker.client("s", code=0x97, **kept(wire.V5))
-    again(broker, True, {"store.reserve_bytes": 0})
+    again(broker, True, {"store.wait_max": WAIT_MAX, "store.reserve_bytes": 0})
     assert broker.client("s", **kept(wire.V5)).payloads(1) == [b"x"]
 
 
 @pytest.mark.parametrize("way_out", ["consume", "end the session", "purge"])
 def test_space_returns_at_the_limit_of_the_budget(start, way_out):
-    broker = start({"store.max_bytes": "32MB", "store.memory_bytes": "8MB", "store.reserve_bytes": 0, "store.wait_max": "1s"})
+    broker = start({"store.max_bytes": "32MB", "store.memory_bytes": "8MB", "store.reserve_bytes": 0, "store.wait_max": WAIT_MAX})
     broker.expect_log("store_budget_exhausted|store_full|store_nearly_full")
     if way_out == "purge":
         declare(broker, "queue")

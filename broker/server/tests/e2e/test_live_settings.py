@@ -23,11 +23,11 @@ def check(broker):
 
 @pytest.mark.config({"node.shards": 2})
 def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
-    old = broker.client("old")
-    old.subscribe("$SYS/brokers/+/uptime")
+    old, watcher = broker.client("old"), broker.client("watcher")
+    watcher.subscribe("$SYS/brokers/+/uptime")
     broker.settings |= {
         "mqtt.max_qos_allowed": 0,
-        "auto_subscribe.topics": [{"topic": "y/#"}],
+        "auto_subscribe.topics": [{"topic": "y/${clientid}"}],
         "rewrite": [{"source_topic": "x/#", "re": "^x/(.+)$", "dest_topic": "y/$1"}],
         "sys_topics.sys_heartbeat_interval": "1s",
     }
@@ -38,11 +38,11 @@ def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
     for number in range(6):
         new = broker.client(f"new{number}")
         assert new.connack.get("maximum_qos") == 0
-        new.publish("x/1", "m")
-        assert new.message().topic == "y/1"
-    assert old.message().topic == old.message().topic
-    old.publish("y/old", "m", 1)
-    assert new.message().topic == "y/old"
+        new.publish(f"x/new{number}", "m")
+        assert new.message().topic == f"y/new{number}"
+    assert watcher.message().topic == watcher.message().topic
+    old.publish("y/new5", "old", 1)
+    assert new.message().payload == b"old"
 
 
 def test_a_field_of_a_connector_is_read_as_it_is_set(broker):
@@ -102,6 +102,8 @@ def test_an_overridden_acl_is_named_everywhere_until_it_is_reset(broker):
     broker.start()
     assert broker.log().count('config_overridden"') >= 2
     change(broker, {"alarms.memory": 1})
+    # A request for the current rates makes the broker sample each second.
+    ok(broker, "GET", "/monitor_current")
     expected = {"access_config_overridden", "high_system_memory_usage"}
     until(lambda: expected <= set(alarms(broker)), "the alarms are raised", 60, 0.1)
     run(broker, *advice.split()[1:])

@@ -205,7 +205,7 @@ def test_keys_and_gap_notices_are_per_tenant(isolated):  # noqa: F811
     acme, globex = (broker.client("c", **of(tenant)) for tenant in ("acme", "globex"))
     for number, client in enumerate((acme, acme, globex)):
         client.publish("t/pump", str(number), 1)
-    assert stored(broker) == numbers(1, 3)
+    until(lambda: stored(broker) == numbers(1, 3), "each tenant has its last value")
     for name, skipped in (("s", None), ("own", 2)):
         ok(broker, "DELETE", f"/stream/{name}/messages")
         acme.subscribe((f"$stream/{name}@0", 1))
@@ -226,6 +226,7 @@ def test_a_full_disk_refuses_publishers_and_new_readers(small_disk, start):
     fill(broker, 3)
     again(broker, False, {"store.wait_max": "200ms", "store.reserve_bytes": "1024GB"})
     broker.expect_log("writes to the store are paused")
+    until(lambda: broker.metrics()['skein_store_state{state="full"}'] == 1, "the store is full")
     assert broker.client().publish("t/0", "refused", 1).code == QUOTA_EXCEEDED
     reader = broker.client()
     reader.send(wire.subscribe(1, ("$stream/s@earliest", 1)))
