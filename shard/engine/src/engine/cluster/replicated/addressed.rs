@@ -35,10 +35,20 @@ impl Cluster {
     /// Whether a message for a partition can be accepted now. If not, its source is resumed with those that wait for the store.
     pub(crate) fn admits_addressed(&mut self) -> bool {
         let state = self.replication();
-        // Those that wait for a missing leader must leave room for other traffic.
+
         let is_routing = state.readiness.stage() == Stage::Routing
-            || state.is_sending() && state.producer.is_half_empty();
+            || state.is_sending() && state.producer.can_hold();
         state.producer.admit(is_routing)
+    }
+
+    /// The same for a message that can be refused, and so is parked while its partition's leader is replaced.
+    fn admits_for(&mut self, partition: PartitionId) -> bool {
+        let state = self.replication();
+        if state.has_routed_to(partition) {
+            self.admits_addressed()
+        } else {
+            state.producer.admit(false)
+        }
     }
 
     /// Whether the unconfirmed messages are below their bound, for inputs that cannot wait.
@@ -48,9 +58,19 @@ impl Cluster {
             .is_none_or(|it| it.producer.has_room())
     }
 
-    /// The local shard, or the node, that leads the target.
-    fn leader_shard(&self, target: Target) -> Option<ShardId> {
-        let (state, partition) = (self.replicated.as_ref()?, partition_of(target));
+    /// For each partition, the local shard or the node that leads it.
+    pub(super) fn leader_shards(&self) -> Vec<Option<ShardId>> {
+        let count = self
+            .replicated
+            .as_ref()
+            .map_or(0, |it| it.settings.partitions);
+        (0..count)
+            .map(|id| self.leader_shard(PartitionId(id)))
+            .collect()
+    }
+
+    fn leader_shard(&self, partition: PartitionId) -> Option<ShardId> {
+        let state = self.replicated.as_ref()?;
         let node = state.store.map()?.partition(partition)?.leader?.member.node;
         if node == state.settings.member.node {
             return Some(partition.shard(self.members.own_shards()));
@@ -103,12 +123,12 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let state = self.cluster.replication();
-        if !state.has_routed_to(partition_of(tag.target)) {
-            state.producer.skip();
-            return true;
-        }
-        let to = self.cluster.leader_shard(tag.target);
+        // Even if that leader is deposed: it may still commit a later number, which would make this one a duplicate.
+        let leaders = &self.cluster.replication().producer.view().leaders;
+        let to = leaders
+            .get(usize::from(partition_of(tag.target).0))
+            .copied()
+            .flatten();
         let waits = to.and_then(|to| {
             self.transmit_to(to, &mut Envelope::shared(message, now), tag, now, out)
         });
@@ -323,7 +343,7 @@ impl Engine {
         } else {
             self.cluster.has_room_for_addressed()
         };
-        if !is_exempt && !self.cluster.admits_addressed() {
+        if !is_exempt && !self.cluster.admits_for(partition) {
             return Err(DelayError::Unavailable);
         }
         Ok(self.send_to_partition(partition, Purpose::Delay(due.0), message, now, out))

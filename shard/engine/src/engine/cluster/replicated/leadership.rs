@@ -12,6 +12,7 @@ use wire_mqtt::ReasonCode;
 use super::Replicated;
 use super::disks::leader_share;
 use super::readiness::Stage;
+use super::view::View;
 use crate::engine::Engine;
 use crate::engine::publish::is_ended_member;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
@@ -347,8 +348,9 @@ impl Engine {
         if begins_routing {
             // Invalidates the routes of parked messages.
             self.cluster.barriers.count_answered();
+            let leaders = self.cluster.leader_shards();
             let state = self.cluster.replication();
-            state.producer.set_view(view);
+            state.producer.set_view(View { leaders, ..view });
             state.claimant.restart_report();
             state.will_copies.await_claims(now);
             self.reconcile_streams(out);

@@ -204,6 +204,11 @@ impl Producer {
         self.bytes < UNCONFIRMED_BYTES_MAX / 2
     }
 
+    /// Whether a message may be held for the next view. The rest of the room is for updates of wills, and for unaffected traffic.
+    pub(super) const fn can_hold(&self) -> bool {
+        self.bytes < UNCONFIRMED_BYTES_MAX / 4
+    }
+
     /// The number of messages that wait for a transmission.
     pub(super) fn unsent(&self) -> usize {
         self.messages.len() - self.sent
@@ -333,12 +338,6 @@ impl Producer {
 
     fn position_at(&self, index: usize) -> QueuePosition {
         self.messages.get(index).map_or(self.end, |it| it.position)
-    }
-
-    /// Leaves the next message to the next view, because its partition has a new leader or none.
-    pub(super) fn skip(&mut self) {
-        self.messages[self.sent].sent_through = None;
-        self.sent += 1;
     }
 
     /// The next message to retransmit, unless it waits for its route.
@@ -473,8 +472,7 @@ impl Producer {
     /// Whether a message needs the next view.
     #[cold]
     fn must_hold(&self, one: &Unconfirmed) -> bool {
-        one.sent_through.is_none()
-            || one.waits.shards().any(|id| self.deposed.contains(id))
+        one.waits.shards().any(|id| self.deposed.contains(id))
             || self.holds_assignments && one.is_for_group()
     }
 
@@ -489,7 +487,7 @@ impl Producer {
                     .is_some_and(|it| Some(*it) >= Transmission::from_bits(mark))
             }
         };
-        one.sent_through.is_some() && one.picks.are_answered() && one.waits.marks().all(is_met)
+        one.picks.are_answered() && one.waits.marks().all(is_met)
     }
 
     /// Sends a message that has just been confirmed on to the replicated members that were picked for it. Only now are all its groups known.

@@ -143,11 +143,11 @@ impl Readiness {
 
     /// Checks the same token of a shard of `node`, before its filters are updated.
     pub(super) fn check_stamp(&mut self, from: Address, node: ShardId, stamp: Stamp) {
-        if self
-            .reported_stamp(from)
-            .is_some_and(|it| !stamp.covers(it))
+        if let Some(report) = self.peers.get_mut(&from)
+            && report.stamp.is_some_and(|it| !stamp.covers(it))
         {
-            self.peers.remove(&from);
+            // Its status is void, but not that it was complete in an earlier epoch.
+            report.stamp = Some(Stamp::default());
         }
         self.check_leader(node, stamp);
     }

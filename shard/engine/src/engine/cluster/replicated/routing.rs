@@ -59,19 +59,16 @@ impl Replicated {
     /// Whether a new message can go to the previous epoch's leaders, without waiting for those that still load.
     #[cold]
     fn can_bypass(&self, envelope: &Envelope<'_>, targets: &Targets<'_>, scope: Scope) -> bool {
-        let (view, is_numbered) = (
-            self.producer.view(),
-            envelope.outbox_record.is_some() || envelope.message().qos == Qos::ExactlyOnce,
-        );
+        let view = self.producer.view();
         // A parked record would block the outbox, and cannot be refused anyway.
-        let can_be_held = envelope.outbox_record.is_some() && self.producer.is_half_empty();
+        let can_be_held = envelope.outbox_record.is_some() && self.producer.can_hold();
         self.is_sending()
             && scope == Scope::All
             && (can_be_held || !self.producer.is_affected(&targets.storing))
             && targets
                 .picks
                 .iter()
-                .all(|(to, _)| !is_numbered && view.destination(*to).is_some())
+                .all(|(to, _)| view.destination(*to).is_some())
     }
 }
 

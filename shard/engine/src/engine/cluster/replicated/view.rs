@@ -16,6 +16,8 @@ pub(super) struct View {
     pub(super) destinations: Vec<Destination>,
     /// Every other shard of the live nodes.
     pub(super) shards: Vec<LiveShard>,
+    /// The destination of each partition. Only the producer's view has them.
+    pub(super) leaders: Vec<Option<ShardId>>,
 }
 
 /// A shard of a live node.
@@ -170,7 +172,7 @@ impl View {
                 destination(0, Epoch(1), Stamp::from_bits(2)),
                 destination(1, epoch, stamp),
             ],
-            shards: Vec::new(),
+            ..Self::default()
         }
     }
 }
