@@ -222,10 +222,18 @@ fn check_delivery<'b>(
     let matched = matched.map_or(arrival.at, |acknowledged_at| {
         index.later(acknowledged_at, ROUTING_DELAY_MAX)
     });
+    let was_active = |one: &Subscription| one.overlaps(first, matched.max(first + 1));
+    // A new member takes over the backlog of its group, if the group existed in time.
+    let has_joined = |one: &Subscription| {
+        let mut all = index.clients().flat_map(|(_, it)| &it.subscriptions);
+        one.is_shared()
+            && one.overlaps(first, arrival.at)
+            && all.any(|member| member.filter == one.filter && was_active(member))
+    };
     let matching = record
         .subscriptions
         .iter()
-        .filter(|one| one.overlaps(first, matched.max(first + 1)) && one.matches(&message.topic));
+        .filter(|one| one.matches(&message.topic) && (was_active(one) || has_joined(one)));
     let matching: Vec<_> = matching.collect();
     if matching.is_empty() {
         return Err(ViolationKind::NotSubscribed);

@@ -248,6 +248,31 @@ fn a_shared_message_must_reach_one_member() {
 }
 
 #[test]
+fn a_new_member_may_get_only_the_backlog_of_its_own_group() {
+    for (earlier, later, is_allowed) in [
+        ("$share/g/t", "$share/g/t", true),
+        ("$share/other/t", "$share/g/t", false),
+        ("t", "t", false),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.record(Event::Subscribing {
+            client: PUBLISHER,
+            filter: Rc::from(earlier),
+            qos: ONE,
+            identifier: 0,
+        });
+        let id = fixture.publish(ONE);
+        fixture.now += Duration::from_secs(5);
+        fixture.record(Event::Killed);
+        fixture.reconnect(SUBSCRIBER);
+        fixture.subscribe(later, ONE, 0);
+        fixture.deliver(id, ONE);
+        let expected = (!is_allowed).then_some(ViolationKind::NotSubscribed);
+        assert_eq!(fixture.kinds(), expected.as_slice());
+    }
+}
+
+#[test]
 fn a_group_may_get_a_duplicate_only_after_a_retransmission() {
     let with = |repeats: bool| {
         let mut fixture = Fixture::new();
