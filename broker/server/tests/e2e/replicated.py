@@ -3,12 +3,14 @@
 import itertools
 import json
 import shutil
+import signal
 import urllib.error
 from contextlib import suppress
+from pathlib import Path
 from urllib.parse import quote
 
 import wire
-from broker import HOST, free_port, until
+from broker import HOST, Broker, free_port, until
 from raw import Closed, RawClient
 
 SHARDS = (1, 2, 3)
@@ -72,6 +74,12 @@ def lose(node):
     node.check_log()
     node.process = None
     shutil.rmtree(node.folder / "data")
+
+
+def suspend(node: Broker) -> None:
+    """Sends SIGSTOP, and waits for its effect: all threads run on until one of them is scheduled to take the signal."""
+    node.process.send_signal(signal.SIGSTOP)
+    until(lambda: "State:\tT" in Path(f"/proc/{node.process.pid}/status").read_text(), "the node is suspended")
 
 
 def status(node):

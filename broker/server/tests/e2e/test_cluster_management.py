@@ -2,7 +2,6 @@
 
 import base64
 import json
-import signal
 import socket
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +11,7 @@ import pytest
 import wire
 from bridges import call, ok, republish, rule
 from broker import HOST, free_port, until
-from replicated import collect, join
+from replicated import collect, join, suspend
 from test_api import run
 from test_cluster import form, kept, reach
 
@@ -199,7 +198,7 @@ def test_a_change_that_a_node_cannot_apply_is_named_or_undone(nodes):
 
 
 def test_a_node_that_is_away_is_named_and_catches_up_as_new_ones_do(nodes, start):
-    nodes[2].process.send_signal(signal.SIGSTOP)
+    suspend(nodes[2])
     try:
         assert [each["node"] for each in ok(nodes[0], "GET", "/clients")["failed_nodes"]] == ["n2"]
     finally:

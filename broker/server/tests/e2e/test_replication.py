@@ -39,11 +39,14 @@ def nodes(start, tmp_path, idle):
     return form(start, tmp_path, idle)
 
 
-def crash(node):
-    """Kills the process, and leaves its clients to notice."""
-    node.terminate(signal.SIGKILL)
-    node.process = None
-    node.check_log()
+def crash(*nodes):
+    """Kills the processes at the same time, and leaves their clients to notice."""
+    for node in nodes:
+        node.process.kill()
+    for node in nodes:
+        node.process.wait(20)
+        node.process = None
+        node.check_log()
 
 
 class Load:
@@ -221,8 +224,7 @@ def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):
         load.advance()
         wait_until_replicated(nodes)
 
-        for node in nodes:
-            crash(node)
+        crash(*nodes)
         load.targets = nodes
         for node, shards in zip(nodes, (2, 3, 1), strict=True):
             node.settings["node.shards"] = shards
@@ -241,9 +243,11 @@ def test_a_lost_node_causes_wills_only_for_the_devices_that_stay_away(start, tmp
     gone, back = (client_led_by(nodes, lost, name) for name in ("gone", "back"))
     connect(lost, gone, will=wire.Will("state", b"gone", 1))
     connect(kept, back, will=wire.Will("state", b"back", 1))
+    # On a busy machine, waiting for the exit first would use up the grace period.
+    lost.process.kill()
+    returned = connect(kept, back)
     crash(lost)
 
-    returned = connect(kept, back)
     assert {watcher.recv(60).payload for _ in range(2)} == {b"clean", b"gone"}
     returned.publish("state", "last", 1)
     assert watcher.message().payload == b"last"
@@ -260,8 +264,7 @@ def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
         client.disconnect()
     publisher = alone.client("publisher")
     assert publisher.publish("stored", "before", 1).code == 0
-    crash(returning)
-    crash(lost)
+    crash(returning, lost)
 
     publisher.send(wire.publish("stored", "during", 1, publisher.next_id()))
     clients = [alone.dial() for _ in names]

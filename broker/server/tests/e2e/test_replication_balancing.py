@@ -2,8 +2,9 @@
 
 import pytest
 
+from bridges import ok
 from broker import until
-from replicated import connect, form, join, leader
+from replicated import connect, form, join
 from test_replication import Load, crash
 
 pytestmark = pytest.mark.skein
@@ -19,7 +20,9 @@ def test_a_restarted_and_a_new_node_get_partitions_under_load(start, tmp_path, i
 
     def led_by(node):
         assert clean.publish("unwanted", "still connected", 1).code < 0x80
-        return sum(leader(nodes, name) is node for name in names)
+        # A request for each client would saturate the control plane, which also runs the balancer.
+        rows = ok(first, "GET", "/clients?like_clientid=idle-&limit=1000")["data"]
+        return sum(row["node"] == node.settings["node.name"] for row in rows)
 
     with Load(nodes[:], pause=0.5) as load:
         load.advance()

@@ -21,6 +21,7 @@ from replicated import (
     form,
     start_all,
     store_session,
+    suspend,
     try_connect,
     wait_until_replicated,
     wait_until_serving,
@@ -213,7 +214,7 @@ def test_two_recovered_sides_keep_their_common_stream_messages_once(start, tmp_p
     nodes[0].client("p").publish("t/0", "common", 1)
     try:
         for index, node in enumerate(nodes):
-            nodes[1 - index].process.send_signal(signal.SIGSTOP)
+            suspend(nodes[1 - index])
             node.process.send_signal(signal.SIGCONT)
             wait_for_recovery(node)
             assert connect(node, f"p{index}").publish("t/0", str(index), 1).code == 0

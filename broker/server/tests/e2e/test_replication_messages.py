@@ -9,7 +9,7 @@ import pytest
 import wire
 from bridges import republish, rule
 from broker import until
-from replicated import client_led_by, collect, connect, form, lose, store_session, wait_until_serving
+from replicated import client_led_by, collect, connect, form, lose, store_session, suspend, wait_until_serving
 
 pytestmark = pytest.mark.skein
 
@@ -28,17 +28,18 @@ def test_delayed_messages_outlive_their_node(start, tmp_path, idle):
     clean = survivors[0].client(client_led_by(nodes, victim, "clean"))
     for topic in ("kept", "cancelled"):
         assert clean.publish(f"$delayed/3600/later/{topic}", topic, 1).code == 0
-    assert stored.publish("$delayed/3/later/stored", "stored", 2).code == 0
-    assert clean.publish("$delayed/3/later/clean", "clean", 2).code == 0
+    # These must still wait when the limit is checked, and when their node is lost.
+    assert stored.publish("$delayed/10/later/stored", "stored", 2).code == 0
+    assert clean.publish("$delayed/10/later/clean", "clean", 2).code == 0
     # The limit is the leader's, also for a client of another node.
-    assert clean.publish("$delayed/3/later/refused", "refused", 1).code == QUOTA_EXCEEDED
+    assert clean.publish("$delayed/10/later/refused", "refused", 1).code == QUOTA_EXCEEDED
     row = delayed(survivors[1])["later/cancelled"]
     survivors[1].ask("DELETE", f"{DELAYED}/{row['node']}/{row['msgid']}")
     lose(victim)
 
     wait_until_serving(survivors)
     subscriber = connect(survivors[0], "subscriber")
-    assert sorted(subscriber.payloads(2)) == [b"clean", b"stored"]
+    assert sorted(subscriber.payloads(2, 20)) == [b"clean", b"stored"]
     subscriber.quiet()
     until(lambda: list(delayed(survivors[1])) == ["later/kept"], "one message still waits")
 
@@ -68,7 +69,7 @@ def test_the_api_answers_a_publish_once_it_is_replicated(start, tmp_path, idle):
     with ThreadPoolExecutor() as pool:
         try:
             for node in survivors:
-                node.process.send_signal(signal.SIGSTOP)
+                suspend(node)
             request = pool.submit(victim.ask, "POST", "/api/v5/publish/bulk", body)
             assert not wait([request], 1.2).done, "answered without a second copy"
         finally:

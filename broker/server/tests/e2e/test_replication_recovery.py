@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from broker import HOST, free_port, until
-from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, try_connect, wait_until_settled
+from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, suspend, try_connect, wait_until_settled
 
 pytestmark = pytest.mark.skein
 
@@ -67,7 +67,7 @@ def test_two_sides_that_both_recovered_keep_what_either_acknowledged(start, tmp_
     subscribe(nodes[0], DEVICES)
     try:
         for index, node in enumerate(nodes):
-            nodes[1 - index].process.send_signal(signal.SIGSTOP)
+            suspend(nodes[1 - index])
             node.process.send_signal(signal.SIGCONT)
             wait_for_recovery(node)
             subscribe(node, [f"only-{index}"])

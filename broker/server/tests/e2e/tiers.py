@@ -183,6 +183,7 @@ STABLE_CLUSTERS = (
     "test_rule_engine.py::test_a_rule_sees_a_message_once_per_cluster",
     "test_secrets.py::test_a_forwarded_request_is_checked_again",
     "test_slow_devices.py::test_in_a_cluster",
+    "test_streams_cluster.py::test_dead_letters_and_refusals_cross_nodes",
     "test_tenant_isolation.py::test_in_a_cluster",
 )
 
