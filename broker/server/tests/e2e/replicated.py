@@ -20,6 +20,8 @@ SERVER_UNAVAILABLE = 0x88
 PEER_WARNINGS = "A node is down"
 # Longer than a busy machine stalls a node.
 LONG_FAILOVER_TIMEOUT = "30s"
+# Event-loop lag is wall time, so with the default of 50 ms other tests' load makes a node refuse clients.
+SHARED_CPUS = {"overload_protection.max_delay": "1s"}
 # Further settings for the nodes of the running test, set by conftest.py.
 defaults: dict[str, str] = {}
 
@@ -36,7 +38,7 @@ def form(start, tmp_path, idle, more=None, text="", shards=SHARDS):
     addresses = [f"127.0.0.{index + 1}:{free_port()}" for index in range(len(shards))]
     nodes = []
     for index, count in enumerate(shards):
-        settings = {
+        settings = SHARED_CPUS | {
             "node.name": f"n{index}",
             "node.shards": count,
             "cluster.key_file": str(key),
@@ -55,7 +57,7 @@ def form(start, tmp_path, idle, more=None, text="", shards=SHARDS):
 
 def join(start, seed, name, more=None):
     """Starts a further node, and waits until it is ready."""
-    shared = {key: seed.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
+    shared = SHARED_CPUS | {key: seed.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
     node = start(shared | {"node.name": name, "cluster.bind": f"{HOST}:{free_port()}"} | (more or {}))
     node.expect_log(PEER_WARNINGS)
     return node
