@@ -140,8 +140,12 @@ fn status() -> Value {
 fn commands_and_log_entries_match_their_samples() {
     let samples = &mut Samples::open(env!("CARGO_MANIFEST_DIR"), "entries");
     let step = |step: &str| json!({"Move": {"partition": 1, "revision": 2, "step": step, "node": node(3)}});
+    // From feature level 2 on.
+    let mut with_shards = registration();
+    with_shards["shards"] = json!(5);
     let commands = [
         ("register", json!({"Register": registration()})),
+        ("register-shards", json!({"Register": with_shards})),
         ("mark-failed", json!({"MarkFailed": member()})),
         ("add-replica", step("AddReplica")),
         ("drop-replica", step("DropReplica")),

@@ -11,9 +11,8 @@ use crate::machine::Machine;
 use crate::replication::sessions::CONNECTED;
 
 const LIMITS: [&str; 7] = [
-    "Leaders are balanced by node, not by shard. In a new cluster, only shards / gcd(nodes, \
-     shards) shards of each node run persistent sessions: one of three on three nodes, and five \
-     of 60 on 24 nodes.",
+    "A shard runs persistent sessions only if it leads a partition. The default of 256 partitions \
+     is too few for 24 nodes of 60 shards, which need 4,096.",
     "One thread per node writes the store. It limits the rate of stored messages, however many \
      cores the node has.",
     "Every shard connects to every shard of the other nodes, and idle connections cost CPU time \
