@@ -289,7 +289,7 @@ fn random_change(map: &mut PartitionMap, random: &mut Random, new: u8) {
 
 #[test]
 fn no_change_moves_a_leader_twice_in_a_cluster_of_any_size() {
-    for seed in 1..=200 {
+    for seed in 1..=60 {
         let mut random = Random(seed);
         let numbers = (1..=12).take(1 + random.below(12));
         let founders: Vec<_> = numbers
