@@ -101,6 +101,8 @@ pub(super) async fn run(consensus: Consensus) {
         // count as failures.
         if map_id != previous_map || now.since(previous) > settings.failover_timeout / 2 {
             controller = Controller::new(settings.failover_timeout, now);
+        }
+        if map_id != previous_map {
             balancer = Balancer::new(settings.failover_timeout);
         }
         (previous, previous_map) = (now, map_id);
