@@ -222,7 +222,10 @@ impl Bench {
             "connector": "c", "parameters": {"topic": "t"}, "resource_opts": options,
             "fallback_actions": [{"kind": "republish", "args": {"topic": "failed"}}],
         });
-        let connectors = [("mqtt:c".to_owned(), json!({"server": "unused"}))].into();
+        // This interval also bounds the pause before a reconnect.
+        let settings =
+            json!({"server": "unused", "resource_opts": {"health_check_interval": "200ms"}});
+        let connectors = [("mqtt:c".to_owned(), settings)].into();
         let actions = [("mqtt:a".to_owned(), action)].into();
         let mut plan = Plan::compile(&connectors, &actions, &BTreeMap::new()).unwrap();
         let action = Arc::into_inner(plan.actions.remove("mqtt:a").unwrap()).unwrap();
