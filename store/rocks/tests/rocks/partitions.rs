@@ -173,9 +173,8 @@ fn an_archive_holds_partitions_with_their_unapplied_entries() {
 
 #[test]
 fn a_standalone_broker_absorbs_delayed_messages_but_no_copies_of_wills() {
-    let data_dir = folder();
-    let path = data_dir.path().join("store");
-    let (store, mut ports) = start(&path, 1, Settings::default());
+    let [replica, data_dir] = [folder(), folder()];
+    let (store, mut ports) = start(replica.path(), 1, Settings::default());
     let mut will_copy = put_outbox(3, 6);
     if let Operation::Delay { due, .. } = &mut will_copy {
         *due = UnixMillis(u64::MAX);
@@ -185,11 +184,10 @@ fn a_standalone_broker_absorbs_delayed_messages_but_no_copies_of_wills() {
         1,
         replicate(1, vec![put_outbox(3, 5), will_copy]),
     );
-    drop(store);
-    let (database, mut opened) = open(&path);
-    database
-        .set_aside(data_dir.path())
+    store
+        .copy_partitions(b"map", data_dir.path())
         .expect("the disk is writable");
+    let (database, mut opened) = open(&data_dir.path().join("store"));
     assert_eq!(sources(data_dir.path()).concat().len(), 2);
     database
         .absorb_sources(data_dir.path(), &mut opened, UnixMillis(10))
