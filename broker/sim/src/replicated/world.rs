@@ -172,15 +172,18 @@ impl World {
         }
         self.await_retained()?;
         for node in self.nodes.iter().flatten() {
-            self.oracle
-                .logs
-                .reload(node.process.member.node, node.machine.image())?;
             check_store(node.process.member.node, node.machine.image())?;
         }
         self.balance.check(&self.nodes)?;
         self.oracle.check_order()?;
         self.oracle.check_withdrawn()?;
-        self.read_retained()
+        self.read_retained()?;
+        // Last, because the model of the logs then includes writes whose sync has not been reported.
+        self.nodes.iter().flatten().try_for_each(|it| {
+            self.oracle
+                .logs
+                .reload(it.process.member.node, it.machine.image())
+        })
     }
 
     /// Checks that the cluster serves its devices despite a fault, which is repaired only afterwards.
