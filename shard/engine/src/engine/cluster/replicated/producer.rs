@@ -46,16 +46,11 @@ pub(super) struct Producer {
     /// The producer ID of the messages that come from no outbox.
     id: ProducerId,
     view: View,
-    /// The destinations of `view` that have failed or lost a partition since. They confirm nothing any more.
-    deposed: ShardSet,
-    /// Whether a later map shows that this node has been live since `view`.
-    has_stayed_live: bool,
+    failover: Failover,
     /// The first epoch of this node's current generation in which it has sent.
     since: Option<Epoch>,
     /// Messages before `messages` that wait for the next view.
     held: VecDeque<Unconfirmed>,
-    /// Whether one of those is an assignment or may lead to one.
-    holds_assignments: bool,
     messages: VecDeque<Unconfirmed>,
     bytes: usize,
     /// How many of the messages have been sent to the leaders of `view`.
@@ -78,6 +73,17 @@ pub(super) struct Producer {
     is_resolving: bool,
     /// The answer to that query.
     route: Option<PinnedRoute>,
+}
+
+/// What has happened since the producer's view.
+#[derive(Debug, Default)]
+struct Failover {
+    /// The destinations that have failed or lost a partition. They confirm nothing any more.
+    deposed: ShardSet,
+    /// Whether a later map shows that this node has been live throughout.
+    has_stayed_live: bool,
+    /// Whether a held message is an assignment or may lead to one.
+    holds_assignments: bool,
 }
 
 /// A confirmed message whose assignments are not confirmed yet.
@@ -130,17 +136,17 @@ impl Producer {
     }
 
     pub(super) const fn set_deposed(&mut self, deposed: ShardSet, has_stayed_live: bool) {
-        (self.deposed, self.has_stayed_live) = (deposed, has_stayed_live);
+        (self.failover.deposed, self.failover.has_stayed_live) = (deposed, has_stayed_live);
     }
 
     /// Whether this node, whose token is `stamp`, has been live since the view. Otherwise its routes may lack subscriptions.
     pub(super) fn is_live(&self, stamp: Stamp) -> bool {
-        self.has_stayed_live || self.view.own_stamp() == Some(stamp)
+        self.failover.has_stayed_live || self.view.own_stamp() == Some(stamp)
     }
 
     /// Whether a message for these destinations may concern a session whose leader is being replaced.
     pub(super) fn is_affected(&self, storing: &ShardSet) -> bool {
-        storing.iter().any(|id| self.deposed.contains(id))
+        storing.iter().any(|id| self.failover.deposed.contains(id))
     }
 
     /// Stops waiting for deposed leaders, and schedules the retransmission to their successors.
@@ -148,8 +154,7 @@ impl Producer {
         debug_assert!(view.epoch > self.view.epoch, "epochs only grow");
         self.held.append(&mut self.messages);
         self.messages = core::mem::take(&mut self.held);
-        self.set_deposed(ShardSet::EMPTY, false);
-        self.holds_assignments = false;
+        self.failover = Failover::default();
         // Others may have discarded their confirmations to a failed node, and local watermarks pass abandoned entries.
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
@@ -429,7 +434,7 @@ impl Producer {
             let first = &self.messages[0];
             let is_confirmed = self.is_confirmed(first, store, shards);
             let is_next = is_confirmed && self.held.is_empty();
-            let is_held = !is_next && !self.deposed.is_empty() && self.must_hold(first);
+            let is_held = !is_next && !self.failover.deposed.is_empty() && self.must_hold(first);
             if !is_held && !is_confirmed {
                 break;
             }
@@ -440,7 +445,7 @@ impl Producer {
                     .first_assigning(one.position)
                     .filter(|it| it.assignments == one.position);
                 held.push(offer.map_or(one.position, |it| it.message));
-                self.holds_assignments |= one.is_for_group() || one.can_be_offered();
+                self.failover.holds_assignments |= one.is_for_group() || one.can_be_offered();
                 self.held.push_back(one);
             } else {
                 self.bytes -= one.message.cost_bytes();
@@ -472,8 +477,10 @@ impl Producer {
     /// Whether a message needs the next view.
     #[cold]
     fn must_hold(&self, one: &Unconfirmed) -> bool {
-        one.waits.shards().any(|id| self.deposed.contains(id))
-            || self.holds_assignments && one.is_for_group()
+        one.waits
+            .shards()
+            .any(|id| self.failover.deposed.contains(id))
+            || self.failover.holds_assignments && one.is_for_group()
     }
 
     /// Without a `store`, no local shard confirms anything.
