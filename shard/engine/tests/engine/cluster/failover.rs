@@ -56,9 +56,12 @@ fn count_after_import(nodes: &mut Nodes, sequence: u64) -> usize {
         import(nodes, *node, sequence);
         outcome(nodes, *node) == Some(true)
     });
-    let leader = &mut nodes.brokers[leader.expect("one node commits it")];
-    let AdminReply::Delayed(page) = leader.query(0, AdminQuery::Delayed(DelayedId::default()))
-    else {
+    delayed_count(nodes, leader.expect("one node commits it"))
+}
+
+fn delayed_count(nodes: &mut Nodes, node: usize) -> usize {
+    let query = AdminQuery::Delayed(DelayedId::default());
+    let AdminReply::Delayed(page) = nodes.brokers[node].query(0, query) else {
         unreachable!("the query is answered with a page");
     };
     page.len()
@@ -271,6 +274,27 @@ fn a_publish_from_before_a_failover_does_not_wait_for_an_earlier_affected_one() 
     }
     nodes.advance(SECOND);
     assert_eq!(nodes.brokers[4].take(waiting).len(), 1);
+}
+
+#[test]
+fn an_addressed_message_goes_to_a_deposed_leader_that_can_still_commit() {
+    let mut nodes = Nodes::new(&[1, 1, 1, 1, 1]);
+    let name = nodes.partitions.client_on([0, 1, 2]);
+    let (publisher, _) = nodes.connect_clean(4, &name);
+    nodes.partitions.lagging.extend([0, 1, 2]);
+    nodes.partitions.move_leader(&name, 1);
+    nodes.settle();
+    assert!(!nodes.brokers[4].engines[0].has_adopted_map());
+
+    // With QoS 1 it would be parked.
+    nodes.brokers[4].publish(publisher, "$delayed/100/t", "x", Qos::AtMostOnce);
+    nodes.settle();
+    assert_eq!([0, 1].map(|it| delayed_count(&mut nodes, it)), [1, 0]);
+
+    nodes.partitions.lagging.clear();
+    nodes.advance(SECOND);
+    assert!(nodes.brokers[4].engines[0].has_adopted_map());
+    assert_eq!([0, 1].map(|it| delayed_count(&mut nodes, it)), [0, 1]);
 }
 
 #[test]

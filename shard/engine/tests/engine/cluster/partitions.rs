@@ -22,6 +22,8 @@ pub(crate) struct Partitions {
     map: Arc<PartitionMap>,
     /// The incarnations at both ends of each open channel.
     channels: BTreeMap<(Shard, Shard), (u64, u64)>,
+    /// Nodes that get no new map.
+    pub(crate) lagging: BTreeSet<usize>,
 }
 
 impl Partitions {
@@ -30,6 +32,7 @@ impl Partitions {
         Self {
             map: Arc::new(PartitionMap::new(PARTITIONS, 3, founders).expect("the sizes are valid")),
             channels: BTreeMap::new(),
+            lagging: BTreeSet::new(),
         }
     }
 
@@ -120,7 +123,10 @@ impl Partitions {
                 self.apply(command);
             }
         }
-        for (node, shard) in shards {
+        for (node, shard) in shards
+            .into_iter()
+            .filter(|it| !self.lagging.contains(&it.0))
+        {
             brokers[node].call(shard, |engine, now, out| {
                 engine.set_partition_map(Arc::clone(&self.map), now, out);
             });

@@ -59,16 +59,19 @@ impl Replicated {
     /// Whether a new message can go to the previous epoch's leaders, without waiting for those that still load.
     #[cold]
     fn can_bypass(&self, envelope: &Envelope<'_>, targets: &Targets<'_>, scope: Scope) -> bool {
-        let view = self.producer.view();
+        let is_offer =
+            envelope.outbox_record.is_some() || envelope.message().qos == Qos::ExactlyOnce;
+        // Any offer may be held behind another. One to a deposed node would be made twice, and a clean member would get both.
+        let can_offer =
+            |to| self.producer.can_hold() && !self.producer.is_affected(&ShardSet::one(to));
+        let can_pick =
+            |to| self.producer.view().destination(to).is_some() && (!is_offer || can_offer(to));
         // A parked record would block the outbox, and cannot be refused anyway.
         let can_be_held = envelope.outbox_record.is_some() && self.producer.can_hold();
         self.is_sending()
             && scope == Scope::All
             && (can_be_held || !self.producer.is_affected(&targets.storing))
-            && targets
-                .picks
-                .iter()
-                .all(|(to, _)| view.destination(*to).is_some())
+            && targets.picks.iter().all(|(to, _)| can_pick(*to))
     }
 }
 
