@@ -38,7 +38,8 @@ def form(start, tmp_path, idle, more=None, text="", shards=SHARDS):
     addresses = [f"127.0.0.{index + 1}:{free_port()}" for index in range(len(shards))]
     nodes = []
     for index, count in enumerate(shards):
-        settings = SHARED_CPUS | {
+        settings = {
+            **SHARED_CPUS,
             "node.name": f"n{index}",
             "node.shards": count,
             "cluster.key_file": str(key),
