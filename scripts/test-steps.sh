@@ -167,7 +167,9 @@ end_to_end() {
     case $tier in
     default) parallel_pytest -m core "$E2E" ;;
     ci)
-        parallel_pytest -m 'extended and not serial' "$E2E"
+        # Clusters use all cores. Beside them, other brokers would miss their own default timeouts.
+        parallel_pytest -m 'extended and not (cluster or serial)' "$E2E"
+        parallel_pytest -m 'extended and cluster and not serial' "$E2E"
         pytest -m 'extended and serial' "$E2E"
         # QUIC against aioquic, and the load generator's logs read by the reference HdrHistogram library.
         cargo build --locked --workspace --example quic_echo

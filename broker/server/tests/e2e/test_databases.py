@@ -417,7 +417,8 @@ def test_mongodb_recovers_after_it_hung(start, running):
 def test_a_slow_hash_from_a_database_is_computed_once_until_it_changes(start, running):
     server = running("postgresql")
     server.execute(f"INSERT INTO mqtt_user (username, password_hash) VALUES ('fleet', '{slow_hash('old')}')")
-    broker = start({"authentication": [server.authenticator()]})
+    # The whole pool logs in with SCRAM at once, which takes an unoptimised broker seconds on a busy machine.
+    broker = start({"authentication": [server.authenticator() | {"questions": {"timeout": "30s"}}]})
     assert at_once(broker, [("fleet", "old")] * 50) == [0] * 50
     assert hashes(broker) == 1
     server.execute(f"UPDATE mqtt_user SET password_hash = '{slow_hash('new')}' WHERE username = 'fleet'")

@@ -267,6 +267,8 @@ def assign_tier(item: pytest.Item) -> None:
         item.add_marker(next(tier for tier, prefixes in TIERS.items() if name.startswith(prefixes)))
     if name.startswith(SERIAL):
         item.add_marker("serial")
+    if name.startswith(CLUSTERS):
+        item.add_marker("cluster")
     markers = {marker.name for marker in item.iter_markers()}
     if len(markers & TIERS.keys()) > 1 or {"core", "serial"} <= markers:
         raise pytest.UsageError(f"{name} has conflicting markers: {', '.join(sorted(markers))}")
