@@ -153,6 +153,7 @@ fn commands_and_log_entries_match_their_samples() {
         ("remove", json!({"Remove": node(1)})),
         ("abandon", json!({"Abandon": node(1)})),
         ("imported", json!({"Imported": node(1)})),
+        ("suspend", json!({"Suspend": [1, 2]})),
         (
             "resign",
             json!({"Resign": [1, {"member": member(), "epoch": 2}]}),
@@ -171,6 +172,7 @@ fn commands_and_log_entries_match_their_samples() {
         Command::Abandon(_),
         Command::Imported(_),
         Command::Resign(..),
+        Command::Suspend(_),
         Command::ChangeIsr { .. }
     );
     let payloads = [

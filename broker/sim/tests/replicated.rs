@@ -29,6 +29,7 @@ fn part(part: u64) {
         for (name, value) in [
             ("failovers", run.stats.failovers),
             ("moves", run.stats.moves),
+            ("suspensions", run.stats.suspensions),
             ("cleared", run.stats.cleared),
             ("joins", run.stats.joins),
             ("replicants", run.stats.replicants),

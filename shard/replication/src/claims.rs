@@ -133,10 +133,12 @@ impl ClaimTable {
         }
     }
 
-    /// Whether any shard holds a client ID.
+    /// Whether another claim than this one holds its client ID.
     #[must_use]
-    pub fn is_held(&self, client: u64) -> bool {
-        self.claims.get(client).is_some()
+    pub fn is_replaced(&self, claim: Claim) -> bool {
+        self.claims
+            .get(claim.client)
+            .is_some_and(|(_, number)| number != claim.number.0)
     }
 
     /// Removes and returns any claim to a client ID.

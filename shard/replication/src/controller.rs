@@ -4,6 +4,7 @@ mod backoff;
 mod flapping;
 mod health;
 mod store_pace;
+mod suspension;
 
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use cluster_link::NodeId;
 use wire_message::Instant;
 
 use self::health::HealthMonitor;
+use self::suspension::SuspensionTimer;
 use crate::map::{Command, PartitionMap, Registration, encoding};
 
 pub use self::flapping::FlapDetector;
@@ -73,6 +75,7 @@ pub struct Controller {
     /// The latest of each node, for one failover timeout.
     heartbeats: BTreeMap<NodeId, (Instant, Heartbeat)>,
     monitor: HealthMonitor,
+    suspension: SuspensionTimer,
     exclusions: BTreeMap<NodeId, Exclusion>,
     /// When the live nodes last reported no broken link among them.
     connected_at: Option<Instant>,
@@ -87,6 +90,7 @@ impl Controller {
             started: now,
             heartbeats: BTreeMap::new(),
             monitor: HealthMonitor::new(failover_timeout),
+            suspension: SuspensionTimer::IDLE,
             exclusions: BTreeMap::new(),
             connected_at: None,
         }
@@ -129,6 +133,7 @@ impl Controller {
                 out.push(Command::Register(registration));
             }
         }
+        out.extend(self.suspension.poll(map, self.failover_timeout, now));
     }
 
     /// The nodes with a [`Heartbeat::release_rate`].

@@ -11,6 +11,7 @@ mod placement;
 mod queries;
 mod recovery;
 mod shard_load;
+mod suspension;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,12 +147,22 @@ impl PartitionMap {
         (!node.failed).then_some(node.generation)
     }
 
+    /// The lowest leader epoch among the partitions that a node leads.
+    #[must_use]
+    pub fn first_appointment(&self, id: NodeId) -> Option<Epoch> {
+        self.appointments(id).min()
+    }
+
     /// The highest leader epoch among the partitions that a node leads.
     #[must_use]
     pub fn last_appointment(&self, id: NodeId) -> Option<Epoch> {
+        self.appointments(id).max()
+    }
+
+    fn appointments(&self, id: NodeId) -> impl Iterator<Item = Epoch> {
         let leaders = self.partitions.iter().filter_map(|it| it.leader);
-        let own = leaders.filter(|it| it.member.node == id);
-        own.map(|it| it.epoch).max()
+        let own = leaders.filter(move |it| it.member.node == id);
+        own.map(|it| it.epoch)
     }
 
     /// The partition of a client ID.
@@ -214,6 +225,7 @@ impl PartitionMap {
             Command::Register(registration) => self.register(registration),
             Command::MarkFailed(member) => self.mark_failed(member),
             Command::Resign(partition, leader) => self.resign(partition, leader),
+            Command::Suspend(partitions) => self.suspend(&partitions),
             Command::Remove(node) => self.remove(node),
             Command::Abandon(node) => self.abandon(node),
             Command::Imported(node) => self.importing.take(&node).map(drop).ok_or(MapError::Stale),

@@ -12,6 +12,7 @@ mod recovery;
 mod retention;
 mod snapshots;
 mod stalls;
+mod suspension;
 mod tail;
 
 use core::iter::once;
@@ -35,6 +36,7 @@ use self::recovery::Purpose;
 use self::retention::LogLimit;
 use self::snapshots::Snapshots;
 use self::stalls::StallMeter;
+use self::suspension::SuspendedTerm;
 use self::tail::{Tail, send_message};
 use crate::bodies::{Bodies, ReceivedBodies};
 use crate::channel::{Channels, Endpoint, MalformedFrame};
@@ -60,6 +62,8 @@ pub enum StoreEvent {
     Outbox(Vec<StoredDelayed>),
     /// Its sessions come last.
     Sessions(Vec<StoredSession>),
+    /// Some of the subscriptions in a suspended partition that this shard leads.
+    Filters(PartitionId, Vec<Box<str>>),
 }
 
 /// The replicas of one shard.
@@ -106,6 +110,7 @@ struct Slot {
     replica: Replica,
     tail: Tail,
     term: Option<Term>,
+    suspended: Option<SuspendedTerm>,
     /// Whether the store holds part of a snapshot.
     is_incomplete: bool,
     /// Whether the last read of its sessions has failed.
@@ -177,6 +182,7 @@ impl ReplicatedStore {
         for (id, partition) in map.partitions() {
             if let Some(slot) = self.slots.get_mut(&id) {
                 slot.tail.keep_epoch(partition.leader.map(|it| it.epoch));
+                self.follow_suspension(id, &map);
                 self.step(id, Input::Map(&map), now, channels);
             }
         }
@@ -429,6 +435,7 @@ impl ReplicatedStore {
                     }
                 }
                 Output::Propose(command) => self.proposals.push(command),
+                Output::Leading(_) if slot.suspended.is_some() => {}
                 Output::Leading(epoch) => {
                     slot.term = Some(Term {
                         epoch,

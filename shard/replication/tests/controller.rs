@@ -1,6 +1,9 @@
 //! Which nodes the controller marks as failed.
 
-use shard_replication::{Command, Controller, Heartbeat, PartitionMap};
+use std::collections::BTreeSet;
+
+use cluster_link::FeatureLevel;
+use shard_replication::{Command, Controller, Heartbeat, PartitionId, PartitionMap};
 use wire_message::Instant;
 
 use crate::nodes::{TIMEOUT, id, member, new_map, registration, restarted};
@@ -101,4 +104,78 @@ fn a_single_broken_link_is_judged_once_others_could_have_been_reported() {
     assert_eq!(report(soon, &[2]), []);
     assert_eq!(report(soon, &[2, 3]), [Command::MarkFailed(member(1))]);
     assert_eq!(report(later, &[2]), [Command::MarkFailed(member(2))]);
+}
+
+/// Applies the commands of a controller that hears from the first `live` nodes, and returns the suspended partitions.
+fn suspended_at(
+    controller: &mut Controller,
+    map: &mut PartitionMap,
+    live: u8,
+    millis: u64,
+) -> BTreeSet<PartitionId> {
+    let (now, base, mut commands) = (Instant::from_millis(millis), map.clone(), Vec::new());
+    for number in 1..=live {
+        controller.handle_heartbeat(heartbeat(number, &[]), now);
+    }
+    controller.reconcile(map, now, &mut commands);
+    for command in commands {
+        map.apply(command).unwrap();
+    }
+    let mut copy = base.clone();
+    if *map != base {
+        copy.apply_delta(&map.delta_since(&base)).unwrap();
+    }
+    copy.suspended()
+}
+
+#[test]
+fn partitions_are_suspended_after_a_while_and_resumed_in_groups() {
+    let (map, controller) = (
+        &mut new_map(20, 5),
+        &mut Controller::new(TIMEOUT, Instant::ZERO),
+    );
+    map.raise_level(FeatureLevel::LATEST);
+    let on_both = map
+        .partitions()
+        .filter(|(_, it)| it.isr.contains(&id(4)) && it.isr.contains(&id(5)));
+    let mut blocked: BTreeSet<_> = on_both.map(|(id, _)| id).collect();
+    for millis in [500, 600, 700] {
+        assert!(suspended_at(controller, map, 3, millis).is_empty());
+    }
+    assert_eq!(suspended_at(controller, map, 3, 800), blocked);
+
+    let partition = blocked.pop_first().unwrap();
+    let state = map.partition(partition).unwrap();
+    let (revision, isr) = (
+        state.revision,
+        &state.replicas - &BTreeSet::from([id(4), id(5)]),
+    );
+    map.apply(Command::ChangeIsr {
+        partition,
+        revision,
+        isr,
+    })
+    .unwrap();
+    assert!(suspended_at(controller, map, 3, 900).contains(&partition));
+    assert_eq!(suspended_at(controller, map, 3, 2400), blocked);
+    assert_eq!(suspended_at(controller, map, 5, 2500), blocked);
+    assert!(suspended_at(controller, map, 5, 2600).is_empty());
+}
+
+#[test]
+fn nothing_is_suspended_at_the_first_level_or_if_no_partition_would_gain() {
+    for (level, nodes, live) in [
+        (FeatureLevel::FIRST, 5, 3),
+        (FeatureLevel::LATEST, 5, 2),
+        (FeatureLevel::LATEST, 2, 1),
+    ] {
+        let (map, controller) = (
+            &mut new_map(20, nodes),
+            &mut Controller::new(TIMEOUT, Instant::ZERO),
+        );
+        map.raise_level(level);
+        for millis in [500, 1000, 1500] {
+            assert!(suspended_at(controller, map, live, millis).is_empty());
+        }
+    }
 }

@@ -266,7 +266,7 @@ fn scenarios_give_the_released_maps() {
         Command::Abandon(_),
         Command::Imported(_),
         Command::ChangeIsr { .. },
-        => except Command::Resign(..)
+        => except Command::Resign(..) | Command::Suspend(_)
     );
 }
 

@@ -6,9 +6,9 @@ pub(crate) mod writes;
 use bytes::Bytes;
 
 pub use self::encoder::LogEncoder;
-use self::writes::Writes;
+use self::writes::{Change, Writes};
 use crate::record::{begin, finish, open};
-use crate::{Family, KeyError, Number, PooledBody, RecordError, Source};
+use crate::{Family, KeyError, Number, PooledBody, RecordError, SessionKey, SessionPart, Source};
 
 /// A key of [`crate::Family::Log`].
 ///
@@ -80,6 +80,19 @@ impl LogEntry {
     pub fn next_number(data: &[u8]) -> Option<Number> {
         let (next, writes) = Writes::parse(data)?;
         writes.are_valid().then_some(next)
+    }
+
+    /// The filters of the subscriptions that it stores, each with any `$share/<group>/` prefix.
+    pub fn subscriptions(&self) -> impl Iterator<Item = &str> {
+        Writes::of(&self.data).filter_map(|write| {
+            let (Family::Sessions, key, Change::Put(_)) = write else {
+                return None;
+            };
+            match SessionKey::decode(key).ok()?.part {
+                SessionPart::Subscription(filter) => Some(filter),
+                SessionPart::Head | SessionPart::Will => None,
+            }
+        })
     }
 
     /// Replaces the content of `out` with the record for `key`.

@@ -143,6 +143,7 @@ fn committing(nodes: &Nodes, map: &PartitionMap) -> usize {
         .filter(|(_, it)| {
             is_open
                 && it.leader.is_some()
+                && !it.is_suspended
                 && it.isr.len() >= it.min_isr
                 && it.isr.is_subset(&available)
         })

@@ -13,7 +13,7 @@ use super::context::{
     Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, VOTERS_MAX, label, machine_index,
 };
 use super::defect::ReplicatedDefect;
-use super::moves::random_move;
+use super::moves::{random_move, random_suspension};
 use super::network::{Network, Process};
 
 pub(super) struct Consensus {
@@ -28,6 +28,8 @@ pub(super) struct Consensus {
     balancer: Balancer,
     /// The chance of a random move per heartbeat interval, during faults.
     moves_per_mille: u32,
+    /// Until when the controller resumes nothing, as if replicas were catching up.
+    suspended_until: Instant,
     proposals: Vec<(Instant, Command)>,
 }
 
@@ -65,6 +67,7 @@ impl Consensus {
             leader: None,
             balancer: Balancer::new(FAILOVER_TIMEOUT),
             moves_per_mille: context.rng.pick(&[0, 60, 250]),
+            suspended_until: Instant::ZERO,
             proposals: Vec::new(),
         }
     }
@@ -182,6 +185,13 @@ impl Consensus {
         if context.has_faults && context.rng.chance(self.moves_per_mille) {
             commands.extend(random_move(&map, context));
         }
+        if context.has_faults && context.permanent.is_none() {
+            commands.retain(|it| now >= self.suspended_until || !matches!(it, Command::Suspend(_)));
+            if context.rng.chance(self.moves_per_mille.min(25)) {
+                self.suspended_until = context.after(100, 2500);
+                commands.push(random_suspension(context));
+            }
+        }
         for command in commands {
             self.propose(command, context);
         }
@@ -193,6 +203,7 @@ impl Consensus {
         while let Some(index) = self.proposals.iter().position(|(at, _)| *at <= now) {
             let (_, command) = self.proposals.remove(index);
             let is_move = matches!(command, Command::Move(_));
+            let is_suspension = matches!(command, Command::Suspend(_));
             let mut map = PartitionMap::clone(self.map());
             if !self.can_commit(network, now) || map.apply(command).is_err() {
                 continue;
@@ -200,7 +211,8 @@ impl Consensus {
             log_map(&map, Some(self.map().as_ref()), context);
             for leader in map.partitions().filter_map(|(_, it)| it.leader) {
                 if leader.epoch == map.version().as_epoch() {
-                    context.stats.failovers += u64::from(!is_move);
+                    context.stats.failovers += u64::from(!is_move && !is_suspension);
+                    context.stats.suspensions += u64::from(is_suspension);
                     context.stats.moves += u64::from(is_move);
                     appointed = Some(leader.member.node);
                 }
@@ -218,7 +230,10 @@ fn log_map(map: &PartitionMap, previous: Option<&PartitionMap>, context: &mut Co
         let live: Vec<_> = members
             .map(|it| (label(it.node), it.incarnation.0))
             .collect();
-        context.log(format_args!("map v{version} new epoch, live {live:?}"));
+        let suspended = map.suspended();
+        context.log(format_args!(
+            "map v{version} new epoch, live {live:?}, suspended {suspended:?}"
+        ));
     }
     for (id, partition) in map.partitions() {
         if previous.and_then(|it| it.partition(id)) != Some(partition) {

@@ -29,6 +29,8 @@ pub struct ReplicatedStats {
     pub failovers: u64,
     /// Leaders appointed by a planned move.
     pub moves: u64,
+    /// Partitions that were suspended or resumed.
+    pub suspensions: u64,
     /// Dropped replicas that were cleared.
     pub cleared: u64,
     /// Machines that were not in the first map.

@@ -1,4 +1,4 @@
-//! Random moves of partitions, and the check that the balancer has finished.
+//! Random moves and suspensions of partitions, and the check that the balancer has finished.
 
 use cluster_link::NodeId;
 use shard_replication::{Command, Move, MoveStep, PartitionId, PartitionMap};
@@ -25,6 +25,12 @@ pub(super) fn random_move(map: &PartitionMap, context: &mut Context) -> Option<C
         }
     }
     (!valid.is_empty()).then(|| Command::Move(context.rng.pick(&valid)))
+}
+
+/// Suspends about a third of the partitions, and resumes the others. The map does that whether or not they can commit.
+pub(super) fn random_suspension(context: &mut Context) -> Command {
+    let chosen = (0..PARTITIONS).filter(|_| context.rng.chance(333));
+    Command::Suspend(chosen.map(PartitionId).collect())
 }
 
 /// The live core nodes.

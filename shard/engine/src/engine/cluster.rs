@@ -57,6 +57,7 @@ pub(crate) use self::replicated::OutboxRecord;
 pub(crate) use self::replicated::PROXY_OPEN_GRACE;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use self::replicated::fuzz;
+pub(crate) use self::replicated::is_placeholder;
 
 /// The interval of the tick that drives all cluster work in progress.
 const TICK: Duration = Duration::from_millis(20);

@@ -21,6 +21,7 @@ use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
 use self::options::{start_property, subscription_options, wait_property};
 use super::Engine;
+use super::cluster::is_placeholder;
 use super::receive::Step;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
 use crate::interface::{Cause, Outputs, RingMessage};
@@ -284,11 +285,12 @@ impl Engine {
                 Err(ReasonCode::SharedSubscriptionsNotSupported)
             }
             FilterTarget::Shared(group, _)
-                if self
-                    .clients
-                    .streams
-                    .catalog
-                    .is_outside(group.as_str(), filter) =>
+                if is_placeholder(group.as_str())
+                    || self
+                        .clients
+                        .streams
+                        .catalog
+                        .is_outside(group.as_str(), filter) =>
             {
                 Err(ReasonCode::TopicFilterInvalid)
             }

@@ -12,4 +12,6 @@ mod read_through;
 mod retained;
 mod sessions;
 mod shared;
+mod suspension;
+mod unloading;
 mod wills;

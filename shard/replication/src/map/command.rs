@@ -76,6 +76,8 @@ pub enum Command {
     Imported(#[serde(with = "encoding::node_id")] NodeId),
     /// From a partition's leader: it lacks committed entries, so none of its node's copies can be trusted.
     Resign(PartitionId, Leader),
+    /// From the controller: these partitions are suspended, and all others are resumed.
+    Suspend(BTreeSet<PartitionId>),
     /// From a partition's leader: a compare-and-set of the in-sync replicas.
     ChangeIsr {
         /// The partition.

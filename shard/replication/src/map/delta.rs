@@ -49,6 +49,8 @@ struct Row {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     former_isr: Vec<usize>,
     history: Version,
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    is_suspended: bool,
 }
 
 /// The node's index, its incarnation, and the leader epoch.
@@ -148,6 +150,7 @@ impl NodeTable {
             dropped: self.indexes(&partition.dropped),
             former_isr: self.indexes(&partition.former_isr),
             history: partition.history,
+            is_suspended: partition.is_suspended,
         }
     }
 
@@ -169,6 +172,7 @@ impl NodeTable {
             dropped: self.ids(&row.dropped)?,
             former_isr: self.ids(&row.former_isr)?,
             history: row.history,
+            is_suspended: row.is_suspended,
         })
     }
 }

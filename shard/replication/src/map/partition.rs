@@ -84,6 +84,9 @@ pub struct Partition {
     pub former_isr: Vec<NodeId>,
     /// The version at which committed entries may last have been lost; zero if never. Logs that end earlier may have diverged.
     pub history: Version,
+    /// Whether its leader only replicates the log and announces the filters. It changes only with the leader epoch.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_suspended: bool,
 }
 
 impl Partition {

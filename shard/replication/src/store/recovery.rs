@@ -21,6 +21,8 @@ use crate::replica::Replica;
 pub(super) enum Purpose {
     /// Entries from an index on.
     Entries(PartitionId, LogIndex),
+    /// In a leader epoch, the sessions of a suspended partition after a number.
+    Filters(PartitionId, Epoch, Number),
     Journal(RequestId),
     /// In a leader epoch, a page of the partition.
     Load(PartitionId, Epoch, Cursor),
@@ -59,10 +61,12 @@ impl ReplicatedStore {
                 partition: id.0,
                 after,
             },
-            Purpose::Load(id, _, Cursor::Sessions(after)) => Read::Sessions {
-                after: Some(after),
-                until: Some(Number::partition_end(id.0)),
-            },
+            Purpose::Load(id, _, Cursor::Sessions(after)) | Purpose::Filters(id, _, after) => {
+                Read::Sessions {
+                    after: Some(after),
+                    until: Some(Number::partition_end(id.0)),
+                }
+            }
             Purpose::State(id) => Read::LogState { partition: id.0 },
             Purpose::Entries(..) | Purpose::Journal(_) | Purpose::Snapshot(_) => {
                 unreachable!("callers submit these reads directly")
@@ -124,6 +128,9 @@ impl ReplicatedStore {
                 let next = page.after.map(Cursor::Sessions);
                 self.handle_page(id, epoch, StoreEvent::Sessions(page.sessions), next);
             }
+            (Purpose::Filters(id, epoch, _), Answer::Sessions(page)) => {
+                self.handle_filters(id, epoch, page);
+            }
             (Purpose::Snapshot(id), answer) => {
                 let chunk = if let Answer::Snapshot(Some(chunk)) = answer {
                     Some(*chunk)
@@ -137,10 +144,13 @@ impl ReplicatedStore {
                 self.create_replica(id, state);
                 self.unread -= 1;
                 if let Some(map) = self.map.clone() {
+                    self.follow_suspension(id, &map);
                     self.step(id, Input::Map(&map), now, channels);
                 }
             }
-            (Purpose::Load(..) | Purpose::State(_), _) => self.failed_reads.push(purpose),
+            (Purpose::Filters(..) | Purpose::Load(..) | Purpose::State(_), _) => {
+                self.failed_reads.push(purpose);
+            }
         }
     }
 
@@ -188,6 +198,7 @@ impl ReplicatedStore {
                 replica,
                 tail,
                 term: None,
+                suspended: None,
                 is_incomplete: state.is_incomplete,
                 has_failed_load: false,
                 history: Version(0),

@@ -56,6 +56,10 @@ impl Tail {
         self.applied
     }
 
+    pub(super) fn unapplied(&self) -> impl Iterator<Item = &LogEntry> {
+        self.entries.iter()
+    }
+
     pub(super) fn last(&self) -> LogIndex {
         self.applied + self.entries.len() as u64
     }

@@ -5,6 +5,8 @@
 //! | [`ReplicatedStore`] | replicas and commits | `leadership` |
 //! | `readiness` | when all stored filters are known | `interest` |
 //! | `kept_filters` | a deposed leader's filters | `interest` |
+//! | `placeholders` | the filters of suspended partitions | `leadership`, `routing` |
+//! | `unloading` | lost partitions that are still in memory | `leadership` |
 //! | `outbox` | QoS 2 messages, wills and redispatched messages | `forwarding`, `groups` |
 //! | `producer`, `picks`, `confirmations` | unconfirmed messages | `routing`, `addressed` |
 //! | [`DelayedPartitions`] | loading and limits of delayed messages | `addressed`, `leadership` |
@@ -34,13 +36,16 @@ mod leadership;
 mod limits;
 mod outbox;
 mod picks;
+mod placeholders;
 mod placement;
 mod producer;
 mod proxy;
 mod readiness;
 mod retained;
 mod routing;
+mod scan;
 mod streams;
+mod unloading;
 mod view;
 mod wills;
 
@@ -62,10 +67,13 @@ use self::forwarding::OutboxWriter;
 use self::interest::Withdrawals;
 use self::kept_filters::KeptFilters;
 use self::outbox::Outbox;
+use self::placeholders::Placeholders;
 use self::producer::Producer;
 use self::readiness::Readiness;
 use self::retained::{CopyAnswers, CopyRequests};
-use self::wills::{ReplicatedWills, WillCopies, WillScan};
+use self::scan::SessionScan;
+use self::unloading::Unloading;
+use self::wills::{ReplicatedWills, WillCopies};
 use super::Cluster;
 use crate::engine::Engine;
 use crate::interface::Outputs;
@@ -74,6 +82,7 @@ use crate::persistence::{CONFIRMED, Watermarks};
 
 pub(crate) use self::forwarding::OutboxRecord;
 pub(crate) use self::limits::PROXY_OPEN_GRACE;
+pub(crate) use self::placeholders::is_placeholder;
 
 /// How often heartbeats are sent and unanswered requests repeated.
 const RETRY_INTERVAL_MS: u32 = 200;
@@ -87,6 +96,8 @@ pub(crate) struct Replicated {
     readiness: Readiness,
     withdrawals: Withdrawals,
     kept_filters: KeptFilters,
+    placeholders: Placeholders,
+    unloading: Option<Unloading>,
     outbox: Outbox,
     imports: import::PendingImports,
     delayed: DelayedPartitions,
@@ -100,7 +111,9 @@ pub(crate) struct Replicated {
     claims: ClaimTable,
     claimant: Claimant,
     will_copies: WillCopies,
-    will_scan: WillScan,
+    will_scan: SessionScan,
+    /// Until when the leaders decide on the wills of this shard, because it was paused.
+    delegates_wills_until: Instant,
     /// The partitions whose last leader was still reachable when it was replaced, and so has raised the disconnect events.
     handed_over: BTreeSet<PartitionId>,
     proxy: proxy::Proxy,
@@ -111,6 +124,7 @@ pub(crate) struct Replicated {
     stalls: Stalls,
     /// Since when this shard is excluded, or has no channels to a majority of the live nodes.
     isolated_since: Option<Instant>,
+    isolation_scan: SessionScan,
     retry_at: Instant,
     /// The size of the logs at the last retry.
     log_bytes: u64,
@@ -188,6 +202,8 @@ impl Engine {
             channels: Channels::default(),
             withdrawals: Withdrawals::default(),
             kept_filters: KeptFilters::default(),
+            placeholders: Placeholders::default(),
+            unloading: None,
             outbox: Outbox::default(),
             imports: import::PendingImports::default(),
             delayed: DelayedPartitions::default(),
@@ -201,13 +217,15 @@ impl Engine {
             claims: ClaimTable::default(),
             claimant: Claimant::default(),
             will_copies: WillCopies::default(),
-            will_scan: WillScan::default(),
+            will_scan: SessionScan::default(),
+            delegates_wills_until: Instant::ZERO,
             handed_over: BTreeSet::new(),
             proxy: proxy::Proxy::default(),
             unplaced: Vec::new(),
             is_excluded: false,
             stalls: Stalls::default(),
             isolated_since: None,
+            isolation_scan: SessionScan::default(),
             retry_at: Instant::ZERO,
             log_bytes: 0,
         }));
@@ -354,6 +372,9 @@ impl Engine {
 
     #[inline(never)]
     fn advance_replication(&mut self, now: Instant, out: &mut Outputs) {
+        if self.cluster.replication().unloading.is_some() {
+            self.continue_unloading(now, out);
+        }
         self.poll_replicas(now, out);
         self.schedule_loaded_delayed(now);
         self.run_proxy(now, out);
@@ -375,10 +396,9 @@ impl Engine {
     }
 
     pub(crate) fn has_replication_work(&self) -> bool {
-        self.cluster
-            .replicated
-            .as_ref()
-            .is_some_and(|it| it.store.has_events() || self.cluster.has_proxy_work())
+        self.cluster.replicated.as_ref().is_some_and(|it| {
+            it.store.has_events() || it.unloading.is_some() || self.cluster.has_proxy_work()
+        })
     }
 
     pub(super) fn tick_replication(&mut self, now: Instant, out: &mut Outputs) {
@@ -393,7 +413,7 @@ impl Engine {
             state.log_bytes = state.store.log_bytes();
             state.readiness.retry();
             state.copy_requests.retry();
-            self.check_isolation(now, out);
+            self.check_isolation(now);
             self.resume_unplaced(out);
             self.retry_claims(now, out);
             self.replicated_wills().publish_due();
@@ -402,6 +422,7 @@ impl Engine {
             let pressure = self.cluster.replication().exchange_pressure();
             self.set_disk_pressure(pressure, out);
         }
+        self.disconnect_isolated(now, out);
         self.interest_sync().release_filters(now);
         self.resume_deferred_claims(now, out);
         self.report_claims(out);

@@ -12,6 +12,7 @@ use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
 
 use crate::clients::served;
 use crate::engine::Engine;
+use crate::engine::cluster::is_placeholder;
 use crate::interface::{
     BatchOrigin, GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply,
 };
@@ -157,7 +158,10 @@ impl Engine {
             storing = ShardSet::EMPTY;
             self.skip_slow_nodes(&mut targets);
         } else if self.cluster.is_replicated()
-            && (!storing.is_empty() || envelope.outbox_record.is_some() || !is_whole_route)
+            && (!storing.is_empty()
+                || !route.groups.is_empty()
+                || envelope.outbox_record.is_some()
+                || !is_whole_route)
         {
             return self.send_replicated(envelope, plan, now, out);
         } else if !storing.is_empty()
@@ -301,8 +305,8 @@ impl Engine {
         self.budget.charge(groups.len());
         let served = served(envelope.earlier_records(), groups);
         for group in groups.iter().filter(|group| !served.contains(&group.hash)) {
-            if let Scope::Group(only) = scope
-                && only != group.hash
+            if matches!(scope, Scope::Group(only) if only != group.hash)
+                || is_placeholder(&group.group)
             {
                 continue;
             }

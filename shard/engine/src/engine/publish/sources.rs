@@ -36,6 +36,7 @@ impl Engine {
 
     /// Publishes a session's will and forgets it, \[v5 3.1.2-8\], \[v5 3.1.2-10\].
     pub(crate) fn publish_will(&mut self, key: SessionKey, now: Instant) {
+        self.replicated_wills().delegate(key, now);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };

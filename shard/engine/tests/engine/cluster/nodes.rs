@@ -33,6 +33,8 @@ pub(crate) struct Nodes {
     pub(crate) reported_down: BTreeSet<(usize, usize)>,
     /// Links that deliver one frame every 20 ms.
     pub(crate) slow: BTreeSet<(usize, usize, usize)>,
+    /// The number of messages that shards have given to their links.
+    pub(crate) link_entries: usize,
 }
 
 /// Both ends of the link from a shard to a node.
@@ -79,6 +81,7 @@ impl Nodes {
             blocked_links: BTreeSet::new(),
             reported_down: BTreeSet::new(),
             slow: BTreeSet::new(),
+            link_entries: 0,
         };
         nodes.update_members();
         nodes
@@ -332,6 +335,7 @@ impl Nodes {
         for from in 0..nodes {
             for (shard, number, entry) in core::mem::take(&mut self.brokers[from].remote_entries) {
                 let to = if number < from { number } else { number + 1 };
+                self.link_entries += 1;
                 self.link(from, shard, to);
                 let link = self.links.get_mut(&(from, shard, to)).expect("it is there");
                 self.brokers[from].call(shard, |engine, now, _| {

@@ -19,11 +19,13 @@ const PARTITIONS: u16 = 6;
 type Shard = (usize, usize);
 
 pub(crate) struct Partitions {
-    map: Arc<PartitionMap>,
+    pub(crate) map: Arc<PartitionMap>,
     /// The incarnations at both ends of each open channel.
     channels: BTreeMap<(Shard, Shard), (u64, u64)>,
     /// Nodes that get no new map.
     pub(crate) lagging: BTreeSet<usize>,
+    /// Whether no replica joins or leaves an ISR, as during a long catch-up.
+    pub(crate) ignores_proposals: bool,
 }
 
 impl Partitions {
@@ -33,6 +35,7 @@ impl Partitions {
             map: Arc::new(PartitionMap::new(PARTITIONS, 3, founders).expect("the sizes are valid")),
             channels: BTreeMap::new(),
             lagging: BTreeSet::new(),
+            ignores_proposals: false,
         }
     }
 
@@ -57,6 +60,17 @@ impl Partitions {
             step: MoveStep::Lead,
             node: member(node, 0).node,
         })));
+    }
+
+    /// Suspends the partitions that have a failed node in their ISR and resumes the others, as the controller would.
+    pub(crate) fn update_suspended(&mut self) {
+        let is_failed = |id: &NodeId| self.map.live_node(*id).is_none();
+        let blocked = self
+            .map
+            .partitions()
+            .filter(|(_, it)| it.isr.iter().any(is_failed));
+        let blocked = blocked.map(|(id, _)| id).collect();
+        assert!(self.apply(Command::Suspend(blocked)));
     }
 
     /// A client ID whose partition has these replicas, with the first as its leader.
@@ -120,7 +134,9 @@ impl Partitions {
                 }
             }
             for command in brokers[here.0].engines[here.1].take_proposals() {
-                self.apply(command);
+                if !self.ignores_proposals {
+                    self.apply(command);
+                }
             }
         }
         for (node, shard) in shards

@@ -262,3 +262,19 @@ fn sockname_is_the_accepting_listener_from_level_2_on() {
         assert_eq!(visit(&mut nodes, node), vec![address(node); 4]);
     }
 }
+
+#[test]
+fn a_stored_subscription_asks_each_node_once_and_a_repeated_one_none() {
+    for shards in [[1, 1, 1], [6, 6, 6], [4, 5, 6]] {
+        let mut nodes = Nodes::new(&shards);
+        let name = nodes.led_by(0, "s");
+        let (client, _) = nodes.resume(0, &name);
+        let entries = ["a", "b/#", "a", "b/#"].map(|filter| {
+            let before = nodes.link_entries;
+            nodes.subscribe(0, client, filter, Qos::AtLeastOnce);
+            nodes.link_entries - before
+        });
+        // For each of the two other nodes: the filter, the request and its answer.
+        assert_eq!(entries, [6, 6, 0, 0], "{shards:?}");
+    }
+}

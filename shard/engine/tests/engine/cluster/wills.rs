@@ -301,3 +301,30 @@ fn a_device_that_was_only_cut_off_is_disconnected_if_its_will_was_published() {
         assert_eq!(scene.nodes.brokers[1].is_closed(client), is_published);
     }
 }
+
+#[test]
+fn a_node_that_resumes_publishes_no_outdated_or_second_will() {
+    for (seconds, has_returned) in [(4, false), (4, true), (10, false), (10, true)] {
+        let mut scene = Scene::new();
+        let client = scene.connect_clean(1);
+        scene.nodes.fail(1);
+        if has_returned {
+            scene.connect_clean(SAFE);
+        }
+        let during = scene.received_in(seconds);
+        let broker = &mut scene.nodes.brokers[1];
+        for shard in 0..broker.engines.len() {
+            broker.call(shard, |engine, now, _| {
+                engine.paused(Duration::from_secs(seconds), now)
+            });
+        }
+        broker.drop_connection(client);
+        scene.nodes.isolate(1, false);
+        scene.nodes.partitions.register(member(1, 1));
+        assert_eq!(
+            during + scene.received_in(10),
+            usize::from(!has_returned),
+            "after {seconds} s"
+        );
+    }
+}

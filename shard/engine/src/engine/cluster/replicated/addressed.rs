@@ -13,7 +13,6 @@ use wire_message::{Instant, Message, Qos, ShardId};
 use super::assignment::{Assignment, split_header};
 use super::buffers::encode_entry;
 use super::forwarding::{FIRST_DUE, OutboxRecord};
-use super::readiness::Stage;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
 use crate::engine::publish::DelayError;
@@ -36,8 +35,7 @@ impl Cluster {
     pub(crate) fn admits_addressed(&mut self) -> bool {
         let state = self.replication();
 
-        let is_routing = state.readiness.stage() == Stage::Routing
-            || state.is_sending() && state.producer.can_hold();
+        let is_routing = state.reaches_all() || state.is_sending() && state.producer.can_hold();
         state.producer.admit(is_routing)
     }
 
@@ -133,7 +131,15 @@ impl Engine {
             self.transmit_to(to, &mut Envelope::shared(message, now), tag, now, out)
         });
         if let Some(waits) = &waits {
-            self.cluster.replication().producer.mark_sent(&[], waits);
+            let producer = &mut self.cluster.replication().producer;
+            producer.mark_sent(&[], waits);
+            if producer
+                .view()
+                .suspended
+                .contains(&partition_of(tag.target))
+            {
+                producer.hold_last();
+            }
         }
         waits.is_some()
     }

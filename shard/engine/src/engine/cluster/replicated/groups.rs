@@ -13,6 +13,7 @@ use wire_message::Message;
 use super::Replicated;
 use super::assignment::{Assignment, add_header};
 use super::forwarding::{GROUP_DUE, OutboxWriter};
+use super::placeholders::is_placeholder;
 use super::readiness::Stage;
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
@@ -34,7 +35,7 @@ impl Replicated {
             .into_iter()
             .flat_map(PartitionMap::partitions);
         let led = all.filter_map(|(id, partition)| {
-            let leader = partition.leader?;
+            let leader = partition.leader.filter(|_| !partition.is_suspended)?;
             (leader.member == self.settings.member && is_eligible(id)).then_some((leader.epoch, id))
         });
         led.min().map(|(_, id)| id)
@@ -61,6 +62,12 @@ impl Cluster {
             || self.is_routing_groups()
                 && route.barriers == self.barriers_passed()
                 && route.pending.route().persistent.is_empty()
+                && !route
+                    .pending
+                    .route()
+                    .groups
+                    .iter()
+                    .any(|it| is_placeholder(&it.group))
     }
 
     /// Adds the groups for which a peer picked this node, but which no longer have a member here.

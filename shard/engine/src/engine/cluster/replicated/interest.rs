@@ -1,6 +1,7 @@
 //! Keeping the filters of stored sessions in force on all nodes: the status exchange for `readiness.rs`.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::link::{Content, Rpc, Status};
@@ -105,23 +106,30 @@ impl Cluster {
     }
 
     /// The current view, if there is work to do, and whether all partitions have leaders and this shard has loaded its own.
-    pub(super) fn view_to_advance(&self) -> Option<(View, bool)> {
+    pub(super) fn view_to_advance(&self) -> Option<(Arc<View>, bool)> {
         let state = self
             .replicated
             .as_ref()
             .filter(|it| it.readiness.is_busy())?;
+        if let Some(view) = state.readiness.settled_view() {
+            return Some((view, true));
+        }
         let (map, own) = (state.store.map()?, state.settings.member);
         let mut here = map
             .partitions()
             .skip(self.members.own_shard().index())
             .step_by(self.members.own_shards());
-        let is_loaded = here.all(|(id, it)| {
-            it.leader.is_none_or(|it| it.member != own) || state.store.is_loaded(id)
-        }) && map.partitions().all(|(_, it)| it.leader.is_some());
+        let is_loaded = state.unloading.is_none()
+            && here.all(|(id, it)| {
+                it.leader.is_none_or(|it| it.member != own)
+                    || state.store.is_loaded(id)
+                    || state.store.has_listed_filters(id)
+            })
+            && map.partitions().all(|(_, it)| it.leader.is_some());
         if !is_loaded && !state.readiness.has_waiters() {
             return None;
         }
-        Some((View::new(map, own, &self.members)?, is_loaded))
+        Some((Arc::new(View::new(map, own, &self.members)?), is_loaded))
     }
 }
 
@@ -130,6 +138,31 @@ const fn changes_filters(content: &Content) -> bool {
 }
 
 impl InterestSync<'_> {
+    /// Takes the requests whose barrier has completed, and begins the next one. That completes at once if no filter is new.
+    pub(super) fn advance_barriers(
+        &mut self,
+        view: &View,
+        out: &mut Outputs,
+    ) -> Vec<(ShardId, RequestId)> {
+        self.announce_interest(out);
+        let Cluster {
+            replicated: Some(state),
+            scans,
+            ..
+        } = &mut *self.cluster
+        else {
+            return Vec::new();
+        };
+        let mut passed = state.readiness.take_passed(view);
+        if state.readiness.is_barrier_due() {
+            state
+                .readiness
+                .begin_barrier(view, |peer, shard| scans.position(peer, shard));
+            passed.extend(state.readiness.take_passed(view));
+        }
+        passed
+    }
+
     /// Removes kept filters that are no longer needed.
     pub(super) fn release_filters(&mut self, now: Instant) {
         let (own, state) = (self.cluster.members.own_shard(), self.cluster.replication());

@@ -4,19 +4,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_link::link::{DelayedFull, Rpc};
-use shard_replication::{ClaimTable, PartitionId, PartitionMap, StoreEvent, StoreRequest};
+use shard_replication::{PartitionId, PartitionMap, StoreEvent, StoreRequest};
 use store_model::{Event, Number, StoredSession};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
 use super::disks::leader_share;
+use super::limits::ISOLATED_SESSIONS_PER_TICK_MAX;
 use super::readiness::Stage;
 use super::view::View;
 use crate::engine::Engine;
 use crate::engine::publish::is_ended_member;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
+use crate::routing::Request;
 
 impl Engine {
     /// Applies a committed partition map. Versions may be skipped, and an older one is ignored.
@@ -24,6 +26,9 @@ impl Engine {
         if self.has_stopped() {
             // The other nodes keep the filters of its sessions, which tell them what must wait for the next leaders.
             return;
+        }
+        if let Some(unloading) = &mut self.cluster.replication().unloading {
+            return unloading.defer_map(map);
         }
         self.clients.now = now;
         self.poll_replicas(now, out);
@@ -76,7 +81,7 @@ impl Engine {
             .update_fallback(&mut self.router, self.info.shard);
         // Before the next poll, which reports the abandoned entries as durable.
         if !lost.is_empty() {
-            self.unload_partitions(&lost, now, out);
+            self.begin_unloading(lost, now, out);
         }
         if !moved.is_empty() {
             self.proxy_leaders_deposed(&moved, now, out);
@@ -84,22 +89,6 @@ impl Engine {
         self.resume_unplaced(out);
         self.poll_replicas(now, out);
         self.settle(now, out);
-    }
-
-    fn unload_partitions(&mut self, lost: &BTreeSet<PartitionId>, now: Instant, out: &mut Outputs) {
-        // All claims are reported again in the new epoch.
-        self.cluster.replication().claims = ClaimTable::default();
-        self.unload_sessions(lost, now, out);
-        // After the sessions, whose redispatches this cancels too.
-        self.unload_delayed(lost);
-        self.group_backlog.unload(lost);
-        self.cluster.replication().will_copies.unload(lost);
-        self.outbox_writer().unload_outbox(lost);
-        self.cluster.replication().imports.abandon(lost, out);
-        self.cluster.replication().buffer_terms.end(lost, out);
-        self.withdraw_lost(lost, out);
-        self.unload_streams(lost, out);
-        self.clients.cluster.filter_mut().unload(lost);
     }
 
     /// Whether this shard has finished the status exchange for its latest map.
@@ -135,11 +124,17 @@ impl Engine {
     #[inline(never)]
     pub(crate) fn handle_replica_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
         let state = self.cluster.replication();
+        if let (Some(unloading), Event::Answer(..)) = (&mut state.unloading, &event) {
+            return unloading.defer_answer(event);
+        }
         state.store.handle_event(event, now, &mut state.channels);
         self.poll_replicas(now, out);
     }
 
     pub(super) fn poll_replicas(&mut self, now: Instant, out: &mut Outputs) {
+        if self.cluster.replication().unloading.is_some() {
+            return;
+        }
         while let Some(event) = self.cluster.replication().store.poll() {
             match event {
                 StoreEvent::Journal(event) => self.handle_journal_event(event, now, out),
@@ -159,6 +154,9 @@ impl Engine {
                         .buffer_terms
                         .begin(partition, number, out);
                     self.clients.cluster.filter_mut().load(partition.0, numbers);
+                }
+                StoreEvent::Filters(partition, filters) => {
+                    self.announce_placeholders(partition, filters, out);
                 }
                 StoreEvent::Outbox(records) => self.outbox_writer().load_outbox(&records),
                 StoreEvent::Sessions(sessions) => {
@@ -226,35 +224,27 @@ impl Engine {
         }
     }
 
-    /// The sessions that run here because this shard leads their partitions. All others have a claim.
-    fn hosted_sessions(&self) -> Vec<SessionKey> {
-        let keys = self.clients.sessions.iter().map(|(key, _)| key);
-        keys.filter(|key| self.clients.cluster.claim_number(*key).is_none())
-            .collect()
-    }
-
-    /// Removes the hosted sessions of some partitions from memory. The replicas drop whatever this writes.
-    fn unload_sessions(&mut self, lost: &BTreeSet<PartitionId>, now: Instant, out: &mut Outputs) {
-        for key in self.hosted_sessions() {
-            let (state, session) = (self.cluster.replication(), self.clients.sessions.get(key));
-            if !session.is_some_and(|it| lost.contains(&state.partition_of(it.client.as_str()))) {
-                continue;
-            }
-            if self.clients.stored(key).is_some() {
-                // The next leader publishes it.
-                self.clients.discard_will(key);
-            }
-            self.disconnect_hosted(key, now, out);
-            if self.clients.stored(key).is_some() {
-                self.clients.counters.session_moved_out += 1;
-                self.remove_session(key, out);
-            } else if self.clients.sessions.contains(key) {
-                self.end_session(key, now, out);
+    #[cold]
+    fn announce_placeholders(
+        &mut self,
+        partition: PartitionId,
+        filters: Vec<Box<str>>,
+        out: &mut Outputs,
+    ) {
+        for filter in filters {
+            if let Some(interested) = self
+                .cluster
+                .replication()
+                .placeholders
+                .insert(partition, filter)
+            {
+                self.interest_handler()
+                    .announce(&interested, Request::Ignored, out);
             }
         }
     }
 
-    fn disconnect_hosted(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    pub(super) fn disconnect_hosted(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         if let Some(connection) = self.clients.connection_of(key) {
             let evacuation = self
                 .clients
@@ -267,8 +257,8 @@ impl Engine {
         }
     }
 
-    /// Disconnects the hosted clients of a shard that may not learn that it is deposed: it is in a minority, or its disk hangs.
-    pub(super) fn check_isolation(&mut self, now: Instant, out: &mut Outputs) {
+    /// Begins to disconnect the hosted clients of a shard that may not learn that it is deposed: it is in a minority, or its disk hangs.
+    pub(super) fn check_isolation(&mut self, now: Instant) {
         let state = self.cluster.replication();
         let (mut live, mut reached) = (0, 0);
         let nodes = state
@@ -287,7 +277,18 @@ impl Engine {
             >= state.settings.failover_timeout
         {
             state.isolated_since = Some(now);
-            for key in self.hosted_sessions() {
+            state.isolation_scan.request();
+        }
+    }
+
+    /// Continues that while the shard is isolated. The sessions that are not hosted have a claim.
+    pub(super) fn disconnect_isolated(&mut self, now: Instant, out: &mut Outputs) {
+        for _ in 0..ISOLATED_SESSIONS_PER_TICK_MAX {
+            let state = self.cluster.replication();
+            let Some(key) = state.isolation_scan.advance(&self.clients.sessions) else {
+                return;
+            };
+            if state.isolated_since.is_some() && self.clients.cluster.claim_number(key).is_none() {
                 self.disconnect_hosted(key, now, out);
             }
         }
@@ -339,7 +340,8 @@ impl Engine {
             readiness.advance(&view);
         }
         let begins_routing = before != Stage::Routing && readiness.stage() == Stage::Routing;
-        let (passed, recipients) = (readiness.take_passed(&view), readiness.recipients(&view));
+        let passed = self.interest_sync().advance_barriers(&view, out);
+        let recipients = self.cluster.replication().readiness.recipients(&view);
         self.cluster
             .update_fallback(&mut self.router, self.info.shard);
         for to in recipients {
@@ -350,7 +352,10 @@ impl Engine {
             self.cluster.barriers.count_answered();
             let leaders = self.cluster.leader_shards();
             let state = self.cluster.replication();
-            state.producer.set_view(View { leaders, ..view });
+            state.producer.set_view(View {
+                leaders,
+                ..Arc::unwrap_or_clone(view)
+            });
             state.claimant.restart_report();
             state.will_copies.await_claims(now);
             self.reconcile_streams(out);

@@ -47,3 +47,12 @@ pub(crate) const WILL_SCAN_PER_TICK_MAX: usize = 1024;
 
 /// Wills of a lost node's clean sessions that a shard publishes per retry interval. The next one continues.
 pub(crate) const WILL_COPIES_PER_RETRY_MAX: usize = 4096;
+
+/// Sessions or placeholders of lost partitions that a shard removes in a turn. The next turn continues.
+pub(crate) const UNLOADS_PER_TURN_MAX: usize = 512;
+
+/// Sessions that it checks for a lost partition in a turn. The next turn continues.
+pub(crate) const UNLOAD_VISITS_PER_TURN_MAX: usize = 16_384;
+
+/// Sessions whose clients an isolated shard disconnects in a tick. The next tick continues.
+pub(crate) const ISOLATED_SESSIONS_PER_TICK_MAX: usize = 2048;

@@ -28,13 +28,14 @@ impl Replicated {
             && self.isolated_since.is_none()
     }
 
-    /// Whether a partition has the same leader as in the last epoch in which this shard was routing.
+    /// Whether a partition has the same leader as in the last epoch in which this shard was routing, and was not suspended then.
     pub(super) fn has_routed_to(&self, partition: PartitionId) -> bool {
         let leader = self
             .store
             .map()
             .and_then(|map| map.partition(partition)?.leader);
-        leader.is_some_and(|it| it.epoch <= self.producer.view().epoch)
+        let view = self.producer.view();
+        leader.is_some_and(|it| it.epoch <= view.epoch) && !view.suspended.contains(&partition)
     }
 
     /// The shard that leads a partition of shard `here`, if it can be reached.

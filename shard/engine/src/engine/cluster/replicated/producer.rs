@@ -105,6 +105,8 @@ struct Unconfirmed {
     identity: Option<MessageIdentity>,
     /// It has been sent to the leaders up to this epoch. `None` if it is due to all.
     sent_through: Option<Epoch>,
+    /// Whether a partition that is suspended in this view must get it.
+    needs_suspended: bool,
     /// Watermarks of local shards, and transmissions to other nodes.
     waits: Watermarks,
 }
@@ -155,10 +157,12 @@ impl Producer {
         self.held.append(&mut self.messages);
         self.messages = core::mem::take(&mut self.held);
         self.failover = Failover::default();
+        self.has_blocked |= core::mem::take(&mut self.has_deferred);
         // Others may have discarded their confirmations to a failed node, and local watermarks pass abandoned entries.
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
             let waits = core::mem::take(&mut one.waits);
+            one.needs_suspended = false;
             one.picks.retain(|id| {
                 let stamp = view.stamp(id);
                 !has_rejoined && stamp.is_some() && stamp == self.view.stamp(id)
@@ -212,6 +216,11 @@ impl Producer {
     /// Whether a message may be held for the next view. The rest of the room is for updates of wills, and for unaffected traffic.
     pub(super) const fn can_hold(&self) -> bool {
         self.bytes < UNCONFIRMED_BYTES_MAX / 4
+    }
+
+    /// Whether a further offer would be held behind another, and there is no room for that.
+    pub(super) const fn blocks_offers(&self) -> bool {
+        self.failover.holds_assignments && !self.can_hold()
     }
 
     /// The number of messages that wait for a transmission.
@@ -309,6 +318,7 @@ impl Producer {
             target,
             identity,
             sent_through: None,
+            needs_suspended: false,
             waits: Watermarks::NONE,
         });
     }
@@ -393,6 +403,11 @@ impl Producer {
         self.sent += 1;
     }
 
+    /// Keeps the message that was sent last for the next view, because a suspended partition must get it too.
+    pub(super) fn hold_last(&mut self) {
+        self.messages[self.sent - 1].needs_suspended = true;
+    }
+
     /// Handles a node's confirmation. A deposed or restarted leader confirms without storing, and has another stamp.
     pub(super) fn handle_confirmation(&mut self, node: ShardId, stamp: Stamp, tag: DeliveryTag) {
         if self.view.stamp(node) == Some(stamp)
@@ -433,8 +448,9 @@ impl Producer {
         while is_live && self.sent > 0 {
             let first = &self.messages[0];
             let is_confirmed = self.is_confirmed(first, store, shards);
-            let is_next = is_confirmed && self.held.is_empty();
-            let is_held = !is_next && !self.failover.deposed.is_empty() && self.must_hold(first);
+            let may_hold =
+                !self.held.is_empty() || !is_confirmed && !self.failover.deposed.is_empty();
+            let is_held = first.needs_suspended || may_hold && self.must_hold(first);
             if !is_held && !is_confirmed {
                 break;
             }

@@ -4,6 +4,7 @@
 //! same FIFO paths after it, so each [`Stage`] follows from the previous one of other shards.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::link::{Epoch, Status};
@@ -58,12 +59,14 @@ pub(super) struct Readiness {
     /// Whether this shard has been routing, and has not paused since.
     is_sending: bool,
     /// The last epoch in which this shard was complete. Its leaders' filters stay in force during a failover.
-    complete: View,
+    complete: Arc<View>,
     /// Leaders that get all messages, because they may have withdrawn the filters of sessions that still exist.
     fallback: ShardSet,
     peers: BTreeMap<Address, Report>,
     /// The number of the last barrier that has begun.
     barrier: BarrierNumber,
+    /// The position of the announcements to each remote shard, and the first barrier that covers it.
+    positions: BTreeMap<Address, (Option<u64>, BarrierNumber)>,
     /// Subscriptions that wait for the barrier with a number. At most one per connection.
     waiters: VecDeque<(BarrierNumber, ShardId, RequestId)>,
     is_retry_due: bool,
@@ -97,6 +100,11 @@ impl Readiness {
     /// Whether messages may go to the leaders of the last epoch in which this shard was routing, even if a later one has begun.
     pub(super) const fn is_sending(&self) -> bool {
         self.is_sending
+    }
+
+    /// The view of the current epoch, once its exchange has ended.
+    pub(super) fn settled_view(&self) -> Option<Arc<View>> {
+        (self.stage == Stage::Routing).then(|| Arc::clone(&self.complete))
     }
 
     pub(super) fn has_waiters(&self) -> bool {
@@ -155,6 +163,7 @@ impl Readiness {
     /// Handles a node that has restarted or is removed, before its filters are.
     pub(super) fn forget(&mut self, peer: Peer, node: ShardId) {
         self.peers.retain(|from, _| from.node != Some(peer));
+        self.positions.retain(|to, _| to.node != Some(peer));
         self.check_leader(node, Stamp::default());
     }
 
@@ -234,7 +243,7 @@ impl Readiness {
     }
 
     fn complete(&mut self, view: &View) {
-        (self.complete, self.fallback) = (view.clone(), ShardSet::EMPTY);
+        (self.complete, self.fallback) = (Arc::new(view.clone()), ShardSet::EMPTY);
         // A leader may have withdrawn filters while this shard was paused.
         for shard in view.shards.iter().filter(|it| it.address.node.is_some()) {
             if self.reported_stamp(shard.address) != Some(shard.stamp) {
@@ -280,25 +289,57 @@ impl Readiness {
         self.is_sending
             && self.complete.stays_live(ShardId(0), view)
             && remote.all(|it| {
-                self.has_reached(*it, Stage::Loading, Some(self.barrier)) && knows_leaders(it)
+                self.has_reached(*it, Stage::Loading, Some(self.barrier_for(*it)))
+                    && knows_leaders(it)
             })
+    }
+
+    /// Whether a request waits for a barrier that has not begun. A broadcast is one too, which saves the next from asking all shards.
+    pub(super) fn is_barrier_due(&self) -> bool {
+        self.is_broadcast_due
+            || self
+                .waiters
+                .front()
+                .is_some_and(|(number, ..)| *number > self.barrier)
+    }
+
+    /// Begins a barrier. It concerns only the shards whose `position` has changed, as the others have all filters or were asked already.
+    pub(super) fn begin_barrier(
+        &mut self,
+        view: &View,
+        position: impl Fn(Peer, ShardId) -> Option<u64>,
+    ) {
+        (self.barrier, self.is_retry_due) = (self.barrier.next(), true);
+        for to in view.shards.iter().map(|it| it.address) {
+            let Some(peer) = to.node else { continue };
+            let (current, known) = (
+                position(peer, to.shard),
+                self.positions.entry(to).or_default(),
+            );
+            if current.is_none() || current != known.0 {
+                *known = (current, self.barrier);
+            }
+        }
+    }
+
+    /// The barrier that a remote shard must have answered.
+    fn barrier_for(&self, shard: LiveShard) -> BarrierNumber {
+        self.positions
+            .get(&shard.address)
+            .map_or(self.barrier, |it| it.1)
     }
 
     /// The shards to send a request to now.
     pub(super) fn recipients(&mut self, view: &View) -> Vec<Address> {
-        if self
-            .waiters
-            .front()
-            .is_some_and(|(number, ..)| *number > self.barrier)
-        {
-            self.barrier = self.barrier.next();
-            self.is_retry_due = true;
-        }
         let is_retry_due = core::mem::take(&mut self.is_retry_due);
         if core::mem::take(&mut self.is_broadcast_due) {
             return view.shards.iter().map(|it| it.address).collect();
         }
-        self.missing(view).take_while(|_| is_retry_due).collect()
+        if is_retry_due {
+            self.missing(view).collect()
+        } else {
+            Vec::new()
+        }
     }
 
     /// The remote shards that have not passed the barrier. They must be complete too, or they would not miss this node's filters
@@ -306,7 +347,7 @@ impl Readiness {
     fn missing(&self, view: &View) -> impl Iterator<Item = Address> {
         let remote = view.shards.iter().filter(|it| it.address.node.is_some());
         remote
-            .filter(|it| !self.has_reached(**it, Stage::Complete, Some(self.barrier)))
+            .filter(|it| !self.has_reached(**it, Stage::Complete, Some(self.barrier_for(**it))))
             .map(|it| it.address)
     }
 

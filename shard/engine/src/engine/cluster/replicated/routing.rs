@@ -11,6 +11,7 @@ use wire_message::{Instant, Qos, ShardId, ShardSet, TopicRef};
 use super::Replicated;
 use super::addressed::Offer;
 use super::limits::RETRANSMISSIONS_PER_TURN_MAX;
+use super::placeholders::needs_suspended;
 use super::producer::{Audience, Progress};
 use super::readiness::Stage;
 use crate::engine::Engine;
@@ -56,23 +57,50 @@ impl Replicated {
         self.readiness.is_sending() && self.producer.is_live(self.settings.generation.stamp())
     }
 
-    /// Whether a new message can go to the previous epoch's leaders, without waiting for those that still load.
+    /// Whether messages can go to all partitions.
+    pub(super) fn reaches_all(&self) -> bool {
+        self.readiness.stage() == Stage::Routing && self.producer.view().suspended.is_empty()
+    }
+
+    /// Whether a new message can be sent while some partitions take none. `is_held` if a suspended one must get it.
     #[cold]
+    fn can_send(
+        &self,
+        envelope: &Envelope<'_>,
+        targets: &Targets<'_>,
+        scope: Scope,
+        is_held: bool,
+    ) -> bool {
+        let is_blocked = is_held && !self.can_be_held(envelope)
+            || is_numbered(envelope) && !targets.picks.is_empty() && self.producer.blocks_offers();
+        !is_blocked
+            && (self.readiness.stage() == Stage::Routing
+                || self.can_bypass(envelope, targets, scope))
+    }
+
+    /// A parked record would block the outbox, and cannot be refused anyway.
+    const fn can_be_held(&self, envelope: &Envelope<'_>) -> bool {
+        envelope.outbox_record.is_some() && self.producer.can_hold()
+    }
+
+    /// Whether a new message can go to the previous epoch's leaders, without waiting for those that still load.
     fn can_bypass(&self, envelope: &Envelope<'_>, targets: &Targets<'_>, scope: Scope) -> bool {
-        let is_offer =
-            envelope.outbox_record.is_some() || envelope.message().qos == Qos::ExactlyOnce;
+        let is_offer = is_numbered(envelope);
         // Any offer may be held behind another. One to a deposed node would be made twice, and a clean member would get both.
         let can_offer =
             |to| self.producer.can_hold() && !self.producer.is_affected(&ShardSet::one(to));
         let can_pick =
             |to| self.producer.view().destination(to).is_some() && (!is_offer || can_offer(to));
-        // A parked record would block the outbox, and cannot be refused anyway.
-        let can_be_held = envelope.outbox_record.is_some() && self.producer.can_hold();
         self.is_sending()
             && scope == Scope::All
-            && (can_be_held || !self.producer.is_affected(&targets.storing))
+            && (self.can_be_held(envelope) || !self.producer.is_affected(&targets.storing))
             && targets.picks.iter().all(|(to, _)| can_pick(*to))
     }
+}
+
+/// Whether a message gets a producer number, and so is offered to shared subscriptions.
+fn is_numbered(envelope: &Envelope<'_>) -> bool {
+    envelope.outbox_record.is_some() || envelope.message().qos == Qos::ExactlyOnce
 }
 
 impl Cluster {
@@ -132,8 +160,8 @@ impl Engine {
             return Routed::Sent(true, self.transmit(envelope, &targets, tag, now, out));
         }
         let state = self.cluster.replication();
-        let is_routing = state.readiness.stage() == Stage::Routing
-            || state.can_bypass(envelope, &targets, scope);
+        let is_held = needs_suspended(state.producer.view(), route, scope);
+        let is_routing = state.reaches_all() || state.can_send(envelope, &targets, scope, is_held);
         if self.clients.store.journal().holds(envelope.is_new) || !state.producer.admit(is_routing)
         {
             return Routed::Behind;
@@ -149,12 +177,14 @@ impl Engine {
         let tag = state.producer.first_tag(identity, !picks.is_empty());
         envelope.dedup = None;
         let waits = self.transmit(envelope, &targets, tag, now, out);
-        let (message, is_plain) = (Arc::clone(envelope.owned()), !targets.plain.is_empty());
+        let is_plain = !targets.plain.is_empty() || is_held && scope == Scope::All;
+        let (message, audience) = (Arc::clone(envelope.owned()), Audience { is_plain, scope });
         let producer = &mut self.cluster.replication().producer;
-        Routed::Sent(
-            is_plain || !picks.is_empty(),
-            producer.push(message, Audience { is_plain, scope }, picks, tag, &waits),
-        )
+        let waits = producer.push(message, audience, picks, tag, &waits);
+        if is_held {
+            producer.hold_last();
+        }
+        Routed::Sent(is_plain || is_held || !picks.is_empty(), waits)
     }
 
     /// Transmits to one shard or node, which must commit. Returns `None` if its ring is full.
@@ -324,6 +354,9 @@ impl Engine {
             let waits = self.transmit(&mut envelope, &targets, tag, now, out);
             let producer = &mut self.cluster.replication().producer;
             producer.mark_sent(&picks, &waits);
+            if needs_suspended(producer.view(), &route, scope) {
+                producer.hold_last();
+            }
         }
     }
 
@@ -358,9 +391,7 @@ impl Engine {
             self.retransmit(now, out);
         }
         let (state, store) = (self.cluster.replication(), &self.clients.store);
-        let has_reopened = state
-            .producer
-            .take_reopened(state.readiness.stage() == Stage::Routing);
+        let has_reopened = state.producer.take_reopened(state.reaches_all());
         for (link, tag) in state.confirmations.take_committed(store) {
             let mut sender = RpcSender::new(&self.cluster.members, &mut self.rings);
             sender.send_interest(link.peer, link.shard, Content::Confirm(tag), out);

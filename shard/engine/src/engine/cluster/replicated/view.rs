@@ -1,7 +1,9 @@
 //! What routing needs of one epoch of the partition map.
 
+use std::collections::BTreeSet;
+
 use cluster_link::NodeId;
-use shard_replication::{Epoch, Member, PartitionMap, Stamp};
+use shard_replication::{Epoch, Member, PartitionId, PartitionMap, Stamp};
 use shard_topics::node_shard;
 use wire_message::{ShardId, ShardSet};
 
@@ -18,6 +20,8 @@ pub(super) struct View {
     pub(super) shards: Vec<LiveShard>,
     /// The destination of each partition. Only the producer's view has them.
     pub(super) leaders: Vec<Option<ShardId>>,
+    /// The partitions whose messages wait for a later epoch.
+    pub(super) suspended: BTreeSet<PartitionId>,
 }
 
 /// A shard of a live node.
@@ -51,12 +55,13 @@ impl View {
         }
         let mut view = Self {
             epoch: map.epoch(),
+            suspended: map.suspended(),
             ..Self::default()
         };
         for node in map.live_nodes().map(|it| it.member.node) {
             let stamp = Stamp::expected(map, node)?;
             let last_leader_epoch = map.last_appointment(node);
-            let first_leader_epoch = first_appointment(map, node);
+            let first_leader_epoch = map.first_appointment(node);
             let destination = |id| Destination {
                 id,
                 node,
@@ -123,7 +128,7 @@ impl View {
             && self.is_continued_by(
                 ShardId(0),
                 Stamp::expected(map, own.node),
-                first_appointment(map, own.node),
+                map.first_appointment(own.node),
             )
     }
 
@@ -144,15 +149,6 @@ impl View {
     pub(super) fn own_stamp(&self) -> Option<Stamp> {
         self.stamp(ShardId(0))
     }
-}
-
-/// The lowest leader epoch among the partitions that a node leads.
-fn first_appointment(map: &PartitionMap, node: NodeId) -> Option<Epoch> {
-    let leaders = map.partitions().filter_map(|(_, it)| it.leader);
-    leaders
-        .filter(|it| it.member.node == node)
-        .map(|it| it.epoch)
-        .min()
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Wills in a cluster: one is published if its device is gone, and not merely because a node is.
 
 mod copies;
-mod scan;
 mod update;
 
 use core::num::NonZeroU64;
+use core::time::Duration;
 use std::sync::Arc;
 
 use cluster_link::FeatureLevel;
@@ -26,7 +26,6 @@ use crate::key::SessionKey;
 use crate::rules::Publisher;
 
 pub(super) use self::copies::WillCopies;
-pub(super) use self::scan::WillScan;
 pub(super) use self::update::{WillId, WillUpdate};
 
 /// The due time that marks an outbox record as the copy of a clean session's will.
@@ -47,8 +46,9 @@ impl Replicated {
         update: &WillUpdate,
         now: Instant,
     ) -> bool {
-        // Each deletion follows a copy, which bounds them.
-        let is_sent = matches!(update, WillUpdate::Delete(..)) || self.producer.is_half_empty();
+        // Each deletion or publication follows a copy, which bounds them.
+        let is_sent = matches!(update, WillUpdate::Delete(..) | WillUpdate::Publish(..))
+            || self.producer.is_half_empty();
         if is_sent && self.has_will_updates() {
             self.producer.enqueue(
                 update.encode(now),
@@ -161,6 +161,35 @@ impl ReplicatedWills<'_> {
         }
     }
 
+    /// Handles a pause of this shard. Clients have left it during a long one, and it is about to find their connections closed.
+    pub(crate) fn handle_pause(&mut self, length: Duration, now: Instant) {
+        if let Some(state) = &mut self.cluster.replicated
+            && length >= state.settings.failover_timeout
+        {
+            state.delegates_wills_until = now + state.settings.failover_timeout * 2;
+        }
+    }
+
+    /// After such a pause, leaves a due will to the leader with its copy. That knows whether it is published already, or outdated.
+    #[inline]
+    pub(crate) fn delegate(&mut self, key: SessionKey, now: Instant) -> Option<()> {
+        let state = self
+            .cluster
+            .replicated
+            .as_mut()
+            .filter(|it| now < it.delegates_wills_until)?;
+        let session = self.clients.sessions.get(key)?;
+        let id = WillId {
+            client: self.clients.hash_of(session.client.as_str()),
+            number: session.will()?.copy()?.get(),
+        };
+        let update = WillUpdate::Publish(id, state.settings.member);
+        if state.send_will_update(state.partition_of(session.client.as_str()), &update, now) {
+            self.clients.sessions.get_mut(key)?.take_will();
+        }
+        Some(())
+    }
+
     /// Continues to copy the wills that were skipped, because no map allowed copies or replication was too far behind.
     pub(super) fn copy_skipped(&mut self) {
         for _ in 0..WILL_SCAN_PER_TICK_MAX {
@@ -201,6 +230,11 @@ impl ReplicatedWills<'_> {
             Some(WillUpdate::Delete(id, owner)) => {
                 if let Some(record) = self.cluster.replication().will_copies.remove(owner, id) {
                     self.clients.store.push(removal(&record));
+                }
+            }
+            Some(WillUpdate::Publish(id, owner)) => {
+                if let Some(record) = self.cluster.replication().will_copies.remove(owner, id) {
+                    self.publish_copy(&record);
                 }
             }
             Some(WillUpdate::Copy(..)) => {
@@ -263,15 +297,19 @@ impl ReplicatedWills<'_> {
             &mut self.cluster.replication().claims,
             self.clients.find(client.as_str()),
         );
-        if claims.is_held(id.client)
+        let claim = Claim {
+            client: id.client,
+            number: ClaimNumber(id.number),
+        };
+        if claims.is_replaced(claim)
             || session.is_some_and(|key| self.clients.connection_of(key).is_some())
         {
             self.clients.store.push(removal(record));
             return;
         }
         let newer = Claim {
-            client: id.client,
             number: ClaimNumber(id.number.saturating_add(1)),
+            ..claim
         };
         claims.grant(evictor_of(owner), newer);
         let message = Arc::new(will.message_at(self.clients.now).to_message());

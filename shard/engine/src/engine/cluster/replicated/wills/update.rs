@@ -4,6 +4,7 @@
 //! 0 | client 8 | number 8                                                                   withdrawal
 //! 1 | client 8 | number 8 | node 16 | incarnation 8                                         deletion of a copy
 //! 2 | client 8 | number 8 | node 16 | incarnation 8 | expiry 8 | length 4 | client ID | payload   copy
+//! 3 | client 8 | number 8 | node 16 | incarnation 8                                         publication of a copy
 //! ```
 
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub(crate) enum WillUpdate {
     Delete(WillId, Member),
     /// That process has accepted a will.
     Copy(WillId, Member, ClientId, Box<Will>),
+    /// That process has lost the connection during a pause, so the client may be connected elsewhere.
+    Publish(WillId, Member),
 }
 
 impl WillUpdate {
@@ -41,6 +44,7 @@ impl WillUpdate {
             Self::Withdraw(id) => (0, id, None),
             Self::Delete(id, owner) => (1, id, Some(owner)),
             Self::Copy(id, owner, ..) => (2, id, Some(owner)),
+            Self::Publish(id, owner) => (3, id, Some(owner)),
         };
         let mut payload: Vec<u8> = vec![kind];
         payload.put_u64(id.client);
@@ -74,7 +78,7 @@ impl WillUpdate {
     /// `None` if the header is malformed.
     pub(crate) fn decode(message: &Message) -> Option<Self> {
         let mut rest: &[u8] = message.payload();
-        let kind = rest.try_get_u8().ok().filter(|kind| *kind <= 2)?;
+        let kind = rest.try_get_u8().ok().filter(|kind| *kind <= 3)?;
         let (client, number) = (rest.try_get_u64().ok()?, rest.try_get_u64().ok()?);
         let id = WillId { client, number };
         if kind == 0 {
@@ -86,6 +90,9 @@ impl WillUpdate {
         };
         if kind == 1 {
             return Some(Self::Delete(id, owner));
+        }
+        if kind == 3 {
+            return Some(Self::Publish(id, owner));
         }
         let expiry_s = u32::try_from(rest.try_get_u64().ok()?).ok();
         let length = rest.try_get_u32().ok()? as usize;
@@ -132,6 +139,7 @@ mod tests {
         for (name, update) in [
             ("withdraw", WillUpdate::Withdraw(id)),
             ("delete", WillUpdate::Delete(id, owner)),
+            ("publish", WillUpdate::Publish(id, owner)),
             (
                 "copy",
                 WillUpdate::Copy(id, owner, ClientId::new("c"), will),

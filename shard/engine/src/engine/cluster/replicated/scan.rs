@@ -1,17 +1,17 @@
-//! The incremental scan of a shard's sessions for wills without a copy.
+//! An incremental scan of a shard's sessions.
 
 use shard_table::{Key, Slab};
 
 /// A position among the sessions. A pass always runs to its end, so that repeated requests starve no session.
 #[derive(Debug, Default)]
-pub(crate) struct WillScan {
+pub(super) struct SessionScan {
     /// The index at which the current pass continues.
     position: Option<u32>,
     /// Whether another pass follows.
     is_requested: bool,
 }
 
-impl WillScan {
+impl SessionScan {
     /// Ensures that every session is visited after this call.
     pub(super) const fn request(&mut self) {
         self.is_requested = true;
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn requests_during_a_pass_cause_one_more_pass() {
-        let (mut scan, mut sessions) = (WillScan::default(), Slab::<u8>::new());
+        let (mut scan, mut sessions) = (SessionScan::default(), Slab::<u8>::new());
         let [first, second] = [1, 2].map(|it| Some(sessions.insert(it)));
         assert_eq!(scan.advance(&sessions), None);
         scan.request();

@@ -1,0 +1,122 @@
+//! A partition that cannot commit delays only the messages for its own sessions.
+
+use std::time::Duration;
+
+use wire_message::Qos;
+use wire_mqtt::FilterRequest;
+
+use super::barriers::subscribe;
+use super::nodes::Nodes;
+use crate::engine_stored::harness::Client;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Five nodes, of which two have failed while a message was on its way to an offline session that has replicas on both.
+struct Scene {
+    nodes: Nodes,
+    affected: String,
+    publisher: Client,
+}
+
+impl Scene {
+    fn new(failing: [usize; 2], filter: &str) -> Self {
+        let mut nodes = Nodes::new(&[1, 1, 1, 2, 2]);
+        nodes.partitions.raise_level();
+        let affected = nodes.partitions.client_on([0, 1, 2]);
+        let (publisher, _) = nodes.connect_clean(4, "publisher");
+        // No time passes before the failure, so the followers have not applied the subscription.
+        let (client, _) = nodes.resume(0, &affected);
+        nodes.subscribe(0, client, filter, Qos::AtLeastOnce);
+        nodes.partitions.ignores_proposals = true;
+        for node in failing {
+            nodes.isolate(node, true);
+        }
+        nodes.brokers[0].drop_connection(client);
+        assert!(!nodes.publish(4, publisher, "a/b", "1"));
+        for node in failing {
+            nodes.fail(node);
+        }
+        nodes.partitions.update_suspended();
+        nodes.advance(SECOND);
+        Self {
+            nodes,
+            affected,
+            publisher,
+        }
+    }
+
+    /// A client ID of each partition that is in service.
+    fn bystanders(&self) -> Vec<String> {
+        let map = &self.nodes.partitions.map;
+        let in_service = map.partitions().filter(|(_, it)| !it.is_suspended);
+        let names = in_service.filter_map(|(id, _)| {
+            (0..100)
+                .map(|it| format!("b{it}"))
+                .find(|it| map.partition_of(it) == id)
+        });
+        names.collect()
+    }
+}
+
+#[test]
+fn only_messages_for_a_suspended_partition_wait_and_none_is_lost() {
+    for (failing, filter) in [
+        ([1, 2], "a/b"),
+        ([0, 1], "a/#"),
+        ([0, 2], "+/b"),
+        ([0, 1], "$share/g/a/b"),
+    ] {
+        let mut scene = Scene::new(failing, filter);
+        let (bystanders, nodes) = (scene.bystanders(), &mut scene.nodes);
+        assert!(!nodes.publish(4, scene.publisher, "a/b", "2"), "{filter}");
+        // A node that starts now learns the filters too.
+        nodes.restart(3);
+        nodes.advance(SECOND);
+        let (late, _) = nodes.connect_clean(3, "late");
+        assert!(!nodes.publish(3, late, "a/b", "late"), "{filter}");
+        assert!(bystanders.len() >= 2);
+        for name in &bystanders {
+            let (client, _) = nodes.resume(4, name);
+            nodes.subscribe(4, client, name, Qos::AtLeastOnce);
+            let (free, _) = nodes.connect_clean(4, &format!("free-{name}"));
+            assert!(nodes.publish(4, free, name, "x"), "{filter} {name}");
+            assert_eq!(nodes.receive(4, client), ["x"]);
+        }
+        assert!(nodes.brokers[4].take(scene.publisher).is_empty());
+
+        nodes.partitions.ignores_proposals = false;
+        nodes.advance(SECOND);
+        nodes.partitions.update_suspended();
+        nodes.advance(SECOND);
+        assert_eq!(nodes.brokers[4].take(scene.publisher).len(), 2, "{filter}");
+        let (client, _) = nodes.resume(4, &scene.affected);
+        let (late, mut early): (Vec<_>, Vec<_>) = nodes
+            .receive(4, client)
+            .into_iter()
+            .partition(|it| it == "late");
+        // A leader that stays has the first message in its log, and gets it again.
+        early.dedup();
+        assert_eq!(early, ["1", "2"], "{filter}");
+        assert_eq!(late.len(), 1, "{filter}");
+    }
+}
+
+#[test]
+fn a_shared_subscription_with_a_member_in_service_does_not_wait() {
+    let mut scene = Scene::new([0, 1], "$share/g/a/b");
+    let (name, nodes) = (scene.bystanders().remove(0), &mut scene.nodes);
+    let (member, _) = nodes.resume(4, &name);
+    nodes.subscribe(4, member, "$share/g/a/b", Qos::AtLeastOnce);
+    let (publisher, _) = nodes.connect_clean(3, "other");
+    assert!(nodes.publish(3, publisher, "a/b", "2"));
+    assert_eq!(nodes.receive(4, member), ["2"]);
+}
+
+#[test]
+fn a_client_cannot_pose_as_a_suspended_partition() {
+    let mut nodes = Nodes::new(&[1, 1]);
+    let (client, _) = nodes.connect_clean(0, "stranger");
+    let request = FilterRequest::new("$share/$skein:suspended:/#", Qos::AtLeastOnce);
+    nodes.brokers[0].send(client, &subscribe(&[request]));
+    assert_eq!(nodes.brokers[0].count(|it| it.packets_subscribe_error), 1);
+}
