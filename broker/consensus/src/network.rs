@@ -10,7 +10,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
-use openraft::{RaftNetworkFactory, RaftNetworkV2, ReadPolicy, Snapshot};
+use openraft::{RaftNetworkFactory, RaftNetworkV2, Snapshot};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -84,8 +84,8 @@ impl MemberRequest {
             ),
             Self::Transfer(request) => json(raft.handle_transfer_leader(request).await),
             Self::Version => {
-                let confirmed = raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
-                json(confirmed.map(|_| running.state().version))
+                let confirmed = running.confirm_leadership().await;
+                json(confirmed.map(|()| running.state().version))
             }
             Self::Propose(proposal) => {
                 let written = raft.client_write(Change::Configuration(proposal)).await;
@@ -126,7 +126,9 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Connection {
-    async fn call<T: DeserializeOwned>(
+    /// The request has its own task, because cancelling it would close its connection. After one late reply, each
+    /// retry would then have to fit a handshake into the same timeout.
+    async fn call<T: DeserializeOwned + Send + 'static>(
         &self,
         request: MemberRequest,
         option: &RPCOption,
@@ -134,7 +136,9 @@ impl Connection {
         let request = Request::Member(self.id, Box::new(request));
         // An append may wait for a slow disk much longer than a heartbeat interval.
         let time = option.hard_ttl().max(Duration::from_secs(2));
-        let response = call(&*self.host, &self.node, &request, time).await;
+        let (host, node) = (Arc::clone(&self.host), self.node.clone());
+        let task = tokio::spawn(async move { call(&*host, &node, &request, time).await });
+        let response = task.await.unwrap_or_else(|error| Err(error.to_string()));
         response.map_err(Unreachable::from_string)
     }
 }

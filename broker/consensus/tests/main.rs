@@ -34,6 +34,10 @@ struct Net {
     left: BTreeSet<String>,
     /// The others support only the first feature level.
     upgraded: BTreeSet<String>,
+    /// How much longer each reply takes.
+    delay: Duration,
+    /// The numbers of the calls whose replies are under way, or were cancelled.
+    unfinished: BTreeSet<u64>,
 }
 
 impl Net {
@@ -82,7 +86,11 @@ impl Host for Link {
         };
         sleep(Duration::from_millis(1)).await;
         let response = reach()?.handle(&request).await;
-        sleep(Duration::from_millis(1)).await;
+        let net = || self.0.lock().expect("no test has panicked");
+        let (call, delay) = (number(), net().delay);
+        net().unfinished.insert(call);
+        sleep(Duration::from_millis(1) + delay).await;
+        net().unfinished.remove(&call);
         reach()?;
         Ok(response)
     }

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 
 use broker_consensus::{CommittedMap, MapId, MapSettings, Report};
 use cluster_link::{FeatureLevel, NodeId};
-use shard_replication::{Command, Heartbeat, Incarnation, Member, Registration, Version};
+use shard_replication::{
+    Command, Exclusion, Heartbeat, Incarnation, Member, Registration, Version,
+};
 use tokio::time::sleep;
 
-use crate::{Cluster, add};
+use crate::{Cluster, add, number};
 
 const A: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 const B: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
@@ -106,6 +108,64 @@ async fn a_new_leader_marks_the_old_one_as_failed_without_a_second_timeout() {
     cluster.beat(&names, None).await;
     let map = cluster.map(names[0]).unwrap().map;
     assert_eq!(map.failed_nodes().collect::<Vec<_>>(), [id(&leader)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_replies_are_all_slow_commits_and_fails_over() {
+    for delay_ms in [400, 600] {
+        let cluster = Cluster::of(&[A, B, C]).await;
+        let mut names = vec![A, B, C];
+        cluster.net().delay = Duration::from_millis(delay_ms);
+        // The lease from the last quick reply ends.
+        sleep(Duration::from_secs(2)).await;
+        cluster.beat(&names, None).await;
+        let leader = cluster.node(A).overview().leader.unwrap();
+        let node = cluster.node(&leader);
+        let (added, ()) = tokio::join!(add(&node, "x"), cluster.beat(&names, None));
+        assert_eq!(added, Ok(1));
+        assert_eq!(cluster.map(A).unwrap().map.live_nodes().count(), 3);
+        cluster.stop(&leader).await;
+        names.retain(|name| *name != leader);
+        for _ in 0..15 {
+            cluster.beat(&names, None).await;
+        }
+        let map = cluster.map(names[0]).unwrap().map;
+        assert_eq!(map.failed_nodes().collect::<Vec<_>>(), [id(&leader)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_heartbeat_that_times_out_keeps_its_connection() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    let first = number();
+    cluster.net().delay = Duration::from_millis(900);
+    sleep(Duration::from_secs(3)).await;
+    let calls = first..number();
+    assert!(cluster.net().unfinished.range(calls.clone()).count() > 0);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(cluster.net().unfinished.range(calls).count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_cannot_store_the_map_learns_of_its_exclusion() {
+    for full in [A, B, C] {
+        let cluster = Cluster::of(&[A, B, C]).await;
+        cluster.beat(&[A, B, C], None).await;
+        // Every write fails, as on a full disk.
+        let folder = cluster.1.path().join(full);
+        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::write(folder, "").unwrap();
+        for _ in 0..100 {
+            for name in [A, B, C] {
+                let mut report = report(name, None, Vec::new());
+                report.heartbeat.store_failed = name == full;
+                cluster.node(name).report(report);
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+        assert!(cluster.map(full).unwrap().map.live_node(id(full)).is_some());
+        assert_eq!(cluster.node(full).exclusion(), Some(Exclusion::StoreFailed));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use cluster_link::{FeatureLevel, NodeId};
-use openraft::ReadPolicy;
 use shard_replication::{Balancer, Controller, Exclusion, PartitionMap};
+use tokio::task::JoinSet;
 use tokio::time::{Instant as TokioInstant, sleep, timeout};
 use wire_message::Instant;
 
-use super::{ATTEMPT_TIME, Consensus, Running};
+use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Running};
 use crate::limits::REPORTS_MAX;
 use crate::map::MapChange;
 use crate::network::{Request, call};
@@ -88,6 +88,7 @@ pub(super) async fn run(consensus: Consensus) {
     let mut controller = Controller::new(settings.failover_timeout, previous);
     let mut balancer = Balancer::new(settings.failover_timeout);
     let (mut founders, mut previous_map) = (Founders::default(), None);
+    let mut commit = Commit::default();
     loop {
         sleep(INTERVAL).await;
         let (now, reports) = (Instant::ZERO + start.elapsed(), shared.reports.take());
@@ -141,11 +142,9 @@ pub(super) async fn run(consensus: Consensus) {
         };
         if let Some(change) = change.filter(|_| running.is_leader()) {
             // What is lost here is proposed again in a later round.
-            _ = timeout(
-                settings.failover_timeout / 3,
-                Box::pin(commit(&running, change)),
-            )
-            .await;
+            commit
+                .start(running, change, settings.failover_timeout / 3)
+                .await;
         }
     }
 }
@@ -174,16 +173,25 @@ fn level_of_all_nodes(map: &PartitionMap, running: &Running, host: &dyn Host) ->
         .unwrap_or_default()
 }
 
-/// Commits a change of the map. Confirms the majority first, so that an isolated leader does not fill its log
-/// with the failures of all others.
-async fn commit(running: &Running, change: MapChange) {
-    let raft = &running.raft;
-    let has_majority = raft
-        .ensure_linearizable(ReadPolicy::ReadIndex)
-        .await
-        .is_ok();
-    if has_majority {
-        _ = raft.client_write(Change::Map(change)).await;
+/// The one change of the map that is being committed. In a slow group, it outlasts its round.
+#[derive(Default)]
+struct Commit(JoinSet<()>);
+
+impl Commit {
+    /// Commits `change`, and waits for that for up to `time`. Drops it if an earlier one is under way.
+    async fn start(&mut self, running: Arc<Running>, change: MapChange, time: Duration) {
+        self.0.try_join_next();
+        if self.0.is_empty() {
+            let commit = Box::pin(async move {
+                // Otherwise an isolated leader would fill its log with the failures of all others.
+                if running.confirm_leadership().await.is_ok() {
+                    _ = running.raft.client_write(Change::Map(change)).await;
+                }
+            });
+            self.0
+                .spawn(async { _ = timeout(LEADER_TIME, commit).await });
+        }
+        _ = timeout(time, self.0.join_next()).await;
     }
 }
 

@@ -1,12 +1,15 @@
 //! A running Raft instance. It is replaced when the node joins another group.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{Config, RaftMetrics, SnapshotPolicy};
 use tokio::sync::{Mutex, watch};
+use tokio::time::sleep;
 
 use super::{Applied, Settings};
 use crate::group::{Backup, Group, Member, Status};
@@ -15,6 +18,12 @@ use crate::network::Network;
 use crate::store::{LogStore, Record, StateMachine};
 use crate::voters::Roster;
 use crate::{Host, Raft, State, Types};
+
+/// The pause between two heartbeats of a leader.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long the reply to a heartbeat may take. It must be below the election timeout.
+const HEARTBEAT_TIMEOUT_MS: u64 = 700;
 
 pub(crate) struct Running {
     pub(crate) id: u64,
@@ -39,7 +48,10 @@ impl Running {
             (1000, 2000)
         };
         let config = Config {
-            heartbeat_interval: 250,
+            // openraft uses this as the timeout of a heartbeat too, and a leader without replies commits nothing.
+            // So `send_heartbeats` sets the pace.
+            heartbeat_interval: HEARTBEAT_TIMEOUT_MS,
+            enable_heartbeat: false,
             election_timeout_min,
             election_timeout_max,
             install_snapshot_timeout: 10_000,
@@ -66,6 +78,7 @@ impl Running {
             )]);
             raft.initialize(members).await.map_err(io::Error::other)?;
         }
+        tokio::spawn(send_heartbeats(raft.clone()));
         Ok(Self {
             id,
             group,
@@ -78,6 +91,15 @@ impl Running {
     pub(super) async fn stop(&self) {
         // It fails only if the task has panicked, and has stopped then.
         _ = self.raft.shutdown().await;
+    }
+
+    /// Succeeds if a majority still follows this member, once it has applied all that was committed.
+    pub(crate) async fn confirm_leadership(&self) -> Result<(), String> {
+        // The confirming heartbeat may wait for an earlier one.
+        let read_index = LinearizerOption::new(Some(Duration::ZERO), true)
+            .with_wait_timeout(Duration::from_millis(2 * HEARTBEAT_TIMEOUT_MS));
+        let confirmed = self.raft.ensure_linearizable(read_index).await;
+        confirmed.map(drop).map_err(|error| error.to_string())
     }
 
     pub(crate) fn state(&self) -> Arc<State> {
@@ -180,5 +202,12 @@ impl Running {
                 .len()
                 > 1
         })
+    }
+}
+
+/// Runs until the member stops. Only a leader sends anything.
+async fn send_heartbeats(raft: Raft) {
+    while raft.trigger().heartbeat().await.is_ok() {
+        sleep(HEARTBEAT_INTERVAL).await;
     }
 }
