@@ -2,11 +2,12 @@
 
 use core::sync::atomic::{AtomicU16, Ordering};
 use core::time::Duration;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
 use broker_consensus::Consensus;
 use shard_engine::Evacuation;
+use shard_replication::PartitionMap;
 use shard_runtime::ClusterCommand;
 use tokio::sync::mpsc;
 use tracing::info;
@@ -103,6 +104,8 @@ pub(super) struct Evacuations {
     weight: AtomicU16,
     /// The sequence number of the last evacuation, and the one in progress.
     current: Mutex<(u64, Option<Current>)>,
+    /// A map, and whether this node exceeds its share in it.
+    excess: Mutex<(Weak<PartitionMap>, bool)>,
 }
 
 #[derive(Debug)]
@@ -126,6 +129,7 @@ impl Evacuations {
             server_reference,
             weight: AtomicU16::new(weight),
             current: Mutex::new((0, None)),
+            excess: Mutex::default(),
         }
     }
 
@@ -287,9 +291,21 @@ impl Evacuations {
             let moving = map.partitions().filter(|(_, it)| {
                 it.replicas.len() > map.replication_factor() && it.replicas.contains(&own)
             });
-            moving.count() + usize::from(map.exceeds_share(own))
+            match moving.count() {
+                0 => self.exceeds_share(&map).into(),
+                count => count,
+            }
         };
         Some(connections + partitions as u64)
+    }
+
+    /// Runs the placement search once for each version of the map.
+    fn exceeds_share(&self, map: &Arc<PartitionMap>) -> bool {
+        let (mut excess, current) = (locked(&self.excess), Arc::downgrade(map));
+        if !excess.0.ptr_eq(&current) {
+            *excess = (current, map.exceeds_share(self.nodes.own.node));
+        }
+        excess.1
     }
 
     fn stop_moving(&self, order: &EvacuationOrder) {

@@ -25,6 +25,8 @@ pub struct Balancer {
     nodes: Vec<Registration>,
     next_round: Instant,
     plan: Option<Plan>,
+    /// The last version that had nothing to move.
+    settled: Option<Version>,
     /// What is left of the release rates until `next_refill`.
     quotas: Quotas,
     next_refill: Instant,
@@ -41,6 +43,7 @@ impl Balancer {
             nodes: Vec::new(),
             next_round: Instant::ZERO,
             plan: None,
+            settled: None,
             quotas: BTreeMap::new(),
             next_refill: Instant::ZERO,
             exhausted: None,
@@ -94,12 +97,12 @@ impl Balancer {
         quotas: &mut Quotas,
         leaders_max: usize,
     ) -> Vec<Command> {
-        if quotas.is_empty() {
+        if quotas.is_empty() || self.settled == Some(map.version) {
             return Vec::new();
         }
         // Even short of the targets: nothing may move once the cluster has reported that it is balanced.
         if !map.has_moves() {
-            self.plan = None;
+            (self.plan, self.settled) = (None, Some(map.version));
             return Vec::new();
         }
         self.plan.take_if(|it| !it.applies_to(map));
