@@ -5,8 +5,10 @@ import signal
 
 import pytest
 
+import wire
 from broker import HOST, free_port, until
 from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, suspend, try_connect, wait_until_settled
+from test_api import run
 
 pytestmark = pytest.mark.skein
 
@@ -99,6 +101,18 @@ def test_the_last_of_three_nodes_serves_its_copies_after_recover(start, tmp_path
             payloads += client.payloads(1)
         # A recovery that may have lost entries forwards the outboxes as new producers.
         assert payloads in ([b"before", b"after"], [b"before", b"before", b"after"])
+
+
+def test_why_names_a_lost_majority_and_not_the_disk(start, tmp_path, idle):
+    survivor, victim = form(start, tmp_path, idle, {"cluster.recover_after": "infinity"}, shards=(1, 1))
+    subscribe(survivor, DEVICES)
+    publisher = survivor.client("clean")
+    survivor.expect_log("no_majority")
+    lose(victim)
+    publisher.send(wire.publish("data", b"x", 1, 1))
+    assert publisher.recv(60).code == 0x97
+    why = run(survivor, "why", "clean")
+    assert "no majority" in why and "too slow or full" not in why, why
 
 
 def test_a_running_node_that_joins_another_brings_its_sessions(start, tmp_path, idle):

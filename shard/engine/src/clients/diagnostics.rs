@@ -104,6 +104,8 @@ struct Entry {
     cause: Cause,
     reason: Option<ReasonCode>,
     limit: Option<&'static str>,
+    /// Whether it occurred for lack of a majority.
+    is_in_minority: bool,
     topic: Option<Box<str>>,
     times: u64,
     first: Instant,
@@ -112,10 +114,12 @@ struct Entry {
 
 impl Entry {
     fn view(&self, clock: WallClock) -> Diagnostic {
+        let in_minority = self.cause.in_minority().filter(|_| self.is_in_minority);
         Diagnostic {
             cause: self.cause,
             reason: self.reason,
             limit: self.limit,
+            about: in_minority.map(|(_, about)| about),
             topic: self.topic.clone(),
             times: self.times,
             first: clock.at(self.first),
@@ -135,6 +139,7 @@ pub(crate) struct RecentDiagnostics {
     /// Consecutive groups of slots. Empty until the first diagnostic.
     slots: Vec<Option<Entry>>,
     samples: DropSamples,
+    is_in_minority: bool,
 }
 
 impl RecentDiagnostics {
@@ -143,7 +148,13 @@ impl RecentDiagnostics {
             seed,
             slots: Vec::new(),
             samples: DropSamples::default(),
+            is_in_minority: false,
         }
+    }
+
+    /// Sets whether this cluster node reaches no majority, which then explains why nothing becomes durable.
+    pub(crate) const fn set_in_minority(&mut self, is_in_minority: bool) {
+        self.is_in_minority = is_in_minority;
     }
 
     /// Records a diagnostic for a client.
@@ -173,12 +184,15 @@ impl RecentDiagnostics {
         }
         let client = self.seed.hash(client.as_bytes());
         let topic = topic.map(truncated);
+        let in_minority = cause.in_minority().filter(|_| self.is_in_minority);
+        let (cause, is_in_minority) = in_minority.map_or((cause, false), |(it, _)| (it, true));
         let start = group(client);
         let slots = &mut self.slots[start..start + DIAGNOSTICS_PER_GROUP];
         let is_same = |entry: &Entry| entry.client == client && entry.cause == cause;
         let known = slots.iter_mut().flatten().find(|entry| {
             is_same(entry)
-                && (entry.reason, entry.limit) == (reason, limit)
+                && (entry.reason, entry.limit, entry.is_in_minority)
+                    == (reason, limit, is_in_minority)
                 && entry.topic.as_deref() == topic
         });
         if let Some(entry) = known {
@@ -198,6 +212,7 @@ impl RecentDiagnostics {
                 cause,
                 reason,
                 limit,
+                is_in_minority,
                 topic: topic.map(Into::into),
                 times: 1,
                 first: now,

@@ -48,7 +48,7 @@ causes! {
     ConnectRefused = "connect_refused", "denial";
     /// The client is not authorized to publish to the topic
     PublishDenied = "publish_denied", "denial";
-    /// A message from the client was refused because the disk was too slow or full
+    /// A message from the client was refused because the disk was too slow or full, or replicas were unavailable
     PublishRefused = "publish_refused", "denial";
     /// A message or subscription from the client was refused because of a limit
     LimitReached = "limit_reached", "denial";
@@ -80,7 +80,7 @@ causes! {
     LimitExceeded = "limit_exceeded", "disconnect";
     /// The client attempted an unauthorized operation, or is no longer allowed to be connected
     NotAuthorized = "not_authorized", "disconnect";
-    /// The client's request could not be persisted because the disk was too slow or full
+    /// The client's request could not be persisted because the disk was too slow or full, or replicas were unavailable
     QuotaExceeded = "quota_exceeded", "disconnect";
     /// An internal error of the broker: please report it
     InternalError = "internal_error", "disconnect";
@@ -94,13 +94,33 @@ causes! {
     RingFull = "ring_full", "delay";
     /// A message from the client waited for a slow subscriber to catch up
     SubscriberSlow = "subscriber_slow", "delay";
-    /// A message from the client waited for the disk
+    /// A message from the client waited for the disk, or for replicas
     StoreBehind = "store_behind", "delay";
     /// Reading from the client was paused because it did not read its acknowledgements
     AcksNotRead = "answers_not_taken", "delay";
 }
 
 impl Cause {
+    /// The cause and its description on a node that reaches no majority, if that explains it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "it explains no others")]
+    pub(crate) const fn in_minority(self) -> Option<(Self, &'static str)> {
+        Some(match self {
+            Self::ClusterChange | Self::QuotaExceeded => (
+                Self::ClusterChange,
+                "The client was disconnected because its node reached no majority of the core nodes",
+            ),
+            Self::PublishRefused => (
+                self,
+                "A message from the client was refused because its node reached no majority of the core nodes",
+            ),
+            Self::StoreBehind => (
+                self,
+                "A message from the client waited because its node reached no majority of the core nodes",
+            ),
+            _ => return None,
+        })
+    }
+
     /// The cause for the reason string of a disconnect event, or `None` for a normal disconnect.
     pub(crate) fn of_disconnect(reason: &str) -> Option<Self> {
         Some(match reason {

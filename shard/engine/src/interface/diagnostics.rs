@@ -105,6 +105,8 @@ pub struct Diagnostic {
     pub reason: Option<ReasonCode>,
     /// The limit behind it, usually a configuration key in backticks.
     pub limit: Option<&'static str>,
+    /// A sentence that is more exact than [`Cause::about`], and replaces it.
+    pub about: Option<&'static str>,
     /// The topic or filter, truncated if long.
     pub topic: Option<Box<str>>,
     /// The number of occurrences.

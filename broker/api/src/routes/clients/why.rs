@@ -86,7 +86,7 @@ impl PartialSchema for TroubleCause {
 
 impl From<Diagnostic> for DiagnosticView {
     fn from(diagnostic: Diagnostic) -> Self {
-        let about = diagnostic.cause.about();
+        let about = diagnostic.about.unwrap_or_else(|| diagnostic.cause.about());
         let message = match diagnostic.reason {
             Some(reason) => format!("{about}: {reason:?}"),
             None => about.to_owned(),

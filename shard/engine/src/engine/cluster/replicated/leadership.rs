@@ -271,7 +271,12 @@ impl Engine {
             live += 1;
             reached += u32::from(member == state.settings.member || channel.is_some());
         }
-        if 2 * reached > live && !state.is_excluded {
+        let has_majority = 2 * reached > live;
+        self.clients
+            .diagnostics
+            .recent_mut()
+            .set_in_minority(!has_majority);
+        if has_majority && !state.is_excluded {
             state.isolated_since = None;
         } else if now.since(*state.isolated_since.get_or_insert(now))
             >= state.settings.failover_timeout
