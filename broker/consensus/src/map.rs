@@ -10,8 +10,8 @@ use shard_replication::{Command, Heartbeat, MapDelta, PartitionMap, Version};
 /// How the map is created and maintained.
 #[derive(Clone, Copy, Debug)]
 pub struct MapSettings {
-    /// The number of partitions.
-    pub partitions: u16,
+    /// The number of partitions; `None` derives it from the founders' shards.
+    pub partitions: Option<u16>,
     /// Copies of each partition.
     pub replicas: usize,
     /// How long a node may be silent before it is marked as failed.

@@ -1,5 +1,6 @@
 //! The partition map in the group: creation, failover of the controller, and new members.
 
+use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -16,11 +17,13 @@ const A: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 const B: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
 const C: &str = "cccccccccccccccccccccccccccccccc";
 const D: &str = "dddddddddddddddddddddddddddddddd";
+/// This node has 60 shards, and no configured number of partitions.
+const LARGE: &str = "ffffffffffffffffffffffffffffffff";
 
 /// Nodes that are named by a node ID replicate sessions.
 pub(crate) fn settings(name: &str) -> Option<MapSettings> {
     NodeId::parse(name).map(|_| MapSettings {
-        partitions: 16,
+        partitions: (name != LARGE).then_some(16),
         replicas: 3,
         failover_timeout: Duration::from_secs(3),
         recover_after: None,
@@ -41,7 +44,7 @@ fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report
         weight: 1,
         lost_data: false,
         min_version: Version(0),
-        shards: None,
+        shards: NonZeroU16::new(60).filter(|_| name == LARGE),
     };
     let heartbeat = Heartbeat {
         registration,
@@ -234,6 +237,16 @@ async fn a_new_map_has_the_level_of_its_oldest_founder() {
         cluster.upgrade(upgraded);
         cluster.beat(&[A, B], None).await;
         assert_eq!(cluster.map(B).unwrap().map.level(), level);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_partition_count_follows_the_shards_from_level_2_on() {
+    for (upgraded, count) in [(&[][..], 256), (&[LARGE], 2048)] {
+        let cluster = Cluster::of(&[LARGE]).await;
+        cluster.upgrade(upgraded);
+        cluster.beat(&[LARGE], None).await;
+        assert_eq!(cluster.map(LARGE).unwrap().map.partition_count(), count);
     }
 }
 

@@ -78,7 +78,7 @@ pub(crate) async fn prepare(
 
 fn replication(config: &Config) -> ReplicatedMode {
     ReplicatedMode {
-        partitions: config.cluster.partitions,
+        partitions: config.cluster.partitions.chosen(),
         replicas: config.cluster.replicas.into(),
         failover_timeout: config.cluster.failover_timeout.0,
         session_wait: config.cluster.session_wait.0,

@@ -129,7 +129,8 @@ fn shards_max(config: &Config) -> usize {
     if config.cluster.key_file.is_empty() {
         wire_message::SHARDS_MAX
     } else {
-        shard_runtime::REPLICATED_SHARDS_MAX.min(config.cluster.partitions.into())
+        let partitions = config.cluster.partitions.chosen();
+        shard_runtime::REPLICATED_SHARDS_MAX.min(partitions.map_or(usize::MAX, usize::from))
     }
 }
 
@@ -259,7 +260,7 @@ mod tests {
         ] {
             let mut config = node(shards, cpus);
             config.cluster.key_file = key_file.into();
-            config.cluster.partitions = partitions;
+            config.cluster.partitions = Auto::Of(partitions);
             let available: Vec<_> = (0..processors).collect();
             assert_eq!(assign(&config, &available).unwrap().shards.len(), expected);
         }

@@ -25,7 +25,7 @@ pub use claims::{Claim, ClaimMessage, ClaimNumber, ClaimTable};
 pub use cluster_link::link::Epoch;
 pub use controller::{Controller, Exclusion, FlapDetector, Health, Heartbeat, Stalls};
 pub use generation::{NodeGeneration, Stamp};
-pub use limits::{PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
+pub use limits::{PARTITIONS_AUTO_MIN, PARTITIONS_MAX, UNCOMMITTED_ENTRIES_MAX};
 pub use log::{Entry, Log, LogId};
 pub use log_index::LogIndex;
 pub use map::{

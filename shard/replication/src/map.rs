@@ -2,6 +2,7 @@
 
 mod balancer;
 mod command;
+mod count;
 mod delta;
 pub(crate) mod encoding;
 mod layout;
@@ -167,9 +168,8 @@ impl PartitionMap {
 
     /// The partition of a client ID.
     #[must_use]
-    #[expect(clippy::cast_possible_truncation, reason = "at most PARTITIONS_MAX")]
     pub fn partition_of(&self, client_id: &str) -> PartitionId {
-        PartitionId::of(client_id, self.partitions.len() as u16)
+        PartitionId::of(client_id, self.partition_count())
     }
 
     /// One partition, if the map has that many.

@@ -10,7 +10,7 @@ use crate::map::Member;
 pub struct ReplicationSettings {
     /// This node.
     pub member: Member,
-    /// The number of partitions, which every map must have.
+    /// The number of partitions that is assumed until a map has another.
     pub partitions: u16,
     /// The silence after which a node counts as failed, and the lag that removes a follower from the ISR.
     pub failover_timeout: Duration,

@@ -15,7 +15,8 @@ mod stalls;
 mod suspension;
 mod tail;
 
-use core::iter::once;
+use core::iter::{Peekable, StepBy, once};
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -41,7 +42,7 @@ use self::tail::{Tail, send_message};
 use crate::bodies::{Bodies, ReceivedBodies};
 use crate::channel::{Channels, Endpoint, MalformedFrame};
 use crate::codec;
-use crate::limits::CACHED_BODY_LIFETIME;
+use crate::limits::{CACHED_BODY_LIFETIME, PARTITIONS_MAX};
 use crate::map::{Command, Member, PartitionId, PartitionMap, Version};
 use crate::protocol::{Input, Message, Output, WriteId};
 use crate::replica::Replica;
@@ -93,6 +94,8 @@ pub struct ReplicatedStore {
     last_discard: LocalBatch,
     /// The partitions whose logs are still being read.
     unread: usize,
+    /// The shard's partitions beyond all that have been needed so far.
+    unopened: Peekable<StepBy<Range<u16>>>,
     /// Log writes, with their batches of the local store.
     unsynced: VecDeque<(LocalBatch, PartitionId, WriteId)>,
     sending: BTreeSet<PartitionId>,
@@ -156,6 +159,7 @@ impl ReplicatedStore {
             last_local: LocalBatch::default(),
             last_discard: LocalBatch::default(),
             unread: 0,
+            unopened: (shard.0.into()..PARTITIONS_MAX).step_by(shards).peekable(),
             unsynced: VecDeque::new(),
             sending: BTreeSet::new(),
             failed_reads: Vec::new(),
@@ -164,10 +168,7 @@ impl ReplicatedStore {
             proposals: Vec::new(),
             outputs: Vec::new(),
         };
-        for id in (shard.0.into()..settings.partitions).step_by(shards) {
-            store.begin_read(Purpose::State(PartitionId(id)));
-            store.unread += 1;
-        }
+        store.open_logs(settings.partitions);
         store
     }
 
@@ -179,6 +180,8 @@ impl ReplicatedStore {
 
     /// Follows a newer map. Writes to partitions that it takes away count as durable from here on, so nothing must wait for them.
     pub fn set_map(&mut self, map: Arc<PartitionMap>, now: Instant, channels: &mut Channels) {
+        self.open_logs(map.partition_count());
+        self.divide_log_limit(map.partition_count());
         for (id, partition) in map.partitions() {
             if let Some(slot) = self.slots.get_mut(&id) {
                 slot.tail.keep_epoch(partition.leader.map(|it| it.epoch));

@@ -59,6 +59,41 @@ fn a_new_map_uses_all_shards_and_needs_no_move() {
 }
 
 #[test]
+fn the_automatic_count_suits_the_founders_and_allows_for_growth() {
+    let count = |shards: &[u16]| PartitionMap::automatic_count(&nodes(shards).collect::<Vec<_>>());
+    // The tests of the balance and of failovers use these.
+    assert_eq!([count(&[3; 3]), count(&[60; 24])], [256, 4096]);
+    assert_eq!(
+        [count(&[]), count(&[1]), count(&[128; 128])],
+        [256, 256, 4096]
+    );
+    assert_eq!(
+        [1, 2, 3, 5].map(|it| count(&vec![15; it])),
+        [512, 512, 512, 1024]
+    );
+    let replicant = Registration {
+        weight: 0,
+        ..with_shards(2, 128)
+    };
+    assert_eq!(
+        PartitionMap::automatic_count(&[with_shards(1, 15), replicant]),
+        512
+    );
+}
+
+#[test]
+fn a_map_with_less_than_two_partitions_per_shard_recommends_more() {
+    let recommended = |partitions, shards: &[u16]| {
+        PartitionMap::new(partitions, 3, nodes(shards))
+            .unwrap()
+            .recommended_count()
+    };
+    assert_eq!(recommended(256, &[32; 4]), None);
+    assert_eq!(recommended(256, &[43; 3]), Some(2048));
+    assert_eq!(recommended(4096, &[128; 17]), None);
+}
+
+#[test]
 fn a_grown_or_upgraded_cluster_comes_to_use_all_shards() {
     for (partitions, shards) in &SIZES[..5] {
         for founders in [1, shards.len().try_into().unwrap()] {
@@ -105,7 +140,12 @@ fn successors(before: &PartitionMap) -> usize {
 
 #[test]
 fn a_failover_spreads_over_the_survivors() {
-    for (partitions, shards) in [(256, &[1; 6][..]), (256, &[3; 9]), (4096, &[60; 24])] {
+    for (partitions, shards) in [
+        (256, &[1; 6][..]),
+        (256, &[3; 3]),
+        (256, &[3; 9]),
+        (4096, &[60; 24]),
+    ] {
         let map = founded(partitions, shards, FeatureLevel::LATEST);
         assert_eq!(successors(&map), shards.len() - 1);
     }

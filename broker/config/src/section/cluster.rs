@@ -32,9 +32,9 @@ section! {
         /// Compress traffic to other nodes with LZ4, which saves bandwidth and costs CPU time on both ends. Nodes may differ in this
         /// setting.
         compress: bool = "false",
-        /// Number of partitions over which sessions are spread. It must be equal on all nodes, and is fixed when the cluster is created.
-        /// Allow eight per shard of the cluster.
-        partitions: u16 = "256"; in "1..4096",
+        /// Number of partitions over which sessions are spread; fixed when the cluster is created. A number must be equal on all nodes.
+        /// `auto`: what the cluster has, and for a new one at least eight per shard, from 256 to 4096.
+        partitions: Auto<u16> = "auto"; in "1..4096",
         /// Copies of each partition, at most one per core node; fixed when the cluster is created. Below 3, losing a node stops
         /// acknowledgements or loses data.
         replicas: u8 = "3"; in "1..7",

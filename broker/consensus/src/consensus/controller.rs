@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use cluster_link::{FeatureLevel, NodeId};
-use shard_replication::{Balancer, Controller, Exclusion, PartitionMap};
+use shard_replication::{
+    Balancer, Controller, Exclusion, PARTITIONS_AUTO_MIN, PartitionMap, Registration,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant as TokioInstant, sleep, timeout};
 use wire_message::Instant;
@@ -154,12 +156,16 @@ fn raise_level(map: &PartitionMap, running: &Running, host: &dyn Host) -> Option
     if map.level() >= FeatureLevel::LATEST || map.failed_nodes().next().is_some() {
         return None;
     }
-    MapChange::raise(map, level_of_all_nodes(map, running, host))
+    MapChange::raise(map, level_of_all_nodes(map.registrations(), running, host))
 }
 
-/// The highest level that is supported by every node of the map, every member of the group, and every peer.
-fn level_of_all_nodes(map: &PartitionMap, running: &Running, host: &dyn Host) -> FeatureLevel {
-    let registered = map.registrations().map(|it| it.member.node.to_string());
+/// The highest level that is supported by every registered node, every member of the group, and every peer.
+fn level_of_all_nodes<'a>(
+    registered: impl Iterator<Item = &'a Registration>,
+    running: &Running,
+    host: &dyn Host,
+) -> FeatureLevel {
+    let registered = registered.map(|it| it.member.node.to_string());
     let members = running.roster().members.into_values().map(|it| it.node);
     // A node that has left rejoins at its next start, and does not know what its cluster supports then.
     let Some(peers) = host.peers() else {
@@ -229,16 +235,21 @@ impl Founders {
         {
             return None;
         }
-        let founders = reports
-            .clone()
-            .map(|report| report.heartbeat.registration.clone());
-        let mut map = PartitionMap::new(settings.partitions, settings.replicas, founders).ok()?;
+        let founders = reports.clone().map(|report| &report.heartbeat.registration);
+        let level = level_of_all_nodes(founders.clone(), running, host);
+        let partitions = match settings.partitions {
+            Some(configured) => configured,
+            // Level 1 only: 0.3.0 refuses a map that differs from its setting.
+            None if level < FeatureLevel::SHARD_BALANCE => PARTITIONS_AUTO_MIN,
+            None => PartitionMap::automatic_count(founders.clone()),
+        };
+        let mut map = PartitionMap::new(partitions, settings.replicas, founders.cloned()).ok()?;
         map.await_imports(
             reports
                 .flat_map(|it| &it.importing)
                 .filter_map(|it| NodeId::parse(it)),
         );
-        map.start_at(level_of_all_nodes(&map, running, host));
+        map.start_at(level);
         Some(MapChange::Create(CommittedMap {
             id: MapId {
                 created_ms: host.now_ms(),

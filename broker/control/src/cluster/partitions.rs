@@ -105,7 +105,7 @@ impl Partitions {
                 proposals,
             };
             let is_member = !nodes.has_left() || consensus.overview().voters == [own.to_string()];
-            if is_member && current.is_none_or(|it| self.follower.check(&it.map).is_ok()) {
+            if is_member && current.is_none_or(|it| self.follower.check(&it.map, &nodes).is_ok()) {
                 consensus.report(report);
             }
             _ = timeout(HEARTBEAT_INTERVAL, nodes.report_now.notified()).await;

@@ -44,10 +44,9 @@ def follow(page, heading, asked, words, services=None):
         for word, replacement in words.items():
             line = line.replace(word, replacement)
         environment = os.environ | {"SKEIN__API__BIND": f"{HOST}:{asked.api_port}"}
-        arguments = line.removeprefix("sudo -u skein ").split()[1:]
-        ran = subprocess.run(
-            [binary(), *arguments], cwd=asked.folder, env=environment, capture_output=True, timeout=60, check=False
-        )
+        program, *arguments = line.removeprefix("sudo ").removeprefix("-u skein ").split()
+        command = [binary() if program == "skein" else program, *arguments]
+        ran = subprocess.run(command, cwd=asked.folder, env=environment, capture_output=True, timeout=60, check=False)
         assert ran.returncode == 0, ran
 
 

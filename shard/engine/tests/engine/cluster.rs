@@ -7,6 +7,7 @@ mod failover;
 mod frames;
 mod links;
 mod nodes;
+mod partition_count;
 mod partitions;
 mod read_through;
 mod retained;

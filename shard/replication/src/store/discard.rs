@@ -9,6 +9,7 @@ use super::disk::{Disk, LocalBatch};
 use super::recovery::Purpose;
 use super::{ReplicatedStore, Slot};
 use crate::PartitionId;
+use crate::limits::PARTITIONS_MAX;
 use crate::log_index::LogIndex;
 
 impl Slot {
@@ -26,6 +27,10 @@ impl Slot {
 impl ReplicatedStore {
     /// Deletes all partitions of a node that is not live. Returns true once that is durable.
     pub fn discard_partitions(&mut self) -> bool {
+        if self.map.is_none() {
+            // Only the map that is being left could tell how many the store has.
+            self.open_logs(PARTITIONS_MAX);
+        }
         if self.unread > 0 || self.map.as_ref().is_some_and(|it| it.is_live(self.member)) {
             return false;
         }

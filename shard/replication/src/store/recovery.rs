@@ -51,6 +51,14 @@ impl ReplicatedStore {
         self.next_number
     }
 
+    /// Begins to read this shard's logs among the first `partitions`, each only once.
+    pub(super) fn open_logs(&mut self, partitions: u16) {
+        while let Some(id) = self.unopened.next_if(|id| *id < partitions) {
+            self.begin_read(Purpose::State(PartitionId(id)));
+            self.unread += 1;
+        }
+    }
+
     pub(super) fn begin_read(&mut self, purpose: Purpose) {
         let read = match purpose {
             Purpose::Load(id, _, Cursor::Sequences(after)) => Read::Sequences {

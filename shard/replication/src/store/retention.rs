@@ -50,6 +50,13 @@ impl super::ReplicatedStore {
         self.slots.values().map(|it| it.tail.applied_bytes()).sum()
     }
 
+    /// Adapts the logs to the number of partitions.
+    pub(super) fn divide_log_limit(&mut self, partitions: u16) {
+        if core::mem::replace(&mut self.log_limit.partitions, partitions) != partitions {
+            self.limit_logs(self.log_limit.room_bytes);
+        }
+    }
+
     /// Adapts the logs to the unused disk budget. The next timeout trims them.
     pub(super) fn limit_logs(&mut self, room_bytes: u64) {
         self.log_limit.room_bytes = room_bytes;

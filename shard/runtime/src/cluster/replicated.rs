@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use shard_engine::{Engine, InboundLinkKey};
 use shard_replication::{
-    Command, Endpoint, Incarnation, Member, NodeGeneration, ReplicationSettings,
+    Command, Endpoint, Incarnation, Member, NodeGeneration, PARTITIONS_AUTO_MIN,
+    ReplicationSettings,
 };
 use shard_uring::Driver;
 use wire_message::Instant;
@@ -18,8 +19,8 @@ use crate::start_error::StartError;
 /// The settings of session replication, which are the same on all nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicatedMode {
-    /// The number of partitions.
-    pub partitions: u16,
+    /// The number of partitions; `None` accepts that of any map.
+    pub partitions: Option<u16>,
     /// Copies of each partition.
     pub replicas: usize,
     /// How long a node or a channel may be silent.
@@ -99,7 +100,8 @@ pub(crate) fn enable_replication(
     let Some((cluster, mode)) = cluster.map(|it| (it, it.replication)) else {
         return Ok(false);
     };
-    let shards_max = REPLICATED_SHARDS_MAX.min(mode.partitions.into());
+    let partitions = mode.partitions.unwrap_or(PARTITIONS_AUTO_MIN);
+    let shards_max = REPLICATED_SHARDS_MAX.min(partitions.into());
     if engines.len() > shards_max {
         return Err(StartError::ReplicatedShardCount(shards_max));
     }
@@ -108,7 +110,7 @@ pub(crate) fn enable_replication(
             node: cluster.node,
             incarnation: Incarnation(cluster.run),
         },
-        partitions: mode.partitions,
+        partitions,
         failover_timeout: mode.failover_timeout,
         session_wait: mode.session_wait,
         will_grace_s: mode.will_grace_s,

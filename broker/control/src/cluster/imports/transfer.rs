@@ -89,8 +89,7 @@ impl Transfer {
         } else {
             BTreeSet::new()
         };
-        let partitions =
-            u16::try_from(self.map(map)?.partitions().count()).map_err(io::Error::other)?;
+        let partitions = self.map(map)?.partition_count();
         let (sender, mut rounds) = mpsc::channel(1);
         let mut history = SharedHistory::new(self.clone(), map);
         let is_skipped = move |from: Option<u16>, record: &ImportRecord| {

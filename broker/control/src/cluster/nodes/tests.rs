@@ -41,7 +41,7 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
         level: LevelGate::new(latest()),
         tls: Tls::default(),
         replication: shard_runtime::ReplicatedMode {
-            partitions: 8,
+            partitions: Some(8),
             replicas: 3,
             failover_timeout: Duration::from_secs(3),
             session_wait: Duration::from_secs(5),

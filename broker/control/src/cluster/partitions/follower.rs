@@ -13,7 +13,7 @@ use shard_runtime::{ClusterCommand, StoreHandle};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::cluster::ClusterStart;
 use crate::cluster::imports::Imports;
@@ -31,14 +31,14 @@ pub(super) struct MapFollower {
     state: watch::Sender<(Option<MapId>, Registration)>,
     /// Holds the map's ID apart from the consensus files, which are replaced when the node joins another group.
     file: PathBuf,
-    partitions: u16,
+    partitions: Option<u16>,
     imports: Imports,
 }
 
 impl MapFollower {
     pub(super) async fn open(
         start: &ClusterStart,
-        partitions: u16,
+        partitions: Option<u16>,
         store: StoreHandle,
         imports: Imports,
     ) -> io::Result<Self> {
@@ -73,15 +73,18 @@ impl MapFollower {
         self.state.borrow().clone()
     }
 
-    /// Fails if this node is configured for another number of partitions.
-    pub(super) fn check(&self, map: &PartitionMap) -> io::Result<()> {
-        let (own, theirs) = (self.partitions, map.partitions().count());
-        if usize::from(own) == theirs {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "`cluster.partitions` is {own}, but the cluster has {theirs}"
-        )))
+    /// Fails if this node is configured for another number of partitions, or has more shards than that.
+    pub(super) fn check(&self, map: &PartitionMap, nodes: &Nodes) -> io::Result<()> {
+        let (count, shards) = (map.partition_count(), nodes.shards().count());
+        Err(io::Error::other(match self.partitions {
+            Some(own) if own != count => {
+                format!("`cluster.partitions` is {own}, but the cluster has {count}")
+            }
+            None if shards > usize::from(count) => {
+                format!("`node.shards` is {shards}, but the cluster has only {count} partitions")
+            }
+            Some(_) | None => return Ok(()),
+        }))
     }
 
     pub(super) async fn run(self: Arc<Self>, nodes: Arc<Nodes>, consensus: Consensus) {
@@ -92,7 +95,7 @@ impl MapFollower {
                 Some(id) => {
                     id != it.id || Some(it.map.version()) > last.as_ref().map(|it| it.version())
                 }
-                None if self.check(&it.map).is_err() => true,
+                None if self.check(&it.map, &nodes).is_err() => true,
                 // An empty store stays empty until the map knows of it, so that a restart declares the loss again.
                 None => {
                     it.map.live_node(own.member.node).map(Registration::start) == Some(own.start())
@@ -117,7 +120,7 @@ impl MapFollower {
         last: &mut Option<Arc<PartitionMap>>,
         nodes: &Nodes,
     ) -> io::Result<()> {
-        self.check(&next.map)?;
+        self.check(&next.map, nodes)?;
         let (id, _) = self.state();
         if id != Some(next.id) {
             let parent = next.parent.as_ref().filter(|it| Some(it.id) == id);
@@ -132,6 +135,7 @@ impl MapFollower {
             spawn_blocking(move || write_private(&file, &content)).await??;
             self.state.send_modify(|(id, _)| *id = Some(next.id));
         }
+        warn_of_too_few(last.as_deref(), &next.map);
         let map = last.insert(Arc::clone(&next.map));
         let behind = map
             .partitions()
@@ -178,6 +182,21 @@ impl MapFollower {
         own.lost_data = true;
         self.state.send_replace((None, own));
         Ok(())
+    }
+}
+
+/// Logs that a map has too few partitions, unless the one before it had too few as well.
+fn warn_of_too_few(before: Option<&PartitionMap>, map: &PartitionMap) {
+    if let Some(recommended) = map.recommended_count()
+        && before.and_then(PartitionMap::recommended_count).is_none()
+    {
+        warn!(
+            code = "partitions_too_few",
+            partitions = map.partition_count(),
+            shards = map.shard_count(),
+            recommended,
+            "The cluster has too few partitions to use all its shards evenly"
+        );
     }
 }
 

@@ -18,6 +18,10 @@ pub struct PartitionsView {
     pub version: u64,
     /// The number of partitions.
     pub count: usize,
+    /// The shards that can lead partitions. Level 1 only: each node counts as one.
+    pub shards: usize,
+    /// A better number of partitions, if there are too few for the shards.
+    pub recommended_count: Option<u16>,
     /// The replication factor.
     pub replicas: usize,
     /// Partitions without a reachable leader.
@@ -133,6 +137,8 @@ impl PartitionsView {
         Self {
             version: map.version().0,
             count: total,
+            shards: map.shard_count(),
+            recommended_count: map.recommended_count(),
             replicas,
             leaderless,
             under_replicated: count(&|it| {
@@ -169,6 +175,13 @@ impl PartitionsView {
                 "not balanced"
             }
         );
+        if let Some(recommended) = self.recommended_count {
+            _ = writeln!(
+                text,
+                "  too few for {} shards: change the partition count to {recommended}",
+                self.shards
+            );
+        }
         if self.under_replicated > 0 {
             let (in_sync, replicas) = (self.in_sync_min, self.replicas);
             _ = writeln!(

@@ -135,6 +135,11 @@ impl Replicated {
         PartitionId::of(client, self.settings.partitions)
     }
 
+    /// Whether a partition exists. One that was named under another map may not.
+    pub(crate) const fn has_partition(&self, partition: PartitionId) -> bool {
+        partition.0 < self.settings.partitions
+    }
+
     /// What the acknowledgement of a repeated QoS 2 PUBLISH waits for: its original may be unconfirmed.
     pub(crate) fn unconfirmed(&self) -> Watermarks {
         self.producer.watermark()

@@ -141,7 +141,9 @@ impl Engine {
         let is_here = |id: &str| match (replicated, expected) {
             (None, _) => placement.home(id, info.shards, info.seed) == info.shard,
             (Some(state), None) => state.partition_of(id).shard(info.shards) == info.shard,
-            (Some(state), Some(expected)) => state.partition_of(id) == expected,
+            (Some(state), Some(expected)) => {
+                state.partition_of(id) == expected || !state.has_partition(expected)
+            }
         };
         let assign = || loop {
             let id = format!("auto-{:016x}{:016x}", random.next(), random.next());

@@ -47,6 +47,15 @@ impl Partitions {
         assert!(self.apply(Command::MarkFailed(member)));
     }
 
+    /// Replaces the map with a new one of `count` partitions, whose only node has left the old one.
+    pub(crate) fn replace(&mut self, count: u16, member: Member) {
+        let founder = Registration {
+            min_version: self.map.version(),
+            ..registration(member)
+        };
+        self.map = Arc::new(PartitionMap::new(count, 3, [founder]).expect("the sizes are valid"));
+    }
+
     pub(crate) fn raise_level(&mut self) {
         Arc::make_mut(&mut self.map).raise_level(FeatureLevel::LATEST);
     }

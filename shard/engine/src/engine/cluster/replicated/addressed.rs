@@ -239,6 +239,8 @@ impl Engine {
             return;
         }
         for Assignment { group, member } in assignments {
+            let state = self.cluster.replication();
+            let member = member.filter(|it| state.has_partition(PartitionId(it.partition)));
             if member.is_some_and(|it| it.partition != partition.0) {
                 self.outbox_writer()
                     .write_for_group(partition.0, group, member, &message);

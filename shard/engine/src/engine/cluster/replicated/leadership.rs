@@ -40,8 +40,9 @@ impl Engine {
             if before.version() >= map.version() {
                 return;
             }
-            for ((id, old), (_, new)) in before.partitions().zip(map.partitions()) {
-                if old.leader != new.leader && id.shard(self.info.shards) == self.info.shard {
+            for (id, old) in before.partitions() {
+                let leader = map.partition(id).and_then(|it| it.leader);
+                if old.leader != leader && id.shard(self.info.shards) == self.info.shard {
                     moved.insert(id);
                     if old.leader.is_some_and(|it| {
                         it.member == own || state.channels.route(it.member, id).is_some()
@@ -86,6 +87,7 @@ impl Engine {
         if !moved.is_empty() {
             self.proxy_leaders_deposed(&moved, now, out);
         }
+        self.adopt_partition_count(now, out);
         self.resume_unplaced(out);
         self.poll_replicas(now, out);
         self.settle(now, out);

@@ -4,7 +4,9 @@
 
 use core::ops::ControlFlow;
 
-use shard_replication::{Claim, ClaimMessage, ClaimNumber, Endpoint, PartitionId, Service};
+use shard_replication::{
+    Claim, ClaimMessage, ClaimNumber, Endpoint, PartitionId, PartitionMap, Service,
+};
 use store_model::{Number, Operation};
 use wire_message::{ClientId, Instant, ShardId};
 use wire_mqtt::ReasonCode;
@@ -111,6 +113,38 @@ impl Engine {
     pub(super) fn resume_unplaced(&mut self, out: &mut Outputs) {
         for key in core::mem::take(&mut self.cluster.replication().unplaced) {
             self.clients.resume(key, Wait::Claimed, out);
+        }
+    }
+
+    /// Places the clients again if the map has another number of partitions than was assumed. That happens only with
+    /// the first version that this node gets of a map, so it hosts no sessions, and all that it has are clean.
+    pub(super) fn adopt_partition_count(&mut self, now: Instant, out: &mut Outputs) {
+        let state = self.cluster.replication();
+        let count = state.store.map().map(PartitionMap::partition_count);
+        let Some(count) = count.filter(|it| *it != state.settings.partitions) else {
+            return;
+        };
+        state.settings.partitions = count;
+        for request in state.claimant.requests() {
+            state.claimant.remove(request.claim.client);
+            state.unplaced.push(request.connection);
+        }
+        for key in state.unplaced.clone() {
+            // The partition of a proxied CONNECT comes from the accepting node's map.
+            if !self.cluster.is_tunneled(key)
+                && let Some(connection) = self.clients.connections.get_mut(key)
+            {
+                connection.pending_mut().partition = None;
+            }
+        }
+        self.action_buffers().update_rule_runner();
+        let sessions = self.clients.sessions.iter().map(|(_, it)| it);
+        let misplaced: Vec<_> = sessions
+            .filter(|it| self.home_of_client(it.client.as_str()) != self.info.shard)
+            .filter_map(|it| it.connection)
+            .collect();
+        for key in misplaced {
+            self.disconnect(key, ReasonCode::UseAnotherServer, now, out);
         }
     }
 

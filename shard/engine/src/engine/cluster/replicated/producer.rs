@@ -325,9 +325,12 @@ impl Producer {
 
     /// The tag of the next transmission, if its message is addressed to a partition.
     pub(super) fn addressed_tag(&mut self) -> Option<DeliveryTag> {
-        let target @ Target::Partition(..) = self.messages.get(self.sent)?.target else {
+        let Target::Partition(id, purpose) = self.messages.get(self.sent)?.target else {
             return None;
         };
+        // It may have been addressed under a map with more partitions.
+        let exists = usize::from(id) < self.view.leaders.len();
+        let target = Target::Partition(if exists { id } else { 0 }, purpose);
         if self.messages[self.sent].identity.is_none() {
             self.messages[self.sent].identity = Some(self.take_identity());
         }

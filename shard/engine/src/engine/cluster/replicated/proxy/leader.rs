@@ -4,7 +4,7 @@ use core::mem;
 use core::net::SocketAddr;
 
 use bytes::{Buf, Bytes};
-use shard_replication::{Endpoint, MalformedFrame, PartitionId};
+use shard_replication::{Endpoint, MalformedFrame, PARTITIONS_MAX, PartitionId};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
 
@@ -259,12 +259,14 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<(), MalformedFrame> {
         let stream = Stream::decode(from, &mut frame)?;
-        let partitions = self.cluster.replication().settings.partitions;
+        // This node may not have the sender's map yet.
         match Frame::decode(&frame)? {
-            Frame::Request(Request::Open(open, _)) if open.partition.0 >= partitions => {
+            Frame::Request(Request::Open(open, _)) if open.partition.0 >= PARTITIONS_MAX => {
                 Err(MalformedFrame)
             }
-            Frame::Response(Response::Redirect(to)) if to.0 >= partitions => Err(MalformedFrame),
+            Frame::Response(Response::Redirect(to)) if to.0 >= PARTITIONS_MAX => {
+                Err(MalformedFrame)
+            }
             Frame::Request(request) => self.handle_proxy_request(stream, request, now, out),
             Frame::Response(response) => self.handle_proxy_response(stream, response, now, out),
         }
