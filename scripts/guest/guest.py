@@ -13,7 +13,9 @@ from tempfile import TemporaryDirectory
 BOOT_TIMEOUT_S = 600
 KERNEL_ARGUMENTS = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1"
 # Under emulation, the kernel's checks of its clocks can fail, and self-tests and mitigations are slow.
-EMULATION_ARGUMENTS = "no_timer_check tsc=reliable cryptomgr.notests mitigations=off"
+EMULATION_ARGUMENTS = (
+    "no_timer_check tsc=reliable cryptomgr.notests mitigations=off init_on_alloc=0 hardened_usercopy=off"
+)
 
 
 class GuestError(Exception):
@@ -53,8 +55,14 @@ class Guest:
         raise GuestError(f"{action}: {cause}\n{self._console.read_text(errors='replace')}")
 
 
+def has_kvm() -> bool:
+    """Whether the guest runs on the real processor. `/dev/kvm` can exist without hardware support; the boot then hangs."""
+    flags = Path("/proc/cpuinfo").read_text().split()
+    return os.access("/dev/kvm", os.R_OK | os.W_OK) and ("vmx" in flags or "svm" in flags)
+
+
 @contextmanager
-def boot(*, memory_mib: int = 1024, cpus: int = 1) -> Iterator[Guest]:
+def boot(*, memory_mib: int = 1024, cpus: int = 1, kernel_arguments: str = "") -> Iterator[Guest]:
     """Boots a guest, after building its image if necessary. What it writes to its disk is discarded at the end."""
     image = subprocess.check_output([Path(__file__).with_name("build")], text=True).strip()
     channel, remote = socket.socketpair()
@@ -62,7 +70,7 @@ def boot(*, memory_mib: int = 1024, cpus: int = 1) -> Iterator[Guest]:
         console = Path(folder, "console")
         with remote, console.open("wb") as log:
             qemu = subprocess.Popen(
-                _qemu_command(memory_mib, cpus, remote.fileno()),
+                _qemu_command(memory_mib, cpus, kernel_arguments, remote.fileno()),
                 cwd=image,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -76,18 +84,14 @@ def boot(*, memory_mib: int = 1024, cpus: int = 1) -> Iterator[Guest]:
             qemu.wait()
 
 
-def _qemu_command(memory_mib: int, cpus: int, channel: int) -> list[str]:
-    has_kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
+def _qemu_command(memory_mib: int, cpus: int, kernel_arguments: str, channel: int) -> list[str]:
+    if not has_kvm():
+        kernel_arguments += f" {EMULATION_ARGUMENTS}"
     return [
         *("qemu-system-x86_64", "-nodefaults", "-no-reboot", "-nic", "none", "-display", "none", "-serial", "stdio"),
-        *(("-accel", "kvm", "-cpu", "host") if has_kvm else ("-accel", "tcg", "-cpu", "Westmere")),
+        *(("-accel", "kvm", "-cpu", "host") if has_kvm() else ("-accel", "tcg", "-cpu", "Westmere")),
         *("-m", str(memory_mib), "-smp", str(cpus)),
-        *(
-            "-kernel",
-            "vmlinuz",
-            "-append",
-            KERNEL_ARGUMENTS if has_kvm else f"{KERNEL_ARGUMENTS} {EMULATION_ARGUMENTS}",
-        ),
+        *("-kernel", "vmlinuz", "-append", f"{KERNEL_ARGUMENTS} {kernel_arguments}"),
         *("-drive", "id=disk,if=none,file=disk.raw,format=raw,snapshot=on", "-device", "nvme,drive=disk,serial=root"),
         *("-chardev", f"socket,id=agent,fd={channel}"),
         *("-device", "virtio-serial-pci", "-device", "virtserialport,chardev=agent"),
