@@ -19,8 +19,8 @@ pub(crate) fn relay(of: &RelayArguments) -> anyhow::Result<()> {
     let settings = of.link.settings(of.seed).unwrap_or_default();
     let relay = Relay::start(of.listen, of.to, settings)?;
     writeln!(io::stdout(), "{}", relay.address()).context("print the listen address")?;
-    let stop = signals::stop_flag()?;
-    while !stop.load(Ordering::Relaxed) {
+    let controls = signals::controls()?;
+    while !controls.stop.load(Ordering::Relaxed) {
         std::thread::sleep(STOP_POLL);
     }
     let (passed, lost) = relay.datagrams();
@@ -35,10 +35,10 @@ pub(crate) fn link(of: &LinkArguments) -> anyhow::Result<()> {
         far: of.far,
     };
     let settings = of.link.settings(of.seed).unwrap_or_default();
-    let stop = signals::stop_flag()?;
+    let controls = signals::controls()?;
     // The reader may have exited; a closed output must not stop the link.
     let ready = || drop(writeln!(io::stdout(), "{}", of.far));
-    let (passed, lost) = link.run(settings, &stop, ready)?;
+    let (passed, lost) = link.run(settings, &controls.stop, ready)?;
     writeln!(io::stdout(), "passed {passed} packets, lost {lost}").context("print the statistics")
 }
 

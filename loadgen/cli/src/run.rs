@@ -48,7 +48,7 @@ pub(crate) fn run(chosen: &Scenario) -> anyhow::Result<ExitCode> {
         .map(|of| LogFolder::new(of, logs));
     let progress = Progress::new(run_options.output.quiet);
     let mut metrics = Metrics::serve(run_options.output, &run)?;
-    let stop = signals::stop_flag()?;
+    let controls = signals::controls()?;
     let mut observe = |update: &IntervalUpdate<'_>| {
         progress.show(update);
         if let Some(logs) = &mut logs {
@@ -59,7 +59,7 @@ pub(crate) fn run(chosen: &Scenario) -> anyhow::Result<ExitCode> {
         }
     };
     let execution = execution(run_options);
-    let report = loadgen_engine::execute(plan, id, run, &execution, &stop, &mut observe);
+    let report = loadgen_engine::execute(plan, id, run, &execution, &controls, &mut observe);
     progress.clear();
     let mut report = report?;
     report.judge();

@@ -1,13 +1,14 @@
-//! SIGINT and SIGTERM handling.
+//! Signal handling.
 
 use std::process;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use signal_hook::consts::{SIGINT, SIGTERM};
+use loadgen_engine::Controls;
+use signal_hook::consts::{SIGINT, SIGTERM, SIGUSR1};
 use signal_hook::iterator::Signals;
 
 /// The conventional exit code after SIGINT.
@@ -16,15 +17,19 @@ const INTERRUPTED: i32 = 130;
 /// Signals within this time count as one, because `timeout` signals a process and then its group.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 
-/// Returns a flag that the first signal sets. A later signal exits immediately.
-pub(crate) fn stop_flag() -> anyhow::Result<Arc<AtomicBool>> {
-    let mut signals = Signals::new([SIGINT, SIGTERM]).context("watch for signals")?;
-    let stop = Arc::new(AtomicBool::new(false));
-    let flag = Arc::clone(&stop);
+/// SIGUSR1 ends the current stage. The first SIGINT or SIGTERM stops the run, and a later one exits immediately.
+pub(crate) fn controls() -> anyhow::Result<Arc<Controls>> {
+    let mut signals = Signals::new([SIGINT, SIGTERM, SIGUSR1]).context("watch for signals")?;
+    let controls = Arc::new(Controls::default());
+    let flags = Arc::clone(&controls);
     let handle_signals = move || {
         let mut first = None;
-        for _ in &mut signals {
-            flag.store(true, Ordering::Relaxed);
+        for signal in &mut signals {
+            if signal == SIGUSR1 {
+                flags.next_stage.store(true, Ordering::Relaxed);
+                continue;
+            }
+            flags.stop.store(true, Ordering::Relaxed);
             if first.get_or_insert_with(Instant::now).elapsed() > DEBOUNCE {
                 process::exit(INTERRUPTED);
             }
@@ -32,5 +37,5 @@ pub(crate) fn stop_flag() -> anyhow::Result<Arc<AtomicBool>> {
     };
     let thread = thread::Builder::new().name("signals".to_owned());
     thread.spawn(handle_signals).context("watch for signals")?;
-    Ok(stop)
+    Ok(controls)
 }

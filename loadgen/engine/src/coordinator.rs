@@ -5,7 +5,7 @@ mod stage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use loadgen_plan::{Audience, Plan, RunId, Verb};
 use loadgen_report::{Checks, Report, Run, Stage, Tally};
@@ -15,8 +15,8 @@ use wire_message::Instant;
 use crate::capacity;
 use crate::clock;
 use crate::error_counts::ErrorCounts;
-use crate::execution::{Execution, IntervalUpdate};
-use crate::limits::{REPLY_TIMEOUT, START_DELAY};
+use crate::execution::{Controls, Execution, IntervalUpdate};
+use crate::limits::{REPLY_TIMEOUT, START_DELAY, TIMEOUT_PER_CLIENT};
 use crate::message::{Command, Notice, Setup};
 use crate::monitor::{Memory, ProcessMonitor, Usage};
 use crate::packet_drops::packet_drops;
@@ -25,8 +25,7 @@ use crate::worker_set::WorkerSet;
 
 /// Executes a validated plan and returns its report.
 ///
-/// `observe` is called after each interval. Setting `stop` ends the run early: in-flight messages
-/// may still arrive, and the report notes the interruption. [`Report::judge`] adds the warnings
+/// `observe` is called after each interval. [`Report::judge`] adds the warnings
 /// derived from the measurements.
 ///
 /// # Errors
@@ -37,7 +36,7 @@ pub fn execute(
     id: RunId,
     run: Run,
     execution: &Execution,
-    stop: &AtomicBool,
+    controls: &Controls,
     observe: &mut dyn FnMut(&IntervalUpdate<'_>),
 ) -> Result<Report, RunError> {
     capacity::check(&plan, execution.processes)?;
@@ -62,7 +61,7 @@ pub fn execute(
         worker_set,
         monitor,
         execution,
-        stop,
+        controls,
         observe,
         start: clock::now() + START_DELAY,
         usage: Usage::default(),
@@ -87,7 +86,7 @@ struct Coordinator<'a> {
     worker_set: WorkerSet,
     monitor: ProcessMonitor,
     execution: &'a Execution,
-    stop: &'a AtomicBool,
+    controls: &'a Controls,
     observe: &'a mut dyn FnMut(&IntervalUpdate<'_>),
     start: Instant,
     /// The broker's resource usage at the last reading.
@@ -173,7 +172,7 @@ impl Coordinator<'_> {
 
     /// Checks the stop flag. Returns true only the first time that it is found set.
     fn poll_interrupt(&mut self) -> bool {
-        let stopped = self.interrupted.is_none() && self.stop.load(Ordering::Relaxed);
+        let stopped = self.interrupted.is_none() && self.controls.stop.load(Ordering::Relaxed);
         if stopped {
             self.interrupted = Some(clock::now());
         }
@@ -267,11 +266,12 @@ impl Coordinator<'_> {
         pick: impl Fn(Notice) -> Result<T, Notice>,
     ) -> Result<Vec<T>, RunError> {
         self.worker_set.broadcast(command)?;
-        let deadline = clock::now() + REPLY_TIMEOUT;
+        let timeout = REPLY_TIMEOUT + TIMEOUT_PER_CLIENT * self.plan.clients();
+        let deadline = clock::now() + timeout;
         let mut replies = Vec::new();
         while replies.len() < usize::from(self.worker_set.workers()) {
             let Some((worker, notice)) = self.worker_set.next_notice(deadline)? else {
-                let missing = format!("no answer to {command:?} in {REPLY_TIMEOUT:?}");
+                let missing = format!("no answer to {command:?} in {timeout:?}");
                 return Err(RunError::Worker(missing));
             };
             match pick(notice) {

@@ -1,5 +1,6 @@
 //! Execution settings and live results of a run.
 
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use loadgen_report::{Interval, Tally};
@@ -35,6 +36,15 @@ impl Default for Execution {
             broker_pids: Vec::new(),
         }
     }
+}
+
+/// Flags by which another thread steers a run.
+#[derive(Debug, Default)]
+pub struct Controls {
+    /// Ends the run early. In-flight messages may still arrive, and the report notes the interruption.
+    pub stop: AtomicBool,
+    /// Ends the current stage, and is then cleared.
+    pub next_stage: AtomicBool,
 }
 
 /// Results of the interval that has just ended.

@@ -35,7 +35,7 @@ mod worker_set;
 mod worker_thread;
 
 pub use coordinator::execute;
-pub use execution::{Execution, IntervalUpdate};
+pub use execution::{Controls, Execution, IntervalUpdate};
 pub use io::Io;
 pub use machine::describe_machine;
 pub use relay::{LinkEmulator, LinkSettings, Relay};

@@ -43,6 +43,9 @@ pub(crate) const START_MAX: Duration = Duration::from_mins(1);
 /// Timeout for a worker's reply, far above any turn duration. Full: the run fails.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// Added to [`START_MAX`] and [`REPLY_TIMEOUT`] for each client, because one turn may create or close them all.
+pub(crate) const TIMEOUT_PER_CLIENT: Duration = Duration::from_millis(1);
+
 /// How long child processes may take to end. Full: they are killed.
 pub(crate) const CHILD_END_MAX: Duration = Duration::from_secs(5);
 

@@ -10,7 +10,7 @@ use loadgen_plan::Audience;
 use wire_message::Instant;
 
 use crate::clock;
-use crate::limits::START_MAX;
+use crate::limits::{START_MAX, TIMEOUT_PER_CLIENT};
 use crate::message::{Command, Notice, Setup};
 use crate::run_error::RunError;
 
@@ -47,7 +47,7 @@ impl WorkerSet {
             notices,
             workers: setup.workers,
         };
-        let deadline = clock::now() + START_MAX;
+        let deadline = clock::now() + START_MAX + TIMEOUT_PER_CLIENT * setup.plan.clients();
         for _ in 0..worker_set.workers {
             match worker_set.next_notice(deadline)? {
                 Some((_, Notice::Ready)) => {}

@@ -1,6 +1,7 @@
 //! The plan of a run.
 
 use core::net::{Ipv4Addr, SocketAddr};
+use core::num::NonZeroU32;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -103,6 +104,8 @@ pub enum Verb {
     Connect {
         /// Connections per second for a group; `None` connects all clients at once.
         rate_per_s: Option<f64>,
+        /// Connects wait while this many clients of a worker are connecting, subscribing or closing.
+        window: Option<NonZeroU32>,
         /// Whether to subscribe after connecting.
         subscribe: bool,
     },

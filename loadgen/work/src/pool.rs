@@ -151,6 +151,7 @@ impl ClientPool {
         let single = [
             self.pending_connects
                 .iter()
+                .filter(|pending| pending.has_room(self.counters.transitional))
                 .map(PendingConnects::next)
                 .min(),
             self.reconnects.front().map(|(back, _)| *back),

@@ -8,10 +8,13 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::harness::{Program, free_address, loadgen, scrape_until, scratch, signal, stage};
+use super::harness::{
+    Program, free_address, loadgen, scrape_until, scratch, signal, stage, wait_for_stage,
+};
 use super::server;
 
 tests! {
+    sigusr1_ends_one_stage,
     all_files_are_written_and_read_again,
     metrics_are_served_during_a_run,
     a_watched_process_that_dies_is_named_in_the_report,
@@ -219,4 +222,15 @@ fn list_shows_the_built_in_scenarios() {
         "{}",
         finished.output
     );
+}
+
+fn sigusr1_ends_one_stage() {
+    let server = server();
+    let arguments = "p2p --pairs 1 --rate 10 --warm-up 1h --duration 1h --drain 60s";
+    let (program, metrics) = Program::start_until("warm-up", arguments, server.address());
+    signal(program.pid(), Signal::SIGUSR1);
+    wait_for_stage(metrics, "measure");
+    signal(program.pid(), Signal::SIGUSR1);
+    let warnings = program.finish().report(0)["warnings"].to_string();
+    assert!(!warnings.contains("interrupted"), "{warnings}");
 }

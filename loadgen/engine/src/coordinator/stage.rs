@@ -1,5 +1,6 @@
 //! Runs one stage.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use loadgen_plan::{Reading, Stage as PlannedStage, Until};
@@ -18,7 +19,7 @@ use crate::run_error::RunError;
 
 /// Why the wait for workers ended.
 enum WaitOutcome {
-    /// The stage is complete.
+    /// The stage is complete, or the user has ended it.
     Done,
     /// The run was interrupted.
     Stop,
@@ -208,6 +209,9 @@ impl Coordinator<'_> {
             let now = clock::now();
             if self.poll_interrupt() {
                 return Ok(WaitOutcome::Stop);
+            }
+            if self.controls.next_stage.swap(false, Ordering::Relaxed) {
+                return Ok(WaitOutcome::Done);
             }
             let all = self.settled >= self.worker_set.workers();
             if all && now >= settling.next_poll && self.is_done(until, settling)? {

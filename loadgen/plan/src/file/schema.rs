@@ -1,5 +1,6 @@
 //! The serde schema of scenario files.
 
+use core::num::NonZeroU32;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,6 +174,7 @@ pub(super) struct Action {
     pub(super) verb: Verb,
     pub(super) groups: Vec<String>,
     pub(super) rate: Option<f64>,
+    pub(super) window: Option<NonZeroU32>,
     pub(super) subscribe: Option<bool>,
     /// Whether a disconnect also expires the sessions; MQTT 5.0 only.
     pub(super) forget: Option<bool>,

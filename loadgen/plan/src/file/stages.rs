@@ -91,6 +91,9 @@ fn verb(act: &schema::Action, scale: f64) -> Result<Verb, String> {
     if !connects && (act.rate.is_some() || act.subscribe.is_some()) {
         return Err("`rate` and `subscribe` belong to the verb \"connect\"".to_owned());
     }
+    if !connects && act.window.is_some() {
+        return Err("`window` belongs to the verb \"connect\"".to_owned());
+    }
     if act.verb != VerbName::Disconnect && act.forget.is_some() {
         return Err("`forget` belongs to the verb \"disconnect\"".to_owned());
     }
@@ -105,6 +108,7 @@ fn verb(act: &schema::Action, scale: f64) -> Result<Verb, String> {
         VerbName::Clear => Verb::Clear,
         VerbName::Connect => Verb::Connect {
             rate_per_s: act.rate.map(|rate| scaled(rate, scale)),
+            window: act.window,
             subscribe: act.subscribe.unwrap_or(true),
         },
         VerbName::Cycle => Verb::Cycle,

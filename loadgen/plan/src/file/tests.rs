@@ -210,6 +210,7 @@ fn stages_are_read_and_wrong_ones_refused() {
     );
     let verb = Verb::Connect {
         rate_per_s: Some(5.0),
+        window: None,
         subscribe: false,
     };
     assert_eq!(stage_read.actions[0].verb, verb);
@@ -281,6 +282,7 @@ fn a_scale_multiplies_clients_and_rates() {
         connect,
         Verb::Connect {
             rate_per_s: Some(10.0),
+            window: None,
             subscribe: true
         }
     );

@@ -40,6 +40,7 @@ pub fn connect(
     let connect_at = |rate_per_s| {
         all(Verb::Connect {
             rate_per_s,
+            window: None,
             subscribe: true,
         })
     };

@@ -49,6 +49,7 @@ pub fn session(options: &Options, clients: u32, messages: u32) -> Result<Plan, P
     }];
     let verb = Verb::Connect {
         rate_per_s: options.connect_rate,
+        window: None,
         subscribe: false,
     };
     let resume = vec![Action { group: 0, verb }];

@@ -14,6 +14,7 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) fn connect(options: &Options, name: &str, groups: &[u16], clients: u32) -> Stage {
     let verb = Verb::Connect {
         rate_per_s: options.connect_rate,
+        window: None,
         subscribe: true,
     };
     let actions = groups.iter().map(|&group| Action { group, verb }).collect();

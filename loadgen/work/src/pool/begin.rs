@@ -34,17 +34,18 @@ impl ClientPool {
             match verb {
                 Verb::Connect {
                     rate_per_s,
+                    window,
                     subscribe,
                 } => {
                     let pending_connects =
-                        PendingConnects::new(self, group, rate_per_s, subscribe, now);
+                        PendingConnects::new(self, group, rate_per_s, window, subscribe, now);
                     self.pending_connects.push(pending_connects);
                     self.run_connects(now, out);
                 }
                 Verb::Cycle => {
                     self.groups[at].cycling = true;
                     self.pending_connects
-                        .push(PendingConnects::new(self, group, None, false, now));
+                        .push(PendingConnects::new(self, group, None, None, false, now));
                     self.run_connects(now, out);
                 }
                 Verb::Publish => self.begin_publishing(group, now),

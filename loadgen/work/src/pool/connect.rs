@@ -3,6 +3,7 @@
 mod packets;
 
 use core::net::IpAddr;
+use core::num::NonZeroU32;
 
 use wire_client::Client;
 use wire_message::Instant;
@@ -18,6 +19,7 @@ use loadgen_plan::Schedule;
 pub(super) struct PendingConnects {
     /// `None` connects all clients at once.
     pacer: Option<Pacer>,
+    window: Option<NonZeroU32>,
     group: u16,
     next: u32,
     end: u32,
@@ -39,6 +41,7 @@ impl PendingConnects {
         pool: &ClientPool,
         group: u16,
         rate_per_s: Option<f64>,
+        window: Option<NonZeroU32>,
         subscribe: bool,
         since: Instant,
     ) -> Self {
@@ -51,6 +54,7 @@ impl PendingConnects {
             .map(|rate| Pacer::new(since, rate * part, Schedule::Constant, phase, 0));
         Self {
             pacer,
+            window,
             group,
             next: state.members,
             end: state.members + state.share,
@@ -63,6 +67,12 @@ impl PendingConnects {
         self.pacer.as_ref().map_or(self.since, Pacer::next)
     }
 
+    /// Whether the window admits another connect while `transitional` clients are connecting or closing.
+    pub(super) fn has_room(&self, transitional: u64) -> bool {
+        self.window
+            .is_none_or(|window| transitional < u64::from(window.get()))
+    }
+
     pub(super) fn left(&self) -> u32 {
         self.end - self.next
     }
@@ -73,7 +83,7 @@ impl ClientPool {
     pub(super) fn run_connects(&mut self, now: Instant, out: &mut Out) {
         let mut pending_connects = core::mem::take(&mut self.pending_connects);
         for pending in &mut pending_connects {
-            while pending.next < pending.end {
+            while pending.next < pending.end && pending.has_room(self.counters.transitional) {
                 let due = match &mut pending.pacer {
                     Some(pacer) => pacer.take_due(now).is_some(),
                     None => true,

@@ -366,3 +366,25 @@ fn pings_are_spread_evenly() {
     let most = world.pings.values().max();
     assert!(most <= Some(&25), "{most:?}");
 }
+
+#[test]
+fn connects_wait_for_room_in_their_window() {
+    let text = r#"
+        name = "window"
+        group = [{ name = "all", clients = 50, subscribe = [{ filter = "a" }] }]
+        [[stage]]
+        name = "frozen"
+        do = [{ verb = "connect", groups = ["all"], window = 8 }]
+        until = "1s"
+        [[stage]]
+        name = "rest"
+        until = "sent"
+    "#;
+    let plan = loadgen_plan::file::parse(text, &options(), 1.0).expect("valid plan");
+    let mut world = World::new(plan, 1);
+    world.freeze = Some((world.now, world.now + Duration::from_secs(2)));
+    world.run_stage(0);
+    assert_eq!(world.tally.connections.attempted, 8);
+    world.run_stage(1);
+    assert_eq!(world.tally.connections.connected, 50);
+}

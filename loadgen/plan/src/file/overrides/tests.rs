@@ -122,6 +122,7 @@ fn overrides_apply_to_the_run_section() {
         let plan = read(ALL_KEYS, &overrides).expect("valid file");
         let connect = Verb::Connect {
             rate_per_s,
+            window: None,
             subscribe: true,
         };
         assert_eq!(plan.stages[0].actions[0].verb, connect);
