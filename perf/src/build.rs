@@ -191,7 +191,7 @@ fn is_about_this_package(name: &OsStr) -> bool {
 }
 
 /// The workspace.
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 

@@ -38,6 +38,7 @@ mod load;
 mod machine;
 mod memory;
 mod metrics;
+mod million;
 mod process;
 mod relay;
 mod replication;
@@ -73,6 +74,7 @@ enum Command {
     Handshakes(handshakes::HandshakesOptions),
     /// Describes this machine as reports do
     Machine,
+    Million(million::MillionOptions),
     Relay(relay::RelayOptions),
     Replication(replication::ReplicationOptions),
     Rules(rules::RulesOptions),
@@ -103,6 +105,7 @@ fn run(command: &Command) -> Result<ExitCode> {
         Command::Disk(options) => disk::run(options)?,
         Command::Gateways(options) => gateways::run(options)?,
         Command::Handshakes(options) => handshakes::run(options)?,
+        Command::Million(options) => million::run(options)?,
         Command::Relay(options) => relay::run(options)?,
         Command::Replication(options) => replication::run(options)?,
         Command::Rules(options) => rules::run(options)?,
