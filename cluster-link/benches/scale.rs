@@ -1,4 +1,4 @@
-//! Per-node costs in a very large cluster, printed as `name value` lines for `perf scale`.
+//! Per-node costs in a very large cluster, printed as `name value` lines.
 //!
 //! `cargo bench -p cluster-link --bench scale -- [FILTERS]`: the total of exact filters on 20 peers
 //! (100,000,000).

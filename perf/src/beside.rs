@@ -1,7 +1,6 @@
 //! `perf beside`: the effect of background work on the latency of connected clients.
 
 mod api_client;
-mod auth_server;
 mod background;
 
 use anyhow::{Context, Result};
@@ -12,10 +11,10 @@ use loadgen_report::units::{Unit, float};
 
 use crate::bench::{Bench, concurrently, print_table};
 use crate::build::{BROKER, GENERATOR};
+use crate::http_server::HttpServer;
 use crate::load::Load;
 use crate::statistics::{median_of, ratio_of};
 use api_client::ApiClient;
-use auth_server::AuthServer;
 use background::{Background, Throughput};
 
 /// The traffic whose latency is measured.
@@ -59,7 +58,7 @@ pub(crate) fn run(options: &BesideOptions) -> Result<()> {
 
 /// Measures the traffic on a fresh broker, while the background load runs throughout.
 fn measure(bench: &Bench, case: Background, seconds: u32) -> Result<Sample> {
-    let backend = AuthServer::start().context("start the authentication backend")?;
+    let backend = HttpServer::at_idle_priority().context("start the authentication backend")?;
     let mut brokers = [bench.start(&background::adapter(backend.address)?)?];
     let (address, others) = (brokers[0].address, brokers[0].others);
     if case == Background::Monitoring {

@@ -38,7 +38,7 @@ use crate::interrupt::Interrupt;
 
 pub(crate) use callgrind::{COUNTED, Operations, measure as count_instructions};
 pub(crate) use idle_clients::IdleClients;
-pub(crate) use memory::{Connection, connection};
+pub(crate) use memory::connection;
 
 use baseline::Baseline;
 use figure::Figure;

@@ -29,8 +29,8 @@ pub(crate) struct Load {
     pub(crate) arguments: Vec<String>,
     /// The planned duration, from which the timeout is derived.
     pub(crate) seconds: u32,
-    /// The listener; by default the TCP listeners of all brokers, round robin.
-    pub(crate) address: Option<SocketAddr>,
+    /// The listeners, used round robin; by default the TCP listeners of all brokers.
+    pub(crate) addresses: Vec<SocketAddr>,
     /// The contents of a scenario file, whose path becomes the last argument.
     pub(crate) scenario: Option<String>,
     /// Where to keep the report and, beside it, the log.
@@ -68,7 +68,7 @@ impl Load {
 
     /// Connects to this listener.
     pub(crate) fn at(mut self, address: SocketAddr) -> Self {
-        self.address = Some(address);
+        self.addresses.push(address);
         self
     }
 
@@ -82,6 +82,16 @@ impl Load {
 
     /// Runs the load while monitoring `brokers`. Fails if one exits or violates a guarantee.
     pub(crate) fn run(&self, bench: &Bench, brokers: &mut [Running]) -> Result<Report> {
+        self.run_observed(bench, brokers, |_| Ok(()))
+    }
+
+    /// Like [`Self::run`], and calls `observe` every few milliseconds.
+    pub(crate) fn run_observed(
+        &self,
+        bench: &Bench,
+        brokers: &mut [Running],
+        mut observe: impl FnMut(&[Running]) -> Result<()>,
+    ) -> Result<Report> {
         let folder = temp_dir()?;
         let temporary = folder.path().join("report.json");
         let json = self.report_path.as_ref().unwrap_or(&temporary);
@@ -102,6 +112,7 @@ impl Load {
         let timeout = Duration::from_secs(self.seconds.into()) + TIME_MARGIN;
         let status = bench.interrupt.wait_for("loadgen", timeout, || {
             brokers.iter_mut().try_for_each(Running::ensure_alive)?;
+            observe(brokers)?;
             if monitor.take_if(|it| it.is_stable(brokers)).is_some() {
                 child.request_exit();
             }
@@ -136,10 +147,10 @@ impl Load {
             fs::write(&path, scenario).context("write the scenario file")?;
             command.arg(path);
         }
-        let hosts = match self.address {
-            Some(address) => vec![address.to_string()],
-            None => brokers.iter().map(|it| it.address.to_string()).collect(),
-        };
+        let mut hosts: Vec<_> = self.addresses.iter().map(SocketAddr::to_string).collect();
+        if hosts.is_empty() {
+            hosts.extend(brokers.iter().map(|it| it.address.to_string()));
+        }
         command.args(["--host", &hosts.join(",")]);
         for pid in brokers.iter().flat_map(Running::pids) {
             command.args(["--broker-pid", &pid.to_string()]);

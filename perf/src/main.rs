@@ -1,5 +1,6 @@
 //! The `perf` binary: broker comparisons, benchmarks and the regression gate.
 //!
+//! `perf fleet` measures brokers under thousands of devices that send one message at a time.
 //! `perf compare` runs the load generator against brokers in rounds and writes reports.
 //! `perf relay` is a bare byte relay that shows the machine's limit; `perf disk` and
 //! `perf handshakes` compare with the limits of the disk and of signing. `perf beside` measures the
@@ -30,9 +31,11 @@ mod cluster;
 mod command;
 mod compare;
 mod disk;
+mod fleet;
 mod gate;
 mod gateways;
 mod handshakes;
+mod http_server;
 mod interrupt;
 mod load;
 mod machine;
@@ -69,6 +72,7 @@ enum Command {
     Cluster(cluster::ClusterOptions),
     Compare(compare::CompareOptions),
     Disk(disk::DiskOptions),
+    Fleet(fleet::FleetOptions),
     Gate(gate::GateOptions),
     Gateways(gateways::GatewaysOptions),
     Handshakes(handshakes::HandshakesOptions),
@@ -103,6 +107,7 @@ fn run(command: &Command) -> Result<ExitCode> {
         Command::Bridge(options) => bridge::run(options)?,
         Command::Cluster(options) => cluster::run(options)?,
         Command::Disk(options) => disk::run(options)?,
+        Command::Fleet(options) => fleet::run(options)?,
         Command::Gateways(options) => gateways::run(options)?,
         Command::Handshakes(options) => handshakes::run(options)?,
         Command::Million(options) => million::run(options)?,

@@ -62,12 +62,12 @@ pub(crate) fn run(options: &ReplicationOptions) -> Result<()> {
 }
 
 /// Starts a cluster in which every node has a replica of every session.
-pub(crate) fn cluster(bench: &Bench) -> Result<Nodes<'_>> {
+fn cluster(bench: &Bench) -> Result<Nodes<'_>> {
     Nodes::form(bench, LinkOptions::default(), NODES)
 }
 
 /// QoS 1 messages of 256 bytes between pairs of persistent clients. `pace` is a TOML key and value.
-pub(crate) fn traffic(pairs: u32, pace: &str, seconds: u32) -> Load {
+fn traffic(pairs: u32, pace: &str, seconds: u32) -> Load {
     let (publishers, warm_up) = (publishers(pairs, 256, pace), warm_up(seconds));
     let scenario = format!(
         "version = 4\nwarm_up = \"{warm_up}\"\ndrain = \"30s\"\n\

@@ -17,14 +17,14 @@ use model::Fleet;
 
 /// Projects the machines that a large fleet needs
 ///
-/// Measures the cost of a connection, a message and a filter, with clean and replicated sessions.
-/// From those it projects nodes, memory, CPU usage and bandwidth.
+/// Measures the memory of a device, and the CPU time of every thread of three multi-shard nodes under
+/// the load of `perf fleet`. From those it projects the nodes, and names the resource that limits them.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScaleOptions {
-    /// Devices, each with a connection and a subscription
+    /// Devices, each with a connection, a wildcard subscription and a retained status
     #[arg(long, default_value_t = 100_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
     devices: u32,
-    /// Messages per second, each for another device, which may be on any node
+    /// Messages per second: telemetry for a shared subscription, and commands for devices
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     messages: u32,
     /// Cores of a machine
@@ -33,6 +33,12 @@ pub(crate) struct ScaleOptions {
     /// Memory of a machine in GiB
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     memory: u32,
+    /// Shards of each measured node; they may outnumber this machine's cores
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(2..=64))]
+    shards: u32,
+    /// Messages per second in the measurement; this machine must sustain them
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(100..))]
+    rate: u32,
     /// Output file [default: standard output]
     #[arg(long)]
     out: Option<PathBuf>,
@@ -43,12 +49,11 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<()> {
     let fleet = Fleet {
         devices: options.devices.into(),
         messages_per_s: options.messages.into(),
-        is_replicated: false,
-        cores: options.cores.into(),
+        cores: options.cores,
         memory_bytes: f64::from(options.memory) * f64::from(1 << 30),
     };
     let machine = Machine::describe();
-    let measured = Measured::take(options.devices, options.cores)?;
+    let measured = Measured::take(options.shards, options.rate)?;
     let page = page::write(fleet, &measured, &machine);
     match &options.out {
         Some(path) => {

@@ -53,12 +53,6 @@ pub(crate) fn run() -> Result<()> {
     Ok(())
 }
 
-/// Instructions per unbatched QoS 1 message with `shards` shards, relative to two.
-pub(crate) fn growth(bench: &Bench, shards: u32) -> Result<f64> {
-    let cost = |shards| measure(bench, "--topics pairs --qos 1", shards);
-    Ok(cost(shards)?.instructions / cost(2)?.instructions)
-}
-
 fn measure(bench: &Bench, load: &str, shards: u32) -> Result<Cost> {
     let (engine, messages) = (bench.programs.path(ENGINE)?, MESSAGES.many.to_string());
     let line = format!("{load} --publishers 256 --spread {shards} --messages");

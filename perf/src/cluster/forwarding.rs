@@ -74,9 +74,10 @@ impl Forwarding {
     }
 }
 
-/// Bytes sent on the loopback interface.
-fn loopback_bytes() -> Result<f64> {
-    let path = "/sys/class/net/lo/statistics/tx_bytes";
-    let text = fs::read_to_string(path).with_context(|| format!("read {path}"))?;
-    text.trim().parse().with_context(|| format!("read {path}"))
+/// Bytes on the loopback interface of this network namespace.
+pub(crate) fn loopback_bytes() -> Result<f64> {
+    let text = fs::read_to_string("/proc/net/dev").context("read /proc/net/dev")?;
+    let line = text.lines().find_map(|it| it.trim().strip_prefix("lo:"));
+    let bytes = line.and_then(|it| it.split_whitespace().next()?.parse().ok());
+    bytes.context("there is no loopback interface")
 }

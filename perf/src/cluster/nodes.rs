@@ -10,15 +10,14 @@ use serde_json::Value;
 use shard_uring::available_cores;
 use tempfile::TempDir;
 
+use crate::adapter::Adapter;
 use crate::bench::{Bench, skein, temp_dir};
 use crate::build::BROKER;
 use crate::metrics::Metrics;
 use crate::process::{Running, certificate};
 
-/// One shard each, so that figures do not depend on the number of cores.
 const CONFIG: &str = r#"
 node.name = "node{port}"
-node.shards = 1
 cluster.bind = "127.0.0.1:{port3}"
 cluster.key_file = "SECRETS/cluster.key"
 mqtt.subscribe_wait = cluster
@@ -47,6 +46,8 @@ pub(crate) struct Nodes<'a> {
     pub(crate) running: Vec<Running>,
     bench: &'a Bench,
     links: LinkOptions,
+    /// How each node starts; by default with one pinned shard.
+    template: Option<Adapter>,
     /// Holds the cluster key and the certificate.
     secrets: TempDir,
 }
@@ -54,6 +55,10 @@ pub(crate) struct Nodes<'a> {
 impl<'a> Nodes<'a> {
     /// A cluster of one node.
     pub(super) fn new(bench: &'a Bench, links: LinkOptions) -> Result<Self> {
+        Self::found(bench, links, None)
+    }
+
+    fn found(bench: &'a Bench, links: LinkOptions, template: Option<Adapter>) -> Result<Self> {
         let secrets = temp_dir()?;
         let key = format!("{}/cluster.key", secrets.path().display());
         bench.output(BROKER, &["cluster", "keygen", &key], COMMAND_TIMEOUT)?;
@@ -62,6 +67,7 @@ impl<'a> Nodes<'a> {
             running: Vec::new(),
             bench,
             links,
+            template,
             secrets,
         };
         nodes.add()?;
@@ -70,11 +76,19 @@ impl<'a> Nodes<'a> {
 
     /// Starts `count` nodes, and waits until their partitions are balanced.
     pub(crate) fn form(bench: &'a Bench, links: LinkOptions, count: usize) -> Result<Self> {
-        let mut nodes = Self::new(bench, links)?;
-        (1..count).try_for_each(|_| nodes.add())?;
-        nodes.await_convergence(0)?;
-        nodes.await_balance()?;
-        Ok(nodes)
+        Self::new(bench, links)?.grow(count)
+    }
+
+    /// Like [`Self::form`], with the settings of an adapter from [`skein`].
+    pub(crate) fn form_from(bench: &'a Bench, template: Adapter, count: usize) -> Result<Self> {
+        Self::found(bench, LinkOptions::default(), Some(template))?.grow(count)
+    }
+
+    fn grow(mut self, count: usize) -> Result<Self> {
+        (1..count).try_for_each(|_| self.add())?;
+        self.await_convergence(0)?;
+        self.await_balance()?;
+        Ok(self)
     }
 
     /// Starts another node, with the first one as its seed.
@@ -83,14 +97,25 @@ impl<'a> Nodes<'a> {
         let seed = self.running.first().map(|it| it.others[1].to_string());
         writeln!(config, "cluster.seeds = \"{}\"", seed.unwrap_or_default())?;
         writeln!(config, "cluster.compress = {}", self.links.compress)?;
+        let config = config.replace("SECRETS", &self.secrets.path().to_string_lossy());
+        let mut adapter = self
+            .template
+            .clone()
+            .map_or_else(|| self.single_shard(), Ok)?;
+        let file = adapter.files.entry("skein.conf".to_owned()).or_default();
+        file.push_str(&config);
+        self.running.push(self.bench.start(&adapter)?);
+        Ok(())
+    }
+
+    /// The next node with one shard, so that figures do not depend on the number of cores.
+    fn single_shard(&self) -> Result<Adapter> {
         // By default, all nodes would pin their shard to the same CPU.
         let mut cpus = available_cores().into_iter().rev().cycle();
-        if let Some(cpu) = cpus.nth(self.running.len()) {
-            writeln!(config, "node.cpus = \"{cpu}\"")?;
-        }
-        let config = config.replace("SECRETS", &self.secrets.path().to_string_lossy());
-        self.running.push(self.bench.start(&skein(&config)?)?);
-        Ok(())
+        let cpu = cpus
+            .nth(self.running.len())
+            .context("no CPU is available")?;
+        skein(&format!("node.shards = 1\nnode.cpus = \"{cpu}\"\n"))
     }
 
     /// Waits until all replicas are in sync and no partition will move.

@@ -32,36 +32,23 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 const PAYLOAD: &[u8] = b"queued";
 
-/// What a connected TCP client with one subscription costs all nodes together.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DeviceCost {
-    pub(crate) bytes: f64,
-    /// CPU time of its CONNECT and SUBSCRIBE.
-    pub(crate) connect_s: f64,
-}
-
-/// Measures the memory and connect CPU time per client, for clients that `connect` creates.
+/// The memory of all nodes per client with a wildcard subscription, for clients that `connect` creates.
 pub(crate) fn connected(
     nodes: &[Running],
     connect: fn(SocketAddr, &str) -> Result<Client>,
     interrupt: &Interrupt,
-) -> Result<DeviceCost> {
+) -> Result<f64> {
     let hold = |numbers| {
         for_each(nodes, numbers, CONCURRENCY, interrupt, |address, name| {
             let mut client = connect(address, name)?;
-            client.subscribe(&topic(name), Qos::AtLeastOnce)?;
+            client.subscribe(&format!("{}/#", topic(name)), Qos::AtLeastOnce)?;
             Ok(client)
         })
     };
     let _few = hold(0..CONNECTED.start)?;
-    let (bytes, seconds) = (memory(nodes), cpu_seconds(nodes)?);
+    let before = memory(nodes);
     let _many = hold(CONNECTED)?;
-    let count = f64::from(CONNECTED.end - CONNECTED.start);
-    let connect_s = (cpu_seconds(nodes)? - seconds) / count;
-    Ok(DeviceCost {
-        bytes: (memory(nodes) - bytes) / count,
-        connect_s,
-    })
+    Ok((memory(nodes) - before) / f64::from(CONNECTED.end - CONNECTED.start))
 }
 
 /// Creates offline sessions. Returns the memory of all nodes, and the part that was added.
@@ -148,12 +135,8 @@ fn publish(name: &str) -> Result<Vec<u8>> {
     client::publish(&topic(name), PAYLOAD, Qos::AtLeastOnce)
 }
 
-fn memory(nodes: &[Running]) -> f64 {
+/// The resident bytes of the nodes, once they have returned freed memory.
+pub(crate) fn memory(nodes: &[Running]) -> f64 {
     thread::sleep(SETTLE_TIME);
     float(resident_bytes(nodes))
-}
-
-fn cpu_seconds(nodes: &[Running]) -> Result<f64> {
-    let read = |node: &Running| node.metric("process_cpu_seconds_total");
-    nodes.iter().map(read).sum()
 }

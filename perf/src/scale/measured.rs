@@ -1,152 +1,230 @@
 //! Unit costs measured on this machine.
 
-use std::time::Duration;
+use std::ops::Range;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use wire_message::Qos;
 
-use crate::adapter::Transport;
-use crate::bench::Bench;
-use crate::build::{BROKER, ENGINE, GENERATOR, Program};
-use crate::client::Client;
-use crate::cluster::forwarding::{Cost, Forwarding, UNBATCHED};
-use crate::cluster::nodes::LinkOptions;
+use crate::adapter::{self, Transport};
+use crate::bench::{Bench, concurrently, skein};
+use crate::build::{BROKER, GENERATOR};
+use crate::client::{self, Client, PUBACK};
+use crate::cluster::forwarding::Cost;
+use crate::cluster::nodes::Nodes;
 use crate::compare::measure_once;
-use crate::gate::{Connection, connection};
+use crate::fleet::sample::Sample;
+use crate::fleet::threads::Threads;
+use crate::fleet::workload::{Sessions, Topics, Workload};
+use crate::gate::connection;
 use crate::load::Load;
-use crate::metrics::Metrics;
-use crate::replication::sessions::{self, DeviceCost};
-use crate::replication::{cluster, traffic};
-use crate::statistics::ratio_of;
-use crate::{adapter, shards};
+use crate::process::Running;
+use crate::replication::sessions;
 
-/// The benchmark of the state that a node keeps about its peers.
-const CLUSTER: Program = Program::new("cluster-link", "--bench", "scale");
+/// The measured cluster and its clients. The consumers are many, so that every shard has some.
+pub(super) const NODES: u8 = 3;
+pub(super) const DEVICES: u32 = 4_000;
+pub(super) const CONSUMERS: u32 = 1_000;
 
-/// Shards up to which instructions are counted: nearly every message crosses shards by then.
-const SHARDS_COUNTED_MAX: u32 = 64;
+/// Duration of each fleet measurement, and of the shorter ones.
+const SECONDS: u32 = 8;
+const SECONDS_SHORT: u32 = 3;
 
-/// Duration of each traffic measurement.
-const SECONDS: u32 = 3;
+/// The slope of state that every node keeps is taken between these numbers of batches.
+const BATCHES: Range<u32> = 100..400;
+const BATCH: u32 = 1_000;
 
-/// Timeout of the benchmark, sized for 100 million filters.
-const CLUSTER_TIME: Duration = Duration::from_mins(10);
+/// Nodes that outnumber the cores must not take each other for failed or overloaded.
+const OVERSUBSCRIBED: &str = "
+cluster.failover_timeout = 30s
+cluster.session_wait = 60s
+overload_protection.enable = false
+";
 
 /// Everything that the model needs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Measured {
-    /// An idle TCP connection with one subscription.
-    pub(super) connection: Connection,
-    /// Resident bytes that TLS adds.
-    pub(super) tls_bytes: f64,
-    /// Resident bytes that QUIC adds.
-    pub(super) quic_bytes: f64,
-    pub(super) connects_per_cpu_s: f64,
-    pub(super) tls_connects_per_cpu_s: f64,
-    pub(super) quic_connects_per_cpu_s: f64,
-    /// CPU time that TLS and QUIC add to an unbatched message.
-    pub(super) tls_message_us: f64,
-    pub(super) quic_message_us: f64,
-    /// An unbatched message.
-    pub(super) forwarding: Forwarding,
-    /// A device on three nodes, with a clean and with a replicated session.
-    pub(super) clean: DeviceCost,
-    pub(super) replicated: DeviceCost,
-    /// An unbatched message between replicated sessions on three nodes.
-    pub(super) replicated_message: Cost,
-    /// CPU time with two shards relative to one.
-    pub(super) two_shards: f64,
-    /// Instructions with one shard per core relative to two shards.
-    pub(super) all_shards: f64,
-    pub(super) cluster: Cluster,
+    /// Of each node under the fleet.
+    pub(super) shards: u32,
+    /// Clean and replicated sessions.
+    pub(super) sessions: [SessionCost; 2],
+    /// TCP, TLS and QUIC.
+    pub(super) transports: [TransportCost; 3],
+    /// What every node keeps of every device: its retained status and its wildcard filter.
+    pub(super) status_bytes: f64,
+    pub(super) filter_bytes: f64,
 }
 
-/// Cluster state costs, from the benchmark `scale` of `cluster-link`.
+/// The costs of one kind of session over TCP.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SessionCost {
+    /// A connected device, on all nodes together.
+    pub(super) bytes: f64,
+    /// A message at a fixed rate.
+    pub(super) paced: Sample,
+    /// Its CPU time without that of the idle cluster.
+    pub(super) above_idle: Threads,
+    /// A message at saturation, where the store commits large groups.
+    pub(super) saturated: Option<Sample>,
+}
+
+/// What a transport adds to a [`SessionCost`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Cluster {
-    /// The number of remote exact filters on one node, and of their source nodes.
-    pub(super) filters: f64,
-    pub(super) filters_nodes: f64,
-    pub(super) filter_bytes: f64,
-    pub(super) look_up_ns: f64,
-    pub(super) filter_update_ns: f64,
-    /// Simulated nodes, with 1 % datagram loss.
-    pub(super) gossip_nodes: f64,
-    pub(super) gossip_bytes_per_s: f64,
-    pub(super) failure_detection_s: f64,
-    pub(super) false_detections: f64,
+pub(super) struct TransportCost {
+    pub(super) broker_bytes: f64,
+    pub(super) kernel_bytes: f64,
+    pub(super) message_us: f64,
 }
 
 impl Measured {
     /// Runs all measurements.
-    pub(super) fn take(filters: u32, cores: u32) -> Result<Self> {
-        let bench = &Bench::new(&[BROKER, GENERATOR, CLUSTER, ENGINE])?;
-        let (interrupt, filters) = (&bench.interrupt, filters.to_string());
-        let scenario = |name| measure_once(bench, "skein", name, SECONDS);
-        let connection = connection(bench.programs.path(BROKER)?, interrupt)?;
-        let (idle, tcp_message_us) = (scenario("idle")?, message_us(bench, None)?);
-        let clean = sessions::connected(&cluster(bench)?.running, Client::connect, interrupt)?;
-        let replicated = sessions::connected(&cluster(bench)?.running, Client::resume, interrupt)?;
-        let load = traffic(UNBATCHED.0, "rate = 4000", SECONDS);
-        let replicated_message = Cost::measure(bench, &load, &mut cluster(bench)?.running)?;
-        // The projection is sensitive to this ratio, so it is a median.
-        let by_shards =
-            bench.interleave(3, &["skein-one-shard", "skein-two-shards"], |broker| {
-                measure_once(bench, broker, "rate-10k", 1)
-            })?;
+    pub(super) fn take(shards: u32, rate: u32) -> Result<Self> {
+        let bench = &Bench::new(&[BROKER, GENERATOR])?;
+        let mut sessions = fleet(bench, shards, rate)?;
+        eprintln!("transports");
+        let kernel_bytes = connection(bench.programs.path(BROKER)?, &bench.interrupt)?.kernel_bytes;
+        let tcp_us = message_us(bench, None)?;
+        let tls_us = (message_us(bench, Some(Transport::Ssl))? - tcp_us).max(0.0);
+        let quic_us = (message_us(bench, Some(Transport::Quic))? - tcp_us).max(0.0);
+        // Measurements of a process's memory do not disturb each other.
+        let idle = |name| measure_once(bench, "skein", name, SECONDS_SHORT);
+        let idle_bytes = || Ok([idle("idle")?, idle("idle-ssl")?, idle("idle-quic")?]);
+        let session_bytes = || {
+            for (cost, connect) in sessions.iter_mut().zip([Client::connect, Client::resume]) {
+                cost.bytes = sessions::connected(
+                    &small_cluster(bench, NODES)?.running,
+                    connect,
+                    &bench.interrupt,
+                )?;
+            }
+            Ok(())
+        };
+        let (([tcp, tls, quic], [status_bytes, filter_bytes]), ()) = concurrently(
+            || concurrently(idle_bytes, || remote_state(bench)),
+            session_bytes,
+        )?;
+        let transport = |bytes: f64, kernel_bytes, message_us| TransportCost {
+            broker_bytes: bytes - tcp,
+            kernel_bytes,
+            message_us,
+        };
         Ok(Self {
-            connection,
-            clean,
-            replicated,
-            replicated_message,
-            tls_bytes: scenario("idle-ssl")? - idle,
-            quic_bytes: scenario("idle-quic")? - idle,
-            connects_per_cpu_s: scenario("connect")?,
-            tls_connects_per_cpu_s: scenario("connect-ssl")?,
-            quic_connects_per_cpu_s: scenario("connect-quic")?,
-            tls_message_us: (message_us(bench, Some(Transport::Ssl))? - tcp_message_us).max(0.0),
-            quic_message_us: (message_us(bench, Some(Transport::Quic))? - tcp_message_us).max(0.0),
-            forwarding: Forwarding::measure(bench, LinkOptions::default(), UNBATCHED, SECONDS)?,
-            two_shards: ratio_of(&by_shards[1], &by_shards[0], |it| *it),
-            all_shards: shards::growth(bench, cores.min(SHARDS_COUNTED_MAX))?,
-            cluster: Cluster::read(&bench.output(CLUSTER, &[&filters], CLUSTER_TIME)?)?,
+            shards,
+            sessions,
+            transports: [
+                transport(tcp, kernel_bytes, 0.0),
+                transport(tls, kernel_bytes, tls_us),
+                // Connections share sockets, so they have no kernel state.
+                transport(quic, 0.0, quic_us),
+            ],
+            status_bytes,
+            filter_bytes,
         })
     }
+}
+
+/// The cost of a message with clean and with replicated sessions.
+fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
+    eprintln!("{NODES} nodes of {shards} shards");
+    let adapter = skein(&format!("node.shards = {shards}{OVERSUBSCRIBED}"))?;
+    let mut nodes = Nodes::form_from(bench, adapter, NODES.into())?;
+    let idle = idle_per_s(&nodes.running);
+    let mut measure = |sessions: Sessions| -> Result<SessionCost> {
+        eprintln!("{sessions:?} sessions");
+        let workload = Workload {
+            devices: DEVICES,
+            consumers: CONSUMERS,
+            sessions,
+            topics: Topics::New,
+            rate,
+            seconds: SECONDS,
+        };
+        let paced = Sample::take(bench, workload.open_loop(), &mut nodes.running)?;
+        let saturate = || Sample::take(bench, workload.closed_loop(), &mut nodes.running);
+        Ok(SessionCost {
+            above_idle: paced
+                .threads
+                .clone()
+                .minus(&idle.clone().per(paced.messages_per_s)),
+            saturated: (sessions == Sessions::Persistent)
+                .then(saturate)
+                .transpose()?,
+            paced,
+            ..SessionCost::default()
+        })
+    };
+    Ok([measure(Sessions::Clean)?, measure(Sessions::Persistent)?])
+}
+
+/// The CPU time per second of nodes without clients.
+fn idle_per_s(nodes: &[Running]) -> Threads {
+    nodes.iter().for_each(Running::settle);
+    let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
+    let (started, before) = (Instant::now(), Threads::read(&pids));
+    thread::sleep(Duration::from_secs(SECONDS_SHORT.into()));
+    Threads::read(&pids)
+        .minus(&before)
+        .per(started.elapsed().as_secs_f64())
 }
 
 /// The CPU time of an unbatched QoS 1 message over a transport.
 fn message_us(bench: &Bench, transport: Option<Transport>) -> Result<f64> {
     let broker = bench.start(&adapter::load("skein")?)?;
     let flags = transport.map_or(String::new(), |it| it.arguments().join(" "));
-    let load = Load::timed(&format!("p2p -V 4 -q 1 -r 3000 {flags}"), SECONDS);
+    let load = Load::timed(&format!("p2p -V 4 -q 1 -r 3000 {flags}"), SECONDS_SHORT);
     let load = load.at(broker.listener(transport)?).pinned();
     Ok(Cost::measure(bench, &load, &mut [broker])?.cpu_us)
 }
 
-impl Cluster {
-    /// Reads lines of a name and a number.
-    fn read(stdout: &str) -> Result<Self> {
-        let output = Metrics(stdout.to_owned());
-        Ok(Self {
-            filters: output.value("filters")?,
-            filters_nodes: output.value("filters_nodes")?,
-            filter_bytes: output.value("filter_bytes")?,
-            look_up_ns: output.value("look_up_ns")?,
-            filter_update_ns: output.value("change_ns")?,
-            gossip_nodes: output.value("gossip_nodes")?,
-            gossip_bytes_per_s: output.value("gossip_bytes_per_s")?,
-            failure_detection_s: output.value("gossip_death_s")?,
-            false_detections: output.value("gossip_wrong_deaths")?,
-        })
-    }
+/// Nodes with few buffers, which would hide the memory that grows with the fleet.
+fn small_cluster(bench: &Bench, count: u8) -> Result<Nodes<'_>> {
+    let config = "node.shards = 1\ncluster.partitions = 12\nstore.memory_bytes = 8MB";
+    let adapter = skein(&format!("{config}{OVERSUBSCRIBED}"))?;
+    Nodes::form_from(bench, adapter.without_purge_delay(), count.into())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The bytes on one node for a retained status, and for a wildcard filter, of a device on another.
+fn remote_state(bench: &Bench) -> Result<[f64; 2]> {
+    let nodes = small_cluster(bench, 2)?;
+    let mut client = Client::connect(nodes.running[0].address, "devices")?;
+    let mut slope = |leaf: &str, add: fn(&mut Client, &[String]) -> Result<()>| -> Result<f64> {
+        let mut grow = |batches: Range<u32>| -> Result<f64> {
+            for batch in batches {
+                bench.interrupt.check()?;
+                let topics =
+                    (0..BATCH).map(|it| format!("fleet/d{:08}/{leaf}", batch * BATCH + it));
+                add(&mut client, &topics.collect::<Vec<_>>())?;
+            }
+            Ok(sessions::memory(&nodes.running[1..]))
+        };
+        let (few, many) = (grow(0..BATCHES.start)?, grow(BATCHES)?);
+        Ok((many - few) / f64::from((BATCHES.end - BATCHES.start) * BATCH))
+    };
+    let filter_bytes = slope("commands/#", subscribe)?;
+    Ok([slope("status", retain)?, filter_bytes])
+}
 
-    #[test]
-    fn a_figure_that_is_missing_is_named() {
-        let error = Cluster::read("filters 10\nfilters_nodes x\n").unwrap_err();
-        assert!(error.to_string().contains("no filters_nodes"), "{error}");
+fn subscribe(client: &mut Client, filters: &[String]) -> Result<()> {
+    client.send(&client::subscribe(1, filters, Qos::AtLeastOnce)?)?;
+    // The SUBACK of a batch has two bytes of length, and then the packet ID.
+    client.receive(5)?;
+    client.receive_exactly(&vec![1; filters.len()])
+}
+
+/// Publishes statuses of 64 bytes. Only the last is acknowledged.
+fn retain(client: &mut Client, topics: &[String]) -> Result<()> {
+    const RETAIN: u8 = 1;
+    let mut requests = Vec::new();
+    for (left, topic) in topics.iter().enumerate().rev() {
+        let qos = if left == 0 {
+            Qos::AtLeastOnce
+        } else {
+            Qos::AtMostOnce
+        };
+        let mut packet = client::publish(topic, &[b'x'; 64], qos)?;
+        packet[0] |= RETAIN;
+        requests.extend(packet);
     }
+    client.request(&requests, &PUBACK)
 }

@@ -1,257 +1,248 @@
-//! Projects a fleet's resource needs from unit costs.
+//! Projects the nodes that each resource needs, from the busiest measured threads.
 
-use super::measured::Measured;
-
-/// Maximum memory utilization in normal operation. The rest is for failover and traffic.
-const MEMORY_SHARE_MAX: f64 = 0.75;
+use super::measured::{Measured, NODES, SessionCost, TransportCost};
+use crate::fleet::threads::{SHARDS, Threads};
 
 /// The share of a machine's memory at which the broker refuses sessions: 80 % of the default `node.max_memory`.
 const BUDGET_SHARE: f64 = 0.8 * 0.75;
 
-/// Maximum CPU utilization in normal operation.
-const CORES_SHARE_MAX: f64 = 0.6;
+/// Maximum utilization of a thread, and of a machine, in normal operation.
+const CPU_SHARE_MAX: f64 = 0.6;
+
+/// The largest cluster and node that the broker supports.
+pub(super) const NODES_MAX: u32 = 128;
+const SHARDS_MAX: u32 = 128;
+
+/// The store's one writer thread, and the pool that it waits for.
+const WRITER: [&str; 2] = ["store", "store-write"];
 
 /// The workload and the machine size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fleet {
     pub(super) devices: f64,
     pub(super) messages_per_s: f64,
-    /// Whether sessions are persistent, and so have three replicas.
-    pub(super) is_replicated: bool,
     /// Of one machine.
-    pub(super) cores: f64,
+    pub(super) cores: u32,
     pub(super) memory_bytes: f64,
 }
 
-/// How clients connect.
+/// What a node can run out of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Transport {
-    Tcp,
-    Tls,
-    Quic,
+pub(super) enum Resource {
+    Memory,
+    BusiestShard,
+    StoreWriter,
+    OtherThread,
+    AllCores,
 }
 
-/// The projected resources.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Plan {
-    pub(super) nodes: u32,
-    /// Used on each node.
-    pub(super) memory_bytes: f64,
-    /// The broker's part of that, without the kernel's.
-    pub(super) process_bytes: f64,
-    /// Busy on each node.
-    pub(super) cores: f64,
-    /// Inter-node traffic per node, in each direction.
-    pub(super) link_bytes_per_s: f64,
-    /// Until all devices have connected again, with the cores that are free, in seconds.
-    pub(super) reconnect_s: f64,
-}
-
-impl Measured {
-    /// CPU time per message with many shards, relative to the measured single shard.
-    ///
-    /// With two shards half of the messages cross shards; with many, nearly all do. The estimate is
-    /// the larger of two: the two-shard overhead doubled, or the two-shard time scaled by the growth
-    /// in instruction count.
-    pub(super) fn shards_factor(&self) -> f64 {
-        (2.0 * self.two_shards - 1.0).max(self.two_shards * self.all_shards)
-    }
+/// A fleet with one kind of session and one transport.
+pub(super) struct Projection<'a> {
+    pub(super) fleet: Fleet,
+    pub(super) measured: &'a Measured,
+    pub(super) session: &'a SessionCost,
+    pub(super) transport: TransportCost,
 }
 
 impl Fleet {
-    /// The plan with the fewest nodes that fits.
-    pub(super) fn plan(self, measured: &Measured, transport: Transport) -> Plan {
-        let mut nodes = if self.is_replicated { 3 } else { 1 };
-        loop {
-            let plan = self.with_nodes(nodes, measured, transport);
-            let degraded = self.with_nodes(nodes.max(2) - 1, measured, transport);
-            let fits = degraded.process_bytes <= self.memory_bytes * BUDGET_SHARE
-                && plan.memory_bytes <= self.memory_bytes * MEMORY_SHARE_MAX
-                && plan.cores <= self.cores * CORES_SHARE_MAX;
-            // Remote filters do not shrink with more nodes, so the search needs a bound.
-            if fits || f64::from(nodes) >= self.devices {
-                return plan;
-            }
-            nodes += 1;
-        }
+    /// The broker's default, which leaves one core in sixteen to other threads.
+    pub(super) fn shards(self) -> u32 {
+        (self.cores - (self.cores / 16).max(1)).clamp(1, SHARDS_MAX)
+    }
+}
+
+impl Resource {
+    pub(super) const ALL: [Self; 5] = [
+        Self::Memory,
+        Self::BusiestShard,
+        Self::StoreWriter,
+        Self::OtherThread,
+        Self::AllCores,
+    ];
+}
+
+impl SessionCost {
+    /// The time of the store's serial path. Group commit makes it cheaper as it nears its limit.
+    pub(super) fn writer_us(&self) -> f64 {
+        WRITER
+            .iter()
+            .map(|name| self.store().pool(name).busiest)
+            .sum()
     }
 
-    fn with_nodes(self, nodes: u32, measured: &Measured, transport: Transport) -> Plan {
-        let share = 1.0 / f64::from(nodes);
-        let remote = 1.0 - share;
-        let (clients, messages) = (self.devices * share, self.messages_per_s * share);
-        let sockets = measured.connection.kernel_bytes;
-        let (transport_bytes, kernel_bytes, transport_us) = match transport {
-            Transport::Tcp => (0.0, sockets, 0.0),
-            Transport::Tls => (measured.tls_bytes, sockets, measured.tls_message_us),
-            // Connections share sockets, so they have no kernel state.
-            Transport::Quic => (measured.quic_bytes, 0.0, measured.quic_message_us),
-        };
-        let message = measured.forwarding;
-        let (device, message_us, link_bytes) = if self.is_replicated {
-            // On the three measured nodes, two of three hops leave the node. The whole cost is scaled with that share.
-            let (cost, factor) = (measured.replicated_message, (remote * 1.5).max(1.0));
-            let link_bytes = cost.network_bytes - message.local.network_bytes;
-            (
-                measured.replicated,
-                cost.cpu_us * factor,
-                link_bytes * factor,
-            )
-        } else {
-            let cpu_us = message.local.cpu_us * share + message.remote.cpu_us * remote;
-            (measured.clean, cpu_us, message.link_bytes() * remote)
-        };
-        let remote_filter_bytes = self.devices * remote * measured.cluster.filter_bytes;
-        let process_bytes = clients * (device.bytes + transport_bytes) + remote_filter_bytes;
-        let cores = messages * (message_us * measured.shards_factor() + transport_us) / 1e6;
-        let connects_per_cpu_s = match transport {
-            Transport::Tcp => measured.connects_per_cpu_s,
-            Transport::Tls => measured.tls_connects_per_cpu_s,
-            Transport::Quic => measured.quic_connects_per_cpu_s,
-        };
-        let handshake_s = 1.0 / connects_per_cpu_s - 1.0 / measured.connects_per_cpu_s;
-        // Each filter is announced to every other node.
-        let announce_s = self.devices * remote * measured.cluster.filter_update_ns / 1e9;
-        let free = (self.cores - cores).max(1.0);
-        Plan {
-            nodes,
-            memory_bytes: process_bytes + clients * kernel_bytes,
-            process_bytes,
-            cores,
-            link_bytes_per_s: messages * link_bytes,
-            reconnect_s: (clients * (device.connect_s + handshake_s) + announce_s) / free,
-        }
+    /// The name and time of the busiest thread that is neither a shard nor a writer.
+    pub(super) fn other_thread(&self) -> (&str, f64) {
+        let pools = self.above_idle.pools().into_iter();
+        let others = pools.filter(|name| *name != SHARDS && !WRITER.contains(name));
+        let times = others.map(|name| {
+            let is_store = name.starts_with("store") || name.starts_with("rocksdb");
+            let threads = if is_store {
+                self.store()
+            } else {
+                &self.above_idle
+            };
+            (name, threads.pool(name).busiest)
+        });
+        times.max_by(|a, b| a.1.total_cmp(&b.1)).unwrap_or_default()
     }
+
+    fn store(&self) -> &Threads {
+        self.saturated
+            .as_ref()
+            .map_or(&self.above_idle, |it| &it.threads)
+    }
+}
+
+impl Projection<'_> {
+    /// The resource that needs the most nodes.
+    pub(super) fn limit(&self) -> Resource {
+        let nodes = |it: &Resource| self.nodes_for(*it).unwrap_or(u32::MAX);
+        Resource::ALL
+            .into_iter()
+            .rev()
+            .max_by_key(nodes)
+            .expect("there are resources")
+    }
+
+    /// The fewest nodes that have enough of everything; `None` if no cluster does.
+    pub(super) fn nodes(&self) -> Option<u32> {
+        self.nodes_for(self.limit())
+    }
+
+    /// The fewest nodes that have enough of one resource.
+    pub(super) fn nodes_for(&self, resource: Resource) -> Option<u32> {
+        let (threads, measured_nodes) = (&self.session.paced.threads, f64::from(NODES));
+        self.nodes_for_thread(match resource {
+            Resource::Memory => {
+                let budget = self.fleet.memory_bytes * BUDGET_SHARE;
+                return fewest(|nodes| self.memory_bytes(nodes - 1) <= budget);
+            }
+            Resource::BusiestShard => self.shard_us(threads.pool(SHARDS).busiest),
+            Resource::StoreWriter => self.session.writer_us() * measured_nodes,
+            Resource::OtherThread => self.session.other_thread().1 * measured_nodes,
+            Resource::AllCores => {
+                (threads.total() + self.transport.message_us) / f64::from(self.fleet.cores)
+            }
+        })
+    }
+
+    /// The nodes if further shards take none of the busiest shard's work beyond the median.
+    pub(super) fn nodes_if_serial(&self) -> Option<u32> {
+        let shards = self.session.paced.threads.pool(SHARDS);
+        let serial_us = (shards.busiest - shards.median) * f64::from(NODES);
+        let nodes = self.nodes_for_thread(self.shard_us(shards.median) + serial_us)?;
+        Some(nodes.max(self.nodes()?))
+    }
+
+    /// Used on each node, the kernel's sockets included.
+    pub(super) fn memory_bytes(&self, nodes: u32) -> f64 {
+        let own = self.session.bytes + self.transport.broker_bytes + self.transport.kernel_bytes;
+        let everywhere = self.measured.status_bytes + self.measured.filter_bytes;
+        self.fleet.devices * (own / f64::from(nodes) + everywhere)
+    }
+
+    /// Client and cluster traffic per node.
+    pub(super) fn network_bytes_per_s(&self, nodes: u32) -> f64 {
+        self.load_per_s(nodes) * self.session.paced.network_bytes
+    }
+
+    /// A projected shard's time per message of its node, from a measured one's per message of its cluster.
+    fn shard_us(&self, measured_us: f64) -> f64 {
+        let all = measured_us * f64::from(NODES) * f64::from(self.measured.shards);
+        (all + self.transport.message_us) / f64::from(self.fleet.shards())
+    }
+
+    /// The fewest nodes for a thread that spends this time on every message of its node.
+    fn nodes_for_thread(&self, time_us: f64) -> Option<u32> {
+        fewest(|nodes| self.load_per_s(nodes) * time_us / 1e6 <= CPU_SHARE_MAX)
+    }
+
+    /// A node's messages, weighted by how many more of their hops leave the node than in the measurement.
+    fn load_per_s(&self, nodes: u32) -> f64 {
+        let remote = |nodes: u32| 1.0 - 1.0 / f64::from(nodes);
+        self.fleet.messages_per_s / f64::from(nodes) * remote(nodes) / remote(NODES.into())
+    }
+}
+
+fn fewest(fits: impl Fn(u32) -> bool) -> Option<u32> {
+    (NODES.into()..=NODES_MAX).find(|nodes| fits(*nodes))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::forwarding::{Cost, Forwarding};
-    use crate::gate::Connection;
-    use crate::replication::sessions::DeviceCost;
-    use crate::scale::measured::Cluster;
-
-    fn measured() -> Measured {
-        let cost = |cpu_us, network_bytes| Cost {
-            cpu_us,
-            network_bytes,
-        };
-        Measured {
-            connection: Connection {
-                broker_bytes: 500.0,
-                kernel_bytes: 3_500.0,
-            },
-            tls_bytes: 1_000.0,
-            quic_bytes: 15_000.0,
-            tls_message_us: 6.0,
-            quic_message_us: 20.0,
-            connects_per_cpu_s: 50_000.0,
-            tls_connects_per_cpu_s: 2_000.0,
-            quic_connects_per_cpu_s: 1_000.0,
-            forwarding: Forwarding {
-                local: cost(20.0, 800.0),
-                remote: cost(40.0, 1_200.0),
-            },
-            clean: DeviceCost {
-                bytes: 517.0,
-                connect_s: 20e-6,
-            },
-            replicated: DeviceCost {
-                bytes: 2_000.0,
-                connect_s: 200e-6,
-            },
-            replicated_message: cost(300.0, 3_000.0),
-            two_shards: 1.0,
-            all_shards: 1.0,
-            cluster: Cluster {
-                filter_bytes: 2.0,
-                filter_update_ns: 1_000.0,
-                ..Cluster::default()
-            },
-        }
-    }
 
     const FLEET: Fleet = Fleet {
         devices: 100e6,
         messages_per_s: 1e6,
-        is_replicated: false,
-        cores: 64.0,
+        cores: 64,
         memory_bytes: 128e9,
     };
 
-    #[test]
-    fn a_quiet_fleet_is_memory_bound() {
-        let plan = FLEET.plan(&measured(), Transport::Tcp);
-        // 401.7 GB of connections and claims; 0.16 GB of other nodes' filters on each.
-        assert_eq!(plan.nodes, 5);
-        assert!((plan.memory_bytes - 80.5e9).abs() < 0.1e9, "{plan:?}");
-        // 200,000 messages a node, four of five from another one.
-        assert!((plan.cores - 7.2).abs() < 0.01, "{plan:?}");
-        assert!((plan.link_bytes_per_s - 64e6).abs() < 1.0, "{plan:?}");
-        assert!(plan.reconnect_s > 400.0 / 56.8, "{plan:?}");
+    /// Nodes of 16 shards, which take 1 µs each per message of the cluster, and further threads.
+    fn measured(more: &[(u32, &str, f64)]) -> Measured {
+        let threads = Threads::of(&[&[(1, "shard-0", 1.0), (1, "shard-1", 1.0)], more].concat());
+        let mut measured = Measured {
+            shards: 16,
+            status_bytes: 190.0,
+            filter_bytes: 10.0,
+            ..Measured::default()
+        };
+        measured.sessions[0].bytes = 1_000.0;
+        measured.sessions[0].paced.threads = threads.clone();
+        measured.sessions[0].above_idle = threads;
+        measured.transports[0].kernel_bytes = 4_000.0;
+        measured
+    }
+
+    fn project(fleet: Fleet, measured: &Measured) -> Projection<'_> {
+        Projection {
+            fleet,
+            measured,
+            session: &measured.sessions[0],
+            transport: measured.transports[0],
+        }
+    }
+
+    fn outcome(fleet: Fleet, more: &[(u32, &str, f64)]) -> (Resource, Option<u32>) {
+        let measured = measured(more);
+        let projection = project(fleet, &measured);
+        (projection.limit(), projection.nodes())
     }
 
     #[test]
-    fn a_busy_fleet_is_cpu_bound() {
+    fn memory_must_suffice_with_one_node_down() {
+        // 500 GB of connections, and 76.8 GB per node of which statuses and filters take 20.
+        assert_eq!(outcome(FLEET, &[]), (Resource::Memory, Some(10)));
+    }
+
+    #[test]
+    fn no_cluster_fits_if_the_statuses_alone_fill_a_node() {
         let fleet = Fleet {
-            messages_per_s: 20e6,
+            memory_bytes: 32e9,
             ..FLEET
         };
-        let plan = fleet.plan(&measured(), Transport::Tcp);
-        assert_eq!(plan.nodes, 21);
-        assert!(plan.cores <= 64.0 * CORES_SHARE_MAX, "{plan:?}");
+        assert_eq!(outcome(fleet, &[]), (Resource::Memory, None));
     }
 
     #[test]
-    fn messages_between_shards_take_more_processors() {
-        let cores = |two_shards, all_shards| {
-            let measured = Measured {
-                two_shards,
-                all_shards,
-                ..measured()
-            };
-            FLEET.plan(&measured, Transport::Tcp).cores
-        };
-        assert!((cores(1.5, 1.1) - 7.2 * 2.0).abs() < 0.01);
-        assert!((cores(1.1, 1.5) - 7.2 * 1.65).abs() < 0.01);
+    fn the_busiest_shard_sets_the_size_however_idle_the_others_are() {
+        // 8 µs per message on one of 60 shards allow 75,000 per second and node.
+        let hot = [(1, "shard-2", 10.0)];
+        assert_eq!(outcome(FLEET, &hot), (Resource::BusiestShard, Some(19)));
+        assert_eq!(project(FLEET, &measured(&hot)).nodes_if_serial(), Some(69));
     }
 
     #[test]
-    fn tls_and_quic_need_more_nodes() {
-        let nodes = |transport| FLEET.plan(&measured(), transport).nodes;
-        assert_eq!(nodes(Transport::Tls), 6);
-        let cores = |transport| FLEET.with_nodes(6, &measured(), transport).cores;
-        assert!((cores(Transport::Tls) - cores(Transport::Tcp) - 1.0).abs() < 1e-9);
-        // 1,552 GB in the processes, within 76.8 GB each after the loss of one node.
-        assert_eq!(nodes(Transport::Quic), 22);
-    }
-
-    #[test]
-    fn replicated_sessions_need_more_processors_and_at_least_three_nodes() {
-        let fleet = Fleet {
-            is_replicated: true,
-            ..FLEET
-        };
-        // 409 cores, of which a node may use 38.4.
-        assert_eq!(fleet.plan(&measured(), Transport::Tcp).nodes, 11);
-        let small = Fleet {
-            devices: 1e3,
-            messages_per_s: 1.0,
-            ..fleet
-        };
-        assert_eq!(small.plan(&measured(), Transport::Tcp).nodes, 3);
-    }
-
-    #[test]
-    fn a_fleet_that_fits_no_machine_has_a_plan_that_says_so() {
-        let fleet = Fleet {
-            devices: 1_000.0,
-            memory_bytes: 1_000.0,
-            ..FLEET
-        };
-        let plan = fleet.plan(&measured(), Transport::Tcp);
-        assert_eq!(plan.nodes, 1_000);
-        assert!(plan.memory_bytes > fleet.memory_bytes);
+    fn more_cores_do_not_relieve_a_single_thread() {
+        let writer = [(1, "store", 3.0), (1, "store-write", 1.0)];
+        for cores in [64, 128] {
+            let fleet = Fleet { cores, ..FLEET };
+            assert_eq!(outcome(fleet, &writer), (Resource::StoreWriter, Some(29)));
+            assert_eq!(
+                outcome(fleet, &[(1, "control", 4.0)]),
+                (Resource::OtherThread, Some(29))
+            );
+        }
     }
 }

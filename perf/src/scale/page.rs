@@ -1,168 +1,164 @@
-//! The page that `perf scale` writes.
+//! The tables that `perf scale` writes. `perf/SCALE.md` explains them.
 
 use loadgen_report::document::{Document, Table};
 use loadgen_report::units::Unit::{
-    self, Bytes, BytesPerSecond, Count, Microseconds, Nanoseconds, Ratio, Seconds, Share,
+    self, Bytes, BytesPerSecond, Count, Microseconds, PerSecond, Ratio,
 };
 
-use super::measured::Measured;
-use super::model::{Fleet, Plan, Transport};
+use super::measured::{CONSUMERS, DEVICES, Measured, NODES};
+use super::model::{Fleet, NODES_MAX, Projection, Resource};
+use crate::fleet::sample::Sample;
+use crate::fleet::threads::SHARDS;
 use crate::machine::Machine;
-use crate::replication::sessions::CONNECTED;
-
-const LIMITS: [&str; 7] = [
-    "A shard runs persistent sessions only if it leads a partition. The default of 256 partitions \
-     is too few for 24 nodes of 60 shards, which need 4,096.",
-    "One thread per node writes the store. It limits the rate of stored messages, however many \
-     cores the node has.",
-    "Every shard connects to every shard of the other nodes, and idle connections cost CPU time \
-     too. With 24 nodes of 60 shards, each node has 82,800 of them.",
-    "A SUBSCRIBE of a persistent session waits for every remote shard.",
-    "A change of any leader pauses stored messages and persistent CONNECTs on all nodes, until \
-     the new leader has loaded its sessions.",
-    "One shard per node answers all route cache misses below a wildcard filter such as \
-     fleet/+/telemetry. This limits clean sessions too.",
-    "Every node keeps all retained messages and wildcard filters of the cluster in memory. The \
-     projection includes neither.",
-];
-
-const ASSUMPTIONS: [&str; 5] = [
-    "Costs are assumed to grow linearly with clients and messages.",
-    "25 % of the memory and 40 % of the CPU time stay free for failover and bursts. With one node \
-     down, each broker stays below 80 % of the default node.max_memory, where it refuses sessions.",
-    "The shard factor varies widely on a small machine, and with it the node count.",
-    "The memory of a replicated session includes write buffers, which are bounded in a large fleet.",
-    "Offline queues, network interrupts and bursts above the average rate are not included.",
-];
 
 /// The page in Markdown.
 pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> String {
     let devices = Count.format(fleet.devices);
-    let mut page = Document::new(&format!("An idealized projection for {devices} devices"));
+    let mut page = Document::new(&format!("A projection for {devices} devices"));
     page.paragraph(format!(
-        "This is a projection, not a test with {devices} connections. The run of perf scale behind \
-         it held at most {} connections at once (TCP; fewer with TLS and QUIC), on up to three \
-         nodes that shared one machine. {}",
-        Count.format(CONNECTED.end.into()),
-        machine.summary()
-    ));
-    page.paragraph(
-        "Do not size a cluster from this page. It divides the CPU time of single-shard nodes \
-         evenly over all cores, which Skein does not do. At 100 million devices, the projected \
-         clusters with replicated sessions would not carry their load, and those with clean \
-         sessions are untested.",
-    );
-    page.heading("Limits that the projection ignores");
-    page.list(LIMITS);
-    page.heading("Projection without these limits");
-    page.paragraph(format!(
-        "Each device has one connection and one subscription. The fleet publishes {} QoS 1 \
-         messages of 256 bytes per second, each to one device on any node. A machine has {} cores \
-         and {}.",
+        "This is a projection, not a test: perf/SCALE.md has its method and the limits that it \
+         ignores. The fleet publishes {} messages per second. A machine has {} cores, {} shards and {}.",
         Count.format(fleet.messages_per_s),
         fleet.cores,
+        fleet.shards(),
         Bytes.format(fleet.memory_bytes)
     ));
     page.table(projection(fleet, measured));
-    page.paragraph(
-        "The last column is a real test, as published by EMQ in \"Reaching 100M MQTT connections \
-         with EMQX 5.0\" (2022): machines of 64 cores and 128 GiB, 500,000 messages per second.",
-    );
-    page.list(ASSUMPTIONS);
     page.heading("Measured unit costs");
-    page.table(client_costs(measured));
-    page.table(cluster_costs(measured));
+    page.paragraph(format!(
+        "{NODES} nodes of {} shards served {DEVICES} devices and {CONSUMERS} consumers. {}",
+        measured.shards,
+        machine.summary()
+    ));
+    page.table(message_costs(measured));
+    page.table(device_costs(measured));
+    page.table(transport_costs(measured));
     page.markdown()
 }
 
 fn projection(fleet: Fleet, measured: &Measured) -> Table {
-    let plans = [false, true].map(|is_replicated| {
-        let fleet = Fleet {
-            is_replicated,
-            ..fleet
-        };
-        [Transport::Tcp, Transport::Tls, Transport::Quic].map(|it| fleet.plan(measured, it))
+    let columns = measured.sessions.each_ref().map(|session| {
+        measured.transports.map(|transport| Projection {
+            fleet,
+            measured,
+            session,
+            transport,
+        })
     });
     let mut table = Table::new(
-        "Projected|Clean sessions: TCP|TLS 1.3|QUIC|Replicated sessions: TCP|TLS 1.3|QUIC|\
-         EMQX 5.0, TCP",
+        "Projected|Clean sessions: TCP|TLS 1.3|QUIC|Replicated sessions: TCP|TLS 1.3|QUIC",
     );
-    let mut row = |label: &str, unit: Unit, value: &dyn Fn(&Plan) -> f64, emqx: &str| {
-        let cells = plans.iter().flatten().map(|plan| unit.format(value(plan)));
-        table.row(label, cells.chain([emqx.to_owned()]));
+    let mut row = |label: &str, cell: &dyn Fn(&Projection<'_>) -> String| {
+        table.row(label, columns.iter().flatten().map(cell));
     };
-    row("Nodes", Count, &|it| it.nodes.into(), "23, 20 with clients");
-    row("Memory per node", Bytes, &|it| it.memory_bytes, "113 GiB");
-    row("Excluding the kernel", Bytes, &|it| it.process_bytes, "-");
-    row(
-        "CPU usage",
-        Share,
-        &|it| it.cores / fleet.cores,
-        "97 % peak",
-    );
-    row(
-        "Cluster traffic per node",
-        BytesPerSecond,
-        &|it| it.link_bytes_per_s,
-        "none: pairs shared a node",
-    );
-    row("Connecting all", Seconds, &|it| it.reconnect_s, "105 min");
+    let count =
+        |nodes: Option<u32>| nodes.map_or_else(|| format!("over {NODES_MAX}"), |it| it.to_string());
+    row("Nodes", &|it| count(it.nodes()));
+    row("Limited by", &|it| {
+        if it.limit() == Resource::OtherThread {
+            return format!("the {} thread", it.session.other_thread().0);
+        }
+        name(it.limit()).to_owned()
+    });
+    for resource in Resource::ALL {
+        row(&format!("Nodes for {}", name(resource)), &|it| {
+            count(it.nodes_for(resource))
+        });
+    }
+    row("Nodes if the shards' imbalance is serial work", &|it| {
+        count(it.nodes_if_serial())
+    });
+    row("Memory per node", &|it| {
+        Bytes.format_option(it.nodes().map(|nodes| it.memory_bytes(nodes)))
+    });
+    row("Network traffic per node", &|it| {
+        BytesPerSecond.format_option(it.nodes().map(|nodes| it.network_bytes_per_s(nodes)))
+    });
     table
 }
 
-fn client_costs(it: &Measured) -> Table {
-    let mut table = Table::new("One node|TCP|TLS 1.3|QUIC");
-    let mut row = |label: &str, unit: Unit, values: [f64; 3]| {
-        table.row(label, values.map(|value| unit.format(value)));
-    };
-    let memory = [0.0, it.tls_bytes, it.quic_bytes].map(|more| it.connection.broker_bytes + more);
-    row("Broker memory per idle subscriber", Bytes, memory);
-    let socket = it.connection.kernel_bytes;
-    row("Kernel memory per connection", Bytes, [socket, socket, 0.0]);
-    let connects = [
-        it.connects_per_cpu_s,
-        it.tls_connects_per_cpu_s,
-        it.quic_connects_per_cpu_s,
+const fn name(resource: Resource) -> &'static str {
+    match resource {
+        Resource::Memory => "memory",
+        Resource::BusiestShard => "the busiest shard",
+        Resource::StoreWriter => "the store writer",
+        Resource::OtherThread => "any other thread",
+        Resource::AllCores => "total CPU time",
+    }
+}
+
+fn message_costs(measured: &Measured) -> Table {
+    let [clean, replicated] = &measured.sessions;
+    let samples = [
+        Some(&clean.paced),
+        Some(&replicated.paced),
+        replicated.saturated.as_ref(),
     ];
-    row("Connects per CPU-second, in a storm", Count, connects);
-    let overhead = [0.0, it.tls_message_us, it.quic_message_us];
-    row("Extra CPU time per message", Microseconds, overhead);
+    let mut table = Table::new("Per message of the cluster|Clean|Replicated|Replicated, saturated");
+    let mut row = |label: &str, unit: Unit, value: &dyn Fn(&Sample) -> f64| {
+        table.row(label, samples.map(|it| unit.format_option(it.map(value))));
+    };
+    row("Rate", PerSecond, &|it| it.messages_per_s);
+    row("CPU time of all threads", Microseconds, &|it| {
+        it.threads.total()
+    });
+    row("Median `shard` thread", Microseconds, &|it| {
+        it.threads.pool(SHARDS).median
+    });
+    for pool in replicated.paced.threads.pools() {
+        let busiest = |it: &Sample| it.threads.pool(pool).busiest;
+        if samples.into_iter().flatten().any(|it| busiest(it) >= 0.1) {
+            row(&format!("Busiest `{pool}` thread"), Microseconds, &busiest);
+        }
+    }
+    row(
+        "Busiest thread to the median shard of its node",
+        Ratio,
+        &|it| it.threads.imbalance(),
+    );
+    row("Syncs per 1,000 messages", Count, &|it| it.syncs * 1e3);
+    row("Client and cluster traffic", Bytes, &|it| it.network_bytes);
     table
 }
 
-fn cluster_costs(it: &Measured) -> Table {
-    let mut table = Table::new("Cluster|Cost");
-    let mut row = |label: &str, unit: Unit, value: f64| table.row(label, [unit.format(value)]);
-    for (kind, cost) in [
-        ("Local", it.forwarding.local),
-        ("Forwarded", it.forwarding.remote),
-        ("Replicated", it.replicated_message),
+fn device_costs(it: &Measured) -> Table {
+    let mut table = Table::new("Per device|Memory");
+    for (label, bytes) in [
+        (
+            "Clean session over TCP, on three nodes together",
+            it.sessions[0].bytes,
+        ),
+        (
+            "Replicated session over TCP, on three nodes together",
+            it.sessions[1].bytes,
+        ),
+        (
+            "Retained status of 64 bytes, on every node",
+            it.status_bytes,
+        ),
+        ("Wildcard filter, on every other node", it.filter_bytes),
     ] {
-        let label = format!("{kind} message, unbatched: CPU time of all nodes");
-        row(&label, Microseconds, cost.cpu_us);
-        row("Its client and cluster traffic", Bytes, cost.network_bytes);
+        table.row(label, [Bytes.format(bytes)]);
     }
-    for (kind, device) in [("Clean", it.clean), ("Replicated", it.replicated)] {
-        let label = format!("{kind} session, connected: memory of three nodes");
-        row(&label, Bytes, device.bytes);
-        row("Its CONNECT and SUBSCRIBE: CPU", Seconds, device.connect_s);
-    }
-    row("CPU time, two shards to one", Ratio, it.two_shards);
-    row("Instructions, all shards to two", Ratio, it.all_shards);
-    row("Shard factor in the projection", Ratio, it.shards_factor());
-    let it = &it.cluster;
-    let (filters, peers, nodes) = (Count.format(it.filters), it.filters_nodes, it.gossip_nodes);
-    let label = format!("Remote filter, with {filters} from {peers} simulated peers");
-    row(&label, Bytes, it.filter_bytes);
-    row("Topic lookup in those filters", Nanoseconds, it.look_up_ns);
-    row("Adding a filter", Nanoseconds, it.filter_update_ns);
-    let label = format!("Gossip per node, with {nodes} simulated nodes and 1 % loss");
-    row(&label, BytesPerSecond, it.gossip_bytes_per_s);
-    row(
-        "Failure detection by all nodes",
-        Seconds,
-        it.failure_detection_s,
+    table
+}
+
+fn transport_costs(measured: &Measured) -> Table {
+    let (mut table, costs) = (
+        Table::new("Added by the transport|TCP|TLS 1.3|QUIC"),
+        measured.transports,
     );
-    row("False detections in 10 min", Count, it.false_detections);
+    table.row(
+        "Broker memory per connection",
+        costs.map(|it| Bytes.format(it.broker_bytes)),
+    );
+    table.row(
+        "Kernel memory per connection",
+        costs.map(|it| Bytes.format(it.kernel_bytes)),
+    );
+    table.row(
+        "CPU time per message",
+        costs.map(|it| Microseconds.format(it.message_us)),
+    );
     table
 }

@@ -1,0 +1,138 @@
+//! The CPU time of each thread of some brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::statistics::median;
+
+/// The pool of Skein's shards.
+pub(crate) const SHARDS: &str = "shard";
+
+/// Microseconds of CPU time, by the thread's directory in `/proc`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Threads(BTreeMap<PathBuf, Thread>);
+
+#[derive(Clone, Debug)]
+struct Thread {
+    pid: u32,
+    /// Its name without a trailing number.
+    pool: String,
+    time: f64,
+}
+
+/// The CPU time of the threads that share a name.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pool {
+    pub(crate) total: f64,
+    pub(crate) busiest: f64,
+    pub(crate) median: f64,
+}
+
+impl Threads {
+    /// The time since each thread of these processes started.
+    pub(crate) fn read(pids: &[u32]) -> Self {
+        let mut threads = BTreeMap::new();
+        for &pid in pids {
+            let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter();
+            for path in tasks.flatten().flatten().map(|it| it.path()) {
+                threads.extend(Thread::read(pid, &path).map(|it| (path, it)));
+            }
+        }
+        Self(threads)
+    }
+
+    /// Subtracts each thread's time in `other`, down to zero.
+    pub(crate) fn minus(mut self, other: &Self) -> Self {
+        for (path, thread) in &mut self.0 {
+            thread.time = (thread.time - other.0.get(path).map_or(0.0, |it| it.time)).max(0.0);
+        }
+        self
+    }
+
+    /// Divides all times by `count`.
+    pub(crate) fn per(mut self, count: f64) -> Self {
+        for thread in self.0.values_mut() {
+            thread.time /= count;
+        }
+        self
+    }
+
+    pub(crate) fn total(&self) -> f64 {
+        self.0.values().map(|it| it.time).sum()
+    }
+
+    pub(crate) fn pools(&self) -> BTreeSet<&str> {
+        self.0.values().map(|it| it.pool.as_str()).collect()
+    }
+
+    pub(crate) fn pool(&self, name: &str) -> Pool {
+        self.select(|it| it.pool == name)
+    }
+
+    /// The highest ratio of any thread to the median shard of its process; NaN without shards.
+    pub(crate) fn imbalance(&self) -> f64 {
+        let median = |pid| self.select(|it| it.pid == pid && it.pool == SHARDS).median;
+        let ratios = self.0.values().map(|it| it.time / median(it.pid));
+        ratios.fold(f64::NAN, f64::max)
+    }
+
+    fn select(&self, is_member: impl Fn(&&Thread) -> bool) -> Pool {
+        let times: Vec<_> = self
+            .0
+            .values()
+            .filter(is_member)
+            .map(|it| it.time)
+            .collect();
+        Pool {
+            total: times.iter().sum(),
+            busiest: times.iter().copied().fold(0.0, f64::max),
+            median: median(&times).unwrap_or(f64::NAN),
+        }
+    }
+
+    /// Threads from their process, name and time.
+    #[cfg(test)]
+    pub(crate) fn of(threads: &[(u32, &str, f64)]) -> Self {
+        let entries = threads.iter().map(|&(pid, name, time)| {
+            (format!("{pid}/{name}").into(), Thread::new(pid, name, time))
+        });
+        Self(entries.collect())
+    }
+}
+
+impl Thread {
+    fn new(pid: u32, name: &str, time: f64) -> Self {
+        let pool = name
+            .trim_end_matches(|it: char| !it.is_alphabetic())
+            .to_owned();
+        Self { pid, pool, time }
+    }
+
+    /// `None` if the thread has exited.
+    fn read(pid: u32, path: &Path) -> Option<Self> {
+        let read = |file| fs::read_to_string(path.join(file)).ok();
+        let time_ns: f64 = read("schedstat")?.split(' ').next()?.parse().ok()?;
+        Some(Self::new(pid, &read("comm")?, time_ns / 1e3))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_started_later_counts_in_full() {
+        let before = Threads::of(&[(1, "shard-0\n", 10.0)]);
+        let after = Threads::of(&[(1, "shard-0\n", 30.0), (1, "shard-12\n", 8.0)]);
+        let shards = after.minus(&before).per(2.0).pool(SHARDS);
+        assert_eq!((shards.total, shards.busiest), (14.0, 10.0));
+    }
+
+    #[test]
+    fn the_imbalance_compares_any_thread_with_the_shards_of_its_own_node() {
+        let threads = Threads::of(&[(1, "shard-0", 50.0), (2, "shard-0", 2.0), (2, "store", 6.0)]);
+        assert!((threads.imbalance() - 3.0).abs() < 1e-9);
+        assert!(Threads::of(&[(1, "mosquitto", 1.0)]).imbalance().is_nan());
+    }
+}

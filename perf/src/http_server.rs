@@ -1,0 +1,122 @@
+//! An HTTP server that accepts every request: an authentication backend, or the target of a bridge.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hasher};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use shard_uring::run_when_idle;
+
+/// The response to every request.
+const NO_CONTENT: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
+
+/// Accepts connections until dropped; open ones are still served afterwards.
+pub(crate) struct HttpServer {
+    pub(crate) address: SocketAddr,
+    is_stopped: Arc<AtomicBool>,
+    /// The hashes of all request bodies.
+    bodies: Arc<Mutex<BTreeSet<u64>>>,
+}
+
+impl HttpServer {
+    /// Listens on a free port of this machine.
+    pub(crate) fn start() -> io::Result<Self> {
+        Self::listen(|| ())
+    }
+
+    /// Like [`Self::start`], for a server that must not preempt the broker or the generator.
+    pub(crate) fn at_idle_priority() -> io::Result<Self> {
+        Self::listen(|| _ = run_when_idle())
+    }
+
+    /// The number of different request bodies so far.
+    pub(crate) fn distinct_bodies(&self) -> u64 {
+        self.bodies.lock().map_or(0, |it| it.len() as u64)
+    }
+
+    fn listen(set_priority: fn()) -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let (address, is_stopped) = (listener.local_addr()?, Arc::<AtomicBool>::default());
+        let bodies = Arc::<Mutex<BTreeSet<u64>>>::default();
+        let (stop, shared) = (Arc::clone(&is_stopped), Arc::clone(&bodies));
+        thread::spawn(move || {
+            set_priority();
+            for stream in listener.incoming() {
+                if stop.load(Ordering::Relaxed) {
+                    return;
+                }
+                if let Ok(stream) = stream {
+                    let bodies = Arc::clone(&shared);
+                    // It stops when the broker closes the connection.
+                    thread::spawn(move || _ = serve(&stream, &bodies));
+                }
+            }
+        });
+        Ok(Self {
+            address,
+            is_stopped,
+            bodies,
+        })
+    }
+}
+
+impl Drop for HttpServer {
+    fn drop(&mut self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        _ = TcpStream::connect(self.address);
+    }
+}
+
+/// Answers every request on a connection.
+fn serve(stream: &TcpStream, bodies: &Mutex<BTreeSet<u64>>) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let mut requests = BufReader::new(stream);
+    let mut line = String::new();
+    loop {
+        let mut length = 0;
+        loop {
+            line.clear();
+            if requests.read_line(&mut line)? == 0 {
+                return Ok(());
+            }
+            let field = line.trim_end().split_once(':');
+            if let Some((name, value)) = field
+                && name.eq_ignore_ascii_case("content-length")
+            {
+                length = value.trim().parse().unwrap_or(0);
+            }
+            if line.trim_end().is_empty() {
+                break;
+            }
+        }
+        let (mut body, mut hasher) = (vec![0; length], DefaultHasher::new());
+        requests.read_exact(&mut body)?;
+        hasher.write(&body);
+        if let Ok(mut bodies) = bodies.lock() {
+            bodies.insert(hasher.finish());
+        }
+        (&mut &*stream).write_all(NO_CONTENT)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_request_is_answered_and_a_repeated_body_counts_once() {
+        let server = HttpServer::start().unwrap();
+        let mut stream = TcpStream::connect(server.address).unwrap();
+        let head = "POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\n";
+        for body in ["{}", "[]", "{}"] {
+            write!(stream, "{head}{body}").unwrap();
+        }
+        let mut responses = vec![0; 3 * NO_CONTENT.len()];
+        stream.read_exact(&mut responses).unwrap();
+        assert_eq!(responses, NO_CONTENT.repeat(3));
+        assert_eq!(server.distinct_bodies(), 2);
+    }
+}
