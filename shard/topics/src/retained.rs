@@ -1,14 +1,16 @@
 //! The retained messages of the topics that a shard owns.
 
+mod by_topic;
 mod expiring;
 mod seek;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use wire_message::{FilterRef, Instant, Message, TopicRef};
 
+use self::by_topic::ByTopic;
 use self::expiring::Expiring;
 use self::seek::Next;
 
@@ -83,11 +85,11 @@ const VISITS_PER_MESSAGE: usize = 4;
 
 /// Retained messages in the order of their topics.
 ///
-/// A message costs about 45 bytes here and its topic a second time; another 12 if it expires.
+/// A message costs about 18 bytes here; another 12 if it expires.
 #[derive(Debug)]
 pub struct Retained {
     limits: RetainedLimits,
-    messages: BTreeMap<Box<str>, Arc<Message>>,
+    messages: BTreeSet<ByTopic>,
     expiring: BTreeSet<Expiring>,
     bytes: usize,
 }
@@ -98,7 +100,7 @@ impl Retained {
     pub const fn new(limits: RetainedLimits) -> Self {
         Self {
             limits,
-            messages: BTreeMap::new(),
+            messages: BTreeSet::new(),
             expiring: BTreeSet::new(),
             bytes: 0,
         }
@@ -141,27 +143,13 @@ impl Retained {
         if message.payload().is_empty() {
             return Ok(self.clear(message.topic()));
         }
+        self.check_room(&message)?;
         let old = self
             .messages
-            .get(message.topic().as_str())
-            .map(|old| old.cost_bytes());
-        if old.is_none() && self.messages.len() >= self.limits.messages_max {
-            return Err(RetainedFull::Messages {
-                limit: self.limits.messages_max,
-            });
-        }
-        let bytes = self.bytes - old.unwrap_or(0) + message.cost_bytes();
-        if bytes > self.limits.bytes_max && bytes > self.bytes {
-            return Err(RetainedFull::Bytes {
-                limit: self.limits.bytes_max,
-            });
-        }
-        self.bytes = bytes;
-        let new = Arc::clone(&message);
-        let old = match self.messages.get_mut(message.topic().as_str()) {
-            Some(slot) => Some(core::mem::replace(slot, new)),
-            None => self.messages.insert(message.topic().as_str().into(), new),
-        };
+            .replace(ByTopic(Arc::clone(&message)))
+            .map(|old| old.0);
+        self.bytes += message.cost_bytes();
+        self.bytes -= old.as_ref().map_or(0, |old| old.cost_bytes());
         self.forget_expiry(old.as_ref());
         if message.expiry().instant().is_some() {
             self.expiring.insert(Expiring(message));
@@ -171,7 +159,7 @@ impl Retained {
 
     /// Removes and returns a topic's message.
     pub fn clear(&mut self, topic: TopicRef<'_>) -> Option<Arc<Message>> {
-        let old = self.messages.remove(topic.as_str());
+        let old = self.messages.take(topic.as_str()).map(|old| old.0);
         self.forget_expiry(old.as_ref());
         self.bytes -= old.as_ref().map_or(0, |old| old.cost_bytes());
         old
@@ -182,6 +170,7 @@ impl Retained {
     pub fn get(&self, topic: TopicRef<'_>, now: Instant) -> Option<&Arc<Message>> {
         self.messages
             .get(topic.as_str())
+            .map(|entry| &entry.0)
             .filter(|message| !message.expiry().is_past(now))
     }
 
@@ -251,20 +240,21 @@ impl Retained {
                 Position::Start => Bound::Unbounded,
             };
             let mut last = None;
-            for (topic, message) in self.messages.range::<str, _>((start, Bound::Unbounded)) {
+            for ByTopic(message) in self.messages.range::<str, _>((start, Bound::Unbounded)) {
                 if left == 0 || visits == 0 {
                     break;
                 }
                 visits -= 1;
+                let topic = message.topic();
                 last = Some(topic);
-                if filter.matches(message.topic()) {
+                if filter.matches(topic) {
                     if !message.expiry().is_past(now) {
                         out.push(Arc::clone(message));
                         left -= 1;
                     }
                     continue;
                 }
-                match seek::next_candidate(filter.as_str(), topic) {
+                match seek::next_candidate(filter.as_str(), topic.as_str()) {
                     Next::End => break 'seek true,
                     Next::Following => {}
                     Next::From(text) => {
@@ -274,11 +264,30 @@ impl Retained {
                 }
             }
             if let Some(last) = last {
-                cursor.0 = Position::After(last.clone());
+                cursor.0 = Position::After(last.as_str().into());
             }
             break left > 0 && visits > 0;
         };
         (is_last, (visits_max - visits) - (limit - left))
+    }
+
+    /// Checks that a message fits. Only at a limit does that depend on the message that it replaces.
+    fn check_room(&self, message: &Message) -> Result<(), RetainedFull> {
+        let RetainedLimits {
+            messages_max,
+            bytes_max,
+        } = self.limits;
+        let old = || self.messages.get(message.topic().as_str());
+        if self.messages.len() >= messages_max && old().is_none() {
+            return Err(RetainedFull::Messages {
+                limit: messages_max,
+            });
+        }
+        let excess = (self.bytes + message.cost_bytes()).saturating_sub(bytes_max.max(self.bytes));
+        if excess > 0 && old().is_none_or(|old| old.0.cost_bytes() < excess) {
+            return Err(RetainedFull::Bytes { limit: bytes_max });
+        }
+        Ok(())
     }
 
     fn forget_expiry(&mut self, message: Option<&Arc<Message>>) {

@@ -187,7 +187,7 @@ fn a_retained_message_costs_little_more_than_itself() {
         bytes_max: usize::MAX,
     };
     let mut retained = Retained::new(limits);
-    let mut messages: Vec<_> = (0..50_000)
+    let messages: Vec<_> = (0..50_000)
         .map(|n| {
             let topic = format!("site/{}/dev-{n}/state", n % 50);
             let parts = MessageRef {
@@ -200,16 +200,15 @@ fn a_retained_message_costs_little_more_than_itself() {
                 received_at: Instant::ZERO,
                 publisher: PublisherId::BROKER,
             };
-            (topic.len(), Arc::new(parts.to_message()))
+            Arc::new(parts.to_message())
         })
         .collect();
-    let topics: usize = messages.iter().map(|(length, _)| length).sum();
     let bytes = held(|| {
-        for (_, message) in &mut messages {
+        for message in &messages {
             retained.set(Arc::clone(message)).expect("no limits");
         }
     });
-    let each = (bytes - topics as f64) / 50_000.0;
-    println!("retained message: {each:.1} B and its topic, besides the message");
-    assert!(each <= 48.0);
+    let each = bytes / 50_000.0;
+    println!("retained message: {each:.1} B besides the message");
+    assert!(each <= 20.0);
 }
