@@ -13,6 +13,7 @@ mod page;
 mod patterns;
 mod remote;
 mod scope;
+mod subtrees;
 
 pub use self::announcer::Announcer;
 pub use self::filter_scan::FilterScan;

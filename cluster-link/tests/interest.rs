@@ -27,7 +27,9 @@ fn hash(text: &str) -> u64 {
 }
 
 fn owner(text: &str, shards: usize) -> usize {
-    usize::try_from(hash(text) & 0xffff).expect("16 bits") % shards
+    let (prefix, depth) = FilterRef::new(text).expect("valid").literal_prefix();
+    let key = if depth == 0 { text } else { prefix };
+    usize::try_from(hash(key) & 0xffff).expect("16 bits") % shards
 }
 
 fn interest_entry((filter, group): &Filter) -> InterestEntry {
@@ -94,6 +96,7 @@ impl World {
             let mut interest = RemoteInterest::new(Scope {
                 shard: ShardId(u8::try_from(shard).expect("small")),
                 shards: RECEIVERS,
+                seed: SEED,
                 precision: 48,
             });
             (0..PEERS)
@@ -146,6 +149,8 @@ impl World {
             if self.random.random_bool(0.3) {
                 filter.push_str("/#");
             }
+        } else if self.random.random_bool(0.2) {
+            filter.push_str("/#");
         }
         let group = ["", "", "", "g", "h"][self.random.random_range(0..5)];
         (filter, group.into())
@@ -361,11 +366,12 @@ fn a_node_that_goes_leaves_nothing_behind() {
     let mut interest = RemoteInterest::new(Scope {
         shard: ShardId(0),
         shards: 1,
+        seed: SEED,
         precision: 32,
     });
     let pattern = |number: u64| {
         InterestEntry::Pattern(Pattern {
-            filter: format!("a/{number}/#").into(),
+            filter: format!("a/{number}/{}", if number < 2_500 { "#" } else { "+" }).into(),
             group: "".into(),
         })
     };

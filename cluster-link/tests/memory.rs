@@ -30,6 +30,7 @@ fn interest(
     let mut interest = RemoteInterest::new(Scope {
         shard: ShardId(0),
         shards: 1,
+        seed: Seed(3),
         precision,
     });
     for peer in 0..PEERS {
@@ -68,6 +69,7 @@ fn grow(peers: u8) {
     let mut interest = RemoteInterest::new(Scope {
         shard: ShardId(0),
         shards: 1,
+        seed: Seed(3),
         precision: PRECISION - SCALE,
     });
     let mut announcers = vec![Announcer::default(); peers.into()];
@@ -140,6 +142,36 @@ fn a_filter_with_wildcards_takes_64_bytes() {
     let (bytes, _interest) = each(COUNT, || interest(COUNT, 32, pattern));
     println!("with wildcards: {bytes:.1} bytes");
     assert!(bytes <= 64.0, "{bytes}");
+}
+
+#[test]
+fn a_filter_for_a_subtree_takes_6_bytes_and_matches_only_that_subtree() {
+    const COUNT: u64 = 100_000;
+    let pattern = |number| {
+        InterestEntry::Pattern(Pattern {
+            filter: format!("fleet/dev{number}/cmd/#").into(),
+            group: "".into(),
+        })
+    };
+    let (bytes, interest) = each(COUNT, || interest(COUNT, PRECISION, pattern));
+    println!("subtree: {bytes:.1} bytes");
+    assert!(bytes <= 6.0, "{bytes}");
+    for number in (0..COUNT).step_by(17) {
+        for (rest, is_wanted) in [
+            ("cmd", true),
+            ("cmd/a/b", true),
+            ("cmds", false),
+            ("", false),
+        ] {
+            let (topic, mut wanted) = (format!("fleet/dev{number}/{rest}"), Wanted::default());
+            interest.lookup(TopicRef::new(&topic).expect("valid"), 0, &mut wanted);
+            let peers = wanted.peers.iter().map(|peer| u64::from(peer.0));
+            assert!(
+                peers.eq(is_wanted.then_some(number * u64::from(PEERS) / COUNT)),
+                "{topic}"
+            );
+        }
+    }
 }
 
 #[test]

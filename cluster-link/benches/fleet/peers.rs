@@ -14,6 +14,7 @@ pub(crate) fn nothing(precision: u32) -> RemoteInterest {
     RemoteInterest::new(Scope {
         shard: ShardId(0),
         shards: 1,
+        seed: SEED,
         precision,
     })
 }

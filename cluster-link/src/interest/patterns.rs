@@ -1,4 +1,4 @@
-//! A sorted index of the wildcard filters and shared subscriptions of peers.
+//! A sorted index of the wildcard filters and shared subscriptions of peers, except for those in `subtrees.rs`.
 //!
 //! An entry is the bytes `filter 0 group 0 peer shard`. Matching proceeds level by level, and each step seeks the first
 //! entry with a given prefix.
@@ -123,6 +123,26 @@ impl Patterns {
         }
     }
 
+    /// Adds the peers and groups that subscribe to exactly this filter.
+    pub(super) fn lookup_filter(&self, filter: &str, wanted: &mut Wanted) {
+        self.collect_matches(&mut Vec::new(), filter.as_bytes(), &[], wanted);
+    }
+
+    /// The distinct filters that start with `start`.
+    pub(super) fn filters_starting_with<'a>(
+        &'a self,
+        start: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
+        let first_from = move |from: &[u8]| {
+            let entry = self.entries_from(from).next()?;
+            let filter = text(entry.split(|byte| *byte == 0).next()?);
+            filter.starts_with(start).then_some(filter)
+        };
+        core::iter::successors(first_from(start.as_bytes()), move |last| {
+            first_from(&[last.as_bytes(), &[1]].concat())
+        })
+    }
+
     /// Adds the peers that announced exactly this filter and group.
     pub(super) fn subscribed_peers(&self, pattern: &Pattern, peers: &mut PeerSet) {
         let mut text = Vec::new();
@@ -212,7 +232,7 @@ impl Patterns {
         prefix.truncate(length);
     }
 
-    fn entries_from(&self, start: &[u8]) -> impl Iterator<Item = &[u8]> {
+    fn entries_from(&self, start: &[u8]) -> impl Iterator<Item = &[u8]> + use<'_> {
         let entries = self
             .entries
             .range::<[u8], _>((Bound::Included(start), Bound::Unbounded));

@@ -9,9 +9,10 @@ use wire_message::{ShardId, TopicRef};
 use super::exact::{ExactTable, Fingerprint};
 use super::limits::PARTS;
 use super::members::Members;
-use super::message::{Delta, InterestEntry, Repair, RepairRequest, digest, part};
+use super::message::{Delta, InterestEntry, Pattern, Repair, RepairRequest, digest, part};
 use super::patterns::{Group, Patterns, Source};
 use super::scope::{PRECISIONS, Scope};
+use super::subtrees::Subtrees;
 use crate::{PEERS_MAX, Peer, PeerSet};
 
 /// The nodes that want a topic.
@@ -42,6 +43,7 @@ struct Stream {
 pub struct RemoteInterest {
     scope: Scope,
     exact: ExactTable,
+    subtrees: Subtrees,
     patterns: Patterns,
     streams: BTreeMap<Source, Stream>,
     /// Shards of each peer.
@@ -53,8 +55,16 @@ pub struct RemoteInterest {
 /// Cursor of the sweep that removes the entries of departed peers.
 #[derive(Debug, Default)]
 struct Sweep {
-    page: usize,
+    /// The next page of the exact filters, and of the subtrees.
+    pages: [usize; 2],
     pattern: Option<Box<[u8]>>,
+}
+
+/// Fingerprints that are still to be inserted, because batched insertion is cheaper.
+#[derive(Debug, Default)]
+struct Batch {
+    exact: Vec<Fingerprint>,
+    subtrees: Vec<Fingerprint>,
 }
 
 impl RemoteInterest {
@@ -69,6 +79,7 @@ impl RemoteInterest {
         Self {
             scope,
             exact: ExactTable::new(scope.bits()),
+            subtrees: Subtrees::new(scope),
             patterns: Patterns::default(),
             streams: BTreeMap::new(),
             senders: BTreeMap::new(),
@@ -126,6 +137,7 @@ impl RemoteInterest {
         if self.senders.remove(&peer).is_some() {
             self.streams.retain(|source, _| source.peer != peer);
             self.exact.departed.insert(peer);
+            self.subtrees.table.departed.insert(peer);
             self.sweep = Sweep::default();
         }
     }
@@ -137,18 +149,21 @@ impl RemoteInterest {
         if departed.is_empty() {
             return true;
         }
-        let from = self.sweep.page;
-        let to = self.exact.pages().min(from + budget);
-        if from < to {
-            self.sweep.page = to;
-            self.exact.retain(from..to, |_, _| true);
-            return false;
+        let tables = [&mut self.exact, &mut self.subtrees.table];
+        for (table, next) in tables.into_iter().zip(&mut self.sweep.pages) {
+            let pages = *next..table.pages().min(*next + budget);
+            if !pages.is_empty() {
+                *next = pages.end;
+                table.retain(pages, |_, _| true);
+                return false;
+            }
         }
         let (after, count) = (self.sweep.pattern.take(), budget * 256);
         let keep = |_: &[u8], source: Source| !departed.contains(source.peer);
         self.sweep.pattern = self.patterns.sweep(after.as_deref(), count, keep);
         if self.sweep.pattern.is_none() {
             self.exact.departed = PeerSet::EMPTY;
+            self.subtrees.table.departed = PeerSet::EMPTY;
         }
         self.exact.departed.is_empty()
     }
@@ -160,7 +175,15 @@ impl RemoteInterest {
             self.exact.lookup(self.fingerprint(hash), &mut wanted.peers);
         }
         let first = wanted.groups.len();
+        self.subtrees.lookup(topic, wanted);
         self.patterns.lookup(topic, wanted);
+        self.remove_departed(wanted, first);
+        wanted.peers = wanted.peers.union(earlier);
+    }
+
+    /// Removes departed peers from `wanted`, and from its groups from index `first` on.
+    #[inline]
+    fn remove_departed(&self, wanted: &mut Wanted, first: usize) {
         let departed = self.exact.departed;
         if !departed.is_empty() {
             wanted.peers = wanted.peers.without(departed);
@@ -169,7 +192,6 @@ impl RemoteInterest {
             }
             wanted.groups.retain(|group| !group.peers.is_empty());
         }
-        wanted.peers = wanted.peers.union(earlier);
     }
 
     /// The peers in the result of [`Self::lookup`] that have announced an [`InterestEntry::persistence_mark`] for the topic, or
@@ -210,7 +232,7 @@ impl RemoteInterest {
     /// Filters with and without wildcards, of all peers.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.exact.len() + self.patterns.len()
+        self.exact.len() + self.subtrees.table.len() + self.patterns.len()
     }
 
     /// Whether any peer has a filter or a group that begins with a wildcard.
@@ -257,26 +279,18 @@ impl RemoteInterest {
             stream.known = 0;
         }
         stream.version = delta.version;
-        let (mut known, mut digests, mut new) = (stream.known, stream.digests, Vec::new());
+        let (mut known, mut digests, mut new) = (stream.known, stream.digests, Batch::default());
         for (is_wanted, interest_entry) in &delta.changes {
             let digest = interest_entry.digest();
             let part = part(digest);
             if known >> part & 1 == 0 {
                 continue;
             }
-            let is_consistent = match (interest_entry, is_wanted) {
-                (InterestEntry::Exact(hash), true) => {
-                    // Batched insertion is cheaper.
-                    new.push(self.fingerprint(*hash));
-                    true
-                }
-                (InterestEntry::Exact(hash), false) => {
-                    self.exact.extend(peer, &mut new);
-                    new.clear();
-                    self.exact.remove(self.fingerprint(*hash), peer)
-                }
-                (InterestEntry::Pattern(pattern), true) => self.patterns.insert(pattern, source),
-                (InterestEntry::Pattern(pattern), false) => self.patterns.remove(pattern, source),
+            let is_consistent = if *is_wanted {
+                self.insert(interest_entry, source, &mut new)
+            } else {
+                self.flush(peer, &mut new);
+                self.remove(interest_entry, source)
             };
             digests[part] = if *is_wanted {
                 digests[part].wrapping_add(digest)
@@ -286,7 +300,7 @@ impl RemoteInterest {
             // An announcer never adds or removes a filter twice, so that means the part is out of sync.
             known &= !(u64::from(!is_consistent) << part);
         }
-        self.exact.extend(peer, &mut new);
+        self.flush(peer, &mut new);
         if let Some(stream) = self.streams.get_mut(&source) {
             (stream.known, stream.digests) = (known, digests);
         }
@@ -307,7 +321,7 @@ impl RemoteInterest {
             repaired | 1_u64 << (usize::from(*part) % PARTS)
         });
         self.clear_parts(source, repaired);
-        let (mut exact, mut digests) = (Vec::new(), [0_u64; PARTS]);
+        let (mut new, mut digests) = (Batch::default(), [0_u64; PARTS]);
         for interest_entry in repair
             .parts
             .iter()
@@ -319,14 +333,9 @@ impl RemoteInterest {
                 continue;
             }
             digests[part] = digests[part].wrapping_add(digest);
-            match interest_entry {
-                InterestEntry::Exact(hash) => exact.push(self.fingerprint(*hash)),
-                InterestEntry::Pattern(pattern) => {
-                    self.patterns.insert(pattern, source);
-                }
-            }
+            self.insert(interest_entry, source, &mut new);
         }
-        self.exact.extend(peer, &mut exact);
+        self.flush(peer, &mut new);
         if let Some(stream) = self.streams.get_mut(&source) {
             (stream.version, stream.known) = (repair.version, 0);
             for (part, sum) in digests.into_iter().enumerate() {
@@ -340,6 +349,51 @@ impl RemoteInterest {
         self.update_sync_state(source)
     }
 
+    /// Adds a filter, possibly to `batch`. Returns false if it is known to be there already.
+    fn insert(
+        &mut self,
+        interest_entry: &InterestEntry,
+        source: Source,
+        batch: &mut Batch,
+    ) -> bool {
+        match interest_entry {
+            InterestEntry::Exact(hash) => batch.exact.push(self.fingerprint(*hash)),
+            InterestEntry::Pattern(pattern) => {
+                let Some(fingerprint) = self.subtree(pattern, source) else {
+                    return self.patterns.insert(pattern, source);
+                };
+                self.subtrees.add_depth(pattern);
+                batch.subtrees.push(fingerprint);
+            }
+        }
+        true
+    }
+
+    fn flush(&mut self, peer: Peer, batch: &mut Batch) {
+        self.exact.extend(peer, &mut batch.exact);
+        self.subtrees.table.extend(peer, &mut batch.subtrees);
+        batch.exact.clear();
+        batch.subtrees.clear();
+    }
+
+    /// Removes a filter. Returns false if it is absent.
+    fn remove(&mut self, interest_entry: &InterestEntry, source: Source) -> bool {
+        match interest_entry {
+            InterestEntry::Exact(hash) => self.exact.remove(self.fingerprint(*hash), source.peer),
+            InterestEntry::Pattern(pattern) => match self.subtree(pattern, source) {
+                Some(fingerprint) => self.subtrees.table.remove(fingerprint, source.peer),
+                None => self.patterns.remove(pattern, source),
+            },
+        }
+    }
+
+    /// The fingerprint of a pattern, if it has one from which [`Self::clear_parts`] can tell its source.
+    fn subtree(&self, pattern: &Pattern, source: Source) -> Option<Fingerprint> {
+        let fingerprint = self.subtrees.fingerprint(pattern)?;
+        let sender = self.subtrees.scope.bucket(fingerprint) % self.senders[&source.peer];
+        (sender == source.shard.index()).then_some(fingerprint)
+    }
+
     /// Removes a stream's filters in the parts of the bit mask `parts`.
     fn clear_parts(&mut self, source: Source, parts: u64) {
         let digests = self.streams[&source].digests.iter().enumerate();
@@ -350,15 +404,19 @@ impl RemoteInterest {
         if parts == 0 {
             return;
         }
-        let (scope, senders) = (self.scope, self.senders[&source.peer]);
-        let is_old = |fingerprint: Fingerprint, peer| {
-            peer == source.peer
-                && parts >> (fingerprint.0 % PARTS as u64) & 1 == 1
-                && scope.bucket(fingerprint) % senders == source.shard.index()
-        };
-        let pages = self.exact.pages_with(parts).into_iter();
-        self.exact
-            .retain(pages, |fingerprint, peer| !is_old(fingerprint, peer));
+        let senders = self.senders[&source.peer];
+        for (scope, table) in [
+            (self.scope, &mut self.exact),
+            (self.subtrees.scope, &mut self.subtrees.table),
+        ] {
+            let is_old = |fingerprint: Fingerprint, peer| {
+                peer == source.peer
+                    && parts >> (fingerprint.0 % PARTS as u64) & 1 == 1
+                    && scope.bucket(fingerprint) % senders == source.shard.index()
+            };
+            let pages = table.pages_with(parts).into_iter();
+            table.retain(pages, |fingerprint, peer| !is_old(fingerprint, peer));
+        }
         let keep = |text: &[u8], other| other != source || parts >> part(digest(text)) & 1 == 0;
         self.patterns.sweep(None, usize::MAX, keep);
     }

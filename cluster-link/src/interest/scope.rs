@@ -2,7 +2,7 @@
 
 use core::ops::RangeInclusive;
 
-use wire_message::ShardId;
+use wire_message::{Seed, ShardId};
 
 use super::exact::{Fingerprint, PEER_BITS};
 use super::page::{bits_of, mask};
@@ -17,6 +17,8 @@ pub struct Scope {
     pub shard: ShardId,
     /// Shards of this process.
     pub shards: usize,
+    /// The hash seed that all nodes share.
+    pub seed: Seed,
     /// Bits that distinguish filters and peers, 29 to 48. With `n` filters spread evenly over all peers, a peer's false
     /// positive rate is `n` to `2 n` in 2^`precision`. Each extra bit halves the rate and costs one bit per filter.
     pub precision: u32,

@@ -2,6 +2,7 @@
 
 mod exact;
 mod nodes;
+mod prefixes;
 mod remote;
 mod replicated;
 mod shared;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use wire_message::{FilterRef, Map, Seed, ShardId, ShareGroup};
 
+use self::prefixes::PrefixIndex;
 use self::remote::RemoteNodes;
 use self::shared::SharedSet;
 use self::slice::Slice;
@@ -24,6 +26,7 @@ use crate::versions::DepthCounts;
 use crate::{DepthSet, FilterId, FilterKey, Holder, Route, RouteVersions, TopicKey, filter_key};
 
 pub use self::nodes::InterestChange;
+pub(crate) use self::prefixes::FilterRoutes;
 pub use self::remote::node_shard;
 pub use self::walk::ScanPosition;
 
@@ -56,6 +59,9 @@ pub struct Interest {
     seed: Seed,
     versions: Arc<RouteVersions>,
     owned: Slice,
+    /// The non-shared and the shared filters of `owned`, for other shards. Empty with one shard.
+    wildcard_prefixes: PrefixIndex,
+    shared_prefixes: PrefixIndex,
     /// The filters with a leading wildcard, which every shard holds.
     everywhere: Slice,
     everywhere_version: u32,
@@ -82,6 +88,8 @@ impl Interest {
             seed,
             versions,
             owned: Slice::new(seed),
+            wildcard_prefixes: PrefixIndex::default(),
+            shared_prefixes: PrefixIndex::default(),
             everywhere: Slice::new(seed),
             everywhere_version: 0,
             depths: DepthCounts::new(),
@@ -94,6 +102,10 @@ impl Interest {
     #[must_use]
     pub const fn shard(&self) -> ShardId {
         self.shard
+    }
+
+    pub(crate) fn versions(&self) -> &RouteVersions {
+        &self.versions
     }
 
     /// Adds interest of `shard` in `filter`. Returns true if the set of shards or marks changed.
@@ -302,6 +314,10 @@ impl Interest {
         self.count(key, was_added, was_removed);
         if was_added != was_removed {
             self.announce(was_added, filter, "", id);
+            if self.versions.shards() > 1 {
+                self.wildcard_prefixes
+                    .change(was_added, filter, id, self.seed);
+            }
         }
         self.changed(key, changed);
         changed
@@ -328,6 +344,10 @@ impl Interest {
         let ((done, members), was_added, was_removed, id) =
             slice::change(filters, filter, act, SharedSet::is_empty);
         self.count(key, was_added, was_removed);
+        if was_added != was_removed && self.versions.shards() > 1 {
+            self.shared_prefixes
+                .change(was_added, filter, id, self.seed);
+        }
         self.changed(key, true);
         self.announce_members(filter, group, members, id);
         (done, id)

@@ -4,6 +4,7 @@
 //! - [`Interest`]: the slice of all filters that this shard owns, from a topic to shards.
 //! - [`RouteVersions`]: the shared counters that invalidate cached routes, and a summary of each bucket.
 //! - [`RouteCache`]: this shard's resolved routes, valid while their versions are unchanged.
+//! - [`PrefixCache`]: copies of other shards' wildcard filters, which resolve most misses of a large fleet.
 //! - [`Retained`]: the retained messages of the topics that this shard owns.
 //! - [`Strategy`]: how one member of a shared subscription is picked.
 //!
@@ -22,6 +23,7 @@ mod index;
 mod interest;
 mod pending;
 mod pool;
+mod prefix_cache;
 mod query;
 mod retained;
 mod route;
@@ -43,6 +45,7 @@ pub use group::{Group, GroupId, Member};
 pub use index::{Entry, Index, Subscribed, SubscriptionId, Unsubscribed, group_hash};
 pub use interest::{Interest, InterestChange, Mark, Presence, ScanPosition, node_shard};
 pub use pending::PendingRoute;
+pub use prefix_cache::PrefixCache;
 pub use query::RouteQuery;
 pub use retained::{Retained, RetainedCursor, RetainedFull, RetainedLimits};
 pub use route::{GroupRoute, GroupRoutes, GroupShard, Route};

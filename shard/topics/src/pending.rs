@@ -125,6 +125,18 @@ impl PendingRoute {
         self.owners.is_empty()
     }
 
+    /// Merges the routes of an owner's cached filters, in place of its reply.
+    pub(crate) fn merge_cached<'a>(
+        &mut self,
+        owner: ShardId,
+        routes: impl Iterator<Item = &'a Route>,
+    ) {
+        self.owners.remove(owner);
+        for route in routes {
+            self.route.merge(route.clone());
+        }
+    }
+
     /// Whether the route is complete and its versions are unchanged.
     pub(crate) fn is_current(&self, versions: &RouteVersions, interest: &Interest) -> bool {
         self.owners.is_empty() && self.stamp.is_valid(versions, interest.everywhere_version())

@@ -2,6 +2,7 @@
 
 use wire_message::TopicRef;
 
+use crate::interest::FilterRoutes;
 use crate::{Interest, Route, TopicKey};
 
 /// Topics for their owner, which fills in its parts of their routes and sends the query back.
@@ -10,6 +11,18 @@ pub struct RouteQuery {
     topics: TopicList,
     /// The requester's number for each topic, and the answer.
     routes: Vec<(usize, Route)>,
+    pub(crate) prefixes: Vec<PrefixQuery>,
+}
+
+/// A request for the filters of one prefix, for the requester's [`crate::PrefixCache`].
+#[derive(Debug)]
+pub(crate) struct PrefixQuery {
+    pub(crate) prefix: Box<str>,
+    /// Read before the request was sent, so the answer is never older.
+    pub(crate) version: u64,
+    pub(crate) bytes_max: usize,
+    /// The answer, unless it exceeds `bytes_max`.
+    pub(crate) filters: Option<FilterRoutes>,
 }
 
 impl RouteQuery {
@@ -30,6 +43,9 @@ impl RouteQuery {
     pub fn answer(&mut self, interest: &Interest) {
         for (number, (_, route)) in self.routes.iter_mut().enumerate() {
             interest.add_owned(self.topics.key(number), route);
+        }
+        for query in &mut self.prefixes {
+            query.filters = interest.filters_with_prefix(&query.prefix, query.bytes_max);
         }
     }
 

@@ -126,7 +126,9 @@ impl Route {
     pub fn merge(&mut self, other: Self) {
         self.shards.union_with(&other.shards);
         self.persistent.union_with(&other.persistent);
-        if let Some(groups) = other.groups.0 {
+        if self.groups.is_empty() {
+            self.groups = other.groups;
+        } else if let Some(groups) = other.groups.0 {
             self.groups.extend(Arc::unwrap_or_clone(groups));
         }
     }

@@ -12,7 +12,9 @@ use wire_message::{Qos, Seed, TopicRef};
 
 use self::clock::{Admission, Clock};
 use self::miss::admission;
-use crate::{FilterId, FilterSet, Index, Interest, PendingRoute, Route, RouteVersions, TopicKey};
+use crate::{
+    FilterId, FilterSet, Index, Interest, PendingRoute, PrefixCache, Route, RouteVersions, TopicKey,
+};
 
 pub use self::prefetch::Prefetch;
 
@@ -81,6 +83,7 @@ pub struct RouteCache {
     uncached: (Route, Vec<FilterId>),
     /// Routes for the next misses.
     prefetch: Prefetch,
+    prefixes: PrefixCache,
     /// The filters of rules. [`Self::current`] declines topics that match them.
     tapped: Vec<Arc<FilterSet>>,
 }
@@ -94,8 +97,14 @@ impl RouteCache {
             entries: Clock::new(limits),
             uncached: Default::default(),
             prefetch: Prefetch::default(),
+            prefixes: PrefixCache::new(seed),
             tapped: Vec::new(),
         }
+    }
+
+    /// The cached filters of other shards.
+    pub const fn prefixes_mut(&mut self) -> &mut PrefixCache {
+        &mut self.prefixes
     }
 
     /// Makes [`Self::current`] decline topics that match these filters, so that they take the
@@ -113,7 +122,7 @@ impl RouteCache {
 
     /// The route of a topic on which a session of this shard publishes.
     ///
-    /// Needs no other shard when the cache holds a valid route, or when this shard owns every key
+    /// Needs no other shard when the cache holds a valid route, or when this shard owns or has cached every key
     /// of the topic that is in use. In a process of one shard the route is made from `index` alone.
     pub fn lookup(
         &mut self,

@@ -54,12 +54,14 @@ impl Engine {
                     .handle_reply(session, from, chunk.map(|chunk| *chunk), now);
                 self.pump(session, now, out);
             }
-            (Request::Route(key), RingReply::Route(_, query)) => {
+            (Request::Route(key), RingReply::Route(_, mut query)) => {
+                self.router.cache_filters(&mut query);
                 for (_, route) in query.into_routes() {
                     self.route_answered(from, key, route, out);
                 }
             }
-            (Request::Prefetch(key), RingReply::Route(_, query)) => {
+            (Request::Prefetch(key), RingReply::Route(_, mut query)) => {
+                self.router.cache_filters(&mut query);
                 self.prefetch_answered(from, key, *query, out);
             }
             (request, answer) => unreachable!("{answer:?} is no answer to {request:?}"),

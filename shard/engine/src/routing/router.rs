@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use shard_topics::{
     Current, Cursors, FilterId, GroupId, Index, Interest, Lookup, PendingRoute, RouteCache,
-    RouteCacheLimits, SessionIndex, Subscription, SubscriptionId, TopicKey,
+    RouteCacheLimits, RouteQuery, SessionIndex, Subscription, SubscriptionId, TopicKey,
 };
-use wire_message::{Qos, TopicRef};
+use wire_message::{Qos, ShardId, TopicRef};
 
 use crate::key::SessionKey;
 use crate::limits::ROUTE_BYTES_PER_TOPIC;
@@ -110,6 +110,32 @@ impl Router {
     /// rest.
     pub(crate) fn begin_resolving(&self, key: TopicKey<'_>, info: &ShardInfo) -> PendingRoute {
         PendingRoute::new(key, info.seed, &info.versions, &self.interest)
+    }
+
+    /// Fills in the parts of the owners whose filters are cached, which then need no query.
+    pub(crate) fn apply_cached_filters(&mut self, key: TopicKey<'_>, pending: &mut PendingRoute) {
+        self.routes
+            .prefixes_mut()
+            .answer(key, pending, &self.interest);
+    }
+
+    /// Adds a topic under `index` to a query for `owner`, which then also requests the filters of frequent prefixes.
+    pub(crate) fn add_to_query(
+        &mut self,
+        query: &mut RouteQuery,
+        owner: ShardId,
+        index: usize,
+        key: TopicKey<'_>,
+    ) {
+        query.push(index, key);
+        self.routes
+            .prefixes_mut()
+            .count_query(key, owner, query, &self.interest);
+    }
+
+    /// Caches the filters that an owner has sent with its answer.
+    pub(crate) fn cache_filters(&mut self, answered: &mut RouteQuery) {
+        self.routes.prefixes_mut().store(answered);
     }
 
     /// The options of one of a session's subscriptions.

@@ -164,3 +164,27 @@ fn a_duplicate_publish_sets_its_alias() {
     let expected = pairs(&[("t", "1"), ("t", "2")]);
     assert_eq!(broker.messages(subscriber), expected);
 }
+
+#[test]
+fn the_owner_of_a_prefix_is_not_asked_for_each_device_and_subscriptions_apply_at_suback() {
+    let mut broker = Broker::with(shard_engine::Settings::default(), 4);
+    let publishers = [0, 1, 2, 3].map(|shard| {
+        let id = broker.id_on(shard, "p");
+        broker.client(Version::V5, &id)
+    });
+    let (mut subscribers, mut devices) = (Vec::new(), 0..);
+    for filter in ["fleet/+/state", "$share/g/fleet/+/state", "fleet/#"] {
+        let id = format!("s{}", subscribers.len());
+        subscribers.push(broker.subscriber(&id, filter, Qos::AtMostOnce));
+        let before = broker.count(|it| it.route_misses);
+        for device in devices.by_ref().take(400) {
+            let topic = format!("fleet/{device}/state");
+            broker.publish(publishers[device % 4], &topic, "x", Qos::AtLeastOnce);
+        }
+        let queries = broker.count(|it| it.route_misses) - before;
+        assert!(queries <= 30, "{queries} queries after {filter}");
+        for subscriber in &subscribers {
+            assert_eq!(broker.messages(*subscriber).len(), 400, "{filter}");
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use cluster_link::interest::{Group, RemoteInterest, Scope, Wanted};
 use cluster_link::{Peer, PeerSet};
-use wire_message::{Seed, ShardId, ShardSet};
+use wire_message::{FilterRef, Seed, ShardId, ShardSet};
 
 use super::nodes::InterestChange;
 use crate::index::group_hash;
@@ -45,6 +45,7 @@ impl RemoteNodes {
         let scope = Scope {
             shard,
             shards,
+            seed,
             precision: PRECISION,
         };
         Self {
@@ -62,6 +63,27 @@ impl RemoteNodes {
     /// Adds the nodes that want a topic, as its owner knows them.
     pub(super) fn route(&self, key: TopicKey<'_>, route: &mut Route) {
         let wanted = self.wanted(key);
+        self.add_wanted(
+            &wanted,
+            || self.filters.persistent(key.hash(), &wanted),
+            route,
+        );
+        self.add_fallback(key, route);
+    }
+
+    /// Adds the fallback, and the nodes that want the topics of one wildcard filter outside `$SYS`.
+    pub(super) fn route_of_wildcard(&self, filter: FilterRef<'_>, route: &mut Route) {
+        let (wanted, marked) = self.filters.lookup_wildcard(filter.as_str());
+        self.add_wanted(&wanted, || marked, route);
+        if let Some(fallback) = &self.fallback {
+            route.shards.union_with(fallback);
+            route.persistent.union_with(fallback);
+        }
+    }
+
+    /// Adds nodes and groups to a route. `marked` returns the nodes with a persistence mark.
+    #[inline]
+    fn add_wanted(&self, wanted: &Wanted, marked: impl FnOnce() -> PeerSet, route: &mut Route) {
         for shard in self.shards_of(wanted.peers) {
             route.shards.insert(shard);
             // Without persistence marks, only the node knows whether its sessions are persistent,
@@ -71,11 +93,10 @@ impl RemoteNodes {
             }
         }
         if self.announces_marks {
-            for shard in self.shards_of(self.filters.persistent(key.hash(), &wanted)) {
+            for shard in self.shards_of(marked()) {
                 route.persistent.insert(shard);
             }
         }
-        self.add_fallback(key, route);
         for group in wanted.groups.iter().filter(|group| !is_everywhere(group)) {
             self.add_group(group, route);
         }

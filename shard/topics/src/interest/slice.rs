@@ -36,6 +36,18 @@ impl Slice {
         self.wildcards.len() + self.shared.len() > 0
     }
 
+    /// Adds to `route` the subscribers of exactly this wildcard filter.
+    pub(super) fn route_of_wildcard(&self, filter: FilterRef<'_>, route: &mut Route) {
+        if let Some(id) = self.wildcards.find(filter) {
+            self.wildcards.get(id).route(route);
+        }
+        if let Some(id) = self.shared.find(filter) {
+            route
+                .groups
+                .extend(self.shared.get(id).routes(filter.as_str()));
+        }
+    }
+
     /// Adds to `route` what matches the topic.
     pub(super) fn route(&self, key: TopicKey<'_>, route: &mut Route) {
         self.exact.route(key.hash(), route);

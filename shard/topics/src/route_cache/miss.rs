@@ -125,17 +125,24 @@ impl RouteCache {
         {
             return Ok(Some(self.update(key, found, index, |_| {})));
         }
-        let own;
+        let mut own;
         let prefetched = self.prefetch.route(key);
         let pending = if let Some(it) = prefetched.filter(|it| it.is_current(versions, interest)) {
             it
         } else {
             let stamp = Stamp::new(key, self.seed, versions, interest);
-            if stamp.owners(versions).any(|owner| owner != here) {
+            let has_other_owners = stamp.owners(versions).any(|owner| owner != here);
+            if has_other_owners && !self.prefixes.may_complete(key, interest) {
                 return Err(stamp);
             }
             // If a bucket comes into use meanwhile, the route is as of the stamp, and stale for the next message.
             own = PendingRoute::begin(key, stamp, versions, interest);
+            if has_other_owners {
+                self.prefixes.answer(key, &mut own, interest);
+                if !own.owners().is_empty() {
+                    return Err(own.into_parts().1);
+                }
+            }
             &own
         };
         if found.is_some() || self.entries.admits(key.hash(), admission) {

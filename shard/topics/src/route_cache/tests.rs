@@ -21,6 +21,8 @@ struct World {
     shards: Vec<Shard>,
     model: BTreeMap<Subscribed, (SubscriptionId, Mark)>,
     asked: Vec<(usize, String, PendingRoute)>,
+    /// Replies with filters, on their way to a shard.
+    copies: Vec<(usize, RouteQuery)>,
 }
 
 struct Shard {
@@ -54,6 +56,7 @@ impl World {
             shards,
             model: BTreeMap::new(),
             asked: Vec::new(),
+            copies: Vec::new(),
         }
     }
 
@@ -226,8 +229,11 @@ impl World {
             if self.versions.is_alone() || prefetch.contains(key) {
                 continue;
             }
-            let pending =
-                PendingRoute::new(key, SEED, &self.versions, &self.shards[shard].interest);
+            let Shard {
+                interest, cache, ..
+            } = &mut self.shards[shard];
+            let mut pending = PendingRoute::new(key, SEED, &self.versions, interest);
+            cache.prefixes.answer(key, &mut pending, interest);
             let owners = *pending.owners();
             let place = prefetch.push(key, pending);
             for owner in owners.iter() {
@@ -239,6 +245,29 @@ impl World {
         }
         let Shard { index, cache, .. } = &mut self.shards[shard];
         cache.set_prefetch(prefetch, index);
+    }
+
+    /// Asks about a topic often enough for the owners to send the filters of its prefixes.
+    fn request_filters(&mut self, shard: usize, topic: &str) {
+        for owner in (0..self.shards.len()).filter(|owner| *owner != shard) {
+            let (id, mut query) = (self.shards[owner].interest.shard(), RouteQuery::default());
+            let Shard {
+                interest, cache, ..
+            } = &mut self.shards[shard];
+            for _ in 0..16 {
+                cache
+                    .prefixes
+                    .count_query(key(topic), id, &mut query, interest);
+            }
+            query.answer(&self.shards[owner].interest);
+            self.copies.push((shard, query));
+        }
+    }
+
+    fn deliver_filters(&mut self) {
+        for (shard, mut query) in self.copies.drain(..) {
+            self.shards[shard].cache.prefixes.store(&mut query);
+        }
     }
 
     /// Delivers one owner's reply. Returns true if it was the last.
@@ -266,6 +295,7 @@ impl World {
 enum Step {
     Answer(usize),
     Arrive(usize, String),
+    Filters(usize, String, bool),
     Guess(usize, String),
     Prefetch(usize, Vec<String>),
     Publish(usize, String, bool),
@@ -289,6 +319,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     });
     let step = prop_oneof![
         (0..9_usize).prop_map(Step::Answer),
+        (0..5_usize, topic.clone(), any::<bool>())
+            .prop_map(|(shard, topic, at_once)| Step::Filters(shard, topic, at_once)),
         (0..5_usize, topic.clone()).prop_map(|(shard, topic)| Step::Arrive(shard, topic)),
         (0..5_usize, topic.clone()).prop_map(|(shard, topic)| Step::Guess(shard, topic)),
         (0..5_usize, prop::collection::vec(topic.clone(), 0..20))
@@ -317,6 +349,13 @@ proptest! {
                     world.answer(number);
                 }
                 Step::Answer(_) => {}
+                Step::Filters(shard, topic, at_once) => {
+                    world.request_filters(shard % count, &topic);
+                    if at_once {
+                        world.deliver_filters();
+                        world.publish(shard % count, &topic, true);
+                    }
+                }
                 Step::Arrive(shard, topic) => {
                     let Shard { index, cache, .. } = &mut world.shards[shard % count];
                     let local = cache.local_matches(key(&topic), index).to_vec();
@@ -353,6 +392,22 @@ fn a_route_that_was_asked_for_before_a_change_is_asked_for_again() {
         world.asked.is_empty(),
         "a second publish needs no other shard"
     );
+}
+
+#[test]
+fn filters_that_were_copied_before_a_change_are_not_used() {
+    let mut world = World::new(2);
+    let publisher = usize::from(1 - key("a").owner(2).0);
+    world.toggle(0, 0, "a/+", Mark::Transient);
+    world.request_filters(publisher, "a/1");
+    world.toggle(1, 0, "a/#", Mark::Persistent);
+    world.request_filters(publisher, "a/1");
+    world.deliver_filters();
+    world.publish(publisher, "a/2", false);
+    assert!(world.asked.is_empty(), "the second copy gives the route");
+    world.toggle(1, 0, "a/#", Mark::Persistent);
+    world.publish(publisher, "a/3", false);
+    assert_eq!(world.asked.len(), 1);
 }
 
 #[test]

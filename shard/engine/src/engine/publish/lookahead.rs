@@ -66,14 +66,14 @@ impl Engine {
             if routes.contains(topic) || self.router.has_route(topic, &self.info) {
                 continue;
             }
-            let pending = self.router.begin_resolving(topic, &self.info);
+            let mut pending = self.router.begin_resolving(topic, &self.info);
+            self.router.apply_cached_filters(topic, &mut pending);
             let owners = *pending.owners();
             let place = routes.push(topic, pending);
             for owner in owners.iter() {
                 queries.resize_with(self.info.shards, || None);
-                queries[owner.index()]
-                    .get_or_insert_default()
-                    .push(place, topic);
+                let query = queries[owner.index()].get_or_insert_default();
+                self.router.add_to_query(query, owner, place, topic);
             }
             self.clients.counters.route_misses += u64::from(!owners.is_empty());
         }

@@ -6,7 +6,10 @@ use cluster_link::interest::{Announcer, FilterScan};
 use wire_message::{Seed, ShardSet, ShareGroup, TopicRef};
 
 use super::*;
-use crate::{Mark, PendingRoute, Presence, Route, RouteVersions, TopicKey, node_shard};
+use crate::{
+    Mark, PendingRoute, PrefixCache, Presence, Route, RouteQuery, RouteVersions, TopicKey,
+    node_shard,
+};
 
 const SEED: Seed = Seed(5);
 const PEER: Peer = Peer(2);
@@ -64,6 +67,38 @@ impl Node {
         }
         pending.route().clone()
     }
+
+    /// Routes 4,000 devices' topics with the cache of a shard that does not own `fleet`, and compares each route with
+    /// that of the owners. Returns the number of queries to the busiest shard.
+    fn route_fleet(&self, cache: &mut PrefixCache) -> usize {
+        let owner = Bucket::of(SEED.hash(b"fleet")).owner(self.shards.len());
+        let (here, mut queries) = (&self.shards[owner.index() ^ 1], vec![0; self.shards.len()]);
+        let sorted = |route: &Route| {
+            let mut groups = route.groups.to_vec();
+            groups.sort_by_key(|it| it.hash);
+            (route.shards, route.persistent, groups)
+        };
+        for device in 0..4_000 {
+            let topic = format!("fleet/{device}/{}", ["state", "alarm", "cmd/x"][device % 3]);
+            let key = TopicKey::new(TopicRef::new(&topic).expect("valid"), SEED);
+            let mut pending = PendingRoute::new(key, SEED, &self.versions, here);
+            cache.answer(key, &mut pending, here);
+            for owner in pending.owners().iter() {
+                let mut query = RouteQuery::default();
+                cache.count_query(key, owner, &mut query, here);
+                query.answer(&self.shards[owner.index()]);
+                cache.store(&mut query);
+                pending.merge(owner, self.shards[owner.index()].answer(key));
+                queries[owner.index()] += 1;
+            }
+            assert_eq!(
+                sorted(pending.route()),
+                sorted(&self.route(&topic)),
+                "{topic}"
+            );
+        }
+        queries.into_iter().max().expect("there are shards")
+    }
 }
 
 /// Sends all interest of `from` to every shard of `to`.
@@ -120,7 +155,7 @@ fn a_node_is_in_the_route_of_what_its_sessions_want() {
 #[test]
 fn a_node_is_named_for_the_very_filters_that_it_wants() {
     let (mut from, mut to) = (Node::new(2), Node::new(3));
-    for filter in ["a/b", "c/+/d", "+/g"] {
+    for filter in ["a/b", "c/+/d", "+/g", "e/#"] {
         from.subscribe(filter);
     }
     let (group, shared) = (ShareGroup::new("g"), FilterRef::new("s/t"));
@@ -134,6 +169,8 @@ fn a_node_is_named_for_the_very_filters_that_it_wants() {
         ("c/+/d", true),
         ("+/g", true),
         ("$share/g/s/t", true),
+        ("e/#", true),
+        ("e/f/#", false),
         ("s/t", false),
         ("$share/h/s/t", false),
         ("c/x/d", false),
@@ -273,7 +310,7 @@ fn a_repair_marks_only_the_filters_of_persistent_sessions() {
 
 #[test]
 fn deltas_mark_a_filter_from_its_first_persistent_session_to_its_last() {
-    for filter in ["a/b", "a/+", "#"] {
+    for filter in ["a/b", "a/+", "a/#", "a/b/#", "#"] {
         let (mut from, mut to) = (Node::with_marks(1), Node::with_marks(1));
         announce_all(&from, &mut to);
         let (sender, mut announcer) = (&mut from.shards[0], Announcer::default());
@@ -365,5 +402,54 @@ fn a_position_is_covered_only_after_a_lost_delta_or_a_reset_is_repaired() {
         receiver.apply_delta(PEER, ShardId(0), &add(&mut announcer, 3));
         assert!(receiver.covers(PEER, ShardId(0), position));
         assert!(receiver.covers(PEER, ShardId(0), announcer.version()));
+    }
+}
+
+#[test]
+fn route_queries_of_a_fleet_spread_over_the_shards_and_miss_no_node() {
+    // A third of the topics have two keys besides `fleet`, so an even share is 333.
+    const QUERIES_MAX: usize = 450;
+    let (mut from, mut to) = (Node::with_marks(3), Node::with_marks(16));
+    let filter = |text| FilterRef::new(text).expect("valid");
+    for node in [&mut from, &mut to] {
+        node.subscribe("fleet/2/cmd/#");
+        for owner in node.owners("fleet/#") {
+            let group = ShareGroup::new("g").expect("valid");
+            owner.join(group, filter("fleet/+/state"), ShardId(1), Presence::Online);
+            owner.add(filter("fleet/+/alarm"), ShardId(2), Mark::Persistent);
+        }
+    }
+    from.subscribe("fleet/#");
+    let mut cache = PrefixCache::new(SEED);
+    assert!(to.route_fleet(&mut cache) < QUERIES_MAX);
+    announce_all(&from, &mut to);
+    assert!(to.route_fleet(&mut cache) < QUERIES_MAX);
+    for owner in to.owners("fleet/#") {
+        owner.restart_peer(PEER);
+        owner.set_fallback(ShardSet::one(node_shard(Peer(5), 16)));
+    }
+    assert!(to.route_fleet(&mut cache) < QUERIES_MAX);
+}
+
+#[test]
+fn many_filters_are_copied_late_and_too_many_never() {
+    for (filters, queries) in [(300, 512..1_000), (1_000, 4_000..4_001)] {
+        let mut node = Node::new(16);
+        (0..filters).for_each(|number| node.subscribe(&format!("fleet/+/{number}")));
+        node.subscribe("fleet/+/state");
+        let busiest = node.route_fleet(&mut PrefixCache::new(SEED));
+        assert!(queries.contains(&busiest), "{busiest} with {filters}");
+    }
+}
+
+#[test]
+fn a_remote_subtree_is_found_at_any_depth() {
+    for depth in [1, 64, 65, 127, 130] {
+        let (mut from, mut to) = (Node::new(2), Node::new(3));
+        let prefix = "/".repeat(depth - 1);
+        from.subscribe(&format!("{prefix}/#"));
+        announce_all(&from, &mut to);
+        assert!(!to.route(&format!("{prefix}/a")).is_empty(), "{depth}");
+        assert!(to.route(&format!("{prefix}a")).is_empty(), "{depth}");
     }
 }

@@ -13,8 +13,8 @@ impl Engine {
     /// Queries the owners of a topic's keys for its route, and notifies `waiter` when all have
     /// replied.
     ///
-    /// With `fresh`, a query in progress is not joined. Without remote owners, `waiter` is notified
-    /// immediately.
+    /// With `fresh`, a query in progress is not joined and no cached filters are used, so the route reflects all that
+    /// this shard has sent to the owners. Without remote owners, `waiter` is notified immediately.
     pub(crate) fn query_route(
         &mut self,
         topic: &TopicName,
@@ -28,7 +28,10 @@ impl Engine {
             return;
         }
         let key = TopicKey::new(topic.as_ref(), self.info.seed);
-        let pending = self.router.begin_resolving(key, &self.info);
+        let mut pending = self.router.begin_resolving(key, &self.info);
+        if !fresh {
+            self.router.apply_cached_filters(key, &mut pending);
+        }
         self.resolve(topic, pending, vec![waiter], !fresh, out);
     }
 
@@ -54,10 +57,11 @@ impl Engine {
         }
         let requests = self.rings.requests_mut();
         let key = requests.insert_resolving(topic.as_str(), resolving, is_joinable);
+        let topic = TopicKey::new(topic.as_ref(), self.info.seed);
         for owner in owners.iter() {
             let id = self.rings.register(Request::Route(key));
             let mut query = Box::<RouteQuery>::default();
-            query.push(0, TopicKey::new(topic.as_ref(), self.info.seed));
+            self.router.add_to_query(&mut query, owner, 0, topic);
             self.rings
                 .push(owner, RingMessage::RouteQuery(id, query), out);
         }
