@@ -22,6 +22,7 @@
 
 mod affinity;
 mod backend;
+mod checksum;
 mod datagram;
 mod driver;
 mod event;
