@@ -217,7 +217,7 @@ impl Database {
 /// Salvages the log of the store in a locked folder, if it is damaged.
 pub(crate) fn salvage_log(folder: &Path) -> Result<(), OpenError> {
     let records = folder.join(RECORDS);
-    let salvaged = wal::scan(&records).and_then(|damage| match damage {
+    let salvaged = wal::trim_torn_tail(&records).and_then(|damage| match damage {
         Some(_) => partitions::mark_salvaged(folder).and_then(|()| wal::salvage(&records)),
         None => Ok(()),
     });

@@ -85,18 +85,41 @@ pub(crate) fn live_logs(database: &Path) -> io::Result<Vec<Log>> {
 
 /// Looks for damage in the logs of a database that is not being written. A torn tail does not count.
 pub(crate) fn scan(database: &Path) -> io::Result<Option<LogDamage>> {
+    let scan = scan_logs(database)?;
+    Ok(scan.gap.filter(|_| scan.was_synced))
+}
+
+/// Like [`scan`], but also empties the logs that follow a gap among unsynced batches. The database must be locked.
+///
+/// If a power loss cuts a log exactly between two batches, `RocksDB` notices nothing and replays the next log.
+pub(crate) fn trim_torn_tail(database: &Path) -> io::Result<Option<LogDamage>> {
+    let scan = scan_logs(database)?;
+    let Some(gap) = scan.gap.as_ref().filter(|_| !scan.was_synced) else {
+        return Ok(scan.gap);
+    };
+    for log in live_logs(database)?
+        .iter()
+        .rev()
+        .take_while(|log| log.path != gap.file)
+    {
+        File::create(&log.path)?.sync_all()?;
+    }
+    Ok(None)
+}
+
+fn scan_logs(database: &Path) -> io::Result<Scan> {
+    let mut scan = Scan::default();
     // Without a manifest, obsolete logs would look like gaps. Opening the database reports that fault.
     if manifest::first_live_log(database).is_none() {
-        return Ok(None);
+        return Ok(scan);
     }
-    let mut scan = Scan::default();
     for log in live_logs(database)? {
         records::read(&log.path, log.number, &mut |record| {
             scan.note(&log.path, &record);
             Ok(())
         })?;
     }
-    Ok(scan.gap.filter(|_| scan.was_synced))
+    Ok(scan)
 }
 
 #[derive(Default)]
@@ -195,4 +218,48 @@ pub(crate) fn salvage(database: &Path) -> io::Result<()> {
         fs::rename(clean, &log.path)?;
     }
     sync_folder(database)
+}
+
+#[cfg(test)]
+mod tests {
+    use store_model::{Family, Sink, Source};
+    use wire_message::Seed;
+
+    use super::*;
+    use crate::view::View;
+    use crate::{Database, Options};
+
+    #[test]
+    fn no_batch_is_recovered_after_the_lost_end_of_an_earlier_log() {
+        let folder = tempfile::tempdir().expect("the disk is writable");
+        let open = || {
+            Database::open(folder.path(), Options::default(), Seed(5))
+                .expect("it is sound")
+                .0
+        };
+        let database = open();
+        let put = |key: &[u8]| {
+            let mut group = database.group();
+            group.put(Family::Queue, key, b"");
+            database.write_unsynced(&group).expect("there is room");
+        };
+        put(b"1");
+        let log = live_logs(database.path())
+            .expect("it is a folder")
+            .remove(0)
+            .path;
+        let kept = fs::read(&log).expect("it exists");
+        put(b"2");
+        // This starts the next log.
+        database
+            .rocks()
+            .flush_cf(database.family(Family::Meta))
+            .expect("there is room");
+        put(b"3");
+        drop(database);
+        fs::write(log, kept).expect("the disk is writable");
+        let database = open();
+        let last = View::of(&database).last_key(Family::Queue, &[]);
+        assert_eq!(last, Ok(Some(b"1".to_vec())));
+    }
 }
