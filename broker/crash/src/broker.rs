@@ -97,6 +97,20 @@ impl Threads {
         tasks(self.pid).map(describe).collect::<Vec<_>>().join("; ")
     }
 
+    /// How many threads of the store's writer pool have written. Only a group with that many parts reaches the last of them.
+    pub(crate) fn used_writers(&self) -> usize {
+        let has_written = |task: &fs::DirEntry| {
+            let read = |name| fs::read_to_string(task.path().join(name)).unwrap_or_default();
+            let bytes = || {
+                read("io")
+                    .lines()
+                    .find_map(|it| it.strip_prefix("wchar: ")?.parse::<u64>().ok())
+            };
+            read("comm").trim() == "store-write" && bytes() > Some(0)
+        };
+        tasks(self.pid).filter(has_written).count()
+    }
+
     /// The longest that a thread of the broker or of strace has waited for a CPU since the last call.
     pub(crate) fn take_cpu_wait(&mut self) -> Duration {
         let waits = tasks(self.pid).chain(tasks(self.child)).filter_map(|task| {

@@ -44,6 +44,7 @@ struct Round<'a> {
     /// Whether it was being synced then.
     was_syncing: bool,
     probes: usize,
+    writers: usize,
     /// The server behind the bridge, if there is one, and the seed that its payloads carry.
     target: Option<(Target, u64)>,
 }
@@ -101,6 +102,7 @@ pub fn run(settings: &Settings, seed: u64) -> Result<Outcome, String> {
         report,
         summary: round.summary(seed, began.elapsed()),
         log_bytes_lost: round.lost.log_bytes,
+        writers: round.writers,
     })
 }
 
@@ -138,17 +140,18 @@ impl<'a> Round<'a> {
             unsynced_since: None,
             was_syncing: false,
             probes: 0,
+            writers: 0,
             target: None,
         }
     }
 
     fn run(&mut self) -> Result<(), String> {
         let varies_shards = self.rng.once_in(2);
-        self.launch.shards = *self.rng.pick(&[1, 2, 3]);
+        self.launch.shards = *self.rng.pick(self.settings.shards);
         let mut running = None;
         for run_number in 0..self.run_count {
             if varies_shards {
-                self.launch.shards = *self.rng.pick(&[1, 2, 3]);
+                self.launch.shards = *self.rng.pick(self.settings.shards);
             }
             let (mut broker, disk_state) = match running.take() {
                 Some(running) => running,
@@ -245,6 +248,9 @@ impl<'a> Round<'a> {
         let mut has_caught_up = threads.unblocked_for(WRITE_LAG_MAX);
         if waits && !client_set.until(FINISH_TIMEOUT, |_| has_caught_up()) {
             return Err("the store never catches up".to_owned());
+        }
+        if !graceful {
+            self.writers = self.writers.max(threads.used_writers());
         }
         let cpu_wait = threads.take_cpu_wait();
         let now = self.client_set.log.now();

@@ -55,6 +55,8 @@ pub struct Settings {
     pub has_bridge: bool,
     /// Whether a stream and two queues store the messages too. Needs [`Durability::Strict`].
     pub has_streams: bool,
+    /// The shard counts that a broker run chooses from. From four on, the store has several writer threads.
+    pub shards: &'static [u32],
 }
 
 impl Settings {
@@ -92,4 +94,6 @@ pub struct Outcome {
     pub summary: String,
     /// Bytes of the store's log removed by power losses.
     pub log_bytes_lost: u64,
+    /// The most threads of the store's writer pool that had written when a broker was killed.
+    pub writers: usize,
 }

@@ -21,12 +21,13 @@ fn first_seed() -> u64 {
     number("CRASH_SEED").unwrap_or(1)
 }
 
-/// What takes the messages besides sessions.
+/// What a round has besides sessions on a few shards.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Extra {
     Nothing,
     Bridge,
     Streams,
+    Writers,
 }
 
 /// Runs the round of a seed.
@@ -42,6 +43,11 @@ fn round_with(ending: Ending, durability: Durability, seed: u64, extra: Extra) -
         durability,
         has_bridge: extra == Extra::Bridge,
         has_streams: extra == Extra::Streams,
+        shards: if extra == Extra::Writers {
+            &[6, 8]
+        } else {
+            &[1, 2, 3]
+        },
     };
     println!("{ending:?}, {durability:?}, CRASH_SEED={seed}");
     let outcome = run(&settings, seed).unwrap_or_else(|error| panic!("{error}"));
@@ -90,6 +96,23 @@ fn a_bridge_loses_nothing_through_outages_kills_and_power_failures() {
 #[ignore = "needs the skein binary in SKEIN_BIN, and strace"]
 fn streams_and_queues_lose_nothing_through_kills_and_power_failures() {
     assert_survives_crashes(Extra::Streams);
+}
+
+#[test]
+#[ignore = "needs the skein binary in SKEIN_BIN, and strace"]
+fn several_writers_lose_nothing_when_the_power_fails() {
+    let (first, count) = (first_seed(), number("CRASH_ROUNDS").unwrap_or(1));
+    let mut writers = 0;
+    for seed in first..first + count + 10 {
+        let outcome = round_with(Ending::PowerLoss, Durability::Strict, seed, Extra::Writers);
+        println!("  {} writers", outcome.writers);
+        writers = writers.max(outcome.writers);
+        assert_no_violations(&[outcome]);
+        if seed + 1 >= first + count && writers > 1 {
+            return;
+        }
+    }
+    panic!("no group was written in parts");
 }
 
 fn assert_survives_crashes(extra: Extra) {

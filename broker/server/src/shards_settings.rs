@@ -43,7 +43,8 @@ pub(crate) fn shards_settings(
         transports,
         driver: DriverSettings::default(),
         grace: config.shutdown.grace_period.0,
-        store: (config.store.enabled || !config.cluster.key_file.is_empty()).then(|| store(config)),
+        store: (config.store.enabled || !config.cluster.key_file.is_empty())
+            .then(|| store(config, shards)),
         cluster: None,
         cores: cores.shards,
         free_cores: cores.free,
@@ -75,8 +76,10 @@ fn disk_bytes(folder: &Path) -> Option<u64> {
 }
 
 /// The settings of the store, which lives in the data directory.
-fn store(config: &Config) -> StoreSettings {
-    let readers = NonZeroUsize::new(config.store.reader_threads.into());
+fn store(config: &Config, shards: u16) -> StoreSettings {
+    let threads = |setting: Auto<u16>, auto: u16| {
+        NonZeroUsize::new(setting.chosen().unwrap_or(auto).into()).unwrap_or(NonZeroUsize::MIN)
+    };
     StoreSettings {
         folder: Path::new(&config.node.data_dir).join("store"),
         is_volatile: !config.store.enabled,
@@ -84,6 +87,7 @@ fn store(config: &Config) -> StoreSettings {
         bytes_max: config.store.max_bytes.finite().map_or(u64::MAX, |it| it.0),
         reserve_bytes: config.store.reserve_bytes.0,
         memory_bytes: usize::try_from(config.store.memory_bytes.0).unwrap_or(usize::MAX),
-        readers: readers.unwrap_or(NonZeroUsize::MIN),
+        readers: threads(config.store.reader_threads, shards.div_ceil(4).min(16)),
+        writers: threads(config.store.writer_threads, (shards / 2).min(8)),
     }
 }

@@ -252,6 +252,7 @@ fn start(folder: &Path) -> Shards {
             reserve_bytes: 0,
             memory_bytes: Options::default().memory_bytes,
             readers: NonZeroUsize::MIN,
+            writers: NonZeroUsize::MIN,
         }),
         cluster: None,
     };

@@ -1,6 +1,7 @@
 //! The open `RocksDB` database under a store.
 
 use std::fs::File;
+use std::num::NonZeroUsize;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -12,6 +13,7 @@ use store_model::{Answer, Family, Read, Reader, Source, Visit, WallClock};
 use tracing::error;
 
 use crate::AppendListener;
+use crate::pending_writes::PendingWrites;
 use crate::view::View;
 use crate::write_hook::WriteHook;
 use crate::{Group, ReadError};
@@ -25,6 +27,8 @@ pub struct Options {
     /// Free disk space that is outside the budget. Half of it is for the writes of consumers and deletions. Below that
     /// the store is [`Full`](store_model::StoreState::Full), which leaves the rest for flushes and compaction.
     pub reserve_bytes: u64,
+    /// Number of threads that write a large group. Flushes and compactions get threads in proportion.
+    pub writers: NonZeroUsize,
 }
 
 impl Default for Options {
@@ -32,6 +36,7 @@ impl Default for Options {
         Self {
             memory_bytes: 32 << 20,
             reserve_bytes: 1 << 30,
+            writers: NonZeroUsize::MIN,
         }
     }
 }
@@ -53,6 +58,8 @@ pub struct Database {
     pub(crate) cleared_bytes: [AtomicU64; Family::ALL.len()],
     /// Whether the WAL has unsynced writes.
     pub(crate) has_unsynced: AtomicBool,
+    /// `None` with a single writer, whose writes become visible atomically.
+    pub(crate) pending_writes: Option<PendingWrites>,
     pub(crate) on_append: OnceLock<AppendListener>,
     pub(crate) write_hook: WriteHook,
     pub(crate) is_volatile: bool,
@@ -78,6 +85,7 @@ impl Database {
             space_checked_ms: AtomicU64::new(0),
             cleared_bytes: Family::ALL.map(|_| AtomicU64::new(0)),
             has_unsynced: AtomicBool::new(false),
+            pending_writes: (options.writers.get() > 1).then(PendingWrites::default),
             on_append: OnceLock::new(),
             write_hook: WriteHook::default(),
             is_volatile: false,
@@ -139,6 +147,10 @@ impl Database {
     /// Time since it was opened.
     pub(crate) fn uptime(&self) -> Duration {
         self.opened_at.elapsed()
+    }
+
+    pub(crate) const fn writers(&self) -> usize {
+        self.options.writers.get()
     }
 
     pub(crate) const fn reserve_bytes(&self) -> u64 {

@@ -1,4 +1,4 @@
-//! Write and sync, the two fallible operations of the writer thread.
+//! Write and sync, the two fallible operations of the writer threads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ pub enum DiskError {
     /// The state on disk is unknown. Permanent until the store is reopened.
     #[error("write or sync failed: {0}")]
     Failed(String),
-    /// The disk is full. Nothing was written, and the same group may be retried.
+    /// The disk is full. Nothing was written, and the same batch may be retried.
     #[error("no room: {0}")]
     Full(String),
 }
@@ -31,14 +31,14 @@ pub enum WriteSync {
     Now,
 }
 
-/// The target of the store's writes: the database, which tests wrap to inject faults.
-pub trait Disk: Send + 'static {
-    /// Writes a group atomically.
+/// The target of the store's writes: the database, which tests wrap to inject faults. Each writer thread has a clone.
+pub trait Disk: Clone + Send + 'static {
+    /// Writes a serialized batch atomically: a group, or a part of one.
     ///
     /// # Errors
     ///
     /// [`DiskError`].
-    fn write(&mut self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError>;
+    fn write(&mut self, batch: &[u8], sync: WriteSync) -> Result<(), DiskError>;
 
     /// Syncs everything that was written.
     ///
@@ -49,9 +49,9 @@ pub trait Disk: Send + 'static {
 }
 
 impl Disk for Arc<Database> {
-    fn write(&mut self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError> {
+    fn write(&mut self, batch: &[u8], sync: WriteSync) -> Result<(), DiskError> {
         self.check_space()?;
-        self.write_group(group, sync)
+        self.write_serialized(batch, sync)
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {
@@ -71,12 +71,12 @@ impl Disk for Arc<Database> {
 impl Database {
     /// Writes a group and syncs the WAL, ignoring the space reserve.
     pub(crate) fn write_synced(&self, group: &Group<'_>) -> Result<(), DiskError> {
-        self.write_group(group, WriteSync::Now)
+        self.write_serialized(group.as_bytes(), WriteSync::Now)
     }
 
     /// Writes a group without syncing, ignoring the space reserve.
     pub(crate) fn write_unsynced(&self, group: &Group<'_>) -> Result<(), DiskError> {
-        self.write_group(group, WriteSync::Later)
+        self.write_serialized(group.as_bytes(), WriteSync::Later)
     }
 
     /// Every write goes through here, so that the log shows which batches follow unsynced ones.
@@ -85,19 +85,28 @@ impl Database {
         mut batch: WriteBatch,
         sync: WriteSync,
     ) -> Result<(), rocksdb::Error> {
-        if self.has_unsynced.load(Ordering::Relaxed) {
+        // Set before the write, because the next part of a group starts before this one returns.
+        if self.has_unsynced.swap(true, Ordering::Relaxed) {
             batch.put_log_data(AFTER_UNSYNCED);
         }
         let mut options = WriteOptions::default();
-        options.set_sync(sync == WriteSync::Now);
-        let written = self.rocks().write_opt(batch, &options);
-        let has_unsynced = sync == WriteSync::Later || written.is_err();
-        self.has_unsynced.store(has_unsynced, Ordering::Relaxed);
-        written
+        options.set_sync(sync == WriteSync::Now && !self.is_volatile);
+        let rocks = self.rocks();
+        if let Some(pending) = &self.pending_writes {
+            // A single writer gets such a hint without asking.
+            options.set_memtable_insert_hint_per_batch(true);
+            pending.track(rocks, || rocks.write_opt(batch, &options))?;
+        } else {
+            rocks.write_opt(batch, &options)?;
+        }
+        if sync == WriteSync::Now {
+            self.has_unsynced.store(false, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
-    fn write_group(&self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError> {
-        let written = self.write_batch(group.to_batch(), sync);
+    fn write_serialized(&self, batch: &[u8], sync: WriteSync) -> Result<(), DiskError> {
+        let written = self.write_batch(WriteBatch::from_data(batch), sync);
         written.map_err(|error| {
             let text = error.into_string();
             self.note_damage(&text);

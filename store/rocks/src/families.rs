@@ -33,6 +33,7 @@ pub(crate) fn layout(options: &Options) -> (DbOptions, Vec<ColumnFamilyDescripto
     let tables =
         WriteBufferManager::new_write_buffer_manager_with_cache(tables, false, cache.clone());
     let mut database = database_options();
+    set_threads(&mut database, options);
     database.set_write_buffer_manager(&tables);
     (database, descriptors(&cache))
 }
@@ -54,14 +55,31 @@ fn database_options() -> DbOptions {
     // Sync SST files incrementally, because one large sync would stall WAL syncs.
     options.set_bytes_per_sync(TABLE_BYTES_UNSYNCED);
     options.set_max_open_files(open_files::of_store());
-    options.set_max_background_jobs(2);
-    // One thread writes.
-    options.set_allow_concurrent_memtable_write(false);
     // RocksDB's info log.
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(4 << 20);
     options.set_stats_dump_period_sec(0);
     options
+}
+
+/// Sets how many threads write, flush and compact.
+#[expect(
+    deprecated,
+    reason = "`max_background_jobs` cannot add flushes without adding compactions"
+)]
+fn set_threads(database: &mut DbOptions, options: &Options) {
+    let writers = u16::try_from(options.writers.get()).unwrap_or(u16::MAX);
+    // `WriterPool` keeps the order of writes, and `PendingWrites` the consistency of snapshots.
+    database.set_allow_concurrent_memtable_write(writers > 1);
+    database.set_unordered_write(writers > 1);
+    database.set_max_background_flushes(writers.div_ceil(2).into());
+    // Each compaction needs room for its output and for flushes in half of the reserve. Subcompactions need no more.
+    let with_room = options.reserve_bytes / 2 / (2 * COMPACTION_BYTES_MAX);
+    let compactions = u16::try_from(with_room)
+        .unwrap_or(u16::MAX)
+        .clamp(1, writers);
+    database.set_max_background_compactions(compactions.into());
+    database.set_max_subcompactions((writers / compactions).into());
 }
 
 /// Every family with its options, sharing one cache.

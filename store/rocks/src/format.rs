@@ -52,6 +52,7 @@ mod tests {
     const OPTIONS: Options = Options {
         reserve_bytes: 0,
         memory_bytes: 16 << 20,
+        writers: std::num::NonZeroUsize::MIN,
     };
 
     /// Two fictitious upgrades: one prefixes retained keys with a byte, and the other removes it.

@@ -1,11 +1,31 @@
-//! Atomic write groups.
+//! Write groups, and their division into parts.
 
 use rocksdb::{ColumnFamily, WriteBatch};
 use store_model::{Family, Refcount, Sink};
 
-/// Writes collected in memory and committed atomically. A group can be retried after a full disk.
-pub struct Group<'a> {
+use crate::limits::PART_WRITES_MIN;
+
+/// A serialized write batch begins with a sequence number of 8 bytes and a count of 4, as in the WAL.
+const HEADER_BYTES: usize = 12;
+
+/// A position between two writes of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Boundary {
+    writes: usize,
+    offset: usize,
+}
+
+impl Boundary {
+    pub(crate) const START: Self = Self {
+        writes: 0,
+        offset: HEADER_BYTES,
+    };
+}
+
+/// Writes collected in memory. Those between two marked boundaries are committed atomically.
+pub(crate) struct Group<'a> {
     batch: WriteBatch,
+    boundaries: Vec<Boundary>,
     families: [&'a ColumnFamily; Family::ALL.len()],
 }
 
@@ -20,30 +40,74 @@ impl<'a> Group<'a> {
     pub(crate) fn new(families: [&'a ColumnFamily; Family::ALL.len()]) -> Self {
         Self {
             batch: WriteBatch::default(),
+            boundaries: Vec::new(),
             families,
         }
     }
 
     /// Whether the group has no writes.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.batch.is_empty()
     }
 
     /// Bytes that it adds to the log.
-    #[must_use]
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.batch.size_in_bytes()
     }
 
     /// Empties the group and keeps its allocation.
     pub(crate) fn clear(&mut self) {
         self.batch.clear();
+        self.boundaries.clear();
     }
 
-    /// A copy, because the database consumes the batch that it writes.
-    pub(crate) fn to_batch(&self) -> WriteBatch {
-        WriteBatch::from_data(self.batch.data())
+    /// The whole group as a serialized write batch.
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        self.batch.data()
+    }
+
+    /// Whether it is not worth waking another thread for.
+    pub(crate) fn is_small(&self) -> bool {
+        self.batch.len() < PART_WRITES_MIN
+    }
+
+    /// Whether the writes since the last boundary are enough for a part.
+    pub(crate) fn is_boundary_due(&self) -> bool {
+        self.batch.len() >= self.boundaries.last().map_or(0, |last| last.writes) + PART_WRITES_MIN
+    }
+
+    /// Lets a part end here. A crash may keep the writes so far without the later ones.
+    pub(crate) fn mark_boundary(&mut self) {
+        self.boundaries.push(self.end());
+    }
+
+    /// Divides the writes from `start` on into at most `parts_max` parts of similar size, and returns their ends.
+    pub(crate) fn part_ends(&self, mut start: Boundary, parts_max: usize) -> Vec<Boundary> {
+        let (end, mut ends) = (self.end(), Vec::new());
+        for &boundary in self.boundaries.iter().filter(|it| it.writes < end.writes) {
+            // The share of the last part is all the rest, which no boundary reaches.
+            let share = (end.writes - start.writes) / (parts_max - ends.len());
+            if boundary.writes >= start.writes + share.max(1) {
+                ends.push(boundary);
+                start = boundary;
+            }
+        }
+        ends.push(end);
+        ends
+    }
+
+    /// The writes between two boundaries as a serialized write batch.
+    pub(crate) fn part(&self, start: Boundary, end: Boundary) -> Vec<u8> {
+        let count = u32::try_from(end.writes - start.writes).expect("a batch's count has 32 bits");
+        let writes = &self.as_bytes()[start.offset..end.offset];
+        [&[0; 8][..], &count.to_le_bytes(), writes].concat()
+    }
+
+    fn end(&self) -> Boundary {
+        Boundary {
+            writes: self.batch.len(),
+            offset: self.size_bytes(),
+        }
     }
 
     fn family(&self, family: Family) -> &'a ColumnFamily {

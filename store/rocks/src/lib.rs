@@ -2,7 +2,7 @@
 //!
 //! [`Database::open`] opens the directory, checks its format and reads its metadata. [`Store::start`] starts the
 //! writer and reader threads. Each shard submits batches and reads through a [`Port`], and is woken ([`Wake`]) to
-//! poll for events. Batches of all shards are combined into one write, which is synced immediately if any is urgent
+//! poll for events. Batches of all shards are combined into one group, which is synced immediately if any is urgent
 //! and periodically otherwise. A batch is never reported durable before it is synced.
 //!
 //! Keys, records, reads and garbage collection come from `store-model`, shared with the simulator's `store/memory`.
@@ -36,6 +36,7 @@ mod open;
 mod open_files;
 mod partitions;
 mod parts;
+mod pending_writes;
 mod port;
 mod readers;
 mod rebuild;
@@ -53,6 +54,7 @@ mod volatile;
 mod wal;
 mod write_hook;
 mod writer;
+mod writer_pool;
 mod yielding_read;
 
 pub use buffers::AppendListener;
@@ -62,7 +64,7 @@ pub use data_dir::attachments::RestoredState;
 pub use data_dir::{CLUSTER_STATE, check_state, copy_state, damage_reports};
 pub use database::{Database, Options};
 pub use disk::{Disk, DiskError, WriteSync};
-pub use group::Group;
+pub(crate) use group::Group;
 pub use import::{Existing, ImportError, Imported, import, restore, take_import_discards, verify};
 pub use import_source::{ImportPhase, ImportSource, VisitItem};
 pub use kv_table::{Entry, KvTable, KvTableError};

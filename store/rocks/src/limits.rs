@@ -10,6 +10,10 @@ pub const EVENTS_MAX: usize = 64;
 /// the next group takes the rest.
 pub const GROUP_BYTES_MAX: usize = 8 << 20;
 
+/// Key-value writes that are worth waking a writer thread for. At this count, a part of a group may end after the current
+/// batch.
+pub const PART_WRITES_MIN: usize = 128;
+
 /// Bytes of a group of an import. Full: it is written.
 pub const IMPORT_GROUP_BYTES: usize = 1 << 20;
 

@@ -19,6 +19,7 @@ use crate::readers::{Reader, ReplySender};
 use crate::reclaim::Reclaimer;
 use crate::shard_state::ShardState;
 use crate::writer::Writer;
+use crate::writer_pool::WriterPool;
 use crate::{CheckpointError, Database, Disk, Opened, ReadError, Space, Stats};
 
 /// Settings of a running store.
@@ -39,7 +40,7 @@ pub struct Settings {
     /// The limit on the size of the tables, which the free space may lower. The store only reports what is left of it, as
     /// [`Event::Space`](store_model::Event::Space). `None`: it does not measure.
     pub budget_bytes: Option<u64>,
-    /// Runs first on the latency-critical writer thread, for example to set its scheduling.
+    /// Runs first on each latency-critical writer thread, for example to set its scheduling.
     pub prepare: fn(),
 }
 
@@ -127,9 +128,11 @@ impl Store {
         };
         let (readers, ends): (Vec<_>, _) = senders.into_iter().map(reader).unzip();
         let encoder = encoder(clock, opened.first, settings);
+        let disk = disk(Arc::clone(&database));
+        let pool = WriterPool::start(&database, &disk, settings.prepare)?;
         let writer = Writer::new(
             Arc::clone(&database),
-            disk(Arc::clone(&database)),
+            (disk, pool),
             (encoder, Arc::clone(&shared_clock)),
             settings,
             (shard_states, ends),

@@ -34,10 +34,11 @@ enum Blocks {
 impl<'a> View<'a> {
     pub(crate) fn of(database: &'a Database) -> Self {
         let rocks: &DB = database.rocks();
-        Self {
-            database,
-            snapshot: rocks.snapshot(),
+        let snapshot = rocks.snapshot();
+        if let Some(pending) = &database.pending_writes {
+            pending.wait_for_published(rocks);
         }
+        Self { database, snapshot }
     }
 
     /// Whether the error is corruption, so that an unverified retry may help. If so, counts and logs it.

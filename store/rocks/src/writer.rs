@@ -13,11 +13,13 @@ use tracing::{error, info, warn};
 use crate::budget::Budget;
 use crate::clock::SharedClock;
 use crate::commit_delay::CommitDelay;
+use crate::group::Boundary;
 use crate::limits::{FULL_RETRY, GROUP_BYTES_MAX, NOTIFY_RETRY};
 use crate::logs::WalPreallocator;
 use crate::readers::ReaderHandle;
 use crate::shard_state::{Dequeued, ShardState};
 use crate::sweeps::SweepThrottle;
+use crate::writer_pool::WriterPool;
 use crate::{Database, Disk, DiskError, Group, Settings, Stats, WriteSync};
 
 /// The longest sleep. Only a safety net, because all work unparks the thread.
@@ -51,6 +53,7 @@ struct Collected {
 /// Writes and syncs groups, dispatches reads and notifies shards.
 struct Committer<D> {
     disk: D,
+    pool: WriterPool,
     sync_interval: Duration,
     shards: Vec<ShardState>,
     readers: Vec<ReaderHandle>,
@@ -66,7 +69,7 @@ struct Committer<D> {
 impl<D: Disk> Writer<D> {
     pub(crate) fn new(
         database: Arc<Database>,
-        disk: D,
+        (disk, pool): (D, WriterPool),
         (encoder, clock): (Encoder, Arc<SharedClock>),
         settings: Settings,
         (shards, readers): (Vec<ShardState>, Vec<ReaderHandle>),
@@ -79,6 +82,7 @@ impl<D: Disk> Writer<D> {
             database,
             committer: Committer {
                 disk,
+                pool,
                 sync_interval: settings.sync_interval,
                 shards,
                 readers,
@@ -219,6 +223,11 @@ impl<D: Disk> Writer<D> {
                         collected.is_urgent |= batch.urgent;
                         self.encoder.set_clock(self.clock.now());
                         if self.committer.state != StoreState::Failed {
+                            if self.committer.pool.has_threads() && group.is_boundary_due() {
+                                // A part must be complete by itself, like a group.
+                                self.encoder.finish_group(group);
+                                group.mark_boundary();
+                            }
                             for operation in &batch.operations {
                                 collected.appends |= matches!(operation, Operation::Append(_));
                                 if let Operation::BeginSnapshot { partition }
@@ -275,8 +284,9 @@ impl<D: Disk> Committer<D> {
 
     /// Writes a group, retrying while the disk is full. False if the store fails or stops first.
     fn write(&mut self, group: &Group<'_>, sync: WriteSync) -> bool {
+        let mut written = Boundary::START;
         loop {
-            match self.disk.write(group, sync) {
+            match self.pool.write(&mut self.disk, group, &mut written, sync) {
                 Ok(()) => break,
                 Err(error @ DiskError::Failed(_)) => {
                     self.fail(&error);

@@ -27,8 +27,10 @@ section! {
         /// sessions, and for connected ones with more than 16MB on disk, are dropped until a sixteenth is free. Each shard has an equal
         /// part. `auto`: half of the disk, because compaction needs as much again.
         max_waiting_bytes: Auto<Limit<ByteCount>> = "auto"; in "1MB..infinity",
-        /// Number of threads that read queued messages for reconnecting clients.
-        reader_threads: u16 = "1"; in "1..64",
+        /// Number of threads that read queues, streams and the sessions of a partition. `auto`: one per four shards, at most 16.
+        reader_threads: Auto<u16> = "auto"; in "1..64",
+        /// Number of threads that write a large group commit. `auto`: one per two shards, at least 1 and at most 8.
+        writer_threads: Auto<u16> = "auto"; in "1..64",
         /// Maximum number of checkpoints in the directory `checkpoints` of `node.data_dir`. At the limit, `skein data checkpoint` fails
         /// until one is deleted. 0 disables checkpoints.
         checkpoints_max: u16 = "16"; in "0..1024",

@@ -393,6 +393,7 @@ mod tests {
     const OPTIONS: Options = Options {
         memory_bytes: 8 << 20,
         reserve_bytes: 0,
+        writers: std::num::NonZeroUsize::MIN,
     };
 
     /// Creates an empty store.

@@ -51,6 +51,7 @@ pub(crate) fn open(
     let options = Options {
         memory_bytes: settings.memory_bytes,
         reserve_bytes: settings.reserve_bytes,
+        writers: settings.writers,
     };
     let opened = if settings.is_volatile {
         Database::open_volatile(&settings.folder, options, seed)
@@ -155,6 +156,7 @@ mod tests {
             reserve_bytes: 0,
             memory_bytes: 0,
             readers: NonZeroUsize::MIN,
+            writers: NonZeroUsize::MIN,
         };
         start_error(&settings, error).to_string()
     }

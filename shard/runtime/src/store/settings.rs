@@ -21,4 +21,6 @@ pub struct StoreSettings {
     pub memory_bytes: usize,
     /// The number of threads that read queued messages.
     pub readers: NonZeroUsize,
+    /// The number of threads that write a large group commit.
+    pub writers: NonZeroUsize,
 }

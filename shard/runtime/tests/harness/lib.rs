@@ -67,6 +67,7 @@ pub(crate) fn stored(count: usize, folder: &Path) -> ShardsSettings {
             reserve_bytes: 0,
             memory_bytes: 16 << 20,
             readers: NonZeroUsize::MIN,
+            writers: NonZeroUsize::MIN,
         }),
         ..settings(count)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use store_model::{
     Answer, EntryPlace, Event, Family, Number, Operation, Refcount, StoreState, Stored,
 };
-use store_rocks::{Database, Disk, DiskError, Group, Options, Port, Settings, Store, WriteSync};
+use store_rocks::{Database, Disk, DiskError, Options, Port, Settings, Store, WriteSync};
 use wire_message::Seed;
 
 use crate::operations::enqueue;
@@ -31,6 +31,7 @@ impl Plan {
     }
 }
 
+#[derive(Clone)]
 struct Flaky {
     disk: Arc<Database>,
     plan: Arc<Plan>,
@@ -47,9 +48,9 @@ impl Flaky {
 }
 
 impl Disk for Flaky {
-    fn write(&mut self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError> {
+    fn write(&mut self, batch: &[u8], sync: WriteSync) -> Result<(), DiskError> {
         self.refuse(&self.plan.write)?;
-        self.disk.write(group, sync)
+        self.disk.write(batch, sync)
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {

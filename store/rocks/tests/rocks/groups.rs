@@ -6,24 +6,25 @@ use std::time::Duration;
 
 use store_model::limits::{PENDING_READS_MAX, REQUESTS_MAX};
 use store_model::{Event, RequestId, Sequence};
-use store_rocks::{Database, Disk, DiskError, Group, Port, Settings, Store, WriteSync};
+use store_rocks::{Database, Disk, DiskError, Port, Settings, Store, WriteSync};
 
 use crate::operations::enqueue;
 use crate::rig::{CLOCK, batch, lazy_batch, open, queue, start, until, wait, wait_durable, wakers};
 
 /// Stops twice at a barrier before its first write.
+#[derive(Clone)]
 struct Slow {
     disk: Arc<Database>,
     barrier: Option<Arc<Barrier>>,
 }
 
 impl Disk for Slow {
-    fn write(&mut self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError> {
+    fn write(&mut self, batch: &[u8], sync: WriteSync) -> Result<(), DiskError> {
         if let Some(barrier) = self.barrier.take() {
             barrier.wait();
             barrier.wait();
         }
-        self.disk.write(group, sync)
+        self.disk.write(batch, sync)
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {

@@ -35,3 +35,4 @@ mod samples;
 #[path = "../../../memory/tests/memory/script.rs"]
 mod script;
 mod streams;
+mod writers;

@@ -1,5 +1,6 @@
 //! Fixtures: a store in a temporary directory, and ways to wait for it.
 
+use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 pub(crate) const OPTIONS: Options = Options {
     memory_bytes: 16 << 20,
     reserve_bytes: 0,
+    writers: NonZeroUsize::MIN,
 };
 
 pub(crate) const CLOCK: WallClock = WallClock::new(UnixMillis(1_000));
