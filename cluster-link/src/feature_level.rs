@@ -27,6 +27,8 @@ impl FeatureLevel {
     pub const PROXY_ADDRESS: Self = Self(2);
     /// A large message for several partitions is sent and stored apart from their entries, which link to it.
     pub const BODY_POOL: Self = Self(2);
+    /// Two nodes that both support this level have channels only between shards that can share a partition.
+    pub const SPARSE_CHANNELS: Self = Self(2);
 
     /// A queue moves its exhausted messages to a dead-letter queue, with the stream frames `Append` and `Settle`.
     pub const DEAD_LETTER_QUEUES: Self = Self(2);

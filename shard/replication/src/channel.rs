@@ -1,4 +1,4 @@
-//! Framing of the channels: one byte stream per pair of shards of different nodes.
+//! Framing of the channels: byte streams between the shards of different nodes that a [`Mesh`](crate::Mesh) pairs.
 //!
 //! ```text
 //! length of the payload 4 | service 1 | payload
@@ -60,6 +60,8 @@ pub enum Service {
 #[derive(Debug, Default)]
 pub struct Channels {
     open: BTreeMap<Endpoint, Channel>,
+    /// The open channels with unsent bytes, each once.
+    unflushed: Vec<Endpoint>,
 }
 
 #[derive(Debug)]
@@ -79,6 +81,7 @@ struct Channel {
 impl Channels {
     /// Opens a channel to a node that has `shards` shards.
     pub fn open(&mut self, to: Endpoint, incarnation: Incarnation, shards: u16) {
+        self.close(to);
         let channel = Channel {
             incarnation,
             shards: shards.max(1),
@@ -94,12 +97,26 @@ impl Channels {
 
     /// Discards a channel's buffers. Returns whether it was open.
     pub fn close(&mut self, to: Endpoint) -> bool {
+        self.unflushed.retain(|it| *it != to);
         self.open.remove(&to).is_some()
     }
 
-    /// The open channel to the shard of `member` that holds a partition.
+    /// The open channel to the shard of `member` that holds a partition. The partition must belong to this shard.
     #[must_use]
     pub fn route(&self, member: Member, partition: PartitionId) -> Option<Endpoint> {
+        let node = member.node;
+        let shard = partition.shard(self.first_to(member)?.shards.into());
+        Some(Endpoint { node, shard }).filter(|to| self.member(*to) == Some(member))
+    }
+
+    /// Whether a channel to any shard of `member` is open.
+    #[must_use]
+    pub fn reaches(&self, member: Member) -> bool {
+        self.first_to(member).is_some()
+    }
+
+    #[inline]
+    fn first_to(&self, member: Member) -> Option<&Channel> {
         let node = member.node;
         let from_first = self.open.range(
             Endpoint {
@@ -109,8 +126,7 @@ impl Channels {
         );
         let mut of_node = from_first.take_while(|(to, _)| to.node == node);
         let (_, any) = of_node.find(|(_, it)| it.incarnation == member.incarnation)?;
-        let shard = partition.shard(any.shards.into());
-        Some(Endpoint { node, shard }).filter(|to| self.member(*to) == Some(member))
+        Some(any)
     }
 
     pub(crate) fn member(&self, at: Endpoint) -> Option<Member> {
@@ -120,10 +136,10 @@ impl Channels {
 
     /// Queues a frame, whose payload `write` appends. Without a channel it is dropped.
     pub fn send(&mut self, to: Endpoint, service: Service, write: impl FnOnce(&mut Vec<u8>)) {
-        if let Some(channel) = self.open.get_mut(&to) {
+        self.queue(to, |channel| {
             let start = channel.begin(service, &[]);
             channel.write(start, write);
-        }
+        });
     }
 
     /// Appends to the last frame if that is unsent and its payload starts with `header`. Otherwise starts such a frame.
@@ -134,30 +150,44 @@ impl Channels {
         header: &[u8],
         write: impl FnOnce(&mut Vec<u8>),
     ) {
-        let Some(channel) = self.open.get_mut(&to) else {
-            return;
-        };
-        let last = channel.last.filter(|start| {
-            let (head, payload) = channel.output[*start..].split_at(HEADER_BYTES);
-            head.ends_with(&[service as u8]) && payload.starts_with(header)
+        self.queue(to, |channel| {
+            let last = channel.last.filter(|start| {
+                let (head, payload) = channel.output[*start..].split_at(HEADER_BYTES);
+                head.ends_with(&[service as u8]) && payload.starts_with(header)
+            });
+            let start = last.unwrap_or_else(|| channel.begin(service, header));
+            channel.write(start, write);
         });
-        let start = last.unwrap_or_else(|| channel.begin(service, header));
-        channel.write(start, write);
     }
 
     /// Queues those of the pooled messages that the other end lacks. The frame that links to them must follow at once.
     pub(crate) fn send_bodies(&mut self, to: Endpoint, bodies: &[PooledBody]) {
-        if let Some(channel) = self.open.get_mut(&to) {
+        self.queue(to, |channel| {
             let mut sent = core::mem::take(&mut channel.sent_bodies);
             sent.add(bodies, |parts| channel.send_log(parts));
             channel.sent_bodies = sent;
-        }
+        });
     }
 
     /// Lets the other ends free the pooled messages that they have cached.
     pub(crate) fn clear_bodies(&mut self) {
-        for channel in self.open.values_mut() {
+        self.queue_on_all(|channel| {
             core::mem::take(&mut channel.sent_bodies).clear(|parts| channel.send_log(parts));
+        });
+    }
+
+    #[inline]
+    fn queue(&mut self, to: Endpoint, write: impl FnOnce(&mut Channel)) {
+        if self.open.get_mut(&to).is_some_and(|it| it.queue(write)) {
+            self.unflushed.push(to);
+        }
+    }
+
+    fn queue_on_all(&mut self, write: impl Fn(&mut Channel)) {
+        for (to, channel) in &mut self.open {
+            if channel.queue(&write) {
+                self.unflushed.push(*to);
+            }
         }
     }
 
@@ -174,9 +204,11 @@ impl Channels {
 
     /// Queues a heartbeat on each idle channel.
     pub fn ping(&mut self) {
-        for channel in self.open.values_mut().filter(|it| it.unsent() == 0) {
-            channel.begin(Service::Ping, &[]);
-        }
+        self.queue_on_all(|channel| {
+            if channel.unsent() == 0 {
+                channel.begin(Service::Ping, &[]);
+            }
+        });
     }
 
     /// The other ends of the open channels.
@@ -192,10 +224,10 @@ impl Channels {
             .is_some_and(|it| it.unsent() < CHANNEL_BYTES_MAX)
     }
 
-    /// Whether bytes wait for the driver.
+    /// The channels whose bytes wait for the driver. Taking the output of one moves none of those before it.
     #[must_use]
-    pub fn has_output(&self, to: Endpoint) -> bool {
-        self.open.get(&to).is_some_and(|it| it.unsent() > 0)
+    pub fn unflushed(&self) -> &[Endpoint] {
+        &self.unflushed
     }
 
     /// Moves at most `limit` queued bytes to `bytes`.
@@ -210,6 +242,11 @@ impl Channels {
         if channel.taken >= channel.unsent() {
             channel.output.drain(..core::mem::take(&mut channel.taken));
             channel.output.shrink_to(CHANNEL_BYTES_MAX);
+        }
+        if channel.unsent() == 0
+            && let Some(index) = self.unflushed.iter().rposition(|it| *it == to)
+        {
+            self.unflushed.swap_remove(index);
         }
     }
 
@@ -260,6 +297,14 @@ impl Channel {
         self.output.len() - self.taken
     }
 
+    /// Returns whether `write` has queued the first unsent bytes.
+    #[inline]
+    fn queue(&mut self, write: impl FnOnce(&mut Self)) -> bool {
+        let was_flushed = self.unsent() == 0;
+        write(self);
+        was_flushed && self.unsent() > 0
+    }
+
     fn begin(&mut self, service: Service, header: &[u8]) -> usize {
         let start = *self.last.insert(self.output.len());
         self.output.extend([0, 0, 0, 0, service as u8]);
@@ -306,7 +351,7 @@ mod tests {
                 sender.extend(PEER, Service::Proxy, header, |out| out.push(byte));
             }
             let mut frames = Vec::new();
-            while sender.has_output(PEER) {
+            while sender.unflushed() == [PEER] {
                 let mut bytes = Vec::new();
                 sender.take_output(PEER, limit, &mut bytes);
                 receiver.receive(PEER, &bytes);
@@ -316,6 +361,27 @@ mod tests {
             }
             assert_eq!(frames, ["a0", "a12", "b3"]);
         }
+    }
+
+    #[test]
+    fn only_open_channels_with_unsent_bytes_are_listed() {
+        let (mut channels, other) = (
+            opened(),
+            Endpoint {
+                shard: ShardId(1),
+                ..PEER
+            },
+        );
+        channels.open(other, Incarnation(1), 2);
+        channels.clear_bodies();
+        assert_eq!(channels.unflushed(), []);
+        channels.send(other, Service::Log, |out| out.push(1));
+        channels.ping();
+        assert_eq!(channels.unflushed(), [other, PEER]);
+        channels.open(other, Incarnation(2), 2);
+        assert_eq!(channels.unflushed(), [PEER]);
+        channels.close(PEER);
+        assert_eq!(channels.unflushed(), []);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod limits;
 mod log;
 mod log_index;
 mod map;
+mod mesh;
 mod protocol;
 mod replica;
 mod settings;
@@ -32,6 +33,7 @@ pub use map::{
     Balancer, Command, Incarnation, Leader, MapDelta, MapError, Member, Move, MoveStep, Partition,
     PartitionId, PartitionMap, Registration, Version,
 };
+pub use mesh::Mesh;
 pub use protocol::{AppendHeader, Input, Message, Output, WriteId};
 pub use replica::{AppendError, Replica};
 pub use settings::ReplicationSettings;

@@ -2,6 +2,7 @@
 //!
 //! To the journal this is a store in which "durable" means committed.
 
+mod active;
 mod commits;
 mod compaction;
 mod discard;
@@ -30,6 +31,7 @@ use store_model::{
 };
 use wire_message::{Instant, ShardId};
 
+use self::active::{ActivePartitions, Activity};
 use self::commits::Commits;
 use self::compaction::UnsyncedChunk;
 use self::disk::Disk;
@@ -79,6 +81,7 @@ pub struct ReplicatedStore {
     map: Option<Arc<PartitionMap>>,
     /// The shard's partitions whose logs have been read.
     slots: BTreeMap<PartitionId, Slot>,
+    active: ActivePartitions,
     encoder: LogEncoder,
     /// The pooled messages of the entries that were written or recovered since the last timeout.
     pooled: Bodies,
@@ -112,6 +115,7 @@ pub struct ReplicatedStore {
 struct Slot {
     replica: Replica,
     tail: Tail,
+    activity: Activity,
     term: Option<Term>,
     suspended: Option<SuspendedTerm>,
     /// Whether the store holds part of a snapshot.
@@ -149,6 +153,7 @@ impl ReplicatedStore {
             chunks: VecDeque::new(),
             map: None,
             slots: BTreeMap::new(),
+            active: ActivePartitions::default(),
             encoder: LogEncoder::new(clock),
             pooled: Bodies::new(),
             clear_bodies_at: Instant::ZERO,
@@ -325,24 +330,14 @@ impl ReplicatedStore {
 
     /// Repeats what is unanswered or has failed. Call it several times per second.
     pub fn handle_timeout(&mut self, now: Instant, channels: &mut Channels) {
-        let is_due = |slot: &Slot| slot.replica.next_timeout().is_some_and(|at| at <= now);
-        let mut first = PartitionId(0);
-        while let Some((&id, slot)) = self.slots.range_mut(first..).find(|(_, it)| is_due(it)) {
-            slot.replica.handle_timeout(now, &mut self.outputs);
-            self.perform(id, channels);
-            first = PartitionId(id.0 + 1);
-        }
         self.snapshots.expire(&self.slots, now, &mut self.disk);
-        self.clear_dropped();
+        self.visit_active(now, channels);
         if self.unread == 0 || self.map.is_some() {
             self.pooled.clear();
         }
         if self.sending.is_empty() && now >= self.clear_bodies_at {
             self.clear_bodies_at = now + CACHED_BODY_LIFETIME;
             channels.clear_bodies();
-        }
-        for (id, slot) in &mut self.slots {
-            slot.trim(*id, &self.snapshots, &mut self.disk);
         }
         for purpose in core::mem::take(&mut self.failed_reads) {
             self.begin_read(purpose);
@@ -454,5 +449,6 @@ impl ReplicatedStore {
             }
         }
         slot.trim(id, &self.snapshots, &mut self.disk);
+        self.active.insert(id, slot);
     }
 }

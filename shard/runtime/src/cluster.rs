@@ -11,8 +11,9 @@ mod outbound;
 mod replicated;
 mod stream;
 
-use cluster_link::{NodeId, Peer};
+use cluster_link::{NodeId, Peer, PeerSet};
 use shard_engine::{InboundLinkKey, Origin};
+use shard_uring::SocketKey;
 use wire_message::{Instant, Seed, ShardId};
 
 pub(crate) use self::channel::SecureChannel;
@@ -49,7 +50,11 @@ pub(crate) struct Cluster {
     pub(crate) mailbox: ClusterMailbox,
     /// Indexed by peer number.
     pub(crate) outbound_links: Vec<Option<Box<OutboundLink>>>,
+    /// The outbound links that a turn visits. All others are idle.
+    pub(crate) active_outbound: PeerSet,
     pub(crate) inbound_links: Vec<InboundLink>,
+    /// The same for inbound links: their indices, each once.
+    pub(crate) active_inbound: Vec<usize>,
     pub(crate) replicated: Replicated,
 }
 
@@ -104,7 +109,9 @@ impl Cluster {
             shards,
             mailbox,
             outbound_links: Vec::new(),
+            active_outbound: PeerSet::EMPTY,
             inbound_links: Vec::new(),
+            active_inbound: Vec::new(),
             replicated,
         }
     }
@@ -115,6 +122,7 @@ impl Cluster {
 
     /// Returns the link to `peer`, creating it if necessary, and whether it was created.
     pub(crate) fn outbound(&mut self, peer: Peer, now: Instant) -> (&mut OutboundLink, bool) {
+        self.active_outbound.insert(peer);
         let index = usize::from(peer.0);
         if self.outbound_links.len() <= index {
             self.outbound_links.resize_with(index + 1, || None);
@@ -144,18 +152,29 @@ impl Cluster {
             .find(|inbound| inbound.key == key)
     }
 
-    /// The link's channel, if it is connected.
-    pub(crate) fn channel(&mut self, link_id: LinkId) -> Option<&mut SecureChannel> {
-        match link_id {
+    /// Records a readiness event, unless it is for the socket of an earlier connection.
+    pub(crate) fn mark_readable(&mut self, link_id: LinkId, socket: SocketKey, ended: bool) {
+        let channel = match link_id {
             LinkId::Channel(key) => {
-                let mut channels = self.replicated.channels.iter_mut();
-                Some(&mut channels.find(|it| it.key == key)?.stream)
+                return self.replicated.channels.mark_readable(key, socket, ended);
             }
-            LinkId::Inbound(key) => self.inbound(key)?.channel.as_deref_mut(),
+            LinkId::Inbound(key) => {
+                let Some(index) = self.inbound_links.iter().position(|it| it.key == key) else {
+                    return;
+                };
+                if !self.active_inbound.contains(&index) {
+                    self.active_inbound.push(index);
+                }
+                self.inbound_links[index].channel.as_deref_mut()
+            }
             LinkId::Outbound(peer) => {
-                let outbound = self.outbound_links.get_mut(usize::from(peer.0))?;
-                outbound.as_mut()?.channel.as_mut()
+                self.active_outbound.insert(peer);
+                let outbound = self.outbound_links.get_mut(usize::from(peer.0));
+                outbound.and_then(|it| it.as_mut()?.channel.as_mut())
             }
+        };
+        if let Some(channel) = channel.filter(|it| it.socket == socket) {
+            channel.readable(ended);
         }
     }
 }

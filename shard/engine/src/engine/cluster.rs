@@ -15,6 +15,7 @@
 //! | `shared` | shared subscriptions across nodes |
 //! | `evacuation` | moving connections off a node |
 //! | `replicated` | replicated sessions |
+//! | `ticker` | when incremental work continues |
 
 mod barrier;
 mod evacuation;
@@ -25,8 +26,8 @@ mod replicated;
 mod retained;
 mod rpc;
 mod shared;
+mod ticker;
 
-use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -42,6 +43,7 @@ use self::members::Members;
 use self::replicated::Replicated;
 use self::retained::{Availability, Replicas, Replicator};
 use self::rpc::RpcSender;
+use self::ticker::{TICK, Ticker};
 use super::Engine;
 use crate::clients::TimerId;
 use crate::interface::{Input, Outputs, RingMessage};
@@ -59,9 +61,6 @@ pub(crate) use self::replicated::PROXY_OPEN_GRACE;
 pub use self::replicated::fuzz;
 pub(crate) use self::replicated::is_placeholder;
 
-/// The interval of the tick that drives all cluster work in progress.
-const TICK: Duration = Duration::from_millis(20);
-
 /// The cluster state of a shard.
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -70,6 +69,7 @@ pub(crate) struct Cluster {
     interest_requests: BTreeSet<(Peer, ShardId)>,
     scans: InterestScans,
     barriers: Barriers,
+    ticker: Ticker,
     pub(super) inbound_links: InboundLinks,
     /// Present while this node is being evacuated.
     evacuation: Option<Box<Evacuator>>,
@@ -88,6 +88,7 @@ impl Cluster {
             interest_requests: BTreeSet::new(),
             scans: InterestScans::default(),
             barriers: Barriers::default(),
+            ticker: Ticker::new(),
             inbound_links: InboundLinks::new(info),
             evacuation: None,
             away: PeerSet::EMPTY,
@@ -198,7 +199,7 @@ impl Engine {
         }
     }
 
-    /// Advances incremental work and retries unanswered requests.
+    /// Advances incremental work and retries unanswered requests. [`Self::has_tick_work`] must know all such work.
     pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
         self.cluster.inbound_links.release_lazy_acks();
         self.tick_replication(now, out);
@@ -210,7 +211,32 @@ impl Engine {
             self.unblock_internal();
         }
         self.record_convergence(now);
-        self.clients.schedule(now + TICK, TimerId::Cluster);
+        self.cluster.ticker.record_tick(now);
+    }
+
+    /// Whether the next tick has work even without further input. Otherwise an idle shard ticks only for retries.
+    fn has_tick_work(&self, now: Instant) -> bool {
+        let cluster = &self.cluster;
+        cluster
+            .replicated
+            .as_deref()
+            .is_some_and(Replicated::has_tick_work)
+            || cluster
+                .replicas
+                .as_deref()
+                .is_some_and(Replicas::has_tick_work)
+            || !cluster.barriers.is_idle()
+            || cluster.barriers.has_next()
+            || cluster.evacuation.is_some()
+            || self.is_warming_up(now)
+    }
+
+    #[cold]
+    fn arm_tick(&mut self, now: Instant) {
+        let has_work = self.has_tick_work(now);
+        if let Some(at) = self.cluster.ticker.end_turn(has_work, now) {
+            self.clients.schedule(at, TimerId::Cluster);
+        }
     }
 
     /// Whether this node has just started and lacks the interest of live nodes. Client and internal

@@ -5,6 +5,7 @@ mod disks;
 mod evacuation;
 mod failover;
 mod frames;
+mod idle;
 mod links;
 mod nodes;
 mod partition_count;

@@ -330,6 +330,18 @@ mod tests {
     }
 
     #[test]
+    fn timeouts_visit_a_partition_only_while_it_has_unfinished_work() {
+        // The leader's first entry is never acknowledged.
+        for (number, stall_ms) in [(1, 200), (2, 0)] {
+            let mut node = Node::new(number, LogState::default());
+            node.store.sample_stalls(200);
+            node.store.handle_timeout(NOW + TIMEOUT, &mut node.channels);
+            assert_eq!(node.store.has_active_partitions(), number == 1);
+            assert_eq!(node.store.sample_stalls(200).commit_ms, stall_ms);
+        }
+    }
+
+    #[test]
     fn a_stalled_transfer_releases_the_snapshot_and_the_log() {
         let mut node = Node::new(1, trimmed_log(5));
         let reject = Message::Reject {

@@ -36,6 +36,7 @@ impl ReplicatedStore {
         }
         for (id, slot) in &mut self.slots {
             self.last_discard = slot.clear(*id, &mut self.disk).unwrap_or(self.last_discard);
+            self.active.insert(*id, slot);
         }
         self.is_synced(self.last_discard)
     }
@@ -58,19 +59,20 @@ impl ReplicatedStore {
         }
     }
 
-    /// Deletes the partitions of which this node is no longer a replica.
-    pub(super) fn clear_dropped(&mut self) {
+    /// Deletes a partition if this node is no longer one of its replicas.
+    pub(super) fn clear_dropped(&mut self, id: PartitionId) {
         // A map that does not name this incarnation may be older than the data.
         let Some(map) = self.map.as_ref().filter(|it| it.is_live(self.member)) else {
             return;
         };
-        for (id, slot) in &mut self.slots {
-            let is_dropped = map
-                .partition(*id)
-                .is_some_and(|it| !it.replicas.contains(&self.member.node));
-            if is_dropped && !slot.tail.is_reading() {
-                slot.clear(*id, &mut self.disk);
-            }
+        let is_dropped = map
+            .partition(id)
+            .is_some_and(|it| !it.replicas.contains(&self.member.node));
+        if is_dropped
+            && let Some(slot) = self.slots.get_mut(&id)
+            && !slot.tail.is_reading()
+        {
+            slot.clear(id, &mut self.disk);
         }
     }
 }

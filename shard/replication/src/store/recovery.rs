@@ -5,6 +5,7 @@ use store_model::limits::CHUNK_ENTRIES_MAX;
 use store_model::{Answer, DelayedKey, Event, LogState, Number, Read, RequestId, Sequence};
 use wire_message::Instant;
 
+use super::active::Activity;
 use super::retention::Retention;
 use super::tail::Tail;
 use super::{ReplicatedStore, Slot, StoreEvent};
@@ -100,6 +101,7 @@ impl ReplicatedStore {
                 answer,
                 Answer::Sequences(_) | Answer::Delayed(_) | Answer::Sessions(_)
             );
+            self.active.insert(id, slot);
         }
         match (purpose, answer) {
             (Purpose::Journal(id), answer) => self
@@ -114,6 +116,7 @@ impl ReplicatedStore {
                 if let Some(slot) = self.slots.get_mut(&id) {
                     slot.tail.send_read(first, &entries, channels);
                     slot.trim(id, &self.snapshots, &mut self.disk);
+                    self.active.insert(id, slot);
                 }
             }
             (Purpose::Load(id, epoch, _), Answer::Sequences(page)) => {
@@ -200,17 +203,17 @@ impl ReplicatedStore {
         let mut log = Log::recover(epochs, tail.last(), applied);
         log.trim(LogIndex(state.trimmed));
         let replica = Replica::new(self.member, id, self.lag_timeout, log);
-        self.slots.insert(
-            id,
-            Slot {
-                replica,
-                tail,
-                term: None,
-                suspended: None,
-                is_incomplete: state.is_incomplete,
-                has_failed_load: false,
-                history: Version(0),
-            },
-        );
+        let mut slot = Slot {
+            replica,
+            tail,
+            activity: Activity::default(),
+            term: None,
+            suspended: None,
+            is_incomplete: state.is_incomplete,
+            has_failed_load: false,
+            history: Version(0),
+        };
+        self.active.insert(id, &mut slot);
+        self.slots.insert(id, slot);
     }
 }

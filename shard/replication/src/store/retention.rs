@@ -44,12 +44,6 @@ pub(super) struct Retention {
 }
 
 impl super::ReplicatedStore {
-    /// The size of the applied entries that the logs keep for followers.
-    #[must_use]
-    pub fn log_bytes(&self) -> u64 {
-        self.slots.values().map(|it| it.tail.applied_bytes()).sum()
-    }
-
     /// Adapts the logs to the number of partitions.
     pub(super) fn divide_log_limit(&mut self, partitions: u16) {
         if core::mem::replace(&mut self.log_limit.partitions, partitions) != partitions {
@@ -60,8 +54,11 @@ impl super::ReplicatedStore {
     /// Adapts the logs to the unused disk budget. The next timeout trims them.
     pub(super) fn limit_logs(&mut self, room_bytes: u64) {
         self.log_limit.room_bytes = room_bytes;
-        for slot in self.slots.values_mut() {
+        for (id, slot) in &mut self.slots {
             slot.tail.limit_applied(self.log_limit.of_partition());
+            if slot.tail.is_trim_due() {
+                self.active.insert(*id, slot);
+            }
         }
     }
 }

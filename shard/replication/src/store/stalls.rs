@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{LocalBatch, ReplicatedStore};
+use super::{LocalBatch, ReplicatedStore, Slot};
 use crate::controller::Stalls;
 use crate::log_index::LogIndex;
 use crate::map::PartitionId;
@@ -31,19 +31,25 @@ impl<P: PartialEq> Stall<P> {
     }
 }
 
+impl Slot {
+    /// The commit index, if it should advance.
+    pub(super) fn stalled_at(&self) -> Option<LogIndex> {
+        // A leader that cannot read its sessions commits nothing for them either.
+        let cannot_load = self.has_failed_load && self.term.is_some();
+        cannot_load
+            .then_some(LogIndex::ORIGIN)
+            .or_else(|| self.replica.pending_commit())
+    }
+}
+
 impl ReplicatedStore {
     /// To be called every `interval_ms`. It counts calls, so a suspended process does not blame its disk.
     pub fn sample_stalls(&mut self, interval_ms: u32) -> Stalls {
         let meter = &mut self.stall_meter;
         meter.syncs = Stall::sample(meter.syncs, self.disk.pending_sync(), interval_ms);
         meter.reads = Stall::sample(meter.reads, self.disk.pending_read(), interval_ms);
-        let commits = self.slots.iter().filter_map(|(id, slot)| {
-            // A leader that cannot read its sessions commits nothing for them either.
-            let position = slot
-                .has_failed_load
-                .then_some(LogIndex::ORIGIN)
-                .filter(|_| slot.term.is_some());
-            let position = position.or_else(|| slot.replica.pending_commit());
+        let commits = self.active.ids().iter().filter_map(|id| {
+            let position = self.slots[id].stalled_at();
             Some((
                 *id,
                 Stall::sample(meter.commits.get(id).copied(), position, interval_ms)?,

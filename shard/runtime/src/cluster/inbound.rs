@@ -22,6 +22,8 @@ pub(crate) struct InboundLink {
     is_open: bool,
     /// The last frame that was reported to `receiver` as settled.
     settled: u64,
+    /// The last frame that was passed to the engine.
+    received: u64,
     /// The hello response and acknowledgements that wait to be sent.
     acks: Vec<u8>,
 }
@@ -36,6 +38,7 @@ impl InboundLink {
             hello_buffer: Vec::new(),
             is_open: false,
             settled: 0,
+            received: 0,
             acks: Vec::new(),
         }
     }
@@ -84,6 +87,7 @@ impl InboundLink {
             .connect(&hello, &mut self.acks)?;
         if is_new {
             self.settled = hello.first - 1;
+            self.received = self.settled;
             engine.open_inbound_link(self.partner, &hello, out);
         } else {
             engine.reopen_inbound_link(self.key, out);
@@ -107,10 +111,17 @@ impl InboundLink {
         let (key, mut outcome) = (self.key, Ok(()));
         receiver.handle_bytes(bytes, |number, content| {
             metrics.count_received();
+            self.received = number;
             let result = engine.frame_arrived(key, number, content, now, out);
             outcome = outcome.and(result);
         })?;
         outcome
+    }
+
+    /// Whether it has no work after [`Self::send_acks`], until its socket becomes readable.
+    pub(crate) fn is_idle(&self) -> bool {
+        let channel = self.channel.as_ref();
+        channel.is_none_or(|it| !it.is_readable() && self.settled >= self.received)
     }
 
     /// Acknowledges the frames that the engine has fully processed (settled).

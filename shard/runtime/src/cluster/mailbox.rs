@@ -11,6 +11,7 @@ use shard_replication::{Command, PartitionMap};
 use shard_uring::{ProbeError, Waker};
 use wire_message::ShardId;
 
+use super::replicated::ShardChannels;
 use super::{ChannelHandle, Cluster, ClusterMetrics, ClusterSettings, NodeStream, Replicated};
 use crate::limits::{CLUSTER_COMMANDS, PROPOSALS_MAX};
 use crate::mailbox::Notifier;
@@ -131,7 +132,7 @@ impl ClusterPortsBuilder {
         self.ports.ports.push(port);
         let shards = u16::try_from(shards).unwrap_or(u16::MAX);
         let replicated = Replicated {
-            channels: Vec::new(),
+            channels: ShardChannels::default(),
             proposals: self.proposals.clone(),
             failover_timeout: self.settings.replication.failover_timeout,
         };

@@ -35,6 +35,12 @@ impl OutboundLink {
         self.channel.take()
     }
 
+    /// Whether it has no work after the engine has served it, until a frame is pushed or its socket becomes readable.
+    pub(crate) fn is_idle(&self) -> bool {
+        let channel = self.channel.as_ref();
+        self.link.bytes() == 0 && channel.map_or(self.link.is_away(), |it| !it.is_readable())
+    }
+
     /// Sends pending frames, up to the flow control window and the socket's queue limit.
     pub(crate) fn flush(&mut self, driver: &mut Driver) {
         let Some(channel) = &mut self.channel else {

@@ -18,19 +18,17 @@ impl Shard {
     ) {
         let (partner, shard) = (connection.partner, connection.shard);
         let (to, peer) = (Endpoint { node, shard }, partner.peer);
-        let previous = self.replicated().and_then(|it| {
-            let index = it.channels.iter().position(|channel| channel.to == to)?;
-            Some(it.channels.swap_remove(index))
-        });
-        if let Some(previous) = previous {
-            self.close_channel(&previous);
-        }
         let (key, now) = (InboundLinkKey { peer, shard }, self.state.now);
+        self.close_channel(to);
+        // The peer number may have belonged to a node that is forgotten.
+        if let Some(former) = self.replicated().and_then(|it| it.channels.endpoint(key)) {
+            self.close_channel(former);
+        }
         let stream = self.attach_channel(connection, LinkId::Channel(key));
         let Some((stream, replicated)) = stream.zip(self.replicated()) else {
             return;
         };
-        replicated.channels.push(ShardChannel {
+        replicated.channels.insert(ShardChannel {
             key,
             to,
             stream,
@@ -43,25 +41,21 @@ impl Shard {
         self.perform();
     }
 
-    /// Reads all channels, and closes those that are broken or silent.
+    /// Reads the channels with input, and closes those that are broken or silent.
     pub(super) fn serve_channels(&mut self) {
         let Some(replicated) = self.replicated() else {
             return;
         };
-        let timeout = replicated.failover_timeout;
         // Performing outputs touches no channel.
-        let mut channels = core::mem::take(&mut replicated.channels);
-        channels.retain_mut(|channel| {
-            let is_open = channel.handle.is_open()
-                && self.read_channel(channel)
-                && self.state.now.since(channel.received_at) < timeout;
-            if !is_open {
-                self.close_channel(channel);
-            }
-            is_open
-        });
+        let mut readable = replicated.channels.take_readable();
+        readable.retain(|from| (0..NODE_READS_PER_TURN_MAX).all(|_| self.read_channel(*from)));
+        self.state.unfinished |= !readable.is_empty();
+        let now = self.state.now;
         if let Some(replicated) = self.replicated() {
-            replicated.channels = channels;
+            replicated.channels.set_readable(readable);
+            for to in replicated.channels.sweep(replicated.failover_timeout, now) {
+                self.close_channel(to);
+            }
         }
     }
 
@@ -70,9 +64,9 @@ impl Shard {
         let Some(replicated) = self.cluster.as_mut().map(|it| &mut it.replicated) else {
             return;
         };
-        for channel in &mut replicated.channels {
-            channel.flush(&mut self.engine, &mut self.driver);
-        }
+        replicated
+            .channels
+            .flush(&mut self.engine, &mut self.driver);
         for proposal in self.engine.take_proposals() {
             // The engine repeats one that is dropped.
             _ = replicated.proposals.try_send(proposal);
@@ -84,46 +78,59 @@ impl Shard {
         let Some(replicated) = self.cluster.as_ref().map(|it| &it.replicated) else {
             return false;
         };
-        let mut channels = replicated.channels.iter();
-        channels.any(|channel| channel.can_send(&self.engine, &mut self.driver))
+        replicated
+            .channels
+            .can_flush(&self.engine, &mut self.driver)
     }
 
     fn replicated(&mut self) -> Option<&mut Replicated> {
         Some(&mut self.cluster.as_mut()?.replicated)
     }
 
-    /// Returns whether the channel is intact.
-    fn read_channel(&mut self, channel: &mut ShardChannel) -> bool {
-        for _ in 0..NODE_READS_PER_TURN_MAX {
-            if !channel.stream.is_readable() {
-                return true;
+    /// Reads once, and closes the channel if it is broken. Returns whether more may be available.
+    fn read_channel(&mut self, from: Endpoint) -> bool {
+        let cluster = self.cluster.as_mut();
+        let Some(channel) = cluster.and_then(|it| it.replicated.channels.get_mut(from)) else {
+            return false;
+        };
+        let (now, out, mut handled) = (self.state.now, &mut self.state.out, Ok(()));
+        let consume = |bytes: &[u8]| {
+            channel.received_at = now;
+            if handled.is_ok() {
+                handled = self.engine.channel_received(from, bytes, now, out);
             }
-            let (now, out, mut handled) = (self.state.now, &mut self.state.out, Ok(()));
-            let consume = |bytes: &[u8]| {
-                channel.received_at = now;
-                if handled.is_ok() {
-                    handled = self.engine.channel_received(channel.to, bytes, now, out);
-                }
-            };
-            let buffer = &mut self.state.buffer[..READ_BYTES];
-            let received = channel.stream.receive(&mut self.driver, buffer, consume);
-            self.perform();
-            if let Err(error) = &handled {
-                warn!(code = "node_senseless", shard = self.id.0, %error, "A node sent invalid data");
-            }
-            if received.is_err() || handled.is_err() {
-                return false;
-            }
+        };
+        let buffer = &mut self.state.buffer[..READ_BYTES];
+        let is_open = channel.handle.is_open()
+            && channel
+                .stream
+                .receive(&mut self.driver, buffer, consume)
+                .is_ok();
+        let is_readable = channel.stream.is_readable();
+        self.perform();
+        if let Err(error) = &handled {
+            warn!(code = "node_senseless", shard = self.id.0, %error, "A node sent invalid data");
         }
-        self.state.unfinished = true;
-        true
+        if !is_open || handled.is_err() {
+            self.close_channel(from);
+            return false;
+        }
+        is_readable
     }
 
-    fn close_channel(&mut self, channel: &ShardChannel) {
-        debug!(code = "node_channel_closed", shard = self.id.0, to = ?channel.to, "A replication channel is closed");
-        self.driver.close(channel.stream.socket);
+    fn close_channel(&mut self, to: Endpoint) {
+        let Some(socket) = self.replicated().and_then(|it| it.channels.remove(to)) else {
+            return;
+        };
+        debug!(
+            code = "node_channel_closed",
+            shard = self.id.0,
+            ?to,
+            "A replication channel is closed"
+        );
+        self.driver.close(socket);
         self.engine
-            .channel_closed(channel.to, self.state.now, &mut self.state.out);
+            .channel_closed(to, self.state.now, &mut self.state.out);
         self.perform();
     }
 }

@@ -10,7 +10,7 @@ use super::receive::node_tag;
 use crate::cluster::{ClusterCommand, InboundLink, LinkId, NodeConnection, SecureChannel};
 use crate::limits::{NODE_READS_PER_TURN_MAX, READ_BYTES};
 
-use cluster_link::Peer;
+use cluster_link::{Peer, PeerSet};
 
 impl Shard {
     /// Handles cluster commands and input from other nodes, and reports link progress to the engine.
@@ -30,9 +30,11 @@ impl Shard {
             return;
         };
         let mut unacknowledged = 0;
-        for outbound in cluster.outbound_links.iter_mut().flatten() {
-            outbound.flush(&mut self.driver);
-            unacknowledged += outbound.link.bytes();
+        for peer in cluster.active_outbound.iter() {
+            if let Some(Some(outbound)) = cluster.outbound_links.get_mut(usize::from(peer.0)) {
+                outbound.flush(&mut self.driver);
+                unacknowledged += outbound.link.bytes();
+            }
         }
         let metrics = &cluster.mailbox.metrics;
         metrics.set_unacknowledged(unacknowledged);
@@ -40,9 +42,11 @@ impl Shard {
         metrics.set_stalls(self.engine.stalls());
         metrics.set_hosted_sessions(self.engine.hosted_session_count());
         metrics.set_evacuation_remaining(self.engine.evacuation_remaining());
-        for inbound in &mut cluster.inbound_links {
+        cluster.active_inbound.retain(|index| {
+            let inbound = &mut cluster.inbound_links[*index];
             inbound.send_acks(&self.engine, &mut self.driver);
-        }
+            !inbound.is_idle()
+        });
         self.flush_channels();
     }
 
@@ -55,6 +59,7 @@ impl Shard {
         };
         if let Some(Some(outbound)) = cluster.outbound_links.get_mut(index) {
             let link = &mut outbound.link;
+            cluster.active_outbound.insert(link.peer());
             let placed = self.engine.push_to_node(link, entry, self.state.now);
             cluster.mailbox.metrics.count(placed);
         }
@@ -62,10 +67,8 @@ impl Shard {
 
     /// Handles a readiness or failure event on a link's socket.
     pub(super) fn node_readable(&mut self, link_id: LinkId, socket: SocketKey, ended: bool) {
-        let cluster = self.cluster.as_mut();
-        let channel = cluster.and_then(|cluster| cluster.channel(link_id));
-        if let Some(channel) = channel.filter(|channel| channel.socket == socket) {
-            channel.readable(ended);
+        if let Some(cluster) = &mut self.cluster {
+            cluster.mark_readable(link_id, socket, ended);
         }
     }
 
@@ -239,19 +242,20 @@ impl Shard {
         }
     }
 
+    fn active_outbound(&self) -> PeerSet {
+        let cluster = self.cluster.as_ref();
+        cluster.map_or(PeerSet::EMPTY, |it| it.active_outbound)
+    }
+
     fn receive_from_nodes(&mut self) {
-        let count = self
-            .cluster
-            .as_ref()
-            .map_or(0, |cluster| cluster.outbound_links.len());
-        for index in 0..count {
-            self.receive_acks(index);
+        for peer in self.active_outbound().iter() {
+            self.receive_acks(peer.0.into());
         }
-        let count = self
-            .cluster
-            .as_ref()
-            .map_or(0, |cluster| cluster.inbound_links.len());
-        for index in 0..count {
+        let mut position = 0;
+        while let Some(cluster) = &self.cluster
+            && let Some(&index) = cluster.active_inbound.get(position)
+        {
+            position += 1;
             // Read repeatedly while the buffer is in the CPU cache.
             let mut reads = 0;
             while reads < NODE_READS_PER_TURN_MAX && self.receive_frames(index) {
@@ -335,25 +339,20 @@ impl Shard {
         is_readable
     }
 
-    /// Lets the engine process the state of each outbound link.
+    /// Lets the engine process the state of each active outbound link.
     fn poll_outbound_links(&mut self) {
-        let count = self
-            .cluster
-            .as_ref()
-            .map_or(0, |cluster| cluster.outbound_links.len());
-        for index in 0..count {
-            let outbound_links = self
-                .cluster
-                .as_mut()
-                .map(|cluster| &mut cluster.outbound_links);
-            let Some(Some(outbound)) =
-                outbound_links.and_then(|outbound_links| outbound_links.get_mut(index))
-            else {
-                continue;
-            };
-            let (now, out) = (self.state.now, &mut self.state.out);
-            self.engine.serve_node(&mut outbound.link, now, out);
-            self.perform();
+        for peer in self.active_outbound().iter() {
+            if let Some(cluster) = &mut self.cluster
+                && let Some(Some(outbound)) = cluster.outbound_links.get_mut(usize::from(peer.0))
+            {
+                let (now, out) = (self.state.now, &mut self.state.out);
+                self.engine.serve_node(&mut outbound.link, now, out);
+                // Before the outputs, which may push frames.
+                if outbound.is_idle() {
+                    cluster.active_outbound.remove(peer);
+                }
+                self.perform();
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps a replication channel open between each local shard and each shard of every other node.
+//! Keeps the replication channels with every other node open.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cluster_link::NodeId;
-use shard_replication::{FlapDetector, Incarnation};
+use cluster_link::link::LinkIdentity;
+use futures_util::future::join_all;
+use shard_replication::{FlapDetector, Incarnation, Mesh};
 use shard_runtime::{ChannelHandle, ClusterCommand};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -25,8 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The channels with one node.
 #[derive(Debug)]
 pub(super) struct Channels {
-    /// The node's shard count; zero before the first handshake.
-    shards: u16,
+    /// Which channels are needed, according to the last handshake.
+    mesh: Option<Mesh>,
     /// By local and remote shard, each with whether it uses TLS.
     handles: BTreeMap<(ShardId, ShardId), (ChannelHandle, bool)>,
     /// Since when a channel or a link has been missing.
@@ -39,7 +41,7 @@ pub(super) struct Channels {
 impl Default for Channels {
     fn default() -> Self {
         Self {
-            shards: 0,
+            mesh: None,
             handles: BTreeMap::new(),
             broken_since: None,
             flaps: FlapDetector::new(handshake::USER_TIMEOUT),
@@ -61,13 +63,18 @@ impl Channels {
         self.handles.clear();
     }
 
-    /// The first remote shard with which `local` has no channel.
+    fn is_open(&self, local: ShardId, remote: ShardId) -> bool {
+        let channel = self.handles.get(&(local, remote));
+        channel.is_some_and(|(handle, _)| handle.is_open())
+    }
+
+    /// The first remote shard with which `local` needs a channel, and has none.
     fn missing(&self, local: ShardId) -> Option<ShardId> {
-        let mut shards = (0..=u8::MAX).map(ShardId).take(self.shards.max(1).into());
-        shards.find(|remote| {
-            let channel = self.handles.get(&(local, *remote));
-            channel.is_none_or(|(handle, _)| !handle.is_open())
-        })
+        let Some(mesh) = self.mesh else {
+            return Some(ShardId(0));
+        };
+        mesh.remotes(local)
+            .find(|remote| !self.is_open(local, *remote))
     }
 }
 
@@ -98,7 +105,7 @@ impl Nodes {
         let channels = table.channels(identity.node).filter(|_| !self.has_left());
         let channels = channels.ok_or_else(refused)?;
         let (own, handle) = ChannelHandle::pair();
-        channels.shards = identity.shards;
+        channels.mesh = Some(self.mesh_with(&identity));
         channels.flaps.set_incarnation(Incarnation(partner.run));
         let replaced = channels
             .handles
@@ -111,6 +118,12 @@ impl Nodes {
             ClusterCommand::Channel(identity.node, connection, handle),
         );
         Ok(())
+    }
+
+    fn mesh_with(&self, other: &LinkIdentity) -> Mesh {
+        let supported = other.levels.unwrap_or_default().supported;
+        let level = supported.min(self.own.level.release.level);
+        Mesh::new(self.shards, other.shards.into(), level)
     }
 
     /// The nodes with which a channel or a link was missing in all calls during the last `duration`, or is lost again and again.
@@ -143,19 +156,17 @@ impl Nodes {
             && self.shards().all(|it| node.channels.missing(it).is_none())
     }
 
-    /// Starts the tasks that dial a new node, if this node has the lower ID.
+    /// Starts the task that dials a new node, if this node has the lower ID.
     pub(super) fn dial_channels(self: &Arc<Self>, node: NodeId, address: &NodeAddress) {
         if self.own.node < node {
-            for local in self.shards() {
-                tokio::spawn(dial(Arc::clone(self), node, local, address.clone()));
-            }
+            tokio::spawn(dial(Arc::clone(self), node, address.clone()));
         }
     }
 }
 
-async fn dial(nodes: Arc<Nodes>, node: NodeId, local: ShardId, mut node_address: NodeAddress) {
+async fn dial(nodes: Arc<Nodes>, node: NodeId, mut node_address: NodeAddress) {
     while let Some(address) = node_address.next().await {
-        if let Err(error) = connect_missing(&nodes, node, local, address).await {
+        if let Err(error) = connect_node(&nodes, node, address).await {
             nodes.own.tls.record_failure(address, &error);
             debug!(code = "node_unreachable", %node, %address, %error, "A node can't be reached");
             node_address.back_off().await;
@@ -166,14 +177,31 @@ async fn dial(nodes: Arc<Nodes>, node: NodeId, local: ShardId, mut node_address:
         if upgrade.is_ok()
             && let Some(channels) = nodes.table().channels(node)
         {
-            channels
-                .handles
-                .retain(|(shard, _), (_, is_tls)| *shard != local || *is_tls);
+            channels.handles.retain(|_, (_, is_tls)| *is_tls);
         }
     }
 }
 
-/// Dials in ascending order, each shard at most once. The first handshake tells how many shards the node has now.
+/// Opens the missing channels. The first shard goes first, because its handshake tells which others are needed now.
+async fn connect_node(nodes: &Arc<Nodes>, node: NodeId, address: SocketAddr) -> io::Result<()> {
+    connect_missing(nodes, node, ShardId(0), address).await?;
+    let incomplete: Vec<_> = nodes
+        .table()
+        .channels(node)
+        .map_or_else(Vec::new, |channels| {
+            nodes
+                .shards()
+                .filter(|it| channels.missing(*it).is_some())
+                .collect()
+        });
+    let connect = |local| connect_missing(nodes, node, local, address);
+    join_all(incomplete.into_iter().map(connect))
+        .await
+        .into_iter()
+        .collect()
+}
+
+/// Dials for one local shard in ascending order, each remote shard at most once.
 async fn connect_missing(
     nodes: &Arc<Nodes>,
     node: NodeId,
@@ -197,5 +225,30 @@ async fn connect_missing(
         };
         let peer = timeout(HANDSHAKE_TIMEOUT, Box::pin(connecting)).await??;
         nodes.add_channel(local, peer)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_link::{FeatureLevel, Levels};
+
+    use super::*;
+    use crate::cluster::nodes::tests::nodes;
+
+    #[test]
+    fn only_a_node_of_level_1_needs_a_channel_between_different_shards() {
+        let (nodes, _commands) = nodes();
+        let own = nodes.identity(ShardId(0));
+        let pinned = Levels {
+            supported: FeatureLevel::FIRST,
+            active: FeatureLevel::FIRST,
+        };
+        for (levels, first) in [(own.levels, 1), (Some(pinned), 0), (None, 0)] {
+            let channels = Channels {
+                mesh: Some(nodes.mesh_with(&LinkIdentity { levels, ..own })),
+                ..Channels::default()
+            };
+            assert_eq!(channels.missing(ShardId(1)), Some(ShardId(first)));
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Opens, feeds, flushes and closes the replication channels and forwarding links of a node.
 
+use cluster_link::FeatureLevel;
 use shard_engine::InboundLinkKey;
+use shard_replication::Mesh;
 use wire_message::{Instant, ShardId};
 
 use super::Node;
@@ -14,22 +16,28 @@ const WRITE_BYTES: usize = 64 << 10;
 impl Node {
     /// Whether each shard has its link and all its channels to a node.
     pub(in crate::replicated) fn is_connected(&self, other: Process) -> bool {
-        self.shards.iter().all(|shard| {
+        self.machine.shards().zip(&self.shards).all(|(id, shard)| {
             let open = shard
                 .sockets
                 .iter()
                 .filter(|it| it.role != Role::Inbound && it.remote.0 == other);
-            open.count() == 1 + usize::from(other.shards)
+            open.count() == 1 + self.mesh(other).remotes(id).count()
         })
+    }
+
+    fn mesh(&self, other: Process) -> Mesh {
+        Mesh::new(self.shards.len(), other.shards.into(), FeatureLevel::LATEST)
     }
 
     /// Opens missing connections. Some attempts fail, so that they open in any order.
     pub(super) fn dial(&mut self, other: Process, network: &mut Network, context: &mut Context) {
         let dials_channels = self.process.member.node < other.member.node;
         for id in self.machine.shards() {
-            let channels = (0..other.shards)
+            let channels = self
+                .mesh(other)
+                .remotes(id)
                 .filter(|_| dials_channels)
-                .map(|to| (Role::Channel, to));
+                .map(|to| (Role::Channel, to.0));
             for (role, to) in channels.chain([(Role::Outbound, id.0 % other.shards)]) {
                 let remote = (other, ShardId(to));
                 let is_open = self.shards[id.index()]
@@ -201,11 +209,11 @@ impl Node {
         let has_more = match socket.role {
             Role::Channel => {
                 let engine = &mut self.machine.engines[id.index()];
-                if !engine.has_channel_output(to) {
+                if !engine.unflushed_channels().contains(&to) {
                     return bytes;
                 }
                 engine.channel_output(to, limit, &mut bytes);
-                engine.has_channel_output(to)
+                engine.unflushed_channels().contains(&to)
             }
             Role::Inbound => {
                 let peer = self.identify(socket.remote.0, now).peer;

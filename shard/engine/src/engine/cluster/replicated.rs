@@ -75,6 +75,7 @@ use self::scan::SessionScan;
 use self::unloading::Unloading;
 use self::wills::{ReplicatedWills, WillCopies};
 use super::Cluster;
+use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
@@ -84,8 +85,14 @@ pub(crate) use self::forwarding::OutboxRecord;
 pub(crate) use self::limits::PROXY_OPEN_GRACE;
 pub(crate) use self::placeholders::is_placeholder;
 
-/// How often heartbeats are sent and unanswered requests repeated.
+/// How often unanswered requests are repeated. An idle shard ticks only this often.
 const RETRY_INTERVAL_MS: u32 = 200;
+
+/// The heartbeats of a channel per failover timeout.
+const PINGS_PER_TIMEOUT: u32 = 5;
+
+/// The longest interval between heartbeats. The other node may have the shortest failover timeout, one second.
+const PING_INTERVAL: Duration = Duration::from_millis(600);
 
 /// A shard's part in session replication.
 #[derive(Debug)]
@@ -126,8 +133,7 @@ pub(crate) struct Replicated {
     isolated_since: Option<Instant>,
     isolation_scan: SessionScan,
     retry_at: Instant,
-    /// The size of the logs at the last retry.
-    log_bytes: u64,
+    ping_at: Instant,
 }
 
 impl Replicated {
@@ -155,6 +161,16 @@ impl Replicated {
         self.disks.announce(&mut self.channels);
         let (map, own) = (self.store.map(), self.settings.member.node);
         map.map_or(DiskPressure::Normal, |map| self.disks.pressure(map, own))
+    }
+
+    /// Whether a component has work that must not wait for the next retry.
+    pub(super) fn has_tick_work(&self) -> bool {
+        !self.is_idle()
+            || self.store.has_active_partitions()
+            || !self.kept_filters.is_idle()
+            || !self.claimant.is_idle()
+            || !self.isolation_scan.is_idle()
+            || self.has_will_updates() && !self.will_scan.is_idle()
     }
 
     /// Whether no component has work for the end of the turn, as with traffic between clean sessions.
@@ -232,7 +248,7 @@ impl Engine {
             isolated_since: None,
             isolation_scan: SessionScan::default(),
             retry_at: Instant::ZERO,
-            log_bytes: 0,
+            ping_at: Instant::ZERO,
         }));
         self.clients.store.waiters_mut().add_node(CONFIRMED);
         self.router.interest_mut().announce_marks();
@@ -350,13 +366,11 @@ impl Engine {
             .take_output(to, limit, bytes);
     }
 
-    /// Whether [`Self::channel_output`] has bytes.
+    /// The channels for which [`Self::channel_output`] has bytes. Taking those of one moves none of the channels before it.
     #[must_use]
-    pub fn has_channel_output(&self, to: Endpoint) -> bool {
-        self.cluster
-            .replicated
-            .as_ref()
-            .is_some_and(|it| it.channels.has_output(to))
+    pub fn unflushed_channels(&self) -> &[Endpoint] {
+        let state = self.cluster.replicated.as_ref();
+        state.map_or(&[], |it| it.channels.unflushed())
     }
 
     #[inline(never)]
@@ -372,6 +386,9 @@ impl Engine {
         self.commit_turn(out);
         if is_busy || out.actions.len() > first {
             self.replicate_turn(first, now, out);
+        }
+        if !self.cluster.ticker.is_armed() {
+            self.arm_tick(now);
         }
     }
 
@@ -414,8 +431,12 @@ impl Engine {
         if now >= state.retry_at {
             state.retry_at = now + Duration::from_millis(RETRY_INTERVAL_MS.into());
             state.stalls = state.store.sample_stalls(RETRY_INTERVAL_MS);
-            state.channels.ping();
-            state.log_bytes = state.store.log_bytes();
+            self.clients.schedule(state.retry_at, TimerId::Cluster);
+            if now >= state.ping_at {
+                let interval = state.settings.failover_timeout / PINGS_PER_TIMEOUT;
+                state.ping_at = now + interval.min(PING_INTERVAL);
+                state.channels.ping();
+            }
             state.readiness.retry();
             state.copy_requests.retry();
             self.check_isolation(now);

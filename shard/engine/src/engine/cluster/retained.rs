@@ -175,6 +175,13 @@ impl Replicas {
         })
     }
 
+    /// Whether writes are to be pushed, or a repair or a lookup is in progress.
+    pub(super) fn has_tick_work(&self) -> bool {
+        !self.unpushed.is_empty()
+            || !self.anti_entropy.is_idle()
+            || self.read_through.as_ref().is_some_and(|it| !it.is_idle())
+    }
+
     /// Whether a topic has a replica.
     pub(super) fn contains(&self, topic: TopicRef<'_>) -> bool {
         self.entries.contains_key(&self.position_of(topic))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{
-    Command, Endpoint, Incarnation, Member, Move, MoveStep, NodeGeneration, PartitionMap,
+    Command, Endpoint, Incarnation, Member, Mesh, Move, MoveStep, NodeGeneration, PartitionMap,
     Registration, ReplicationSettings, Version,
 };
 use wire_message::ShardId;
@@ -125,6 +125,17 @@ impl Partitions {
             for &there in shards.iter().filter(|it| it.0 != here.0) {
                 let (key, ends) = ((here, there), (runs[here.0], runs[there.0]));
                 let count = u16::try_from(brokers[there.0].engines.len()).expect("few shards");
+                let mesh = Mesh::new(
+                    brokers[here.0].engines.len(),
+                    count.into(),
+                    FeatureLevel::LATEST,
+                );
+                if !mesh
+                    .remotes(endpoint(here).shard)
+                    .any(|it| it.index() == there.1)
+                {
+                    continue;
+                }
                 if cut.contains(&(here.0.min(there.0), here.0.max(there.0))) {
                     self.channels.remove(&key);
                     brokers[here.0].call(here.1, |engine, now, out| {

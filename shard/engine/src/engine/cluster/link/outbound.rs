@@ -163,7 +163,9 @@ impl OutboundLink {
         self.sender.due_bytes()
     }
 
-    pub(crate) fn is_away(&self) -> bool {
+    /// Whether the node is unreachable, and no longer waited for.
+    #[must_use]
+    pub fn is_away(&self) -> bool {
         self.status == PeerStatus::Away
     }
 
@@ -212,7 +214,9 @@ impl OutboundLink {
         })
     }
 
-    pub(crate) const fn peer(&self) -> Peer {
+    /// The receiving node.
+    #[must_use]
+    pub const fn peer(&self) -> Peer {
         self.peer
     }
 

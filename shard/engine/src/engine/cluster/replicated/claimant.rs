@@ -32,6 +32,11 @@ pub(super) struct ClaimRequest {
 }
 
 impl Claimant {
+    /// Whether no CONNECT is deferred, and all claims are reported.
+    pub(super) fn is_idle(&self) -> bool {
+        self.deferred.is_empty() && self.unreported.is_none()
+    }
+
     pub(super) fn new_claim(&mut self, client: u64, wall: UnixMillis) -> Claim {
         self.last_number = self.last_number.next_at(wall);
         Claim {

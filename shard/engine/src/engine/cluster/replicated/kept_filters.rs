@@ -21,6 +21,10 @@ pub(super) struct KeptFilters {
 }
 
 impl KeptFilters {
+    pub(super) const fn is_idle(&self) -> bool {
+        self.filters.is_empty()
+    }
+
     pub(super) fn handle_map(&mut self, level: FeatureLevel, stamp: Stamp) {
         // Level 1 only: 0.3.0 expects the current token on all updates.
         let is_enabled = level >= FeatureLevel::SELF_HEALING && stamp.has_begun();

@@ -119,7 +119,7 @@ impl Engine {
         self.cluster
             .replicated
             .as_ref()
-            .map_or(0, |it| it.log_bytes)
+            .map_or(0, |it| it.store.log_bytes())
     }
 
     /// Passes an event of the local store to the replicas.
@@ -269,9 +269,8 @@ impl Engine {
             .into_iter()
             .flat_map(PartitionMap::live_nodes);
         for member in nodes.filter(|it| it.weight > 0).map(|it| it.member) {
-            let channel = state.channels.route(member, PartitionId(0));
             live += 1;
-            reached += u32::from(member == state.settings.member || channel.is_some());
+            reached += u32::from(member == state.settings.member || state.channels.reaches(member));
         }
         let has_majority = 2 * reached > live;
         self.clients

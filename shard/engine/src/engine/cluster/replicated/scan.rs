@@ -12,6 +12,10 @@ pub(super) struct SessionScan {
 }
 
 impl SessionScan {
+    pub(super) const fn is_idle(&self) -> bool {
+        self.position.is_none() && !self.is_requested
+    }
+
     /// Ensures that every session is visited after this call.
     pub(super) const fn request(&mut self) {
         self.is_requested = true;

@@ -268,9 +268,7 @@ impl ReplicatedWills<'_> {
         };
         let presence = |owner: Member| match map.registration(owner.node) {
             Some(it) if it.member.incarnation > owner.incarnation => Presence::Gone,
-            _ if map.is_live(owner) || state.channels.route(owner, PartitionId(0)).is_some() => {
-                Presence::Running
-            }
+            _ if map.is_live(owner) || state.channels.reaches(owner) => Presence::Running,
             Some(_) => Presence::Unreachable,
             None => Presence::Gone,
         };

@@ -58,6 +58,10 @@ struct Repair {
 }
 
 impl AntiEntropy {
+    pub(super) fn is_idle(&self) -> bool {
+        self.current.is_none() && self.next.is_empty()
+    }
+
     /// The source shard of the current repair.
     pub(super) fn source(&self) -> Option<Address> {
         self.current.as_ref().map(|repair| repair.from)

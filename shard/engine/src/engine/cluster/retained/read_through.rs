@@ -55,6 +55,12 @@ struct Lookup {
     has_gap: bool,
 }
 
+impl ReadThrough {
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_empty()
+    }
+}
+
 impl Lookup {
     /// Advances to the next source. Stops after a node that gave a complete result.
     fn next_source(&mut self, is_complete: bool) {
