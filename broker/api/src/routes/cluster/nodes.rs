@@ -215,7 +215,7 @@ pub(crate) struct ClusterSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     configuration: Option<broker_control::ConfigGroup>,
-    /// The partitions' `count`, `shards`, `recommended_count` (null unless there are too few), `replicas`, `leaderless`, `under_replicated`, `in_sync_min`, `catching_up` and `balanced`, and for each of the `nodes` its `leaders`, `replicas` and `in_sync`; missing without a partition map
+    /// The partitions' `count`, `shards`, `recommended_count` (null unless there are too few), `replicas`, `leaderless`, `suspended`, `under_replicated`, `in_sync_min`, `catching_up` and `balanced`, and for each of the `nodes` its `leaders`, `replicas` and `in_sync`; missing without a partition map
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     partitions: Option<broker_control::PartitionsView>,

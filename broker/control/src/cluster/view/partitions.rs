@@ -26,6 +26,8 @@ pub struct PartitionsView {
     pub replicas: usize,
     /// Partitions without a reachable leader.
     pub leaderless: usize,
+    /// Partitions that cannot commit, and are suspended so that the others go on.
+    pub suspended: usize,
     /// Partitions with a replica that is not in sync.
     pub under_replicated: usize,
     /// The fewest in-sync replicas that a partition has.
@@ -133,6 +135,7 @@ impl PartitionsView {
         let nodes: Vec<_> = map.registrations().map(share).collect();
         let (total, replicas) = (map.partitions().count(), map.replication_factor());
         let leaderless = total - nodes.iter().map(|it| it.leaders).sum::<usize>();
+        let suspended = count(&|it| it.is_suspended);
         let importing: Vec<_> = map.importing().map(|id| id.to_string()).collect();
         Self {
             version: map.version().0,
@@ -141,6 +144,7 @@ impl PartitionsView {
             recommended_count: map.recommended_count(),
             replicas,
             leaderless,
+            suspended,
             under_replicated: count(&|it| {
                 it.isr.intersection(live).count() < replicas.min(it.replicas.len())
             }),
@@ -155,6 +159,7 @@ impl PartitionsView {
                 .map(|it| it.replicas - it.in_sync)
                 .sum(),
             balanced: leaderless == 0
+                && suspended == 0
                 && importing.is_empty()
                 && nodes.iter().all(|it| it.live && it.in_sync == it.replicas)
                 && !map.has_moves(),
@@ -180,6 +185,13 @@ impl PartitionsView {
                 text,
                 "  too few for {} shards: change the partition count to {recommended}",
                 self.shards
+            );
+        }
+        if self.suspended > 0 {
+            _ = writeln!(
+                text,
+                "  {} suspended until enough of their replicas are in sync",
+                self.suspended
             );
         }
         if self.under_replicated > 0 {
