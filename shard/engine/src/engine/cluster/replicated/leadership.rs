@@ -75,9 +75,6 @@ impl Engine {
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
         let had_will_updates = state.has_will_updates();
         state.store.set_map(map, now, &mut state.channels);
-        if !had_will_updates && state.has_will_updates() {
-            self.replicated_wills().copy_skipped();
-        }
         self.cluster
             .update_fallback(&mut self.router, self.info.shard);
         // Before the next poll, which reports the abandoned entries as durable.
@@ -88,6 +85,9 @@ impl Engine {
             self.proxy_leaders_deposed(&moved, now, out);
         }
         self.adopt_partition_count(now, out);
+        if !had_will_updates && self.cluster.replication().has_will_updates() {
+            self.replicated_wills().copy_skipped();
+        }
         self.resume_unplaced(out);
         self.poll_replicas(now, out);
         self.settle(now, out);

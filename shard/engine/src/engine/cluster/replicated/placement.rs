@@ -124,6 +124,18 @@ impl Engine {
         let Some(count) = count.filter(|it| *it != state.settings.partitions) else {
             return;
         };
+        let sessions = self.clients.sessions.iter().map(|(_, it)| it);
+        let misplaced: Vec<_> = sessions
+            .filter(|it| {
+                PartitionId::of(it.client.as_str(), count).shard(self.info.shards)
+                    != self.info.shard
+            })
+            .filter_map(|it| it.connection)
+            .collect();
+        for key in misplaced {
+            self.disconnect(key, ReasonCode::UseAnotherServer, now, out);
+        }
+        let state = self.cluster.replication();
         state.settings.partitions = count;
         for request in state.claimant.requests() {
             state.claimant.remove(request.claim.client);
@@ -138,14 +150,6 @@ impl Engine {
             }
         }
         self.action_buffers().update_rule_runner();
-        let sessions = self.clients.sessions.iter().map(|(_, it)| it);
-        let misplaced: Vec<_> = sessions
-            .filter(|it| self.home_of_client(it.client.as_str()) != self.info.shard)
-            .filter_map(|it| it.connection)
-            .collect();
-        for key in misplaced {
-            self.disconnect(key, ReasonCode::UseAnotherServer, now, out);
-        }
     }
 
     /// Takes the client ID for an authenticated CONNECT. Returns the outcome if that cannot proceed.

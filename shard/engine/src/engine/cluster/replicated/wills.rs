@@ -237,7 +237,11 @@ impl ReplicatedWills<'_> {
                     self.publish_copy(&record);
                 }
             }
-            Some(WillUpdate::Copy(..)) => {
+            Some(WillUpdate::Copy(_, _, client, _)) => {
+                if self.cluster.replication().partition_of(client.as_str()) != partition {
+                    // It was addressed under another partition count, so its deletion would miss it.
+                    return;
+                }
                 let journal = self.clients.store.journal_mut();
                 let (due, number) = (COPY_DUE, journal.take_number().in_partition(partition.0));
                 journal.push(Operation::Delay {
