@@ -293,13 +293,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let state = self.cluster.replication();
-        let partition = state.partition_of(client.as_str());
-        debug_assert_eq!(
-            partition.shard(self.info.shards),
-            self.info.shard,
-            "only the partition's shard has a channel to its leader"
-        );
-        if let Some(leader) = state.leader(partition, self.info.shard) {
+        if let Some(leader) = state.leader(state.partition_of(client.as_str()), self.info.shard) {
             self.send_claim_message(Outgoing::new(leader, claim, message), out);
         }
     }
