@@ -144,6 +144,9 @@ pub(crate) const PAUSE_MIN: Duration = HEARTBEAT.saturating_mul(2);
 /// Time for a closing connection to receive its remaining output and close its side. Full: the socket is closed.
 pub(crate) const LINGER: Duration = Duration::from_secs(5);
 
+/// Connections closed in one turn because [`LINGER`] has passed. Full: the rest follows in the next turn.
+pub(crate) const EXPIRED_PER_TURN_MAX: usize = 512;
+
 /// Replaces [`LINGER`] during shutdown. Full: the socket is closed, and the kernel sends what it has buffered.
 pub(crate) const SHUTDOWN_LINGER: Duration = Duration::from_millis(500);
 

@@ -36,7 +36,7 @@ use crate::connections::Connections;
 use crate::cpu_placement::CpuPlacement;
 use crate::gateway::Gateways;
 use crate::handshakes::HandshakeWorker;
-use crate::limits::{CONTROL_PER_TURN_MAX, HEARTBEAT, LARGE_READ_BYTES};
+use crate::limits::{CONTROL_PER_TURN_MAX, EXPIRED_PER_TURN_MAX, HEARTBEAT, LARGE_READ_BYTES};
 use crate::lingering::{LingerSet, LingeringSockets};
 use crate::listener_commands::CommandReceiver;
 use crate::mailbox::ShardMailbox;
@@ -217,7 +217,7 @@ impl Shard {
         self.send_gateway_datagrams();
         // Wake peers first, so that they work while the kernel processes the sends.
         let has_woken = self.wake_peers();
-        self.driver.flush();
+        self.driver.flush_paced();
         self.poll_sends();
         if (self.wake_peers() || has_woken) && self.has_queued_handshakes() {
             self.driver.submit_wakes();
@@ -314,10 +314,16 @@ impl Shard {
             self.engine.handle_timeout(now, &mut self.state.out);
             self.perform();
         }
-        while let Some(lingering) = self.state.lingering.expired(now) {
+        for _ in 0..EXPIRED_PER_TURN_MAX {
+            let Some(lingering) = self.state.lingering.expired(now) else {
+                break;
+            };
             self.driver.close(lingering.socket);
         }
-        while let Some(client) = self.state.lingering_clients.expired(now) {
+        for _ in 0..EXPIRED_PER_TURN_MAX {
+            let Some(client) = self.state.lingering_clients.expired(now) else {
+                break;
+            };
             self.close_client(&client);
         }
         self.run_quic_timers();

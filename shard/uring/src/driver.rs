@@ -5,12 +5,14 @@ mod close;
 mod connect;
 mod datagrams;
 mod epoll;
+mod overflow;
 mod reap;
 mod receive;
 mod send;
 mod wake;
 
 use core::marker::PhantomData;
+use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -21,6 +23,7 @@ use io_uring::{opcode, squeue};
 use socket2::SockRef;
 
 use crate::backend::Backend;
+use crate::poller::Poller;
 use crate::pool::Pool;
 use crate::ring::{Completion, Wait};
 use crate::slots::{PollState, Slots};
@@ -58,6 +61,8 @@ use datagrams::DatagramSockets;
 /// ```
 pub struct Driver {
     backend: Backend,
+    /// With `io_uring`, the epoll set of the sockets beyond [`DriverSettings::ring_polls_max`].
+    overflow: Option<Poller>,
     slots: Slots,
     listeners: Vec<Option<Listener>>,
     /// Whether descriptors are close to the reserved range, so that listeners accept only a few
@@ -67,6 +72,8 @@ pub struct Driver {
     pool: Pool,
     /// Indices of sockets that need a flush, without duplicates.
     dirty: Vec<u32>,
+    /// Indices of sockets that [`Self::flush_paced`] has postponed, oldest first and without duplicates.
+    postponed: VecDeque<u32>,
     completions: Vec<Completion>,
     /// Events for the next reap, including those raised without a completion.
     events: Vec<Event>,
@@ -93,12 +100,14 @@ impl Driver {
         }
         let mut driver = Self {
             backend,
+            overflow: None,
             slots: Slots::new(),
             listeners: Vec::new(),
             uses_single_shot: settings.first_reserved_descriptor <= crate::limits::ACCEPT_HEADROOM,
             datagrams: DatagramSockets::default(),
             pool: Pool::new(settings.pooled_bytes_max),
             dirty: Vec::new(),
+            postponed: VecDeque::new(),
             completions: Vec::new(),
             events: Vec::new(),
             waker,
@@ -197,7 +206,7 @@ impl Driver {
     pub fn submit_and_wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         self.enter(match timeout {
             _ if !self.events.is_empty() || !self.dirty.is_empty() => Wait::No,
-            _ if self.datagrams.waiting > 0 => Wait::No,
+            _ if self.datagrams.waiting > 0 || !self.postponed.is_empty() => Wait::No,
             None => Wait::Forever,
             Some(duration) => Wait::UpTo(duration),
         })
@@ -216,6 +225,9 @@ impl Driver {
     fn arm_poll(&mut self, key: SocketKey) {
         if self.backend.is_epoll() {
             return self.register(key);
+        }
+        if self.slots.len() > self.settings.ring_polls_max && self.add_to_overflow(key) {
+            return;
         }
         let Some(slot) = self.slots.open(key) else {
             return;

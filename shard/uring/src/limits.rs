@@ -27,6 +27,15 @@ pub(crate) const IOVECS_PER_SEND_MAX: usize = 64;
 /// them use ring entries.
 pub(crate) const CALLS_PER_FLUSH_MAX: usize = 8;
 
+/// Sockets with new output that a paced flush serves at once. Full: most of them are postponed.
+pub(crate) const UNPACED_SOCKETS_MAX: usize = 1024;
+
+/// Postponed sockets that one flush serves. Full: the rest wait for the next flush.
+pub(crate) const POSTPONED_PER_FLUSH_MAX: usize = 256;
+
+/// Bytes that collect for a postponed socket. Full: the next flush serves it, so pacing makes no client look slow.
+pub(crate) const POSTPONED_BYTES_MAX: usize = OUTPUT_SMALL_BYTES;
+
 /// Number of UDP receive buffers, a power of two. Full: datagrams wait in the socket buffer, and a
 /// counter is incremented.
 pub(crate) const DATAGRAM_BUFFERS: u16 = 128;
@@ -88,7 +97,7 @@ pub(crate) const SINGLE_ACCEPTS: u32 = 8;
 /// Descriptors that a server reserves for its store, backends and API. Full: the rest are for connections.
 pub(crate) const DESCRIPTOR_RESERVE_MAX: u64 = 1024;
 
-/// Readiness events that the epoll backend takes per turn. Full: the kernel keeps the rest for the next turn.
+/// Readiness events taken from an epoll set per turn. Full: the kernel keeps the rest for the next turn.
 pub(crate) const EPOLL_EVENTS_MAX: usize = 1024;
 
 /// Connections that the epoll backend accepts from one listener per turn; [`SINGLE_ACCEPTS`] near the reserved

@@ -1,7 +1,7 @@
 //! An epoll instance, and the readiness that it has reported.
 
 use std::io;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -111,5 +111,11 @@ impl Poller {
             )
         };
         usize::try_from(result).map_err(|_| Errno::last())
+    }
+}
+
+impl AsRawFd for Poller {
+    fn as_raw_fd(&self) -> RawFd {
+        self.epoll.0.as_raw_fd()
     }
 }

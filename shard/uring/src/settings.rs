@@ -33,6 +33,9 @@ pub struct DriverSettings {
     pub submissions: u32,
     /// Completion entries, a power of two. Full: the kernel uses its slower overflow list.
     pub completions: u32,
+    /// Sockets that the ring polls itself, which bounds the cost of closing one. Full: further sockets go into an epoll set,
+    /// which the ring polls.
+    pub ring_polls_max: usize,
     /// Bytes of send buffers kept for reuse. Full: buffers are freed.
     pub pooled_bytes_max: usize,
     /// How queued bytes reach the kernel.
@@ -50,6 +53,7 @@ impl Default for DriverSettings {
             backend: IoBackend::IoUring,
             submissions: 1024,
             completions: 8192,
+            ring_polls_max: 4096,
             pooled_bytes_max: 4 << 20,
             send_path: SendPath::Either,
             wake_path: WakePath::RingMessage,

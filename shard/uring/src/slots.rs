@@ -54,6 +54,7 @@ pub(crate) enum PollState {
 
 /// Per-socket state, which is all the memory that an idle socket needs in this crate.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Slot {
     /// The caller's tag or, in a free slot, the index of the next free slot.
     pub(crate) tag: u64,
@@ -67,11 +68,13 @@ pub(crate) struct Slot {
     pub(crate) phase: Phase,
     /// Whether the socket is in the flush list.
     pub(crate) dirty: bool,
+    /// Whether the socket is in the queue of postponed sends.
+    pub(crate) postponed: bool,
     /// Whether the socket is polled for readability.
     pub(crate) watch: PollState,
     /// CLOSE has not completed.
     pub(crate) close_pending: bool,
-    /// The socket is in the epoll set.
+    /// The socket is in an epoll set: that of the backend, or the overflow set of a ring.
     pub(crate) registered: bool,
 }
 
@@ -129,6 +132,7 @@ impl Slots {
             generation,
             phase: Phase::Open,
             dirty: slot.dirty,
+            postponed: slot.postponed,
             ..Slot::default()
         };
         self.free = next;

@@ -9,6 +9,8 @@ pub(crate) enum Operation {
     Close,
     Connect,
     Poll,
+    /// The ring's poll of the overflow set.
+    PollOverflow,
     ReceiveDatagrams,
     Send,
     SendDatagrams,
@@ -20,12 +22,13 @@ pub(crate) enum Operation {
     WokenByRing,
 }
 
-const OPERATIONS: [Operation; 11] = [
+const OPERATIONS: [Operation; 12] = [
     Operation::Accept,
     Operation::Cancel,
     Operation::Close,
     Operation::Connect,
     Operation::Poll,
+    Operation::PollOverflow,
     Operation::ReceiveDatagrams,
     Operation::Send,
     Operation::SendDatagrams,

@@ -7,6 +7,7 @@
 use shard_uring::IoBackend;
 
 const BACKEND: IoBackend = IoBackend::IoUring;
+const OVERFLOWS: bool = false;
 
 #[path = "harness/lib.rs"]
 mod harness;
@@ -15,11 +16,13 @@ mod datagrams;
 mod descriptors;
 mod forbidden;
 mod loopback;
+mod many_sockets;
 mod threads;
 
 #[path = "."]
 mod epoll {
     const BACKEND: super::IoBackend = super::IoBackend::Epoll;
+    const OVERFLOWS: bool = false;
 
     #[path = "harness/lib.rs"]
     mod harness;
@@ -28,4 +31,16 @@ mod epoll {
     mod descriptors;
     mod loopback;
     mod threads;
+}
+
+/// `io_uring` with all sockets in the overflow set.
+#[path = "."]
+mod overflow {
+    const BACKEND: super::IoBackend = super::IoBackend::IoUring;
+    const OVERFLOWS: bool = true;
+
+    #[path = "harness/lib.rs"]
+    mod harness;
+
+    mod loopback;
 }

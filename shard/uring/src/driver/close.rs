@@ -50,13 +50,20 @@ impl Driver {
             self.fail_operation(socket, libc::ECANCELED);
             return self.close_completed(index, generation);
         }
-        let descriptor = Fd(descriptor.into_raw_fd());
         // In-flight operations would keep the connection open after the close. Cancel them by
         // token, because cancelling by descriptor makes the kernel scan the polls of all sockets.
         for operation in operations.into_iter().flatten() {
-            self.cancel(Token::new(operation, index, generation));
+            // Blocked sends are in the same table as polls. A shutdown fails one without a search.
+            let has_failed = operation == Operation::Send
+                && self.in_flight > self.settings.ring_polls_max
+                && socket2::SockRef::from(&descriptor)
+                    .shutdown(Shutdown::Both)
+                    .is_ok();
+            if !has_failed {
+                self.cancel(Token::new(operation, index, generation));
+            }
         }
-        let close = opcode::Close::new(descriptor).build();
+        let close = opcode::Close::new(Fd(descriptor.into_raw_fd())).build();
         self.push_without_buffer(close, Token::new(Operation::Close, index, generation));
     }
 
@@ -112,8 +119,10 @@ impl Driver {
             self.pool.recycle(output);
         }
         let SocketKey { index, generation } = socket;
-        if self.backend.is_epoll() {
-            if slot.registered {
+        if self.backend.is_epoll() || slot.registered {
+            if let Some(overflow) = &self.overflow {
+                overflow.delete(&descriptor);
+            } else if slot.registered {
                 self.backend.poller().delete(&descriptor);
             }
             self.slots.remove(index);
@@ -230,10 +239,10 @@ impl Drop for Driver {
     }
 }
 
-/// A socket's poll, and its connect or send.
+/// A socket's poll in the ring, and its connect or send.
 fn pending_operations(slot: &Slot) -> [Option<Operation>; 2] {
     [
-        (slot.watch != PollState::No).then_some(Operation::Poll),
+        (slot.watch != PollState::No && !slot.registered).then_some(Operation::Poll),
         match slot.in_flight {
             InFlight::Connecting(_) => Some(Operation::Connect),
             InFlight::Idle => None,

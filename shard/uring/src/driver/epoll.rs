@@ -19,7 +19,7 @@ use crate::token::{Operation, Token};
 use crate::{Event, ListenerKey, SocketKey};
 
 const ENDED: EpollFlags = EpollFlags::EPOLLERR.union(EpollFlags::EPOLLHUP);
-const READ: EpollFlags = EpollFlags::EPOLLIN.union(EpollFlags::EPOLLRDHUP);
+pub(super) const READ: EpollFlags = EpollFlags::EPOLLIN.union(EpollFlags::EPOLLRDHUP);
 
 impl Driver {
     /// Acts on all readiness that was reported.
@@ -38,6 +38,7 @@ impl Driver {
                 Operation::Cancel
                 | Operation::Close
                 | Operation::Connect
+                | Operation::PollOverflow
                 | Operation::Send
                 | Operation::SendDatagrams
                 | Operation::WakePeer
@@ -120,18 +121,22 @@ impl Driver {
             .open(key)
             .is_some_and(|slot| slot.watch != PollState::No);
         if is_watched && flags.intersects(READ.union(ENDED)) {
-            // epoll and poll use the same event bits.
-            let completion = Completion {
-                user_data: 0,
-                result: flags.bits(),
-                more: true,
-                buffer: None,
-            };
-            self.poll_completed(index, generation, &completion);
+            self.stream_readable(index, generation, flags);
         }
         if flags.intersects(EpollFlags::EPOLLOUT.union(ENDED)) {
             self.stream_writable(key);
         }
+    }
+
+    pub(super) fn stream_readable(&mut self, index: u32, generation: u32, flags: EpollFlags) {
+        // epoll and poll use the same event bits.
+        let completion = Completion {
+            user_data: 0,
+            result: flags.bits(),
+            more: true,
+            buffer: None,
+        };
+        self.poll_completed(index, generation, &completion);
     }
 
     fn stream_writable(&mut self, key: SocketKey) {

@@ -7,7 +7,9 @@ use io_uring::{opcode, squeue};
 use nix::sys::socket::{MsgFlags, send};
 
 use super::Driver;
-use crate::limits::CALLS_PER_FLUSH_MAX;
+use crate::limits::{
+    CALLS_PER_FLUSH_MAX, POSTPONED_BYTES_MAX, POSTPONED_PER_FLUSH_MAX, UNPACED_SOCKETS_MAX,
+};
 use crate::output_buffer::Remaining;
 use crate::slots::InFlight;
 use crate::token::{Operation, Token};
@@ -56,6 +58,50 @@ impl Driver {
             self.flush_one(index, by_syscall);
         }
         self.dirty = dirty;
+    }
+
+    /// Like [`Self::flush`], but spreads the sends to very many sockets over several calls. Later output for a few sockets does
+    /// not wait for them.
+    #[inline]
+    pub fn flush_paced(&mut self) {
+        if self.dirty.len() > UNPACED_SOCKETS_MAX || !self.postponed.is_empty() {
+            self.pace();
+        }
+        self.flush();
+    }
+
+    /// Postpones the bulk of a large flush, and serves the sockets that have waited longest.
+    #[cold]
+    fn pace(&mut self) {
+        for _ in 0..POSTPONED_PER_FLUSH_MAX {
+            if let Some(index) = self.postponed.pop_front()
+                && let Some(slot) = self.slots.at(index)
+            {
+                slot.postponed = false;
+                self.flush_one(index, self.settings.send_path == SendPath::Call);
+            }
+        }
+        if self.dirty.len() <= UNPACED_SOCKETS_MAX {
+            return;
+        }
+        // The receivers of a broadcast are adjacent, so the turn's other output is at either end.
+        let margin = POSTPONED_PER_FLUSH_MAX / 2;
+        let bulk = margin..self.dirty.len() - margin;
+        let postpone = |index: &mut u32| {
+            let Some(slot) = self.slots.at(*index) else {
+                return false;
+            };
+            let bytes = slot.queued.as_ref().map_or(0, |it| it.bytes());
+            if bytes == 0 || slot.postponed && bytes > POSTPONED_BYTES_MAX {
+                return false;
+            }
+            slot.dirty = false;
+            if !core::mem::replace(&mut slot.postponed, true) {
+                self.postponed.push_back(*index);
+            }
+            true
+        };
+        self.dirty.extract_if(bulk, postpone).for_each(drop);
     }
 
     /// Flushes one socket, so that a caller that writes in chunks can reuse the same buffer. Data

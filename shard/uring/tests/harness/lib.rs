@@ -37,9 +37,15 @@ pub fn runs_here() -> bool {
 
 /// The default settings, with the backend that is being tested.
 pub fn driver_settings() -> DriverSettings {
+    let default = DriverSettings::default();
     DriverSettings {
         backend: super::BACKEND,
-        ..DriverSettings::default()
+        ring_polls_max: if super::OVERFLOWS {
+            0
+        } else {
+            default.ring_polls_max
+        },
+        ..default
     }
 }
 
