@@ -10,6 +10,7 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
+use crate::service;
 use crate::signals::Signals;
 
 /// Time beyond the grace period before the shards are halted.
@@ -21,13 +22,19 @@ const HALT_TIME: Duration = Duration::from_secs(1);
 /// Interval at which to check whether all clients have disconnected.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// Interval at which to check that the shutdown makes progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time beyond the grace period that the service manager is asked to wait after any progress. It includes the exit of the process.
+const SERVICE_MARGIN: Duration = Duration::from_mins(1);
+
 /// The error message of a forced shutdown.
 pub(crate) const BY_SECOND_SIGNAL: &str = "stopped immediately by a second signal";
 
 /// The state needed for a graceful shutdown.
 pub(crate) struct Shutdown<'a> {
     pub(crate) stop: &'a StopSignal,
-    /// The grace period for clients.
+    /// The time that the shutdown may go without progress.
     pub(crate) grace: Duration,
     /// The shards' threads.
     pub(crate) ended: &'a mut JoinHandle<Result<(), EndError>>,
@@ -52,7 +59,7 @@ impl Shutdown<'_> {
         }
     }
 
-    /// Stops the shards within `grace`, or at once when a second signal comes.
+    /// Stops the shards gracefully, or at once when they stall or a second signal comes.
     async fn stop_shards(self) -> anyhow::Result<()> {
         self.stop.stop();
         let reason = tokio::select! {
@@ -65,7 +72,7 @@ impl Shutdown<'_> {
                 info!(code = "broker_halted", signal, "Skein is stopping immediately");
                 BY_SECOND_SIGNAL
             }
-            () = sleep(self.grace + GRACE_MARGIN) => {
+            () = until_stalled(self.stop, self.grace) => {
                 "the shards did not stop within `shutdown.grace_period`"
             }
         };
@@ -73,6 +80,21 @@ impl Shutdown<'_> {
         // The shutdown has failed regardless of their result.
         _ = timeout(HALT_TIME, self.ended).await;
         bail!(reason)
+    }
+}
+
+/// Returns once the shards have made no progress for longer than `grace`. Until then, it extends the service manager's timeout.
+async fn until_stalled(stop: &StopSignal, grace: Duration) {
+    let (mut seen, mut stalled) = (0, Duration::ZERO);
+    while stalled < grace + GRACE_MARGIN {
+        sleep(PROGRESS_INTERVAL).await;
+        let progress = stop.progress();
+        if progress == seen {
+            stalled += PROGRESS_INTERVAL;
+        } else {
+            (seen, stalled) = (progress, Duration::ZERO);
+            service::extend_timeout(grace + SERVICE_MARGIN);
+        }
     }
 }
 

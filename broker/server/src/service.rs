@@ -30,6 +30,12 @@ pub(crate) fn stopping() {
     send(&[NotifyState::Stopping]);
 }
 
+/// Asks the service manager not to kill the process for at least `time` from now.
+pub(crate) fn extend_timeout(time: Duration) {
+    let microseconds = u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+    send(&[NotifyState::ExtendTimeoutUsec(microseconds)]);
+}
+
 /// Reports readiness as soon as clients are admitted, then feeds the watchdog.
 pub(crate) async fn become_ready(config: &Config, control: &Control) -> ! {
     crate::cluster::until_joined(config, control).await;

@@ -28,7 +28,7 @@ use self::admin::Tracer;
 use self::authorize::Recheck;
 use self::cluster::Cluster;
 use self::fast_path::FastPathBuffers;
-use self::publish::{Delayed, GroupBacklog, InternalPublishes, Shedding};
+use self::publish::{Broadcasts, Delayed, GroupBacklog, InternalPublishes, Shedding};
 use self::shutdown::Stopping;
 use self::subscribe::{RetainedStore, Subscribing};
 use crate::admission::Refused;
@@ -57,6 +57,9 @@ pub struct Engine {
     router: Router,
     rings: Rings,
     budget: MatchBudget,
+    broadcasts: Broadcasts,
+    /// Whether a broadcast, a mass disconnect or the shutdown continues in the next turn.
+    has_long_work: bool,
     retained: RetainedStore,
     subscribing: Subscribing,
     internal: InternalPublishes,
@@ -98,6 +101,8 @@ impl Engine {
             router: Router::new(&info, settings.route_cache_topics),
             rings: Rings::new(info.shards, info.seed),
             budget: MatchBudget::default(),
+            broadcasts: Broadcasts::default(),
+            has_long_work: false,
             retained: RetainedStore::new(&settings.retained),
             subscribing: Subscribing::new(),
             internal: InternalPublishes::new(),
@@ -106,7 +111,7 @@ impl Engine {
             recheck: Recheck::default(),
             rng: Rng::new(info.rng_seed),
             grace_until: Instant::ZERO,
-            stopping: Stopping::No,
+            stopping: Stopping::new(),
             cluster: Cluster::new(&info),
             tracer: None,
             refused: Vec::new(),
@@ -148,7 +153,7 @@ impl Engine {
         peer: SocketAddr,
         now: Instant,
     ) -> Result<ConnectionKey, Refused> {
-        if self.stopping != Stopping::No {
+        if self.stopping.has_begun() {
             return Err(Refused::Stopping);
         }
         let settings = self.clients.listeners.of(listener);
@@ -166,7 +171,7 @@ impl Engine {
     #[must_use]
     pub fn has_room(&self, listener: ListenerId) -> bool {
         let settings = self.clients.listeners.of(listener);
-        self.stopping == Stopping::No
+        !self.stopping.has_begun()
             && !self.is_overloaded()
             && self.clients.memory.pressure() < MemoryPressure::Critical
             && settings.limiter.connections() < settings.connections_max
@@ -208,6 +213,8 @@ impl Engine {
         let mqtt = self.clients.settings.zone(connection.zone);
         let due = connection.accepted_at + mqtt.connect_timeout;
         let key = self.clients.connections.insert(connection);
+        self.broadcasts
+            .note_connections(self.clients.connections.len());
         self.clients.arm_connection(key, due.max(now));
         key
     }

@@ -34,6 +34,24 @@ pub const PACKETS_PER_TURN_MAX: usize = 256;
 /// exceed this. Full: its next messages wait for the next turn.
 pub const MATCHES_PER_TURN_MAX: usize = 4096;
 
+/// Subscribers on one shard that get a message in the turn in which it is routed. Full: it is a broadcast, and takes several turns.
+pub const RECEIVERS_AT_ONCE_MAX: usize = 4096;
+
+/// Sessions that get their pending broadcasts in one turn. Full: the rest follows in the next turn.
+pub const BROADCAST_SESSIONS_PER_TURN_MAX: usize = 256;
+
+/// Unfinished broadcasts of a shard. Full: the oldest is finished at once.
+pub const BROADCASTS_MAX: usize = 64;
+
+/// Bytes of their messages and lists of receivers; a single one may exceed it. Full: the oldest is finished at once.
+pub const BROADCAST_BYTES_MAX: usize = 64 << 20;
+
+/// Sessions that a shutdown searches for wills in one turn. Full: the rest follows in the next turn.
+pub const STOP_SESSIONS_PER_TURN_MAX: usize = 8192;
+
+/// Unrouted wills and events during a shutdown. Full: it waits for them, unless they make no progress.
+pub const STOP_BACKLOG_MAX: usize = 4096;
+
 /// Matches of one message that are not counted, because the bounds on packets and entries cover them. Full: all of them count.
 pub const MATCHES_FREE_MAX: usize = 16;
 
@@ -54,8 +72,8 @@ pub const CONGESTED_MAX: usize = 10_000;
 /// client pauses.
 pub const ACK_QUEUE_PACKETS_MAX: usize = 1 << 15;
 
-/// Connections scanned per turn to disconnect the clients of a stopped listener. Full: continues in
-/// the next turn.
+/// Connections scanned per turn to end those of a stopped listener, a lost channel or a shutdown, and wills that a shutdown
+/// publishes per turn. Full: continues in the next turn.
 pub const DRAINED_PER_TURN_MAX: usize = 256;
 
 /// Operations in one transaction, which share a batch. Full: a programming error, except that a

@@ -232,6 +232,11 @@ impl Persistence {
         }
     }
 
+    /// The number of batches that are not durable, and of continuations that wait.
+    pub(crate) fn backlog(&self) -> u64 {
+        self.journal.written().0 - self.journal.durable_through() + self.deferred.len() as u64
+    }
+
     /// Whether all writes are durable and nothing waits.
     pub(crate) fn is_settled(&self) -> bool {
         self.journal.is_settled() && self.deferred.is_empty() && self.waiters.is_empty()

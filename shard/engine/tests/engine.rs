@@ -11,6 +11,7 @@ mod addresses;
 mod admin_queries;
 mod admin_subscriptions;
 mod batches;
+mod broadcasts;
 mod bursts;
 pub(crate) mod clients;
 mod connecting;

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use shard_uring::Waker;
 use store_model::StoreState;
@@ -21,6 +21,10 @@ pub(crate) enum Command {
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
     command: AtomicU8,
+    /// Grows whenever the shutdown of any shard makes progress.
+    progress: AtomicU64,
+    /// The number of shards that have routed their wills.
+    without_wills: AtomicUsize,
     /// The number of shards that have no more messages for other shards.
     finished: AtomicUsize,
     /// The number of finished shards whose connections are all closed.
@@ -34,6 +38,23 @@ impl Shutdown {
             1 => Command::Stop,
             _ => Command::Halt,
         }
+    }
+
+    pub(crate) fn count_progress(&self) {
+        self.progress.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
+    }
+
+    /// Counts a shard whose wills are all in the rings, or beyond.
+    pub(crate) fn wills_published(&self) {
+        self.without_wills.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn without_wills(&self) -> usize {
+        self.without_wills.load(Ordering::Acquire)
     }
 
     /// Counts a shard that has no more messages for other shards.
@@ -75,7 +96,7 @@ pub struct StopSignal {
 }
 
 impl StopSignal {
-    /// Starts a graceful shutdown, bounded by the grace period.
+    /// Starts a graceful shutdown, which is abandoned after a grace period without progress.
     pub fn stop(&self) {
         self.signal(Command::Stop);
     }
@@ -83,6 +104,12 @@ impl StopSignal {
     /// Stops the shards immediately, abandoning work in progress.
     pub fn halt(&self) {
         self.signal(Command::Halt);
+    }
+
+    /// A number that grows while the shutdown of any shard makes progress.
+    #[must_use]
+    pub fn progress(&self) -> u64 {
+        self.shutdown.progress()
     }
 
     /// Whether every shard has disconnected its clients and has no more messages to send.

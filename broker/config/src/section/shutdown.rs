@@ -6,7 +6,7 @@ use crate::value::Interval;
 section! {
     /// How the broker stops.
     pub struct ShutdownConfig {
-        /// Time allowed for a graceful shutdown after SIGTERM or SIGINT. A second signal exits immediately.
+        /// How long a graceful shutdown after SIGTERM or SIGINT may go without progress. A second signal exits immediately.
         grace_period: Interval = "10s"; in "1s..10m",
     }
 }

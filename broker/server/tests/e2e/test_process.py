@@ -78,6 +78,17 @@ def test_wills_at_a_graceful_stop(broker):
     assert broker.process.wait(20) == 0
 
 
+@pytest.mark.config({"node.shards": 4})
+def test_a_connected_subscriber_gets_the_wills_of_all_shards_at_a_stop(broker: Broker) -> None:
+    watcher = broker.client("watcher")
+    watcher.subscribe("will/#")
+    clients = [broker.client(f"c{number}", will=Will(f"will/{number}")) for number in range(600)]
+    broker.process.send_signal(signal.SIGTERM)
+    assert all(watcher.recv().kind == wire.PUBLISH for _ in clients)
+    assert watcher.recv().code == 0x8B
+    assert broker.process.wait(20) == 0
+
+
 def test_second_signal_ends_at_once(start):
     broker = start({"shutdown.grace_period": "1m"})
     broker.expect_log("Shard stopped immediately")

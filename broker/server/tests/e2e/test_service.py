@@ -5,6 +5,8 @@ import socket
 
 import pytest
 
+from broker import Broker
+
 pytestmark = pytest.mark.skein
 
 
@@ -55,6 +57,19 @@ def test_a_service_says_that_it_is_alive_while_its_shards_are(idle, told):
     idle.process.send_signal(signal.SIGCONT)
     told.settimeout(20)
     assert lines(told) == ["WATCHDOG=1"]
+
+
+def test_a_shutdown_that_makes_progress_extends_the_stop_timeout(idle: Broker, told: socket.socket) -> None:
+    idle.spawn()
+    assert lines(told)[0] == "READY=1"
+    # The broker waits for this client twice: to take its queue, and to close its side.
+    stuck, publisher = idle.client("stuck"), idle.client("publisher")
+    stuck.subscribe("a")
+    for _ in range(300):
+        publisher.publish("a", b"x" * 20_000, 1)
+    assert idle.terminate() == 0
+    assert lines(told) == ["STOPPING=1"]
+    assert lines(told) == ["EXTEND_TIMEOUT_USEC=70000000"]
 
 
 def test_the_socket_may_have_an_abstract_name(idle):

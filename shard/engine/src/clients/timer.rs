@@ -36,7 +36,7 @@ pub(crate) enum TimerId {
     Recheck,
     /// Will delay, session expiry, PUBREL timeouts and retransmissions.
     Session(Key<OfSession>),
-    /// The second phase of stopping.
+    /// A shutdown that waits.
     Stop,
     /// The next slice of a large SUBSCRIBE.
     Subscribe(SubscribeKey),

@@ -29,7 +29,6 @@ use self::first_bytes::claimed_client_id;
 use self::normalize::normalized;
 use super::Engine;
 use super::receive::Step;
-use super::shutdown::Stopping;
 use crate::access::{Granted, TransportInfo};
 use crate::admission::RETRY_AFTER;
 use crate::clients::{Clients, is_within_limits, limit, reference};
@@ -206,7 +205,7 @@ impl Engine {
 
     /// The reason to refuse a client during shutdown or store overload.
     fn unavailable_reason(&self, negotiated: &Negotiated<'_>) -> Option<ReasonCode> {
-        if matches!(self.stopping, Stopping::Over | Stopping::Confirming(_)) {
+        if self.stopping.disconnects() {
             // The connection was being handed over while the shutdown closed the others.
             return Some(ReasonCode::ServerUnavailable);
         }

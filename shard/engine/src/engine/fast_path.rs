@@ -134,7 +134,9 @@ impl Engine {
 
         let is_here = is_local || route.shards.contains(here);
         let local = if is_here { current.local } else { &[] };
-        let receivers = if can_send_as_block(route, &first, (is_local, is_stored), info.shards) {
+        let receivers = if can_send_as_block(route, &first, (is_local, is_stored), info.shards)
+            && !self.broadcasts.affect(local, filters)
+        {
             Receivers::of(local, filters, &mut self.receivers)
         } else {
             None

@@ -5,7 +5,9 @@ use super::admin::{QueryHandler, TraceHandler};
 use super::authorize::{AclHandler, PurgeHandler, RecheckHandler};
 use super::connect::{AuthHandler, ResumeHandler, WillHandler};
 use super::events::EventHandler;
-use super::publish::{BacklogHandler, BackpressureHandler, DelayedHandler, RetainHandler};
+use super::publish::{
+    BacklogHandler, BackpressureHandler, BroadcastHandler, DelayedHandler, RetainHandler,
+};
 use super::subscribe::{InterestHandler, RecordHandler, ReplayHandler};
 
 impl Engine {
@@ -108,6 +110,15 @@ impl Engine {
             rings: &mut self.rings,
             router: &self.router,
             info: &self.info,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn broadcast_handler(&mut self) -> BroadcastHandler<'_> {
+        BroadcastHandler {
+            broadcasts: &mut self.broadcasts,
+            clients: &mut self.clients,
+            refused: &mut self.refused,
         }
     }
 

@@ -4,6 +4,7 @@ mod ack;
 mod allowed;
 mod api;
 mod backpressure;
+mod broadcast;
 mod delayed;
 mod delivery_ack;
 mod dispatch;
@@ -34,6 +35,7 @@ use crate::persistence::Watermarks;
 use crate::settings::RewriteAction;
 
 pub(crate) use self::backpressure::{BackpressureHandler, Shedding};
+pub(crate) use self::broadcast::{BroadcastHandler, Broadcasts};
 pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler};
 pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog, is_ended_member};
 pub(crate) use self::internal::{InternalPublishes, RetainHandler};

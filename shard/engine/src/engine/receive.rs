@@ -38,11 +38,10 @@ impl Engine {
         out: &mut Outputs,
     ) -> Received {
         self.clients.now = now;
-        if self.stops_reading(bytes) && self.clients.is_connected(key) {
-            // The shutdown could cut off the acknowledgement, and the client would send a
-            // duplicate.
-            let next = Next::Paused;
-            return Received { consumed: 0, next };
+        if self.stopping.has_begun()
+            && let Some(received) = self.receive_while_stopping(key, bytes, now, out)
+        {
+            return received;
         }
         if self.tracer.is_some() {
             self.trace_handler().receiving(key);

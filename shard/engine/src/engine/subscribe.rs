@@ -88,6 +88,7 @@ impl Engine {
         let Some((session, _)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
+        self.broadcast_handler().catch_up(session, out);
         let connection = self.clients.connections.get(key);
         let is_bridge = connection.is_some_and(|connection| connection.is_bridge);
         let is_v5 = connection.is_some_and(|connection| connection.version == Version::V5);

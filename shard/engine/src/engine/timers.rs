@@ -21,6 +21,9 @@ impl Engine {
         self.clients.now = now;
         self.budget.begin_turn();
         self.continue_entries(now, out);
+        if self.has_long_work {
+            self.continue_long_work(now, out);
+        }
         if self.interest_scan_due().is_some_and(|due| due <= now) {
             self.scan_interest(out);
         }
@@ -39,7 +42,7 @@ impl Engine {
                 TimerId::Retained => self.sweep_retained(now),
                 TimerId::Recheck => self.continue_recheck(now, out),
                 TimerId::Session(key) => self.session_timer(key, now, out),
-                TimerId::Stop => self.stop_timer(now, out),
+                TimerId::Stop => self.advance_stop(now, out),
                 TimerId::Streams => self.tick_streams(now, out),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
                 TimerId::ExternalRecheck => self.recheck_handler().external_timer(now, out),
@@ -48,11 +51,22 @@ impl Engine {
         self.settle(now, out);
     }
 
+    #[cold]
+    fn continue_long_work(&mut self, now: Instant, out: &mut Outputs) {
+        self.broadcast_handler().advance(out);
+        self.has_long_work = !self.broadcasts.is_empty();
+        self.end_lost_streams(now, out);
+        if self.stopping.take_turn() {
+            self.advance_stop(now, out);
+        }
+    }
+
     /// When to call [`Self::handle_timeout`]; ask again after every other call.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         let has_changes = self.clients.backpressure.changes() + self.budget.deferred_entries() > 0;
-        if self.ready_internal() > 0 || has_changes || self.has_turn_to_end() {
+        if self.ready_internal() > 0 || has_changes || self.has_long_work || self.has_turn_to_end()
+        {
             return Some(Instant::ZERO);
         }
         let wheel = self.clients.next_timer();

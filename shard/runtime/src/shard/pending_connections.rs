@@ -40,7 +40,7 @@ impl Shard {
         }
         // Output for connected clients does not wait for the new ones.
         self.seal_staged();
-        self.driver.flush();
+        self.driver.flush_paced();
         if self.wake_peers() {
             self.driver.submit_wakes();
         }

@@ -1,5 +1,7 @@
 //! Graceful shutdown of a shard.
 
+use core::mem::replace;
+
 use shard_engine::Input;
 use tracing::{info, warn};
 use wire_message::Instant;
@@ -10,8 +12,16 @@ use crate::stop::Command;
 
 /// The progress of a shard's shutdown.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is reported once")]
 pub(super) struct Stopping {
+    /// A grace period after the last progress of any shard.
     deadline: Instant,
+    /// The progress of all shards, as last seen.
+    progress: u64,
+    /// The engine's progress and the lowest number of sockets, as last reported.
+    own_progress: (u64, usize),
+    /// The shard has reported that its wills are published.
+    reported_wills: bool,
     /// The engine has disconnected all clients, and its outputs have been performed.
     engine_stopped: bool,
     /// The shard has reported that it has no more messages for other shards.
@@ -27,6 +37,9 @@ impl Shard {
             let deadline = self.state.now + self.grace;
             self.state.stopping = Some(Stopping {
                 deadline,
+                progress: 0,
+                own_progress: (0, usize::MAX),
+                reported_wills: false,
                 engine_stopped: false,
                 reported_finished: false,
                 clients_gone: false,
@@ -35,15 +48,42 @@ impl Shard {
             for listener in self.quic.iter_mut() {
                 listener.endpoint.begin_shutdown();
             }
+            self.engine.hold_stop(self.grace / 2);
             self.handle_input(Input::Stop);
             self.state.lingering.shorten_deadlines(self.state.now);
             self.state
                 .lingering_clients
                 .shorten_deadlines(self.state.now);
         }
+        if self.state.stopping.is_some() {
+            self.advance_shutdown();
+        }
+    }
+
+    /// Exchanges progress with the other shards.
+    #[cold]
+    fn advance_shutdown(&mut self) {
         let Some(stopping) = &mut self.state.stopping else {
             return;
         };
+        let sockets = self.driver.sockets().min(stopping.own_progress.1);
+        let own = (self.engine.stop_progress(), sockets);
+        if replace(&mut stopping.own_progress, own) != own {
+            self.shutdown.count_progress();
+        }
+        let progress = self.shutdown.progress();
+        if replace(&mut stopping.progress, progress) != progress {
+            stopping.deadline = self.clock.now() + self.grace;
+        }
+        if self.engine.has_published_wills() && !replace(&mut stopping.reported_wills, true) {
+            self.shutdown.wills_published();
+        }
+        let has_all_wills = self.shutdown.without_wills() > self.rings.len()
+            && self.rings.iter().all(PeerRings::is_empty);
+        // A shard that hangs must not keep the others from disconnecting their clients.
+        if has_all_wills || self.state.now + self.grace / 4 >= stopping.deadline {
+            self.engine.release_stop();
+        }
         if stopping.engine_stopped
             && !stopping.reported_finished
             && self.state.connections.len() == 0

@@ -9,7 +9,6 @@ use crate::clients::{Identity, limit};
 use crate::engine::Engine;
 use crate::engine::publish::Shedding;
 use crate::engine::receive::Step;
-use crate::engine::shutdown::Stopping;
 use crate::interface::{Cause, Output, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Discard;
@@ -184,8 +183,10 @@ impl Engine {
         self.clients.note_end(session_key, &connection, reason);
         if self.cluster.is_replicated() {
             self.replicated_wills()
-                .handle_disconnect(session_key, reason);
+                .handle_disconnect(session_key, key, reason);
         }
+        // The connection is removed, so these go to the session's queue.
+        self.broadcast_handler().catch_up(session_key, out);
         if reason != TAKEN_OVER {
             self.clients.record_disconnect(session_key, now);
         }
@@ -207,7 +208,7 @@ impl Engine {
         if how == Detach::Lost {
             self.go_offline_in_groups(session_key, out);
         }
-        if self.stopping != Stopping::Over {
+        if !self.stopping.disconnects() || reason != event_reason(ReasonCode::ServerShuttingDown) {
             // Not stored during shutdown, so that the expiry interval runs from the next start.
             self.clients.write_session(session_key);
         }

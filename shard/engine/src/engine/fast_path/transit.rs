@@ -48,8 +48,8 @@ impl Engine {
     }
 
     /// Delivers the run of similar publishes at offset `at`. Returns its size and the number of
-    /// unmatched publishes, or `None` without delivering if a session's subscriptions overlap
-    /// or an expiry interval may have to be reduced.
+    /// unmatched publishes, or `None` without delivering if a session's subscriptions overlap,
+    /// a broadcast is involved, or an expiry interval may have to be reduced.
     #[inline]
     fn packet_forwarded(
         &mut self,
@@ -64,6 +64,9 @@ impl Engine {
         }
         let (routes, index) = self.router.routes_mut();
         let local = routes.current_local(publish.topic, publish.qos, index)?;
+        if self.broadcasts.affect(local.matches, index) {
+            return None;
+        }
         let receivers = Receivers::of(local.matches, index, &mut self.receivers)?;
         let sender = packets.sender;
         let run @ (bytes, count) = run_at(packets, at, publish, packet);
@@ -115,6 +118,9 @@ impl Engine {
         } else {
             &[]
         };
+        if self.broadcasts.affect(local, index) {
+            return None;
+        }
         let receivers = Receivers::of(local, index, &mut self.receivers)?;
         let sender = packets.sender;
         while let Some((publish, packet)) = packets.parse(*done) {

@@ -49,6 +49,9 @@ impl Engine {
             return !matches.is_empty();
         }
         self.budget.charge(matches.len());
+        if self.broadcasts.affect(matches, self.router.index()) {
+            return self.deliver_paced(envelope, matches, stored, out);
+        }
         let merges = self.clients.settings.mqtt.overlap == Overlap::One;
         let mut refused = core::mem::take(&mut self.refused);
         let mut scratch = core::mem::take(&mut self.receivers);
@@ -71,7 +74,10 @@ impl Engine {
         if let Some(receivers) = Receivers::of(matches, index, &mut scratch) {
             deliver(receivers);
         } else if merges {
-            any = self.deliver_merged(envelope, matches, stored, now, out, &mut refused);
+            let copies;
+            (any, copies) = self.copies(envelope.message(), matches);
+            self.clients
+                .deliver_copies(copies, envelope, stored, &mut refused, out);
         } else {
             let filters = matches.iter().map(|id| index.filter(*id));
             filters.map(Receivers::Filter).for_each(deliver);
@@ -121,32 +127,26 @@ impl Engine {
         (any, copies)
     }
 
-    /// Delivers one copy to each session, however many of its subscriptions match.
-    fn deliver_merged(
+    /// Like [`Self::deliver_plain`], for a [broadcast](super::broadcast) or while one is unfinished.
+    #[cold]
+    fn deliver_paced(
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[FilterId],
         stored: bool,
-        now: Instant,
         out: &mut Outputs,
-        refused: &mut Vec<SessionKey>,
     ) -> bool {
-        let (any, copies) = self.copies(envelope.message(), matches);
-        let clients = &mut self.clients;
-        if stored {
-            let stored = copies.iter();
-            let stored = stored.filter(|copy| clients.stored(copy.session).is_some());
-            clients.begin_message(stored.take(2).count());
+        let merges = self.clients.settings.mqtt.overlap == Overlap::One;
+        let mut any = false;
+        for filters in matches.chunks(if merges { matches.len() } else { 1 }) {
+            let (has_subscribers, mut copies) = self.copies(envelope.message(), filters);
+            any |= has_subscribers;
+            self.budget.charge(copies.len());
+            self.broadcast_handler().defer(&mut copies, envelope, out);
+            self.clients
+                .deliver_copies(copies, envelope, stored, &mut self.refused, out);
         }
-        for copy in copies {
-            let (session, options) = (copy.session, copy.options());
-            if clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
-                refused.push(session);
-            }
-        }
-        if stored {
-            clients.end_message(envelope);
-        }
+        self.has_long_work |= !self.broadcasts.is_empty();
         any
     }
 
@@ -252,6 +252,7 @@ impl Engine {
             group_hash,
             ..options
         };
+        self.broadcast_handler().catch_up(session, out);
         let queued = self.clients.queued;
         if self.clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
             self.refused.push(session);
@@ -300,6 +301,31 @@ fn saturate(number: usize) -> u32 {
 }
 
 impl Clients {
+    /// Delivers copies to distinct sessions. Adds those that must be disconnected for a full queue to `refused`.
+    fn deliver_copies(
+        &mut self,
+        copies: Vec<Copy>,
+        envelope: &mut Envelope<'_>,
+        stored: bool,
+        refused: &mut Vec<SessionKey>,
+        out: &mut Outputs,
+    ) {
+        if stored {
+            let stored = copies.iter().filter(|it| self.stored(it.session).is_some());
+            let receivers = stored.take(2).count();
+            self.begin_message(receivers);
+        }
+        for copy in copies {
+            let (session, options) = (copy.session, copy.options());
+            if self.deliver(session, &options, envelope, self.now, out) == Delivered::Refused {
+                refused.push(session);
+            }
+        }
+        if stored {
+            self.end_message(envelope);
+        }
+    }
+
     /// Delivers to one plain subscription. Returns the session if it is to be disconnected because its queue is full.
     #[inline]
     pub(crate) fn deliver_to(

@@ -13,7 +13,6 @@ use wire_message::{Instant, ShardId, TopicName};
 use super::group_backlog::{Holder, PageRequest, Planned, PullStep, STEPS_MAX, Signal};
 use crate::clients::Redispatch;
 use crate::engine::Engine;
-use crate::engine::shutdown::Stopping;
 use crate::interface::{Address, Outputs};
 use crate::key::{InternalKey, SessionKey};
 use crate::limits::{GROUP_BACKLOG_PAGE_BYTES_MAX, GROUP_BACKLOG_PAGE_MAX};
@@ -133,7 +132,7 @@ impl Engine {
 
     pub(crate) fn group_backlog_timer(&mut self, now: Instant, out: &mut Outputs) {
         let planned = self.group_backlog.timer_fired(now);
-        if self.stopping != Stopping::No {
+        if self.stopping.has_begun() {
             return;
         }
         for request in self
@@ -171,7 +170,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if self.stopping != Stopping::No {
+        if self.stopping.has_begun() {
             return;
         }
         let group = frame.group;

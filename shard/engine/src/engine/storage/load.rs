@@ -220,6 +220,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
+        self.broadcast_handler().catch_up(key, out);
         let number = self.clients.store.journal_mut().take_number();
         let number = self.clients.session_number(connection, number);
         let Some(session) = self.clients.sessions.get_mut(key) else {

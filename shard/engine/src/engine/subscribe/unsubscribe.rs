@@ -30,6 +30,7 @@ impl Engine {
         let Some((session, _)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
+        self.broadcast_handler().catch_up(session, out);
         // [v311 4.7.3-1], [v311 4.8.0-1]; 5.0 has a reason code for it.
         if unsubscribe.filters.iter().any(str::is_empty) && !self.is_v5(key) {
             return self.disconnect(key, ReasonCode::ProtocolError, now, out);

@@ -213,7 +213,7 @@ fn registration(member: Member) -> Registration {
     }
 }
 
-fn endpoint((node, shard): Shard) -> Endpoint {
+pub(crate) fn endpoint((node, shard): Shard) -> Endpoint {
     Endpoint {
         node: member(node, 0).node,
         shard: ShardId(u8::try_from(shard).expect("few shards")),

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use shard_engine::limits::DRAINED_PER_TURN_MAX;
 use shard_engine::{AdminQuery, AdminReply, Cause, Input};
 use wire_message::Qos;
 use wire_mqtt::{Connect, Version};
 
 use super::nodes::Nodes;
-use super::partitions::member;
+use super::partitions::{endpoint, member};
 use crate::engine_stored::clients::persistent;
 use crate::engine_stored::harness::{Broker, Client};
 use crate::engine_stored::real_clients::with_will;
@@ -327,4 +328,28 @@ fn a_node_that_resumes_publishes_no_outdated_or_second_will() {
             "after {seconds} s"
         );
     }
+}
+
+#[test]
+fn the_clients_of_a_lost_channel_end_over_several_turns_and_their_wills_wait() {
+    let mut scene = Scene::new();
+    let count = DRAINED_PER_TURN_MAX + 10;
+    for number in 0..count {
+        scene.device = scene.nodes.led_by(0, &format!("device{number}-"));
+        scene.connect_stored(SAFE);
+    }
+    scene.nodes.brokers[0].call(0, |engine, now, out| {
+        engine.channel_closed(endpoint((SAFE, 0)), now, out);
+    });
+    let connected = |scene: &Scene| scene.nodes.brokers[0].gauge(|it| it.live_connections);
+    assert_eq!(connected(&scene), 10);
+    // The last device returns before its old connection has been ended.
+    scene.nodes.brokers[0].connect(&persistent(Version::V311, &scene.device));
+    assert_eq!(connected(&scene), 10);
+    scene.nodes.cut(0, SAFE, true);
+    scene.nodes.settle();
+    scene.nodes.cut(0, SAFE, false);
+    assert_eq!(scene.received_in(2), 0);
+    assert_eq!(connected(&scene), 1);
+    assert_eq!(scene.nodes.brokers[SAFE].attached(), [scene.watcher]);
 }

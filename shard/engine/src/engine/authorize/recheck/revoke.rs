@@ -105,6 +105,7 @@ impl Engine {
     /// Removes denied subscriptions and purges their messages from the in-memory queue.
     pub(crate) fn revoke(&mut self, key: SessionKey, denied: &[SubscriptionId], out: &mut Outputs) {
         for id in denied {
+            self.broadcast_handler().catch_up(key, out);
             let Some((text, qos)) = self.recheck_handler().filter_and_qos(key, *id) else {
                 continue;
             };

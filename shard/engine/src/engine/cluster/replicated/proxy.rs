@@ -15,7 +15,7 @@ mod proxied;
 mod tunnels;
 
 use core::net::SocketAddr;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use shard_replication::Channels;
 use shard_session::StreamReport;
@@ -40,6 +40,8 @@ pub(crate) struct Proxy {
     /// The wills of proxied connections.
     wills: BTreeMap<ConnectionKey, WillId>,
     tunnels: Tunnels,
+    /// Proxied and tunneled connections that have lost their streams and are still to be ended, each at most once.
+    lost: VecDeque<ConnectionKey>,
     /// Whether the proxy is calling one of the engine's entry points.
     is_driving: bool,
 }
@@ -163,6 +165,12 @@ impl Cluster {
     pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
         self.proxy()
             .is_some_and(|proxy| proxy.tunnels.contains(key))
+    }
+
+    /// Whether the cluster has closed or lost the transport of a tunneled connection.
+    pub(crate) fn is_interrupted(&self, key: ConnectionKey) -> bool {
+        self.proxy()
+            .is_some_and(|proxy| proxy.tunnels.is_interrupted(key))
     }
 
     /// Whether `Engine::run_proxy` has something to do.

@@ -22,7 +22,7 @@ use crate::clients::{Clients, Session};
 use crate::engine::cluster::Cluster;
 use crate::engine::publish::InternalPublishes;
 use crate::interface::Cause;
-use crate::key::SessionKey;
+use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::Publisher;
 
 pub(super) use self::copies::WillCopies;
@@ -86,14 +86,20 @@ impl ReplicatedWills<'_> {
         }
     }
 
-    /// Begins the grace period if `reason` is not the device's fault.
+    /// Begins the grace period if the end of the connection is not the device's fault.
     #[inline(never)]
-    pub(crate) fn handle_disconnect(&mut self, key: SessionKey, reason: &str) {
+    pub(crate) fn handle_disconnect(
+        &mut self,
+        key: SessionKey,
+        connection: ConnectionKey,
+        reason: &str,
+    ) {
         let is_planned = matches!(reason, "evacuated" | "server_shutting_down");
         if is_planned {
             self.clients.note(key, Cause::ClusterChange, None);
         }
         if is_planned
+            || self.cluster.is_interrupted(connection)
             || matches!(
                 Cause::of_disconnect(reason),
                 Some(Cause::ClusterChange | Cause::QuotaExceeded)

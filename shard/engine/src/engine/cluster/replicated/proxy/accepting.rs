@@ -83,7 +83,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
-        if self.stops_reading(bytes) || !self.cluster.proxied(key).is_some_and(Proxied::is_ready) {
+        let bytes = self.stopping.readable(bytes);
+        if bytes.is_empty() || !self.cluster.proxied(key).is_some_and(Proxied::is_ready) {
             self.clients.park(key, Wait::Proxy);
             return Err(Next::Paused);
         }
@@ -171,7 +172,9 @@ impl Engine {
     ) -> Result<(), MalformedFrame> {
         let key = ConnectionKey::from_bits(stream.id);
         let found = self.cluster.proxied_mut(key);
-        let Some((proxied, _)) = found.filter(|(it, _)| it.leader == stream.peer) else {
+        let Some((proxied, _)) =
+            found.filter(|(it, _)| it.leader == stream.peer && it.stage != Stage::Lost)
+        else {
             return Ok(());
         };
         match response {
@@ -268,15 +271,16 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(proxy) = self.cluster.proxy() else {
+        let Some((proxy, _)) = self.cluster.proxy_mut() else {
             return;
         };
-        let lost = proxy.proxied.iter().filter(|(_, it)| is_lost(it));
-        let lost: Vec<_> = lost.map(|(key, _)| *key).collect();
-        for key in lost {
-            // Server unavailable is not valid in DISCONNECT.
-            self.end_proxied(key, ReasonCode::ServerBusy, now, out);
+        for (key, proxied) in &mut proxy.proxied {
+            if proxied.stage != Stage::Lost && is_lost(proxied) {
+                proxied.stage = Stage::Lost;
+                proxy.lost.push_back(*key);
+            }
         }
+        self.end_lost_streams(now, out);
     }
 }
 

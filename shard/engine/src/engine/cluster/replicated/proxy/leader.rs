@@ -15,9 +15,9 @@ use crate::engine::Engine;
 use crate::engine::cluster::replicated::limits::PROXY_WINDOW_BYTES;
 use crate::engine::connect::Detach;
 use crate::engine::receive::Step;
-use crate::engine::shutdown::Stopping;
 use crate::interface::{Cause, Input, Next, Outputs, Received};
 use crate::key::ConnectionKey;
+use crate::limits::DRAINED_PER_TURN_MAX;
 use crate::routing::index;
 
 impl Engine {
@@ -106,11 +106,7 @@ impl Engine {
         if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.tunnels.detach(key);
         }
-        if self
-            .cluster
-            .tunnel_mut(key)
-            .is_some_and(|(it, _)| it.is_interrupted)
-        {
+        if self.cluster.is_interrupted(key) {
             self.forget_connection(key, Detach::Lost, Cause::ClusterChange.name(), now, out);
         }
         self.connection_lost(key, now, out);
@@ -127,7 +123,7 @@ impl Engine {
     ) {
         let listener = self.clients.listeners.running(open.listener.name);
         let listener = listener.filter(|it| listener_identity(&self.clients, *it) == open.listener);
-        let is_stopping = self.stopping != Stopping::No;
+        let is_stopping = self.stopping.has_begun();
         let Some((_, channels)) = self.cluster.proxy_mut() else {
             return;
         };
@@ -274,16 +270,26 @@ impl Engine {
 
     /// Ends all streams of a channel, in both directions.
     pub(crate) fn proxy_channel_closed(&mut self, to: Endpoint, now: Instant, out: &mut Outputs) {
-        self.end_proxied_to(|it| it.leader == to, now, out);
-        let tunneled = self
-            .cluster
-            .proxy()
-            .map(|proxy| proxy.tunnels.of_channel(to));
-        for key in tunneled.unwrap_or_default() {
-            if let Some((tunnel, _)) = self.cluster.tunnel_mut(key) {
-                tunnel.is_interrupted |= !tunnel.is_finished;
-            }
-            self.end_tunneled(key, now, out);
+        if let Some((proxy, _)) = self.cluster.proxy_mut() {
+            proxy.lost.extend(proxy.tunnels.detach_channel(to));
         }
+        self.end_proxied_to(|it| it.leader == to, now, out);
+    }
+
+    /// Ends the next batch of connections that have lost their streams.
+    pub(crate) fn end_lost_streams(&mut self, now: Instant, out: &mut Outputs) {
+        for _ in 0..DRAINED_PER_TURN_MAX {
+            let proxy = self.cluster.proxy_mut();
+            let Some(key) = proxy.and_then(|(it, _)| it.lost.pop_front()) else {
+                return;
+            };
+            if self.cluster.is_tunneled(key) {
+                self.end_tunneled(key, now, out);
+            } else {
+                // Server unavailable is not valid in DISCONNECT.
+                self.end_proxied(key, ReasonCode::ServerBusy, now, out);
+            }
+        }
+        self.has_long_work = true;
     }
 }

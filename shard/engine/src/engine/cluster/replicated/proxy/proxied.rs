@@ -34,6 +34,8 @@ pub(super) enum Stage {
     Accepted,
     /// It is consumed, and further packets are forwarded.
     Established,
+    /// The leader or the channel is gone, and the connection waits for its turn to be closed.
+    Lost,
 }
 
 /// What the leader has told the client.

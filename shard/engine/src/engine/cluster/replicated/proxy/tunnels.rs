@@ -65,9 +65,22 @@ impl Tunnels {
         Some((key, self.by_key.get_mut(&key)?))
     }
 
-    pub(super) fn of_channel(&self, peer: Endpoint) -> Vec<ConnectionKey> {
+    pub(super) fn is_interrupted(&self, key: ConnectionKey) -> bool {
+        self.by_key.get(&key).is_some_and(|it| it.is_interrupted)
+    }
+
+    /// Ends the streams of a closed channel and drops their input. Returns their connections.
+    pub(super) fn detach_channel(&mut self, peer: Endpoint) -> Vec<ConnectionKey> {
         let streams = Stream { peer, id: 0 }..=Stream { peer, id: u64::MAX };
-        self.by_stream.range(streams).map(|(_, key)| *key).collect()
+        let keys: Vec<_> = self.by_stream.range(streams).map(|(_, key)| *key).collect();
+        for key in &keys {
+            self.detach(*key);
+            if let Some(tunnel) = self.by_key.get_mut(key) {
+                tunnel.is_interrupted |= !tunnel.is_finished;
+                tunnel.unread.clear();
+            }
+        }
+        keys
     }
 
     /// Ends a connection's stream. Its remaining outputs are dropped.
