@@ -235,8 +235,10 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if let Some((_, session)) = self.clients.session_of(key) {
-            if can_wait && !session.is_stored() && !session.is_drained() {
+        if let Some((session, _)) = self.clients.session_of(key) {
+            self.broadcast_handler().catch_up(session, out);
+            let session = self.clients.sessions.get(session);
+            if can_wait && session.is_some_and(|it| !it.is_stored() && !it.is_drained()) {
                 return self.stopping.behind.push_back(key);
             }
             // [v5 4.13.2-1].
