@@ -70,6 +70,10 @@ impl Sample {
             } else if let [first] = &readings[..]
                 && (!is_measuring || first.at.elapsed().as_secs() >= load.seconds.into())
             {
+                ensure!(
+                    !live.0.contains("stage=\"disconnect\""),
+                    "the sample ended too late"
+                );
                 readings.push(Reading::take(&live, &pids, nodes)?);
                 calls_per_s = counter.take().and_then(|it| it.finish(&bench.interrupt));
             }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use wire_message::Qos;
 
 use crate::adapter::{self, Transport};
@@ -127,7 +127,11 @@ impl Measured {
 /// The cost of a message with clean and with replicated sessions.
 fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
     eprintln!("{NODES} nodes of {shards} shards");
-    let adapter = skein(&format!("node.shards = {shards}{OVERSUBSCRIBED}"))?;
+    // Every shard leads equally many. The model adds the imbalance of the projected cluster.
+    let partitions = 4 * shards * u32::from(NODES);
+    let adapter = skein(&format!(
+        "node.shards = {shards}\ncluster.partitions = {partitions}{OVERSUBSCRIBED}"
+    ))?;
     let mut nodes = Nodes::form_from(bench, adapter, NODES.into())?;
     let idle = idle_per_s(&nodes.running);
     let mut measure = |sessions: Sessions| -> Result<SessionCost> {
@@ -196,7 +200,10 @@ fn remote_state(bench: &Bench) -> Result<[f64; 2]> {
                     (0..BATCH).map(|it| format!("fleet/d{:08}/{leaf}", batch * BATCH + it));
                 add(&mut client, &topics.collect::<Vec<_>>())?;
             }
-            Ok(sessions::memory(&nodes.running[1..]))
+            let bytes = sessions::memory(&nodes.running[1..]);
+            let [sent, copied] = [0, 1].map(|at| nodes.running[at].metric("mqtt_retained"));
+            ensure!(copied? >= sent?, "the other node lacks retained messages");
+            Ok(bytes)
         };
         let (few, many) = (grow(0..BATCHES.start)?, grow(BATCHES)?);
         Ok((many - few) / f64::from((BATCHES.end - BATCHES.start) * BATCH))

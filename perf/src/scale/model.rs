@@ -6,12 +6,18 @@ use crate::fleet::threads::{SHARDS, Threads};
 /// The share of a machine's memory at which the broker refuses sessions: 80 % of the default `node.max_memory`.
 const BUDGET_SHARE: f64 = 0.8 * 0.75;
 
+/// The share at which it does so with the kernel's sockets included.
+const MACHINE_SHARE: f64 = 0.8;
+
 /// Maximum utilization of a thread, and of a machine, in normal operation.
 const CPU_SHARE_MAX: f64 = 0.6;
 
 /// The largest cluster and node that the broker supports.
 pub(super) const NODES_MAX: u32 = 128;
 const SHARDS_MAX: u32 = 128;
+
+/// The most partitions that a cluster can have.
+const PARTITIONS: u32 = 4096;
 
 /// The store's one writer thread, and the pool that it waits for.
 const WRITER: [&str; 2] = ["store", "store-write"];
@@ -112,17 +118,16 @@ impl Projection<'_> {
     /// The fewest nodes that have enough of one resource.
     pub(super) fn nodes_for(&self, resource: Resource) -> Option<u32> {
         let (threads, measured_nodes) = (&self.session.paced.threads, f64::from(NODES));
-        self.nodes_for_thread(match resource {
-            Resource::Memory => {
-                let budget = self.fleet.memory_bytes * BUDGET_SHARE;
-                return fewest(|nodes| self.memory_bytes(nodes - 1) <= budget);
-            }
-            Resource::BusiestShard => self.shard_us(threads.pool(SHARDS).busiest),
-            Resource::StoreWriter => self.session.writer_us() * measured_nodes,
-            Resource::OtherThread => self.session.other_thread().1 * measured_nodes,
-            Resource::AllCores => {
-                (threads.total() + self.transport.message_us) / f64::from(self.fleet.cores)
-            }
+        let cores = f64::from(self.fleet.cores);
+        fewest(|nodes| {
+            let time_us = match resource {
+                Resource::Memory => return self.has_memory(nodes - 1),
+                Resource::BusiestShard => self.shard_us(threads.pool(SHARDS).busiest, nodes),
+                Resource::StoreWriter => self.session.writer_us() * measured_nodes,
+                Resource::OtherThread => self.session.other_thread().1 * measured_nodes,
+                Resource::AllCores => (threads.total() + self.transport.message_us) / cores,
+            };
+            self.has_time(time_us, nodes)
         })
     }
 
@@ -130,7 +135,8 @@ impl Projection<'_> {
     pub(super) fn nodes_if_serial(&self) -> Option<u32> {
         let shards = self.session.paced.threads.pool(SHARDS);
         let serial_us = (shards.busiest - shards.median) * f64::from(NODES);
-        let nodes = self.nodes_for_thread(self.shard_us(shards.median) + serial_us)?;
+        let nodes =
+            fewest(|nodes| self.has_time(self.shard_us(shards.median, nodes) + serial_us, nodes))?;
         Some(nodes.max(self.nodes()?))
     }
 
@@ -147,14 +153,23 @@ impl Projection<'_> {
     }
 
     /// A projected shard's time per message of its node, from a measured one's per message of its cluster.
-    fn shard_us(&self, measured_us: f64) -> f64 {
+    fn shard_us(&self, measured_us: f64, nodes: u32) -> f64 {
         let all = measured_us * f64::from(NODES) * f64::from(self.measured.shards);
-        (all + self.transport.message_us) / f64::from(self.fleet.shards())
+        // Clients are placed by partition, and the busiest shard has a whole number of them.
+        let partitions = PARTITIONS.div_ceil(nodes * self.fleet.shards());
+        (all + self.transport.message_us) * f64::from(partitions * nodes) / f64::from(PARTITIONS)
     }
 
-    /// The fewest nodes for a thread that spends this time on every message of its node.
-    fn nodes_for_thread(&self, time_us: f64) -> Option<u32> {
-        fewest(|nodes| self.load_per_s(nodes) * time_us / 1e6 <= CPU_SHARE_MAX)
+    /// Whether a thread can spend this time on every message of its node.
+    fn has_time(&self, time_us: f64, nodes: u32) -> bool {
+        self.load_per_s(nodes) * time_us / 1e6 <= CPU_SHARE_MAX
+    }
+
+    /// Whether the nodes still accept sessions.
+    fn has_memory(&self, nodes: u32) -> bool {
+        let (used, machine) = (self.memory_bytes(nodes), self.fleet.memory_bytes);
+        let sockets = self.fleet.devices * self.transport.kernel_bytes / f64::from(nodes);
+        used <= machine * MACHINE_SHARE && used - sockets <= machine * BUDGET_SHARE
     }
 
     /// A node's messages, weighted by how many more of their hops leave the node than in the measurement.
@@ -212,8 +227,8 @@ mod tests {
 
     #[test]
     fn memory_must_suffice_with_one_node_down() {
-        // 500 GB of connections, and 76.8 GB per node of which statuses and filters take 20.
-        assert_eq!(outcome(FLEET, &[]), (Resource::Memory, Some(10)));
+        // 500 GB of connections, and 102.4 GB per node of which statuses and filters take 20.
+        assert_eq!(outcome(FLEET, &[]), (Resource::Memory, Some(8)));
     }
 
     #[test]
@@ -227,9 +242,9 @@ mod tests {
 
     #[test]
     fn the_busiest_shard_sets_the_size_however_idle_the_others_are() {
-        // 8 µs per message on one of 60 shards allow 75,000 per second and node.
+        // A partition takes 17 % of a core, so no shard may lead more than three.
         let hot = [(1, "shard-2", 10.0)];
-        assert_eq!(outcome(FLEET, &hot), (Resource::BusiestShard, Some(19)));
+        assert_eq!(outcome(FLEET, &hot), (Resource::BusiestShard, Some(23)));
         assert_eq!(project(FLEET, &measured(&hot)).nodes_if_serial(), Some(69));
     }
 
