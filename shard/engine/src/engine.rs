@@ -156,6 +156,10 @@ impl Engine {
         if self.stopping.has_begun() {
             return Err(Refused::Stopping);
         }
+        if self.clients.lacks_memory(MemoryPressure::Exhausted) {
+            self.clients.counters.client_refused += 1;
+            return Err(Refused::Memory);
+        }
         let settings = self.clients.listeners.of(listener);
         let (connections_max, rate) = (settings.connections_max, settings.connect_rate);
         if let Err(refused) = settings.limiter.admit(connections_max, rate, now) {

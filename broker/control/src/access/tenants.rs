@@ -97,7 +97,9 @@ impl Tenants {
         let permit = match tenant.admit(now) {
             Ok(permit) => permit,
             Err(Refused::Rate) => return Err(ReasonCode::ConnectionRateExceeded),
-            Err(Refused::Connections | Refused::Stopping) => tenant.admit_for_takeover(),
+            Err(Refused::Connections | Refused::Memory | Refused::Stopping) => {
+                tenant.admit_for_takeover()
+            }
         };
         Ok(Some(Arc::new(permit)))
     }

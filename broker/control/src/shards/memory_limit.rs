@@ -75,7 +75,7 @@ pub(crate) async fn watch(dispatcher: DispatcherHandle, shards: Vec<Arc<Turns>>,
         let own = Usage { used, budget };
         let total = own.with_sockets(sockets, host_bytes);
         let Usage { used, budget } = own.fuller(total);
-        let next = pressure_at(used, budget, pressure);
+        let next = pressure_of(own, total, pressure);
         if next != pressure {
             dispatcher.set_memory_pressure(next).await;
             if next > pressure {
@@ -103,6 +103,16 @@ fn release_freed_memory() {
     drop(core::hint::black_box(Vec::<u8>::with_capacity(8 << 20)));
 }
 
+/// A client that waits for its refusal holds a socket, so none is accepted when the host itself is nearly full.
+fn pressure_of(own: Usage, total: Usage, before: MemoryPressure) -> MemoryPressure {
+    let [own, total] = [own, total].map(|it| pressure_at(it.used, it.budget, before));
+    if total == MemoryPressure::Critical {
+        MemoryPressure::Exhausted
+    } else {
+        own.max(total)
+    }
+}
+
 fn pressure_at(used: u64, budget: u64, before: MemoryPressure) -> MemoryPressure {
     let holds = |(pressure, percent): &(MemoryPressure, u64)| {
         let percent = percent - if before >= *pressure { HYSTERESIS } else { 0 };
@@ -118,7 +128,7 @@ const fn percent_of(budget: u64, percent: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use MemoryPressure::{Critical, High, Normal};
+    use MemoryPressure::{Critical, Exhausted, High, Normal};
 
     use super::*;
 
@@ -147,7 +157,7 @@ mod tests {
         for (used_mib, budget_mib, sockets, host_mib, expected) in [
             (20, 60, 10_000, 80, Normal),
             (20, 60, 12_000, 80, High),
-            (20, 60, 14_000, 80, Critical),
+            (20, 60, 14_000, 80, Exhausted),
             (50, 60, 0, 80, High),
             // A small budget on a large machine.
             (300, 1_024, 500_000, 16_384, Normal),
@@ -160,8 +170,8 @@ mod tests {
                 used: used_mib << 20,
                 budget: budget_mib << 20,
             };
-            let usage = own.fuller(own.with_sockets(sockets, host_mib << 20));
-            let pressure = pressure_at(usage.used, usage.budget, Normal);
+            let usage = own.with_sockets(sockets, host_mib << 20);
+            let pressure = pressure_of(own, usage, Normal);
             assert_eq!(pressure, expected, "{usage:?}");
         }
     }

@@ -46,7 +46,7 @@ def guest(booted):
     booted.run("""
         systemctl disable --now skein || true
         dpkg --purge skein
-        rm -rf /etc/skein /var/lib/skein /etc/systemd/system/skein.service.d/open-files.conf
+        rm -rf /etc/skein /var/lib/skein /etc/systemd/system/skein.service.d/{open-files,memory}.conf
         if id skein; then userdel skein; fi
         journalctl --rotate --vacuum-time=1us
     """)
@@ -159,3 +159,17 @@ def test_the_open_file_limit_is_raised_and_a_removal_keeps_the_configuration(gue
     assert re.search(r"open files +4194304 +4194304", guest.run(f"cat /proc/{unit(guest, 'MainPID')}/limits"))
 
     guest.run(f"apt-get remove skein; test -f {CONFIG}; test -d /var/lib/skein; ! pgrep --uid skein")
+
+
+def test_clients_are_refused_before_the_cgroup_runs_out_of_memory(guest):
+    install(guest)
+    guest.run(f"""
+        echo 'mqtt.idle_timeout = 1h' >>{CONFIG}
+        printf '[Service]\\nMemoryMax=80M\\n' >/etc/systemd/system/skein.service.d/memory.conf
+        systemctl daemon-reload
+        systemctl restart skein
+    """)
+    pid = unit(guest, "MainPID")
+    print(guest.run("ulimit -n 100000; python3", stdin=Path(__file__).with_name("crowd.py").read_bytes()))
+    assert unit(guest, "MainPID") == pid
+    await_journal(guest, "info", "memory_recovered")

@@ -163,6 +163,8 @@ pub enum Refused {
     Connections,
     /// The connect rate limit is exceeded.
     Rate,
+    /// The machine or cgroup has no memory for more sockets.
+    Memory,
     /// The engine is stopping.
     Stopping,
 }

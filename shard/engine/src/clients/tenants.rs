@@ -105,7 +105,7 @@ impl Clients {
                 ReasonCode::ConnectionRateExceeded,
                 limit::TENANT_CONNECT_RATE,
             ),
-            Refused::Connections | Refused::Stopping => {
+            Refused::Connections | Refused::Memory | Refused::Stopping => {
                 (ReasonCode::QuotaExceeded, limit::TENANT_CONNECTIONS)
             }
         })

@@ -65,7 +65,9 @@ impl Clients {
             .admit(self.now)
             .map_err(|refused| match refused {
                 Refused::Rate => ReasonCode::ConnectionRateExceeded,
-                Refused::Connections | Refused::Stopping => ReasonCode::QuotaExceeded,
+                Refused::Connections | Refused::Memory | Refused::Stopping => {
+                    ReasonCode::QuotaExceeded
+                }
             })?;
         let grant = Arc::make_mut(granted.full.get_or_insert_default());
         grant.tenant = Some(Arc::new(permit.chained(grant.tenant.take())));

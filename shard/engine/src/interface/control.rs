@@ -330,15 +330,26 @@ pub enum MemoryPressure {
     High,
     /// All connections and publishes are refused.
     Critical,
+    /// As `Critical`, but there is no room for sockets either: new ones are closed without a CONNACK.
+    Exhausted,
 }
 
 impl MemoryPressure {
+    /// The value of the gauge.
+    pub(crate) const fn level(self) -> u64 {
+        match self {
+            Self::Normal => 0,
+            Self::High => 1,
+            Self::Critical | Self::Exhausted => 2,
+        }
+    }
+
     /// The bytes that a session may always hold, and the sweep interval, which lets freed memory
     /// show in measurements.
     pub(crate) const fn sweep_limits(self) -> (u64, Duration) {
         match self {
             Self::Normal | Self::High => (4 << 20, Duration::from_secs(1)),
-            Self::Critical => (64 << 10, Duration::from_millis(250)),
+            Self::Critical | Self::Exhausted => (64 << 10, Duration::from_millis(250)),
         }
     }
 }

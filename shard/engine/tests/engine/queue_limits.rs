@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use shard_engine::{ControlInput, MemoryPressure, Settings};
+use shard_engine::{ControlInput, MemoryPressure, Refused, Settings};
 use shard_session::{Overflow, QueueLimits};
 use store_memory::Disk;
 use wire_message::Qos;
@@ -282,6 +282,15 @@ fn memory_pressure_refuses_new_state() {
     broker.send(publisher, &retained);
     assert_eq!(last_reason(&mut broker, publisher), taken);
     assert_eq!(broker.count(|it| it.memory_refused), 5);
+}
+
+#[test]
+fn no_socket_is_accepted_while_memory_is_exhausted() {
+    let mut broker = broker_with(1, |_| {});
+    set_pressure(&mut broker, MemoryPressure::Exhausted);
+    assert_eq!(broker.try_open().err(), Some(Refused::Memory));
+    set_pressure(&mut broker, MemoryPressure::Critical);
+    assert_eq!(broker.try_open().err(), None);
 }
 
 #[test]

@@ -171,8 +171,8 @@ impl Engine {
         let cause = match refused {
             Refused::Connections => RefusalCause::ListenerFull,
             Refused::Rate => RefusalCause::ListenerRate,
-            // The shutdown is logged already.
-            Refused::Stopping => return,
+            // Memory pressure and the shutdown are logged already.
+            Refused::Memory | Refused::Stopping => return,
         };
         self.report_attempt(listener, peer, (cause, ""), now, out);
     }
