@@ -1,6 +1,7 @@
 //! Messages from publishers to subscribers.
 
-use wire_message::Qos;
+use shard_engine::{ControlInput, Input};
+use wire_message::{Expiry, MessageRef, PublisherId, Qos};
 use wire_mqtt::{FilterRequest, Packet, Publish, Version};
 
 use super::clients::{expiring, id, publish_packet, subscribe_packet, topic};
@@ -186,5 +187,38 @@ fn the_owner_of_a_prefix_is_not_asked_for_each_device_and_subscriptions_apply_at
         for subscriber in &subscribers {
             assert_eq!(broker.messages(*subscriber).len(), 400, "{filter}");
         }
+    }
+}
+
+#[test]
+fn internal_publishes_keep_their_order_when_filters_are_cached_during_a_query() {
+    for shard in 0..2 {
+        let mut broker = Broker::with(shard_engine::Settings::default(), 2);
+        let subscriber = broker.subscriber("s", "fleet/+/state", Qos::AtMostOnce);
+        let payloads: Vec<_> = (0..100).map(|number: u32| number.to_string()).collect();
+        let publish = |broker: &mut Broker, to: &str, payload: &str| {
+            let message = MessageRef {
+                topic: topic(to),
+                payload: payload.as_bytes(),
+                properties: &[],
+                qos: Qos::AtMostOnce,
+                retain: false,
+                expiry: Expiry::NEVER,
+                received_at: broker.now,
+                publisher: PublisherId::BROKER,
+            };
+            let publish = ControlInput::Publish(message.to_message().into());
+            broker.input(shard, Input::Control(Box::new(publish)));
+        };
+        for device in 0..20 {
+            publish(&mut broker, &format!("fleet/{device}/other"), "x");
+        }
+        for payload in &payloads {
+            publish(&mut broker, "fleet/0/state", payload);
+            let now = broker.now;
+            broker.deliver(now, |_, _| true);
+        }
+        broker.settle();
+        assert_eq!(broker.payloads(subscriber), payloads);
     }
 }

@@ -151,6 +151,11 @@ impl Engine {
         {
             return self.send_on_route(envelope, &route, &[], scope, now, out);
         }
+        let topic = envelope.message().topic.as_str();
+        if pinned.is_none() && self.rings.requests_mut().resolving_mut(topic).is_some() {
+            // Filters that were cached meanwhile would let it overtake the publishes that wait for this query.
+            return Routed::Unknown;
+        }
         let routed = self.route(envelope, pinned, scope, now, out);
         let message = envelope.message();
         if scope != Scope::All
