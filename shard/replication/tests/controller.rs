@@ -121,11 +121,10 @@ fn suspended_at(
     for command in commands {
         map.apply(command).unwrap();
     }
-    let mut copy = base.clone();
     if *map != base {
-        copy.apply_delta(&map.delta_since(&base)).unwrap();
+        assert_eq!(base.with_delta(map.delta_since(&base)).unwrap(), *map);
     }
-    copy.suspended()
+    map.suspended()
 }
 
 #[test]
