@@ -1,13 +1,14 @@
 //! `perf gate`: compares noise-resistant figures with the baseline in `perf/baseline.toml`.
 //!
 //! Counts, not times: they are the same on a busy machine. `catalogue.rs` lists what is measured,
-//! `allocated.rs`, `callgrind.rs`, `memory.rs`, `stored.rs` and `system_calls.rs` measure it, `judge.rs`
+//! `allocated.rs`, `callgrind.rs`, `cluster.rs`, `memory.rs`, `stored.rs` and `system_calls.rs` measure it, `judge.rs`
 //! compares.
 
 mod allocated;
 mod baseline;
 mod callgrind;
 mod catalogue;
+mod cluster;
 mod figure;
 mod idle_clients;
 mod judge;

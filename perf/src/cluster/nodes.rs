@@ -103,7 +103,8 @@ impl<'a> Nodes<'a> {
             .clone()
             .map_or_else(|| self.single_shard(), Ok)?;
         let file = adapter.files.entry("skein.conf".to_owned()).or_default();
-        file.push_str(&config);
+        // The template's values come last, and so prevail.
+        file.insert_str(0, &config);
         self.running.push(self.bench.start(&adapter)?);
         Ok(())
     }

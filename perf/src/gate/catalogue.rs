@@ -142,7 +142,7 @@ fn allocated() -> Vec<Source> {
     ]
 }
 
-/// System calls, log bytes and resident memory of a broker process.
+/// System calls, log bytes and resident memory of a broker process, and the counts of a cluster.
 fn running_broker() -> Vec<Source> {
     let source = |name, item, method| Source::new(name, item, BROKER, method);
     let calls = |name, pairs, burst, qos, rounds_many| {
@@ -174,6 +174,7 @@ fn running_broker() -> Vec<Source> {
             "subscription-with-wildcard",
             MemoryItem::SubscriptionWithWildcard,
         ),
+        source("cluster", "cluster", Method::Cluster),
     ]
 }
 

@@ -7,12 +7,20 @@ pub(crate) enum Kind {
     Allocations,
     /// Resident or allocated bytes.
     Bytes,
+    /// TCP connections between nodes.
+    Connections,
     /// Instructions, as counted by callgrind.
     Instructions,
+    /// Frames on the links between nodes.
+    LinkFrames,
     /// Bytes written to the store's log.
     LogBytes,
+    /// Route misses for which a shard asks another.
+    RouteQueries,
     /// System calls of all threads.
     SystemCalls,
+    /// Shards without a persistent session.
+    UnusedShards,
 }
 
 /// A named measurement with one value.
@@ -43,9 +51,13 @@ impl Kind {
         match self {
             Self::Allocations => "allocations",
             Self::Bytes => "bytes",
+            Self::Connections => "connections",
             Self::Instructions => "instructions",
+            Self::LinkFrames => "link frames",
             Self::LogBytes => "log bytes",
+            Self::RouteQueries => "route queries",
             Self::SystemCalls => "system calls",
+            Self::UnusedShards => "unused shards",
         }
     }
 
@@ -54,8 +66,10 @@ impl Kind {
     /// At least twice the spread seen during concurrent builds; `perf/README.md` has the table.
     pub(crate) const fn tolerance(self) -> f64 {
         match self {
-            Self::Allocations => 0.0,
+            Self::Allocations | Self::RouteQueries | Self::UnusedShards => 0.0,
             Self::Bytes => 0.06,
+            Self::Connections => 0.25,
+            Self::LinkFrames => 0.1,
             Self::Instructions | Self::LogBytes => 0.03,
             Self::SystemCalls => 0.05,
         }
@@ -65,7 +79,13 @@ impl Kind {
     pub(crate) const fn slack(self) -> f64 {
         match self {
             Self::Allocations => 0.01,
-            Self::Bytes | Self::Instructions | Self::LogBytes | Self::SystemCalls => 0.0,
+            Self::LinkFrames | Self::RouteQueries => 0.1,
+            Self::Bytes
+            | Self::Connections
+            | Self::Instructions
+            | Self::LogBytes
+            | Self::SystemCalls
+            | Self::UnusedShards => 0.0,
         }
     }
 }

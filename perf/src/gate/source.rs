@@ -7,7 +7,7 @@ use super::callgrind::{self, COUNTED, Operations};
 use super::figure::{Figure, Kind};
 use super::memory::{self, MemoryItem};
 use super::pairs::Traffic;
-use super::{allocated, stored, system_calls};
+use super::{allocated, cluster, stored, system_calls};
 use crate::bench::Bench;
 use crate::build::Program;
 
@@ -38,6 +38,8 @@ pub(crate) struct Source {
 pub(crate) enum Method {
     /// Heap bytes with this many items, as counted by the program.
     Allocated(u32),
+    /// Connections, frames and the spread of work in a cluster.
+    Cluster,
     /// Instructions and allocations under callgrind, optionally only within matching functions.
     /// Programs that use [`COUNTED`] support `--plant`.
     Counted(Operations, Option<&'static str>),
@@ -66,6 +68,7 @@ impl Source {
 
     pub(crate) fn figures(&self) -> Vec<Figure> {
         let kinds: &[Kind] = match self.method {
+            Method::Cluster => return cluster::figures(&self.name),
             Method::Counted(..) => &[Kind::Instructions, Kind::Allocations],
             Method::Allocated(_) | Method::Memory(_) => &[Kind::Bytes],
             Method::Stored => &[Kind::SystemCalls, Kind::LogBytes],
@@ -84,6 +87,7 @@ impl Source {
             Method::Allocated(items) => {
                 vec![allocated::measure(path, &arguments, items, interrupt)?]
             }
+            Method::Cluster => cluster::measure(bench)?,
             Method::Counted(operations, function_pattern) => {
                 let injected = match plant.filter(|_| function_pattern == Some(COUNTED)) {
                     Some(InjectedCost::Allocation) => vec!["--plant", "1"],
