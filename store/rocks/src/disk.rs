@@ -93,8 +93,7 @@ impl Database {
         options.set_sync(sync == WriteSync::Now && !self.is_volatile);
         let rocks = self.rocks();
         if let Some(pending) = &self.pending_writes {
-            // A single writer gets such a hint without asking.
-            options.set_memtable_insert_hint_per_batch(true);
+            // `memtable_insert_hint_per_batch` must stay off: it shares one hint between records and range tombstones.
             pending.track(rocks, || rocks.write_opt(batch, &options))?;
         } else {
             rocks.write_opt(batch, &options)?;

@@ -301,3 +301,16 @@ fn a_store_in_memory_takes_small_and_large_groups() {
     write(&mut ports[0], 2, operations(0));
     assert_eq!(Oracle::of(&image(&database)), expected(1));
 }
+
+#[test]
+fn a_range_deletion_takes_only_the_earlier_writes_of_its_batch() {
+    let folder = tempdir().expect("the disk is writable");
+    let opened = Database::open(folder.path(), PARALLEL, Seed(5)).expect("the folder is new");
+    let (_store, mut ports, _) = start_shared(opened, 1, Settings::default());
+    let session = Number(7).in_partition(3).0;
+    let mut operations: Vec<_> = (0..200).map(|it| enqueue(it, &[session], 0)).collect();
+    operations.insert(100, Operation::ClearPartition { partition: 3 });
+    write(&mut ports[0], 1, operations);
+    let (found, _) = numbers(ask(&mut ports[0], queue(session)));
+    assert_eq!(found, (100..200).collect::<Vec<_>>());
+}
