@@ -152,16 +152,26 @@ impl ReplicatedStore {
                     .handle_read(id, chunk, now, &mut self.disk, channels);
             }
             (Purpose::State(id), Answer::LogState(state)) => {
-                self.create_replica(id, state);
-                self.unread -= 1;
-                if let Some(map) = self.map.clone() {
-                    self.follow_suspension(id, &map);
-                    self.step(id, Input::Map(&map), now, channels);
-                }
+                self.handle_state(id, state, now, channels);
             }
             (Purpose::Filters(..) | Purpose::Load(..) | Purpose::State(_), _) => {
                 self.failed_reads.push(purpose);
             }
+        }
+    }
+
+    fn handle_state(
+        &mut self,
+        id: PartitionId,
+        state: LogState,
+        now: Instant,
+        channels: &mut Channels,
+    ) {
+        self.create_replica(id, state);
+        self.unread -= 1;
+        if let Some(map) = self.map.clone() {
+            self.follow_suspension(id, &map);
+            self.step(id, Input::Map(&map), now, channels);
         }
     }
 
