@@ -1,6 +1,6 @@
 //! Tests of the retained store against a map, and of scans against a linear search.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use wire_message::{Expiry, MessageRef, PublisherId, Qos};
