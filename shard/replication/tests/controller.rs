@@ -119,10 +119,10 @@ fn suspended_at(
     }
     controller.reconcile(map, now, &mut commands);
     for command in commands {
-        map.apply(command).unwrap();
+        map.apply(command).expect("it is current");
     }
     if *map != base {
-        assert_eq!(base.with_delta(map.delta_since(&base)).unwrap(), *map);
+        assert_eq!(base.with_delta(map.delta_since(&base)).as_ref(), Ok(&*map));
     }
     map.suspended()
 }

@@ -73,7 +73,7 @@ use self::readiness::Readiness;
 use self::retained::{CopyAnswers, CopyRequests};
 use self::scan::SessionScan;
 use self::unloading::Unloading;
-use self::wills::{ReplicatedWills, WillCopies};
+use self::wills::{DelegatedWills, ReplicatedWills, WillCopies};
 use super::Cluster;
 use crate::clients::TimerId;
 use crate::engine::Engine;
@@ -119,8 +119,7 @@ pub(crate) struct Replicated {
     claimant: Claimant,
     will_copies: WillCopies,
     will_scan: SessionScan,
-    /// Until when the leaders decide on the wills of this shard, because it was paused.
-    delegates_wills_until: Instant,
+    delegated_wills: DelegatedWills,
     /// The partitions whose last leader was still reachable when it was replaced, and so has raised the disconnect events.
     handed_over: BTreeSet<PartitionId>,
     proxy: proxy::Proxy,
@@ -147,7 +146,11 @@ impl Replicated {
     }
 
     /// What the acknowledgement of a repeated QoS 2 PUBLISH waits for: its original may be unconfirmed.
-    pub(crate) fn unconfirmed(&self) -> Watermarks {
+    /// One that has only gone to an outbox does not wait for the messages of suspended partitions.
+    pub(crate) fn unconfirmed(&self, is_in_outbox: bool) -> Watermarks {
+        if is_in_outbox && !self.producer.view().suspended.is_empty() {
+            return Watermarks::NONE;
+        }
         self.producer.watermark()
     }
 
@@ -239,7 +242,7 @@ impl Engine {
             claimant: Claimant::default(),
             will_copies: WillCopies::default(),
             will_scan: SessionScan::default(),
-            delegates_wills_until: Instant::ZERO,
+            delegated_wills: DelegatedWills::default(),
             handed_over: BTreeSet::new(),
             proxy: proxy::Proxy::default(),
             unplaced: Vec::new(),
@@ -430,7 +433,10 @@ impl Engine {
         state.store.handle_timeout(now, &mut state.channels);
         if now >= state.retry_at {
             state.retry_at = now + Duration::from_millis(RETRY_INTERVAL_MS.into());
-            state.stalls = state.store.sample_stalls(RETRY_INTERVAL_MS);
+            // The answers that wait for the unloading would look like a hung disk.
+            if state.unloading.is_none() {
+                state.stalls = state.store.sample_stalls(RETRY_INTERVAL_MS);
+            }
             self.clients.schedule(state.retry_at, TimerId::Cluster);
             if now >= state.ping_at {
                 let interval = state.settings.failover_timeout / PINGS_PER_TIMEOUT;
@@ -443,6 +449,7 @@ impl Engine {
             self.resume_unplaced(out);
             self.retry_claims(now, out);
             self.replicated_wills().publish_due();
+            self.replicated_wills().send_delegated();
             self.announce_delayed_limit(now, out);
             self.action_buffers().exchange_levels();
             let pressure = self.cluster.replication().exchange_pressure();

@@ -143,7 +143,9 @@ impl Engine {
     pub(crate) fn duplicate_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let mut waits = self.clients.exchange_watermarks(key, id);
         if let Some(state) = &self.cluster.replicated {
-            waits.join(&state.unconfirmed());
+            let is_in_outbox =
+                self.clients.stored(key).is_some() && !self.clients.rules.is_active();
+            waits.join(&state.unconfirmed(is_in_outbox));
         }
         waits
     }

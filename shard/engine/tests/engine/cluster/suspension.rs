@@ -58,6 +58,14 @@ impl Scene {
     }
 }
 
+/// Lets the substitute replicas join their ISRs.
+fn resume_partitions(nodes: &mut Nodes) {
+    nodes.partitions.ignores_proposals = false;
+    nodes.advance(SECOND);
+    nodes.partitions.update_suspended();
+    nodes.advance(SECOND);
+}
+
 #[test]
 fn only_messages_for_a_suspended_partition_wait_and_none_is_lost() {
     for (failing, filter) in [
@@ -84,10 +92,7 @@ fn only_messages_for_a_suspended_partition_wait_and_none_is_lost() {
         }
         assert!(nodes.brokers[4].take(scene.publisher).is_empty());
 
-        nodes.partitions.ignores_proposals = false;
-        nodes.advance(SECOND);
-        nodes.partitions.update_suspended();
-        nodes.advance(SECOND);
+        resume_partitions(nodes);
         assert_eq!(nodes.brokers[4].take(scene.publisher).len(), 2, "{filter}");
         let (client, _) = nodes.resume(4, &scene.affected);
         let (late, mut early): (Vec<_>, Vec<_>) = nodes
@@ -110,6 +115,36 @@ fn a_shared_subscription_with_a_member_in_service_does_not_wait() {
     let (publisher, _) = nodes.connect_clean(3, "other");
     assert!(nodes.publish(3, publisher, "a/b", "2"));
     assert_eq!(nodes.receive(4, member), ["2"]);
+}
+
+#[test]
+fn outbox_records_and_addressed_messages_are_held_for_a_suspended_partition() {
+    let mut scene = Scene::new([0, 1], "a/b");
+    let (name, nodes) = (scene.bystanders().remove(0), &mut scene.nodes);
+    let (stored, _) = nodes.resume(4, &name);
+    nodes.brokers[4].publish(stored, "a/b", "once", Qos::ExactlyOnce);
+    let map = &nodes.partitions.map;
+    let neighbour = (0..100)
+        .map(|it| format!("n{it}"))
+        .find(|it| map.partition_of(it) == map.partition_of(&scene.affected));
+    let (clean, _) = nodes.connect_clean(3, &neighbour.unwrap());
+    nodes.brokers[3].publish(clean, "$delayed/4/later", "delayed", Qos::AtMostOnce);
+    nodes.advance(SECOND);
+    assert!(
+        nodes.brokers[4]
+            .take(stored)
+            .iter()
+            .any(|it| it.starts_with("Pubrec"))
+    );
+
+    resume_partitions(nodes);
+    let (client, _) = nodes.resume(4, &scene.affected);
+    let mut received = nodes.receive(4, client);
+    received.sort();
+    assert_eq!(received, ["1", "once"]);
+    nodes.subscribe(4, client, "later", Qos::AtMostOnce);
+    nodes.advance(2 * SECOND);
+    assert_eq!(nodes.receive(4, client), ["delayed"]);
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn unloading_takes_several_turns_and_acknowledges_no_abandoned_write() {
         nodes.partitions.move_leader(&last, leader);
         let map = Arc::clone(&nodes.partitions.map);
         nodes.brokers[0].call(0, |engine, now, out| {
-            engine.set_partition_map(map, now, out)
+            engine.set_partition_map(map, now, out);
         });
     }
     for remaining in [SESSIONS - 512, SESSIONS - 1024, 0] {

@@ -316,7 +316,7 @@ fn a_node_that_resumes_publishes_no_outdated_or_second_will() {
         let broker = &mut scene.nodes.brokers[1];
         for shard in 0..broker.engines.len() {
             broker.call(shard, |engine, now, _| {
-                engine.paused(Duration::from_secs(seconds), now)
+                engine.paused(Duration::from_secs(seconds), now);
             });
         }
         broker.drop_connection(client);

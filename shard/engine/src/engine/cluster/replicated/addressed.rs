@@ -51,9 +51,13 @@ impl Cluster {
 
     /// Whether the unconfirmed messages are below their bound, for inputs that cannot wait.
     pub(crate) fn has_room_for_addressed(&self) -> bool {
-        self.replicated
-            .as_ref()
-            .is_none_or(|it| it.producer.has_room())
+        self.replicated.as_ref().is_none_or(|it| {
+            if it.producer.view().suspended.is_empty() {
+                it.producer.has_room()
+            } else {
+                it.producer.is_half_empty()
+            }
+        })
     }
 
     /// For each partition, the local shard or the node that leads it.

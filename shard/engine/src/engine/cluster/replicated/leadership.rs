@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_link::link::{DelayedFull, Rpc};
 use shard_replication::{PartitionId, PartitionMap, StoreEvent, StoreRequest};
 use store_model::{Event, Number, StoredSession};
-use wire_message::Instant;
+use wire_message::{FilterTarget, Instant};
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
@@ -234,6 +234,11 @@ impl Engine {
         out: &mut Outputs,
     ) {
         for filter in filters {
+            // The reader of a stream or queue does not get its messages from their publishers.
+            let catalog = &self.clients.streams.catalog;
+            if FilterTarget::parse(&filter).is_ok_and(|it| catalog.source(it).is_some()) {
+                continue;
+            }
             if let Some(interested) = self
                 .cluster
                 .replication()

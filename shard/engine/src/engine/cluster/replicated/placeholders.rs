@@ -11,7 +11,6 @@ use wire_message::FilterTarget;
 use super::view::View;
 use crate::engine::publish::Scope;
 use crate::interface::{InterestOptions, Interested};
-use crate::streams::is_stream_group;
 
 /// Begins the name of a reserved group. The group of a shared subscription follows.
 const PREFIX: &str = "$skein:suspended:";
@@ -57,14 +56,13 @@ impl Placeholders {
     }
 }
 
-/// The reader of a stream has none: it does not get its messages from their publishers.
 fn interest_of(subscription: &str) -> Option<Interested> {
     let target = FilterTarget::parse(subscription).ok()?;
     let group = match target {
         FilterTarget::Shared(group, _) => group.as_str(),
         FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => "",
     };
-    (!is_stream_group(group)).then(|| Interested {
+    Some(Interested {
         filter: target.filter().to_owned(),
         options: InterestOptions::Member(format!("{PREFIX}{group}").into(), Presence::Online),
     })

@@ -445,6 +445,7 @@ impl Producer {
     /// Drops the confirmed messages, and holds those that need the next view. `stamp` is this node's.
     pub(super) fn advance(&mut self, stamp: Stamp, store: &Persistence, shards: usize) -> Progress {
         self.record_answers();
+        let could_hold = self.can_hold();
         // The watermarks of a deposed leader pass abandoned entries.
         let store = (self.view.own_stamp() == Some(stamp)).then_some(store);
         let (is_live, mut held) = (self.is_live(stamp), Vec::new());
@@ -473,6 +474,7 @@ impl Producer {
                 self.enqueue_assignments(&one);
             }
         }
+        self.has_blocked |= self.has_deferred && !could_hold && self.can_hold();
         let with_offers = |first: QueuePosition| {
             self.first_assigning(first)
                 .map_or(first, |it| first.min(it.message))

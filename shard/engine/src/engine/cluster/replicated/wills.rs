@@ -1,6 +1,7 @@
 //! Wills in a cluster: one is published if its device is gone, and not merely because a node is.
 
 mod copies;
+mod delegated;
 mod update;
 
 use core::num::NonZeroU64;
@@ -26,6 +27,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::Publisher;
 
 pub(super) use self::copies::WillCopies;
+pub(super) use self::delegated::DelegatedWills;
 pub(super) use self::update::{WillId, WillUpdate};
 
 /// The due time that marks an outbox record as the copy of a clean session's will.
@@ -39,6 +41,10 @@ impl Replicated {
             .is_some_and(|it| it.level() >= FeatureLevel::WILL_UPDATES)
     }
 
+    fn is_in_service(&self) -> bool {
+        self.readiness.stage() == Stage::Routing && self.isolated_since.is_none()
+    }
+
     /// Sends an update at the end of the turn, or as soon as the partition has a leader. Returns false if too much is waiting.
     pub(super) fn send_will_update(
         &mut self,
@@ -46,9 +52,13 @@ impl Replicated {
         update: &WillUpdate,
         now: Instant,
     ) -> bool {
-        // Each deletion or publication follows a copy, which bounds them.
-        let is_sent = matches!(update, WillUpdate::Delete(..) | WillUpdate::Publish(..))
-            || self.producer.is_half_empty();
+        let is_sent = match update {
+            // Each follows a copy, which bounds them.
+            WillUpdate::Delete(..) | WillUpdate::Publish(..) => true,
+            // It would take the room of other partitions' messages. A later scan makes the copy.
+            WillUpdate::Copy(..) if self.producer.view().suspended.contains(&partition) => false,
+            WillUpdate::Copy(..) | WillUpdate::Withdraw(_) => self.producer.is_half_empty(),
+        };
         if is_sent && self.has_will_updates() {
             self.producer.enqueue(
                 update.encode(now),
@@ -172,28 +182,48 @@ impl ReplicatedWills<'_> {
         if let Some(state) = &mut self.cluster.replicated
             && length >= state.settings.failover_timeout
         {
-            state.delegates_wills_until = now + state.settings.failover_timeout * 2;
+            state
+                .delegated_wills
+                .begin(now..now + state.settings.failover_timeout * 2);
         }
     }
 
     /// After such a pause, leaves a due will to the leader with its copy. That knows whether it is published already, or outdated.
     #[inline]
     pub(crate) fn delegate(&mut self, key: SessionKey, now: Instant) -> Option<()> {
-        let state = self
-            .cluster
-            .replicated
-            .as_mut()
-            .filter(|it| now < it.delegates_wills_until)?;
-        let session = self.clients.sessions.get(key)?;
+        let state = self.cluster.replicated.as_mut()?;
+        let session = self
+            .clients
+            .sessions
+            .get(key)
+            .filter(|it| it.connection.is_none())?;
+        let will = session
+            .will()
+            .filter(|it| state.delegated_wills.covers(it.received_at(), now))?;
         let id = WillId {
             client: self.clients.hash_of(session.client.as_str()),
-            number: session.will()?.copy()?.get(),
+            number: will.copy()?.get(),
         };
-        let update = WillUpdate::Publish(id, state.settings.member);
-        if state.send_will_update(state.partition_of(session.client.as_str()), &update, now) {
-            self.clients.sessions.get_mut(key)?.take_will();
+        let partition = state.partition_of(session.client.as_str());
+        state.delegated_wills.push(partition, id);
+        self.clients.sessions.get_mut(key)?.take_will().map(drop)
+    }
+
+    /// Asks the leaders to publish those wills, when they know which clients are connected.
+    pub(super) fn send_delegated(&mut self) {
+        let (state, now) = (self.cluster.replication(), self.clients.now);
+        if state.is_in_service() && state.will_copies.are_claims_reported(now) {
+            for (partition, id) in state
+                .delegated_wills
+                .take_due(WILL_COPIES_PER_RETRY_MAX, now)
+            {
+                state.send_will_update(
+                    partition,
+                    &WillUpdate::Publish(id, state.settings.member),
+                    now,
+                );
+            }
         }
-        Some(())
     }
 
     /// Continues to copy the wills that were skipped, because no map allowed copies or replication was too far behind.
@@ -268,7 +298,7 @@ impl ReplicatedWills<'_> {
     /// Publishes the copies from lost nodes.
     pub(super) fn publish_due(&mut self) {
         let state = self.cluster.replication();
-        let is_open = state.readiness.stage() == Stage::Routing && state.isolated_since.is_none();
+        let is_open = state.is_in_service();
         let Some(map) = state
             .store
             .map()

@@ -66,6 +66,10 @@ impl WillCopies {
         self.paused_until = Some(now + CLAIMS_WAIT);
     }
 
+    pub(super) fn are_claims_reported(&self, now: Instant) -> bool {
+        self.paused_until <= Some(now)
+    }
+
     /// Takes at most `limit` copies of processes that are gone, or have been unreachable for `wait`.
     pub(super) fn take_due(
         &mut self,
@@ -74,13 +78,13 @@ impl WillCopies {
         limit: usize,
         now: Instant,
     ) -> Vec<StoredDelayed> {
-        let mut due = Vec::new();
+        let (mut due, is_open) = (Vec::new(), self.are_claims_reported(now));
         for (member, owner) in &mut self.by_owner {
             let (presence, since) = (presence(*member), owner.unreachable_since.unwrap_or(now));
             owner.unreachable_since = (presence != Presence::Running).then_some(since);
             let is_lost = presence == Presence::Gone
                 || presence == Presence::Unreachable && now.since(since) >= wait;
-            if is_lost && self.paused_until <= Some(now) {
+            if is_lost && is_open {
                 let copies = core::iter::from_fn(|| owner.copies.pop_first());
                 let room = limit - due.len();
                 due.extend(copies.take(room).map(|(_, record)| record));
