@@ -124,7 +124,7 @@ impl Engine {
             Phase::Draining(deadline) => self.disconnect_drained(deadline, now, out),
             Phase::Confirming => {
                 let state = self.cluster.replicated.as_ref();
-                let unmet = state.and_then(|it| self.clients.store.unmet(&it.unconfirmed()));
+                let unmet = state.and_then(|it| self.clients.store.unmet(&it.unconfirmed(false)));
                 let is_late = self.stopping.time_without_progress(now) >= CONFIRMING_MAX;
                 (unmet.is_none() || is_late).then_some(Phase::Over)
             }
