@@ -11,7 +11,6 @@ use crate::interrupt::Interrupt;
 use crate::process::Group;
 
 const CALLS: &str = "raw_syscalls:sys_enter";
-const NANOSECONDS: &str = "duration_time";
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running count.
@@ -27,16 +26,9 @@ impl SystemCalls {
         let output = NamedTempFile::new().ok()?;
         // The `perf` in the search path may be this program.
         let mut command = Command::new("/usr/bin/perf");
-        command.args([
-            "stat",
-            "-x,",
-            "-e",
-            CALLS,
-            "-e",
-            NANOSECONDS,
-            "-p",
-            &pids.join(","),
-        ]);
+        command
+            .args(["stat", "-e", CALLS, "-p", &pids.join(",")])
+            .env("LC_ALL", "C");
         command.stdin(Stdio::null()).stderr(output.reopen().ok()?);
         let child = Group::start(&mut command).ok()?;
         Some(Self { child, output })
@@ -54,9 +46,9 @@ impl SystemCalls {
 fn rate(output: &str) -> Option<f64> {
     let value = |event: &str| {
         let line = output.lines().find(|line| line.contains(event))?;
-        line.split(',').next()?.parse::<f64>().ok()
+        line.split_whitespace().next()?.parse::<f64>().ok()
     };
-    Some(value(CALLS)? * 1e9 / value(NANOSECONDS)?)
+    Some(value(CALLS)? / value("seconds time elapsed")?)
 }
 
 #[cfg(test)]
@@ -65,9 +57,8 @@ mod tests {
 
     #[test]
     fn a_missing_count_is_not_zero() {
-        let output = "29,,raw_syscalls:sys_enter,1062128,100.00,,\n\
-                      500000000,ns,duration_time,500000000,100.00,,\n";
+        let output = "    29      raw_syscalls:sys_enter\n\n  0.500 seconds time elapsed\n";
         assert_eq!(rate(output), Some(58.0));
-        assert_eq!(rate(&output.replace("29,", "<not counted>,")), None);
+        assert_eq!(rate(&output.replace("29", "<not counted>")), None);
     }
 }

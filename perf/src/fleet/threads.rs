@@ -9,7 +9,7 @@ use crate::statistics::median;
 /// The pool of Skein's shards.
 pub(crate) const SHARDS: &str = "shard";
 
-/// Microseconds of CPU time, by the thread's directory in `/proc`.
+/// Microseconds of CPU time, by thread.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Threads(BTreeMap<PathBuf, Thread>);
 
@@ -32,14 +32,16 @@ pub(crate) struct Pool {
 impl Threads {
     /// The time since each thread of these processes started.
     pub(crate) fn read(pids: &[u32]) -> Self {
-        let mut threads = BTreeMap::new();
+        let mut threads = Self::default();
         for &pid in pids {
             let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter();
-            for path in tasks.flatten().flatten().map(|it| it.path()) {
-                threads.extend(Thread::read(pid, &path).map(|it| (path, it)));
+            for task in tasks.flatten().flatten().map(|it| it.path()) {
+                if let Some((name, time)) = read_task(&task) {
+                    threads.add(pid, task, &name, time);
+                }
             }
         }
-        Self(threads)
+        threads
     }
 
     /// Subtracts each thread's time in `other`, down to zero.
@@ -77,6 +79,24 @@ impl Threads {
         ratios.fold(f64::NAN, f64::max)
     }
 
+    fn add(&mut self, pid: u32, task: PathBuf, name: &str, time: f64) {
+        let pool = name
+            .trim_end_matches(|it: char| !it.is_alphabetic())
+            .to_owned();
+        // A shard's executor has an idle thread of the same name, which must not lower the median.
+        let key = if pool == SHARDS {
+            format!("{pid}/{name}").into()
+        } else {
+            task
+        };
+        let thread = Thread {
+            pid,
+            pool,
+            time: 0.0,
+        };
+        self.0.entry(key).or_insert(thread).time += time;
+    }
+
     fn select(&self, is_member: impl Fn(&&Thread) -> bool) -> Pool {
         let times: Vec<_> = self
             .0
@@ -94,27 +114,19 @@ impl Threads {
     /// Threads from their process, name and time.
     #[cfg(test)]
     pub(crate) fn of(threads: &[(u32, &str, f64)]) -> Self {
-        let entries = threads.iter().map(|&(pid, name, time)| {
-            (format!("{pid}/{name}").into(), Thread::new(pid, name, time))
-        });
-        Self(entries.collect())
+        let mut all = Self::default();
+        for (task, &(pid, name, time)) in threads.iter().enumerate() {
+            all.add(pid, task.to_string().into(), name, time);
+        }
+        all
     }
 }
 
-impl Thread {
-    fn new(pid: u32, name: &str, time: f64) -> Self {
-        let pool = name
-            .trim_end_matches(|it: char| !it.is_alphabetic())
-            .to_owned();
-        Self { pid, pool, time }
-    }
-
-    /// `None` if the thread has exited.
-    fn read(pid: u32, path: &Path) -> Option<Self> {
-        let read = |file| fs::read_to_string(path.join(file)).ok();
-        let time_ns: f64 = read("schedstat")?.split(' ').next()?.parse().ok()?;
-        Some(Self::new(pid, &read("comm")?, time_ns / 1e3))
-    }
+/// A thread's name and time; `None` if it has exited.
+fn read_task(path: &Path) -> Option<(String, f64)> {
+    let read = |file| fs::read_to_string(path.join(file)).ok();
+    let time_ns: f64 = read("schedstat")?.split(' ').next()?.parse().ok()?;
+    Some((read("comm")?, time_ns / 1e3))
 }
 
 #[cfg(test)]
@@ -131,7 +143,12 @@ mod tests {
 
     #[test]
     fn the_imbalance_compares_any_thread_with_the_shards_of_its_own_node() {
-        let threads = Threads::of(&[(1, "shard-0", 50.0), (2, "shard-0", 2.0), (2, "store", 6.0)]);
+        let threads = Threads::of(&[
+            (1, "shard-0", 50.0),
+            (2, "shard-0", 2.0),
+            (2, "shard-0", 0.0),
+            (2, "store", 6.0),
+        ]);
         assert!((threads.imbalance() - 3.0).abs() < 1e-9);
         assert!(Threads::of(&[(1, "mosquitto", 1.0)]).imbalance().is_nan());
     }

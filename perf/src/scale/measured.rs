@@ -37,7 +37,7 @@ const BATCH: u32 = 1_000;
 
 /// Nodes that outnumber the cores must not take each other for failed or overloaded.
 const OVERSUBSCRIBED: &str = "
-cluster.failover_timeout = 30s
+cluster.failover_timeout = 10s
 cluster.session_wait = 60s
 overload_protection.enable = false
 ";
