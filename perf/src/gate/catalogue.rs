@@ -175,6 +175,7 @@ fn running_broker() -> Vec<Source> {
             MemoryItem::SubscriptionWithWildcard,
         ),
         source("cluster", "cluster", Method::Cluster),
+        source("new-topic", "message", Method::RouteQueries),
     ]
 }
 

@@ -13,11 +13,15 @@ use crate::bench::{Bench, skein};
 use crate::client::{Client, PUBACK, publish};
 use crate::cluster::nodes::Nodes;
 use crate::metrics::Metrics;
+use crate::process::Running;
 
 const NODES: usize = 3;
 
 /// A multiple of the nodes, so that leaders in plain rotation would miss shards.
 const SHARDS: usize = 6;
+
+/// Few, so that the cluster is balanced soon.
+const PARTITIONS: usize = 3 * NODES * SHARDS;
 
 /// SUBACK waits as it does by default, and a busy machine refuses no clients.
 const CONFIG: &str = "
@@ -46,18 +50,17 @@ pub(super) fn figures(source: &str) -> Vec<Figure> {
         figure("", Kind::UnusedShards, "cluster"),
         figure("-subscribe", Kind::LinkFrames, "subscription"),
         figure("-repeated-subscribe", Kind::LinkFrames, "subscription"),
-        figure("-new-topic", Kind::RouteQueries, "message"),
     ]
 }
 
 /// Forms the cluster, and counts.
 pub(super) fn measure(bench: &Bench) -> Result<Vec<f64>> {
-    let config = format!("node.shards = {SHARDS}{CONFIG}");
+    let config = format!("node.shards = {SHARDS}\ncluster.partitions = {PARTITIONS}{CONFIG}");
     let nodes = Nodes::form_from(bench, skein(&config)?, NODES)?;
     let address = |number: usize| nodes.running[number % NODES].address;
     let mut counter = Counter {
         bench,
-        nodes: &nodes,
+        nodes: &nodes.running,
         packets: 0,
     };
     let mut clients = Vec::new();
@@ -71,25 +74,35 @@ pub(super) fn measure(bench: &Bench) -> Result<Vec<f64>> {
     let unused = counter.unused_shards()?;
     let connections = connections(&nodes)?;
 
-    clients[0].subscribe("fleet/+/alarm", Qos::AtLeastOnce)?;
-    counter.packets += 1;
-    // Few publishers, whose shards see many topics each.
-    let queries = counter.rate(ROUTE_QUERIES, |number| {
-        let packet = publish(&format!("fleet/{number}/state"), b"", Qos::AtLeastOnce)?;
-        clients[number % SHARDS].request(&packet, &PUBACK)
-    })?;
     let mut subscribe =
         |number: usize| clients[number].subscribe(&format!("commands/{number}"), Qos::AtLeastOnce);
     let first = counter.rate(LINK_FRAMES, &mut subscribe)?;
     ensure!(first > 0.0, "subscriptions did not reach the other nodes");
     let repeated = counter.rate(LINK_FRAMES, &mut subscribe)?;
-    Ok(vec![connections, unused, first, repeated, queries])
+    Ok(vec![connections, unused, first, repeated])
+}
+
+/// Route queries per new topic below a wildcard filter, on a standalone broker. One shard would answer them all.
+pub(super) fn route_queries(bench: &Bench) -> Result<f64> {
+    let nodes = [bench.start(&skein(&format!("node.shards = {SHARDS}{CONFIG}"))?)?];
+    let connect = |number| Client::connect(nodes[0].address, &format!("device-{number}"));
+    let mut clients: Vec<_> = (0..SHARDS).map(connect).collect::<Result<_>>()?;
+    clients[0].subscribe("fleet/+/alarm", Qos::AtLeastOnce)?;
+    let mut counter = Counter {
+        bench,
+        nodes: &nodes,
+        packets: 1,
+    };
+    counter.rate(ROUTE_QUERIES, |number| {
+        let packet = publish(&format!("fleet/{number}/state"), b"", Qos::AtLeastOnce)?;
+        clients[number % SHARDS].request(&packet, &PUBACK)
+    })
 }
 
 /// Reads the counters of all nodes.
 struct Counter<'a> {
     bench: &'a Bench,
-    nodes: &'a Nodes<'a>,
+    nodes: &'a [Running],
     /// The PUBLISH and SUBSCRIBE packets that were sent so far.
     packets: u32,
 }
@@ -100,10 +113,14 @@ impl Counter<'_> {
         self.bench
             .interrupt
             .wait_for("current metrics", METRICS_TIMEOUT, || {
-                let nodes = self.nodes.running.iter();
-                let pages: Vec<_> = nodes
+                let nodes = self.nodes.iter();
+                // The API opens after the MQTT listeners.
+                let Ok(pages) = nodes
                     .map(|it| Metrics::scrape(it.others[0]))
-                    .collect::<Result<_>>()?;
+                    .collect::<Result<Vec<_>>>()
+                else {
+                    return Ok(None);
+                };
                 let counted = total(&pages, "mqtt_packets_publish_received_total")?
                     + total(&pages, "mqtt_packets_subscribe_received_total")?;
                 Ok((counted >= f64::from(self.packets)).then_some(pages))

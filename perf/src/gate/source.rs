@@ -45,6 +45,8 @@ pub(crate) enum Method {
     Counted(Operations, Option<&'static str>),
     /// Resident bytes of the broker.
     Memory(MemoryItem),
+    /// Route queries between the shards of a broker.
+    RouteQueries,
     /// System calls and log bytes for messages to an offline session.
     Stored,
     /// Log bytes for one message to many offline sessions.
@@ -71,6 +73,7 @@ impl Source {
             Method::Cluster => return cluster::figures(&self.name),
             Method::Counted(..) => &[Kind::Instructions, Kind::Allocations],
             Method::Allocated(_) | Method::Memory(_) => &[Kind::Bytes],
+            Method::RouteQueries => &[Kind::RouteQueries],
             Method::Stored => &[Kind::SystemCalls, Kind::LogBytes],
             Method::StoredForMany => &[Kind::LogBytes],
             Method::SystemCalls(_) => &[Kind::SystemCalls],
@@ -100,6 +103,7 @@ impl Source {
                 vec![costs.instructions, costs.allocations]
             }
             Method::Memory(held) => vec![memory::measure(path, held, interrupt)?],
+            Method::RouteQueries => vec![cluster::route_queries(bench)?],
             Method::Stored => stored::measure(path, interrupt)?.to_vec(),
             Method::StoredForMany => vec![stored::measure_for_many(path, interrupt)?],
             Method::SystemCalls(traffic) => vec![system_calls::measure(path, traffic, interrupt)?],
