@@ -131,6 +131,9 @@ async fn a_group_whose_replies_are_all_slow_commits_and_fails_over() {
         names.retain(|name| *name != leader);
         for _ in 0..15 {
             cluster.beat(&names, None).await;
+            if cluster.map(names[0]).unwrap().map.live_nodes().count() < 3 {
+                break;
+            }
         }
         let map = cluster.map(names[0]).unwrap().map;
         assert_eq!(map.failed_nodes().collect::<Vec<_>>(), [id(&leader)]);

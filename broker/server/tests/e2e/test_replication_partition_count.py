@@ -1,7 +1,6 @@
 """The number of partitions: how it is chosen, the advice when it is too low, and the guide's way to more."""
 
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -9,7 +8,7 @@ import pytest
 import wire
 from bridges import ok
 from broker import HOST, Broker, free_port, until
-from replicated import PEER_WARNINGS, SHARED_CPUS, collect, connect, form, status, store_session
+from replicated import PEER_WARNINGS, SHARED_CPUS, collect, connect, form, start_all, status, store_session
 from streams import await_stats, declare, fill, numbers, stored, subscriber
 from test_api import run
 from test_cluster_operations import follow
@@ -73,10 +72,12 @@ def test_too_few_partitions_are_reported_and_raised_as_the_guide_says(
     for node in nodes:
         node.stop()
         node.settings["cluster.partitions"] = recommended
-    first.settings["cluster.join_wait"] = "1s"
+    first.settings["cluster.join_wait"] = "3s"
     for node in nodes:
         words = {"/var/lib/skein": "data"}
-        follow("cluster.md", "Change the partition count", node, words, {"start": partial(node.start, ready=False)})
+        follow("cluster.md", "Change the partition count", node, words, {"start": lambda: None})
+    # Together, because the balancer would take a minute to give a late node its share.
+    start_all(nodes)
     until(lambda: all("import_finished" in it.log() for it in nodes), "all nodes have imported", 90, 0.1)
     wait_until_imported(nodes)
 

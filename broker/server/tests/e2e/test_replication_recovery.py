@@ -8,7 +8,6 @@ import pytest
 import wire
 from broker import HOST, free_port, until
 from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, suspend, try_connect, wait_until_settled
-from test_api import run
 
 pytestmark = pytest.mark.skein
 
@@ -111,7 +110,7 @@ def test_why_names_a_lost_majority_and_not_the_disk(start, tmp_path, idle):
     lose(victim)
     publisher.send(wire.publish("data", b"x", 1, 1))
     assert publisher.recv(60).code == 0x97
-    why = run(survivor, "why", "clean")
+    why = survivor.cli("why", "clean", "--config", str(survivor.config_file())).stdout
     assert "no majority" in why and "too slow or full" not in why, why
 
 
