@@ -111,6 +111,8 @@ impl Shard {
                     self.engine.set_members(members, now, out);
                     self.perform();
                 }
+                // The caller asks again.
+                ClusterCommand::Barrier(_) if self.engine.is_unloading() => {}
                 ClusterCommand::Barrier(reply) => _ = reply.try_send(()),
                 ClusterCommand::DiscardPartitions(reply) => {
                     if self.engine.discard_partitions() {

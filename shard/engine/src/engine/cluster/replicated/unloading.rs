@@ -43,6 +43,15 @@ impl Unloading {
 }
 
 impl Engine {
+    /// Whether lost partitions are still in memory. A later map takes effect only afterwards.
+    #[must_use]
+    pub fn is_unloading(&self) -> bool {
+        self.cluster
+            .replicated
+            .as_ref()
+            .is_some_and(|it| it.unloading.is_some())
+    }
+
     pub(super) fn begin_unloading(
         &mut self,
         lost: BTreeSet<PartitionId>,
