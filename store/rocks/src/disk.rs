@@ -93,8 +93,7 @@ impl Database {
         options.set_sync(sync == WriteSync::Now && !self.is_volatile);
         let rocks = self.rocks();
         if let Some(pending) = &self.pending_writes {
-            // `memtable_insert_hint_per_batch` must stay off: it shares one hint between records and range tombstones.
-            pending.track(rocks, || rocks.write_opt(batch, &options))?;
+            pending.write(rocks, batch, &options)?;
         } else {
             rocks.write_opt(batch, &options)?;
         }
@@ -150,7 +149,53 @@ fn disk_error(text: String) -> DiskError {
 
 #[cfg(test)]
 mod tests {
+    use std::num::NonZeroUsize;
+    use std::time::Instant;
+
+    use store_model::{Family, Sink};
+    use wire_message::Seed;
+
     use super::*;
+    use crate::Options;
+
+    #[test]
+    fn retries_do_not_keep_several_writers_from_resuming_after_a_full_device() {
+        let folder = tempfile::tempdir().expect("the disk is writable");
+        let options = Options {
+            writers: NonZeroUsize::new(4).expect("not zero"),
+            ..Options::default()
+        };
+        let (database, _) = Database::open(folder.path(), options, Seed(5)).expect("it is new");
+        let mut group = database.group();
+        group.put(Family::Queue, b"key", &vec![7; 100_000]);
+        database.write_synced(&group).expect("there is room");
+        let tables = (0..100).map(|number| database.path().join(format!("{number:06}.sst")));
+        for table in tables.clone() {
+            std::os::unix::fs::symlink("/dev/full", table).expect("there is no table yet");
+        }
+        assert!(
+            database
+                .rocks()
+                .flush_cf(database.family(Family::Queue))
+                .is_err()
+        );
+        assert!(matches!(
+            database.write_synced(&group),
+            Err(DiskError::Full(_))
+        ));
+        for table in tables.filter(|it| it.is_symlink()) {
+            // `RocksDB` deletes some itself.
+            _ = std::fs::remove_file(table);
+        }
+        let deadline = Instant::now() + Duration::from_mins(1);
+        while let Err(error) = database.write_synced(&group) {
+            assert!(
+                matches!(error, DiskError::Full(_)) && Instant::now() < deadline,
+                "{error}"
+            );
+            std::thread::park_timeout(Duration::from_micros(200));
+        }
+    }
 
     #[test]
     fn only_a_full_device_is_no_failure() {

@@ -28,7 +28,9 @@ pub(crate) fn copy(from: &Path, to: &Path) {
     for file in fs::read_dir(from.join("records")).expect("it is a folder") {
         let path = file.expect("it can be listed").path();
         let name = path.file_name().expect("a file has a name");
-        fs::copy(&path, to.join("records").join(name)).expect("the disk is writable");
+        let copied = fs::copy(&path, to.join("records").join(name));
+        // An open database deletes obsolete files in the background.
+        assert!(copied.is_ok() || !path.exists(), "{copied:?}");
     }
 }
 
