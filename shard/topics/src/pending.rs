@@ -138,7 +138,8 @@ impl PendingRoute {
     }
 
     /// Whether the route is complete and its versions are unchanged.
-    pub(crate) fn is_current(&self, versions: &RouteVersions, interest: &Interest) -> bool {
+    #[must_use]
+    pub fn is_current(&self, versions: &RouteVersions, interest: &Interest) -> bool {
         self.owners.is_empty() && self.stamp.is_valid(versions, interest.everywhere_version())
     }
 

@@ -222,3 +222,40 @@ fn internal_publishes_keep_their_order_when_filters_are_cached_during_a_query() 
         assert_eq!(broker.payloads(subscriber), payloads);
     }
 }
+
+#[test]
+fn a_publish_that_joins_an_older_route_query_reaches_a_new_subscriber() {
+    let seed = shard_testkit::Start::SEED;
+    let owner = |text: &str| {
+        shard_topics::TopicKey::new(topic(text), seed)
+            .owner(2)
+            .index()
+    };
+    let here = 1 - owner("fleet");
+    let topics = (0..1_000).map(|device| format!("fleet/{device}/state"));
+    let topics: Vec<_> = topics.filter(|it| owner(it) == here).take(20).collect();
+    let mut broker = Broker::with(shard_engine::Settings::default(), 2);
+    broker.subscriber("backend", "fleet/+/alarm", Qos::AtMostOnce);
+    let clients = (0..22).map(|number| {
+        let id = broker.id_on(here, &format!("c{number}-"));
+        broker.client(Version::V5, &id)
+    });
+    let clients: Vec<_> = clients.collect();
+    let publish = |to, payload| {
+        Packet::Publish(Publish {
+            qos: Qos::AtLeastOnce,
+            packet_id: Some(id(1)),
+            ..Publish::new(topic(to), payload)
+        })
+    };
+    // These queries bring the filters of `fleet`. The SUBACK needs no other shard, and so precedes their replies.
+    let mut packets: Vec<_> = topics
+        .iter()
+        .map(|to| publish(to.as_str(), b"before".as_slice()))
+        .collect();
+    let requests = [FilterRequest::new(&topics[19], Qos::AtMostOnce)];
+    packets.push(Packet::Subscribe(subscribe_packet(1, &requests)));
+    packets.push(publish(topics[19].as_str(), b"after".as_slice()));
+    broker.send_at_once(&clients.iter().copied().zip(&packets).collect::<Vec<_>>());
+    assert_eq!(broker.payloads(clients[20]).pop().as_deref(), Some("after"));
+}

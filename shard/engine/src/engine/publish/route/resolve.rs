@@ -1,6 +1,6 @@
 //! Asking the owners of a topic's keys for its route.
 
-use shard_topics::{Lookup, PendingRoute, Route, RouteQuery, TopicKey};
+use shard_topics::{PendingRoute, Route, RouteQuery, TopicKey};
 use wire_message::{ShardId, TopicName};
 
 use crate::clients::Wait;
@@ -95,8 +95,9 @@ impl Engine {
         let key = TopicKey::new(topic.as_ref(), self.info.seed);
         let (routes, index) = self.router.routes_mut();
         routes.store(key, pinned.pending.clone(), index);
-        let lookup = self.router.lookup(key, &self.info);
-        let current = matches!(lookup, Lookup::Known { .. });
+        let current = pinned
+            .pending
+            .is_current(&self.info.versions, self.router.interest());
         for waiter in first {
             self.send_route(waiter, &pinned, out);
         }
