@@ -83,11 +83,14 @@ impl Engine {
     /// periodically.
     pub fn compare_interest(&mut self, out: &mut Outputs) {
         for peer in self.cluster.members.linked().iter() {
-            self.interest_sync().request_node_interest(peer, out);
+            self.interest_sync().compare_node_interest(peer, out);
         }
         self.cluster.scans.expire(self.clients.now);
         self.compare_replicas(None);
-        self.barrier(AfterBarrier::Measure, self.clients.now, out);
+        // A barrier involves every shard of the cluster, so one per node is enough.
+        if self.info.shard.index() == 0 {
+            self.barrier(AfterBarrier::Measure, self.clients.now, out);
+        }
     }
 
     /// Handles an interest update from a remote shard.

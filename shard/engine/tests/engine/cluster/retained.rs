@@ -336,3 +336,15 @@ fn all_shards_synchronize_when_a_link_recovers() {
     nodes.advance(Duration::from_millis(400));
     nodes.assert_all_retain(&all);
 }
+
+#[test]
+fn a_round_of_anti_entropy_is_linear_in_the_shards() {
+    let [few, many] = [3, 9].map(|shards| {
+        let mut nodes = Nodes::new(&[shards, shards]);
+        nodes.advance(Duration::from_secs(1));
+        let before = nodes.link_entries;
+        nodes.run_anti_entropy();
+        nodes.link_entries - before
+    });
+    assert!(few > 0 && many <= 4 * few, "{few} and {many} entries");
+}

@@ -35,6 +35,21 @@ impl InterestSync<'_> {
         }
     }
 
+    /// Like [`Self::request_node_interest`], but skips the streams that are in sync and can carry no filter.
+    pub(super) fn compare_node_interest(&mut self, peer: Peer, out: &mut Outputs) {
+        let members = &self.cluster.members;
+        let (own, shards) = (members.own_shard(), members.shards_of(peer));
+        let has_same_owners = shards.len() == members.own_shards();
+        for shard in shards.map(|it| it.shard) {
+            self.cluster.interest_requests.remove(&(peer, shard));
+            // Shard 0 announces the filters with a leading wildcard to every shard.
+            let is_unused = has_same_owners && shard != own && shard != ShardId(0);
+            if !is_unused || !self.router.interest().covers(peer, shard, 0) {
+                self.request_shard_interest(peer, shard, out);
+            }
+        }
+    }
+
     pub(super) fn request_shard_interest(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
         let Some(repair_request) = self.router.interest().repair_request(peer, shard) else {
             return;
