@@ -20,7 +20,10 @@ const causes = (): Record<Schemas["TroubleCause"], Explanation> => ({
   ],
   connect_refused: [t("Connection refused"), t("Check its credentials, the bans and the connection limits.")],
   publish_denied: [t("Publish denied"), t("Test the topic under Authorization to see which rule decides.")],
-  publish_refused: [t("Disk slow or full"), t("Check the disk's free space and latency.")],
+  publish_refused: [
+    t("Disk or replicas unavailable"),
+    t("Check the disk's free space and latency, and that the cluster's nodes are reachable."),
+  ],
   limit_reached: [t("Limit reached"), t("A message or subscription was refused.")],
   subscribe_denied: [t("Subscribe denied"), t("Test the topic under Authorization to see which rule decides.")],
   subscription_revoked: [
@@ -45,7 +48,10 @@ const causes = (): Record<Schemas["TroubleCause"], Explanation> => ({
   frame_too_large: [t("Packet too large"), t("Send smaller packets, or raise mqtt.max_packet_size.")],
   limit_exceeded: [t("Limit reached"), t("The client was disconnected.")],
   not_authorized: [t("Not authorized"), t("The client attempted a denied operation, or may no longer be connected.")],
-  quota_exceeded: [t("Disk slow or full"), t("Check the disk's free space and latency.")],
+  quota_exceeded: [
+    t("Disk or replicas unavailable"),
+    t("Check the disk's free space and latency, and that the cluster's nodes are reachable."),
+  ],
   internal_error: [t("Internal error"), t("Please report it, with the broker's log.")],
   protocol_error: [t("Protocol error"), t("The client violated the MQTT protocol, or its credentials expired.")],
   throttled: [t("Input rate limited"), t("Reading from the client was paused.")],
