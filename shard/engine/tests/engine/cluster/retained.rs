@@ -339,7 +339,7 @@ fn all_shards_synchronize_when_a_link_recovers() {
 
 #[test]
 fn a_round_of_anti_entropy_is_linear_in_the_shards() {
-    let [few, many] = [3, 9].map(|shards| {
+    let [few, many] = [2, 6].map(|shards| {
         let mut nodes = Nodes::new(&[shards, shards]);
         nodes.advance(Duration::from_secs(1));
         let before = nodes.link_entries;
