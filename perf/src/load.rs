@@ -82,7 +82,7 @@ impl Load {
 
     /// Runs the load while monitoring `brokers`. Fails if one exits or violates a guarantee.
     pub(crate) fn run(&self, bench: &Bench, brokers: &mut [Running]) -> Result<Report> {
-        self.run_observed(bench, brokers, |_| Ok(()))
+        self.run_observed(bench, brokers, || Ok(()))
     }
 
     /// Like [`Self::run`], and calls `observe` every few milliseconds.
@@ -90,7 +90,7 @@ impl Load {
         &self,
         bench: &Bench,
         brokers: &mut [Running],
-        mut observe: impl FnMut(&[Running]) -> Result<()>,
+        mut observe: impl FnMut() -> Result<()>,
     ) -> Result<Report> {
         let folder = temp_dir()?;
         let temporary = folder.path().join("report.json");
@@ -112,7 +112,7 @@ impl Load {
         let timeout = Duration::from_secs(self.seconds.into()) + TIME_MARGIN;
         let status = bench.interrupt.wait_for("loadgen", timeout, || {
             brokers.iter_mut().try_for_each(Running::ensure_alive)?;
-            observe(brokers)?;
+            observe()?;
             if monitor.take_if(|it| it.is_stable(brokers)).is_some() {
                 child.request_exit();
             }
@@ -129,7 +129,14 @@ impl Load {
             report.warnings.retain(|it| !it.starts_with("interrupted"));
         }
         let is_valid = self.allow_violations || report.verdict != Verdict::Violated;
-        ensure!(is_valid, describe_violations(&report.checks));
+        let refused: u64 = report.stages.iter().map(|it| it.connections.refused).sum();
+        let violations = describe_violations(&report.checks);
+        // A refused client does not retry, so the messages in its queue count as lost.
+        ensure!(
+            is_valid || refused == 0,
+            "{refused} connects were refused; {violations}"
+        );
+        ensure!(is_valid, violations);
         Ok(report)
     }
 

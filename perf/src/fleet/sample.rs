@@ -7,7 +7,7 @@ use loadgen_report::units::float;
 use scripts_testkit::Port;
 
 use super::system_calls::SystemCalls;
-use super::threads::{SHARDS, Threads};
+use super::threads::{SHARDS, Threads, wake_ups};
 use crate::bench::Bench;
 use crate::cluster::forwarding::loopback_bytes;
 use crate::load::Load;
@@ -38,6 +38,7 @@ pub(crate) struct Sample {
 struct Reading {
     at: Instant,
     delivered: f64,
+    wake_ups: f64,
     threads: Threads,
     network_bytes: f64,
     syncs: f64,
@@ -58,7 +59,12 @@ impl Sample {
         ];
         load.arguments.extend(flags.map(str::to_owned));
         let (mut readings, mut counter, mut calls_per_s) = (Vec::<Reading>::new(), None, None);
-        let report = load.run_observed(bench, nodes, |nodes| {
+        if load.addresses.is_empty() {
+            load.addresses.extend(nodes.iter().map(|it| it.address));
+        }
+        // The generator is given no brokers to monitor: it would read all their threads in every interval.
+        let report = load.run_observed(bench, &mut [], || {
+            nodes.iter_mut().try_for_each(Running::ensure_alive)?;
             // The endpoint is not up at first.
             let Ok(live) = Metrics::scrape(port.address()) else {
                 return Ok(());
@@ -89,11 +95,10 @@ impl Sample {
         ensure!(count > 0.0, "nothing was delivered");
         let stage = report.measured().next().context("no measured stage")?;
         let latency = stage.primary_latency().context("no latency")?;
-        let usage = stage.broker.as_ref().context("no resource usage")?;
         let messages_per_s = count / last.at.duration_since(first.at).as_secs_f64();
         Ok(Self {
             threads: last.threads.minus(&first.threads).per(count),
-            wake_ups: float(usage.voluntary_switches) / float(stage.messages.delivered),
+            wake_ups: (last.wake_ups - first.wake_ups) / count,
             system_calls: calls_per_s.unwrap_or(f64::NAN) / messages_per_s,
             syncs: (last.syncs - first.syncs) / count,
             network_bytes: (last.network_bytes - first.network_bytes) / count,
@@ -120,6 +125,7 @@ impl Reading {
         Ok(Self {
             at,
             delivered: live.value("loadgen_messages_delivered_total")?,
+            wake_ups: wake_ups(pids),
             threads,
             network_bytes,
             syncs: if is_skein { syncs.sum() } else { f64::NAN },

@@ -34,8 +34,7 @@ impl Threads {
     pub(crate) fn read(pids: &[u32]) -> Self {
         let mut threads = Self::default();
         for &pid in pids {
-            let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter();
-            for task in tasks.flatten().flatten().map(|it| it.path()) {
+            for task in tasks(pid) {
                 if let Some((name, time)) = read_task(&task) {
                     threads.add(pid, task, &name, time);
                 }
@@ -120,6 +119,23 @@ impl Threads {
         }
         all
     }
+}
+
+/// The voluntary context switches of the live threads of these processes.
+pub(super) fn wake_ups(pids: &[u32]) -> f64 {
+    let read = |task: PathBuf| {
+        let status = fs::read_to_string(task.join("status")).ok()?;
+        let count = status
+            .lines()
+            .find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
+        count.trim().parse::<f64>().ok()
+    };
+    pids.iter().copied().flat_map(tasks).filter_map(read).sum()
+}
+
+fn tasks(pid: u32) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(format!("/proc/{pid}/task")).into_iter();
+    entries.flatten().flatten().map(|it| it.path())
 }
 
 /// A thread's name and time; `None` if it has exited.
