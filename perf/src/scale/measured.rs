@@ -145,7 +145,12 @@ fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
             seconds: SECONDS,
         };
         let paced = Sample::take(bench, workload.open_loop(), &mut nodes.running)?;
-        let saturate = || Sample::take(bench, workload.closed_loop(), &mut nodes.running);
+        // The generator reopens a window after a second, so the messages in flight must take less than that.
+        let fewer = Workload {
+            devices: (rate / 2).min(DEVICES),
+            ..workload
+        };
+        let saturate = || Sample::take(bench, fewer.closed_loop(), &mut nodes.running);
         Ok(SessionCost {
             above_idle: paced
                 .threads
