@@ -37,7 +37,7 @@ pub(crate) struct ScaleOptions {
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(2..=64))]
     shards: u32,
     /// Messages per second in the measurement; this machine must sustain them
-    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(100..))]
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(100..))]
     rate: u32,
     /// Output file [default: standard output]
     #[arg(long)]

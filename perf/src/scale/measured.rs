@@ -126,44 +126,50 @@ impl Measured {
 
 /// The cost of a message with clean and with replicated sessions.
 fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
-    eprintln!("{NODES} nodes of {shards} shards");
-    // Every shard leads equally many. The model adds the imbalance of the projected cluster.
-    let partitions = 4 * shards * u32::from(NODES);
-    let adapter = skein(&format!(
-        "node.shards = {shards}\ncluster.partitions = {partitions}{OVERSUBSCRIBED}"
-    ))?;
-    let mut nodes = Nodes::form_from(bench, adapter, NODES.into())?;
+    let workload = |sessions| Workload {
+        devices: DEVICES,
+        consumers: CONSUMERS,
+        sessions,
+        topics: Topics::New,
+        rate,
+        seconds: SECONDS,
+    };
+    // With few shards, this machine reaches a rate at which the store's groups are large.
+    let load = Workload {
+        devices: DEVICES / 2,
+        ..workload(Sessions::Persistent)
+    }
+    .closed_loop();
+    let saturated = Sample::take(bench, load, &mut fleet_cluster(bench, 2)?.running)?;
+    let mut nodes = fleet_cluster(bench, shards)?;
     let idle = idle_per_s(&nodes.running);
-    let mut measure = |sessions: Sessions| -> Result<SessionCost> {
+    let mut measure = |sessions: Sessions, saturated| -> Result<SessionCost> {
         eprintln!("{sessions:?} sessions");
-        let workload = Workload {
-            devices: DEVICES,
-            consumers: CONSUMERS,
-            sessions,
-            topics: Topics::New,
-            rate,
-            seconds: SECONDS,
-        };
-        let paced = Sample::take(bench, workload.open_loop(), &mut nodes.running)?;
-        // The generator reopens a window after a second, so the messages in flight must take less than that.
-        let fewer = Workload {
-            devices: (rate / 2).min(DEVICES),
-            ..workload
-        };
-        let saturate = || Sample::take(bench, fewer.closed_loop(), &mut nodes.running);
+        let paced = Sample::take(bench, workload(sessions).open_loop(), &mut nodes.running)?;
+        let idle = idle.clone().per(paced.messages_per_s);
         Ok(SessionCost {
-            above_idle: paced
-                .threads
-                .clone()
-                .minus(&idle.clone().per(paced.messages_per_s)),
-            saturated: (sessions == Sessions::Persistent)
-                .then(saturate)
-                .transpose()?,
+            above_idle: paced.threads.clone().minus(&idle),
+            saturated,
             paced,
             ..SessionCost::default()
         })
     };
-    Ok([measure(Sessions::Clean)?, measure(Sessions::Persistent)?])
+    Ok([
+        measure(Sessions::Clean, None)?,
+        measure(Sessions::Persistent, Some(saturated))?,
+    ])
+}
+
+/// Nodes with the store's writer threads of a large machine.
+fn fleet_cluster(bench: &Bench, shards: u32) -> Result<Nodes<'_>> {
+    eprintln!("{NODES} nodes of {shards} shards");
+    // Every shard leads equally many. The model adds the imbalance of the projected cluster.
+    let partitions = 4 * shards * u32::from(NODES);
+    let adapter = skein(&format!(
+        "node.shards = {shards}\ncluster.partitions = {partitions}\n\
+         store.writer_threads = 8{OVERSUBSCRIBED}"
+    ))?;
+    Nodes::form_from(bench, adapter, NODES.into())
 }
 
 /// The CPU time per second of nodes without clients.
@@ -188,7 +194,8 @@ fn message_us(bench: &Bench, transport: Option<Transport>) -> Result<f64> {
 
 /// Nodes with few buffers, which would hide the memory that grows with the fleet.
 fn small_cluster(bench: &Bench, count: u8) -> Result<Nodes<'_>> {
-    let config = "node.shards = 1\ncluster.partitions = 12\nstore.memory_bytes = 8MB";
+    let config = "node.shards = 1\ncluster.partitions = 12\nstore.memory_bytes = 8MB\n\
+                  mqtt.max_wildcard_subscriptions = infinity";
     let adapter = skein(&format!("{config}{OVERSUBSCRIBED}"))?;
     Nodes::form_from(bench, adapter.without_purge_delay(), count.into())
 }

@@ -94,7 +94,8 @@ fn message_costs(measured: &Measured) -> Table {
         Some(&replicated.paced),
         replicated.saturated.as_ref(),
     ];
-    let mut table = Table::new("Per message of the cluster|Clean|Replicated|Replicated, saturated");
+    let mut table =
+        Table::new("Per message of the cluster|Clean|Replicated|Replicated, 2 shards, saturated");
     let mut row = |label: &str, unit: Unit, value: &dyn Fn(&Sample) -> f64| {
         table.row(label, samples.map(|it| unit.format_option(it.map(value))));
     };
