@@ -18,7 +18,8 @@ GUIDE = ROOT / "broker/docs/guide/sizing-and-tuning.md"
 
 # Both ends of a connection, in the kernel and in the two programs, with a broadcast in flight.
 CLIENT_KIB = 12
-POLL_S = 10
+POLL_S = 20
+EMULATION_SETTINGS = ("overload_protection.enable = false", "mqtt.idle_timeout = 150s", "shutdown.grace_period = 100s")
 
 
 def package_of(skein: Path) -> bytes:
@@ -42,8 +43,8 @@ def tune(guest: Guest) -> None:
         )
     }
     if not has_kvm():
-        changes["Emulation is slow enough to count as overload"] = (
-            "echo 'overload_protection.enable = false' >>/etc/skein/skein.conf"
+        changes["Emulation is slow enough to count as overload, and makes pauses ten times as long"] = "\n".join(
+            f"echo '{setting}' >>/etc/skein/skein.conf" for setting in EMULATION_SETTINGS
         )
     # The last recipe starts the service.
     for heading in ("Kernel settings", "More than a million connections"):

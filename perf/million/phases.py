@@ -38,7 +38,9 @@ class Checks:
         """Polls a count for as long as it changes. A busy program may fail to answer a poll."""
         found = None
         changed = shown = time.monotonic()
-        while (now := time.monotonic()) < changed + STALL_S:
+        # One lost connection makes all later counts wrong, so they get less time.
+        stall_s = STALL_S / 5 if self.failed else STALL_S
+        while (now := time.monotonic()) < changed + stall_s:
             with suppress(OSError, HTTPException, LookupError):
                 if (latest := read()) != found:
                     found, changed = latest, time.monotonic()
@@ -141,8 +143,8 @@ def main() -> int:
         except Exception:  # noqa: BLE001 - The connections took long to make, so the other phases still run.
             traceback.print_exc()
             run.checks.failed.append(phase.__name__)
-    print(f"[{time.monotonic() - began:.0f} s] logs of the broker and the kernel")
-    print(shell("journalctl -u skein -o cat -n 60; dmesg | grep -iE 'TCP:|out of memory' | tail"))
+    print(f"[{time.monotonic() - began:.0f} s] warnings of the broker and the kernel")
+    print(shell("journalctl -u skein -o cat -p warning -n 60; dmesg | grep -iE 'TCP:|out of memory' | tail"))
     print(f"FAILED: {'; '.join(run.checks.failed)}" if run.checks.failed else "ok")
     return int(bool(run.checks.failed))
 
