@@ -1,6 +1,7 @@
 //! The CPU time of each thread of some brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -69,6 +70,12 @@ impl Threads {
 
     pub(crate) fn pool(&self, name: &str) -> Pool {
         self.select(|it| it.pool == name)
+    }
+
+    /// The thread IDs of a pool other than the shards.
+    pub(crate) fn ids(&self, name: &str) -> Vec<&OsStr> {
+        let members = self.0.iter().filter(|it| it.1.pool == name);
+        members.filter_map(|it| it.0.file_name()).collect()
     }
 
     /// The highest ratio of any thread to the median shard of its process; NaN without shards.

@@ -12,7 +12,7 @@ const SIZE_MEAN: u32 = 268;
 const COMMAND_EVERY: u32 = 10;
 
 /// Messages per reconnect.
-const RECONNECT_EVERY: u32 = 100;
+pub(crate) const RECONNECT_EVERY: u32 = 100;
 
 /// Connects per second before the measurement.
 const CONNECT_RATE: u32 = 1_500;

@@ -1,6 +1,7 @@
 //! Unit costs measured on this machine.
 
 use std::ops::Range;
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use crate::build::{BROKER, GENERATOR};
 use crate::client::{self, Client, PUBACK};
 use crate::cluster::forwarding::Cost;
 use crate::cluster::nodes::Nodes;
+use crate::command;
 use crate::compare::measure_once;
 use crate::fleet::sample::Sample;
 use crate::fleet::threads::Threads;
@@ -134,13 +136,7 @@ fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
         rate,
         seconds: SECONDS,
     };
-    // With few shards, this machine reaches a rate at which the store's groups are large.
-    let load = Workload {
-        devices: DEVICES / 2,
-        ..workload(Sessions::Persistent)
-    }
-    .closed_loop();
-    let saturated = Sample::take(bench, load, &mut fleet_cluster(bench, 2)?.running)?;
+    let saturated = saturate_writer(bench, workload(Sessions::Persistent))?;
     let mut nodes = fleet_cluster(bench, shards)?;
     let idle = idle_per_s(&nodes.running);
     let mut measure = |sessions: Sessions, saturated| -> Result<SessionCost> {
@@ -158,6 +154,23 @@ fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
         measure(Sessions::Clean, None)?,
         measure(Sessions::Persistent, Some(saturated))?,
     ])
+}
+
+/// Makes the store's writer the bottleneck by lowering its priority, so that its groups are as large as at its limit.
+fn saturate_writer(bench: &Bench, workload: Workload) -> Result<Sample> {
+    let mut nodes = fleet_cluster(bench, 2)?;
+    let pids: Vec<_> = nodes.running.iter().flat_map(Running::pids).collect();
+    let mut renice = Command::new("renice");
+    renice
+        .args(["19", "-p"])
+        .args(Threads::read(&pids).ids("store"));
+    command::run(&mut renice, Duration::from_mins(1), &bench.interrupt)?;
+    // The generator reopens a window after a second, so the messages in flight must take less.
+    let fewer = Workload {
+        devices: DEVICES / 2,
+        ..workload
+    };
+    Sample::take(bench, fewer.closed_loop(), &mut nodes.running)
 }
 
 /// Nodes with the store's writer threads of a large machine.

@@ -1,7 +1,9 @@
 //! Projects the nodes that each resource needs, from the busiest measured threads.
 
 use super::measured::{Measured, NODES, SessionCost, TransportCost};
+use crate::fleet::sample::Sample;
 use crate::fleet::threads::{SHARDS, Threads};
+use crate::fleet::workload::RECONNECT_EVERY;
 
 /// The share of a machine's memory at which the broker refuses sessions: 80 % of the default `node.max_memory`.
 const BUDGET_SHARE: f64 = 0.8 * 0.75;
@@ -68,12 +70,15 @@ impl Resource {
 }
 
 impl SessionCost {
-    /// The time of the store's serial path. Group commit makes it cheaper as it nears its limit.
-    pub(super) fn writer_us(&self) -> f64 {
-        WRITER
-            .iter()
-            .map(|name| self.store().pool(name).busiest)
-            .sum()
+    /// The time of the store's serial path per stored copy, with large groups; zero if nothing is stored.
+    fn writer_us(&self) -> f64 {
+        let time = |it: &Sample| {
+            WRITER
+                .iter()
+                .map(|name| it.threads.pool(name).busiest)
+                .sum()
+        };
+        self.saturated.as_ref().map_or(0.0, time)
     }
 
     /// The name and time of the busiest thread that is neither a shard nor a writer.
@@ -123,7 +128,7 @@ impl Projection<'_> {
             let time_us = match resource {
                 Resource::Memory => return self.has_memory(nodes - 1),
                 Resource::BusiestShard => self.shard_us(threads.pool(SHARDS).busiest, nodes),
-                Resource::StoreWriter => self.session.writer_us() * measured_nodes,
+                Resource::StoreWriter => return self.writer_share(nodes) <= CPU_SHARE_MAX,
                 Resource::OtherThread => self.session.other_thread().1 * measured_nodes,
                 Resource::AllCores => (threads.total() + self.transport.message_us) / cores,
             };
@@ -158,6 +163,14 @@ impl Projection<'_> {
         // Clients are placed by partition, and the busiest shard has a whole number of them.
         let partitions = PARTITIONS.div_ceil(nodes * self.fleet.shards());
         (all + self.transport.message_us) * f64::from(partitions * nodes) / f64::from(PARTITIONS)
+    }
+
+    /// The writer stores its share of three copies of each message, and the will of every reconnect in the cluster.
+    fn writer_share(&self, nodes: u32) -> f64 {
+        let copies = self.fleet.messages_per_s * f64::from(NODES) / f64::from(nodes);
+        let wills = self.fleet.messages_per_s / f64::from(RECONNECT_EVERY);
+        let [_, replicated] = &self.measured.sessions;
+        (copies * self.session.writer_us() + wills * replicated.writer_us()) / 1e6
     }
 
     /// Whether a thread can spend this time on every message of its node.
@@ -203,9 +216,10 @@ mod tests {
             filter_bytes: 10.0,
             ..Measured::default()
         };
-        measured.sessions[0].bytes = 1_000.0;
-        measured.sessions[0].paced.threads = threads.clone();
-        measured.sessions[0].above_idle = threads;
+        measured.sessions[1].bytes = 1_000.0;
+        measured.sessions[1].paced.threads = threads.clone();
+        measured.sessions[1].above_idle = threads;
+        measured.sessions[1].saturated = Some(measured.sessions[1].paced.clone());
         measured.transports[0].kernel_bytes = 4_000.0;
         measured
     }
@@ -214,7 +228,7 @@ mod tests {
         Projection {
             fleet,
             measured,
-            session: &measured.sessions[0],
+            session: &measured.sessions[1],
             transport: measured.transports[0],
         }
     }
@@ -253,7 +267,7 @@ mod tests {
         let writer = [(1, "store", 3.0), (1, "store-write", 1.0)];
         for cores in [64, 128] {
             let fleet = Fleet { cores, ..FLEET };
-            assert_eq!(outcome(fleet, &writer), (Resource::StoreWriter, Some(29)));
+            assert_eq!(outcome(fleet, &writer), (Resource::StoreWriter, Some(22)));
             assert_eq!(
                 outcome(fleet, &[(1, "control", 4.0)]),
                 (Resource::OtherThread, Some(29))

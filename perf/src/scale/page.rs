@@ -94,8 +94,9 @@ fn message_costs(measured: &Measured) -> Table {
         Some(&replicated.paced),
         replicated.saturated.as_ref(),
     ];
-    let mut table =
-        Table::new("Per message of the cluster|Clean|Replicated|Replicated, 2 shards, saturated");
+    let mut table = Table::new(
+        "Per message of the cluster|Clean|Replicated|Replicated, 2 shards, writer saturated",
+    );
     let mut row = |label: &str, unit: Unit, value: &dyn Fn(&Sample) -> f64| {
         table.row(label, samples.map(|it| unit.format_option(it.map(value))));
     };
@@ -103,13 +104,13 @@ fn message_costs(measured: &Measured) -> Table {
     row("CPU time of all threads", Microseconds, &|it| {
         it.threads.total()
     });
-    row("Median `shard` thread", Microseconds, &|it| {
+    row("Median shard thread", Microseconds, &|it| {
         it.threads.pool(SHARDS).median
     });
     for pool in replicated.paced.threads.pools() {
         let busiest = |it: &Sample| it.threads.pool(pool).busiest;
         if samples.into_iter().flatten().any(|it| busiest(it) >= 0.1) {
-            row(&format!("Busiest `{pool}` thread"), Microseconds, &busiest);
+            row(&format!("Busiest {pool} thread"), Microseconds, &busiest);
         }
     }
     row(
