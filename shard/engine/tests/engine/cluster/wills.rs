@@ -353,3 +353,13 @@ fn the_clients_of_a_lost_channel_end_over_several_turns_and_their_wills_wait() {
     assert_eq!(connected(&scene), 1);
     assert_eq!(scene.nodes.brokers[SAFE].attached(), [scene.watcher]);
 }
+
+#[test]
+fn the_will_on_a_lost_node_does_not_follow_that_of_a_later_connection() {
+    let mut scene = Scene::new();
+    scene.connect_clean(1);
+    scene.nodes.fail(1);
+    let later = scene.connect_clean(SAFE);
+    scene.nodes.brokers[SAFE].drop_connection(later);
+    assert_eq!([1, 10].map(|it| scene.received_in(it)), [1, 0]);
+}

@@ -14,7 +14,7 @@ use shard_replication::{Claim, ClaimNumber, Endpoint, Member, PartitionId};
 use store_model::{DelayedKey, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Instant, Message, PublisherId, ShardId};
 
-use self::copies::Presence;
+use self::copies::{Presence, WillCopy};
 use super::Replicated;
 use super::forwarding::{OutboxWriter, WILL_DUE};
 use super::limits::{WILL_COPIES_PER_RETRY_MAX, WILL_SCAN_PER_TICK_MAX};
@@ -264,13 +264,13 @@ impl ReplicatedWills<'_> {
                 }
             }
             Some(WillUpdate::Delete(id, owner)) => {
-                if let Some(record) = self.cluster.replication().will_copies.remove(owner, id) {
-                    self.clients.store.push(removal(&record));
+                if let Some(copy) = self.cluster.replication().will_copies.remove(owner, id) {
+                    self.clients.store.push(removal(&copy.record));
                 }
             }
             Some(WillUpdate::Publish(id, owner)) => {
-                if let Some(record) = self.cluster.replication().will_copies.remove(owner, id) {
-                    self.publish_copy(&record);
+                if let Some(copy) = self.cluster.replication().will_copies.remove(owner, id) {
+                    self.publish_copy(&copy);
                 }
             }
             Some(WillUpdate::Copy(_, _, client, _)) => {
@@ -316,15 +316,16 @@ impl ReplicatedWills<'_> {
             state.claims.forget(evictor_of(owner));
         }
         let (wait, now) = (state.settings.failover_timeout * 2, self.clients.now);
-        for record in state
+        for copy in state
             .will_copies
             .take_due(presence, wait, WILL_COPIES_PER_RETRY_MAX, now)
         {
-            self.publish_copy(&record);
+            self.publish_copy(&copy);
         }
     }
 
-    fn publish_copy(&mut self, record: &StoredDelayed) {
+    fn publish_copy(&mut self, copy: &WillCopy) {
+        let record = &copy.record;
         let (Some(WillUpdate::Copy(id, owner, client, will)), Some(partition)) = (
             WillUpdate::decode(&record.message),
             record.key.number.partition(),
@@ -350,6 +351,10 @@ impl ReplicatedWills<'_> {
             ..claim
         };
         claims.grant(evictor_of(owner), newer);
+        if copy.is_outdated {
+            self.clients.store.push(removal(record));
+            return;
+        }
         let message = Arc::new(will.message_at(self.clients.now).to_message());
         let mut outbox = OutboxWriter {
             cluster: self.cluster,

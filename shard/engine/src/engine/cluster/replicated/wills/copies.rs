@@ -21,8 +21,15 @@ pub(crate) struct WillCopies {
 /// A process that runs clean sessions.
 #[derive(Debug, Default)]
 struct Owner {
-    copies: BTreeMap<WillId, StoredDelayed>,
+    copies: BTreeMap<WillId, WillCopy>,
     unreachable_since: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub(super) struct WillCopy {
+    pub(super) record: StoredDelayed,
+    /// Whether a later connection of the client has had a will, which reports on the device instead.
+    pub(super) is_outdated: bool,
 }
 
 /// What a leader knows of a process.
@@ -38,22 +45,32 @@ pub(super) enum Presence {
 impl WillCopies {
     pub(crate) fn insert(&mut self, record: StoredDelayed) {
         if let Some(WillUpdate::Copy(id, owner, ..)) = WillUpdate::decode(&record.message) {
+            for other in self.by_owner.values_mut() {
+                for (_, earlier) in other.copies.range_mut(WillId { number: 0, ..id }..id) {
+                    earlier.is_outdated = true;
+                }
+            }
+            let copy = WillCopy {
+                record,
+                is_outdated: false,
+            };
             self.by_owner
                 .entry(owner)
                 .or_default()
                 .copies
-                .insert(id, record);
+                .insert(id, copy);
         }
     }
 
-    pub(super) fn remove(&mut self, owner: Member, id: WillId) -> Option<StoredDelayed> {
+    pub(super) fn remove(&mut self, owner: Member, id: WillId) -> Option<WillCopy> {
         self.by_owner.get_mut(&owner)?.copies.remove(&id)
     }
 
     pub(crate) fn unload(&mut self, lost: &BTreeSet<PartitionId>) {
         for owner in self.by_owner.values_mut() {
             owner.copies.retain(|_, it| {
-                it.key
+                it.record
+                    .key
                     .number
                     .partition()
                     .is_none_or(|id| !lost.contains(&PartitionId(id)))
@@ -77,7 +94,7 @@ impl WillCopies {
         wait: Duration,
         limit: usize,
         now: Instant,
-    ) -> Vec<StoredDelayed> {
+    ) -> Vec<WillCopy> {
         let (mut due, is_open) = (Vec::new(), self.are_claims_reported(now));
         for (member, owner) in &mut self.by_owner {
             let (presence, since) = (presence(*member), owner.unreachable_since.unwrap_or(now));
@@ -87,7 +104,7 @@ impl WillCopies {
             if is_lost && is_open {
                 let copies = core::iter::from_fn(|| owner.copies.pop_first());
                 let room = limit - due.len();
-                due.extend(copies.take(room).map(|(_, record)| record));
+                due.extend(copies.take(room).map(|(_, copy)| copy));
             }
         }
         due
