@@ -72,7 +72,6 @@ def test_too_few_partitions_are_reported_and_raised_as_the_guide_says(
     for node in nodes:
         node.stop()
         node.settings["cluster.partitions"] = recommended
-    first.settings["cluster.join_wait"] = "3s"
     for node in nodes:
         words = {"/var/lib/skein": "data"}
         follow("cluster.md", "Change the partition count", node, words)
