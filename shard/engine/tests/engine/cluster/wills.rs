@@ -363,3 +363,23 @@ fn the_will_on_a_lost_node_does_not_follow_that_of_a_later_connection() {
     scene.nodes.brokers[SAFE].drop_connection(later);
     assert_eq!([1, 10].map(|it| scene.received_in(it)), [1, 0]);
 }
+
+#[test]
+fn a_device_that_loses_two_nodes_in_a_row_gets_one_will() {
+    let mut nodes = Nodes::new(&[1, 1, 1, 1, 1]);
+    nodes.partitions.raise_level();
+    let (watcher, _) = nodes.connect_clean(SAFE, "watcher");
+    nodes.subscribe(SAFE, watcher, "state", Qos::AtLeastOnce);
+    let device = nodes.partitions.client_on([0, 1, 2]);
+    let mut scene = Scene {
+        nodes,
+        watcher,
+        device,
+    };
+    for node in [3, 4] {
+        scene.connect_clean(node);
+        scene.nodes.fail(node);
+        assert_eq!(scene.received_in(1), 0);
+    }
+    assert_eq!(scene.received_in(10), 1);
+}

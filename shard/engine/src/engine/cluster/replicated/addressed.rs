@@ -55,7 +55,7 @@ impl Cluster {
             if it.producer.view().suspended.is_empty() {
                 it.producer.has_room()
             } else {
-                it.producer.is_half_empty()
+                it.producer.can_hold()
             }
         })
     }

@@ -340,7 +340,8 @@ impl ReplicatedWills<'_> {
             client: id.client,
             number: ClaimNumber(id.number),
         };
-        if claims.is_replaced(claim)
+        if copy.is_outdated
+            || claims.is_replaced(claim)
             || session.is_some_and(|key| self.clients.connection_of(key).is_some())
         {
             self.clients.store.push(removal(record));
@@ -351,10 +352,6 @@ impl ReplicatedWills<'_> {
             ..claim
         };
         claims.grant(evictor_of(owner), newer);
-        if copy.is_outdated {
-            self.clients.store.push(removal(record));
-            return;
-        }
         let message = Arc::new(will.message_at(self.clients.now).to_message());
         let mut outbox = OutboxWriter {
             cluster: self.cluster,

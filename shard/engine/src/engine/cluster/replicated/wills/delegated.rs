@@ -1,6 +1,7 @@
 //! The wills that a shard leaves to the leaders with their copies, because it was paused and the devices may be back elsewhere.
 
 use core::ops::Range;
+use std::collections::VecDeque;
 
 use shard_replication::PartitionId;
 use wire_message::Instant;
@@ -12,7 +13,8 @@ use super::update::WillId;
 pub(crate) struct DelegatedWills {
     /// The time after the last pause, in which the shard finds its closed connections and rejoins the cluster.
     recovery: Range<Instant>,
-    wills: Vec<(PartitionId, WillId)>,
+    /// Each with the end of its recovery.
+    wills: VecDeque<(Instant, PartitionId, WillId)>,
 }
 
 impl DelegatedWills {
@@ -26,12 +28,14 @@ impl DelegatedWills {
     }
 
     pub(super) fn push(&mut self, partition: PartitionId, id: WillId) {
-        self.wills.push((partition, id));
+        self.wills.push_back((self.recovery.end, partition, id));
     }
 
-    /// Takes at most `limit`, once the recovery is over.
+    /// Takes at most `limit` whose recovery is over.
     pub(super) fn take_due(&mut self, limit: usize, now: Instant) -> Vec<(PartitionId, WillId)> {
-        let count = if now < self.recovery.end { 0 } else { limit };
-        self.wills.split_off(self.wills.len().saturating_sub(count))
+        let due = core::iter::from_fn(|| self.wills.pop_front_if(|(at, ..)| *at <= now));
+        due.take(limit)
+            .map(|(_, partition, id)| (partition, id))
+            .collect()
     }
 }
