@@ -38,6 +38,8 @@ def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
     for number in range(6):
         new = broker.client(f"new{number}")
         assert new.connack.get("maximum_qos") == 0
+        # CONNACK does not wait for the automatic subscription. This SUBACK follows it through all shards.
+        new.subscribe("+/barrier")
         new.publish(f"x/new{number}", "m")
         assert new.message().topic == f"y/new{number}"
     assert watcher.message().topic == watcher.message().topic
