@@ -38,6 +38,8 @@ pub(crate) struct Leader {
     commands: BTreeSet<Requester>,
     requests: Requests,
     queue: Queue,
+    /// The batch of the journal with the last dead letter of an ordered queue.
+    dead_letter_batch: u64,
     /// The IDs of the latest requests to append.
     appends: VecDeque<u64>,
     replies: Replies,
@@ -84,6 +86,7 @@ impl Leader {
             commands: BTreeSet::new(),
             requests: Requests::default(),
             queue: Queue::new(dispatch_at),
+            dead_letter_batch: 0,
             appends: VecDeque::new(),
             replies: Vec::new(),
             jobs: [Job::Compact, Job::Fill, Job::Index, Job::Trim],
@@ -331,6 +334,17 @@ impl Leader {
             .collect()
     }
 
+    /// Pauses an ordered queue until the dead letter that was just written is committed. If that write were lost, the message
+    /// would be processed after later ones with its key.
+    pub(crate) fn await_dead_letter(&mut self, store: &mut Persistence) {
+        let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
+        if queue.is_some_and(|it| it.is_ordered) && store.journal().can_write() {
+            store.journal_mut().request_sync();
+            self.dead_letter_batch = store.journal().written().0;
+            self.log.await_commit(store);
+        }
+    }
+
     /// Starts maintenance and answers pending requests; consumers only if `has_room`. Call it once the stream's filter is routed.
     pub(crate) fn advance(
         &mut self,
@@ -354,7 +368,8 @@ impl Leader {
         } else {
             committed
         };
-        if let Some(queue) = definition.queue.as_ref().filter(|_| has_room) {
+        let can_serve = has_room && self.dead_letter_batch <= store.journal().durable_through();
+        if let Some(queue) = definition.queue.as_ref().filter(|_| can_serve) {
             self.queue
                 .serve(queue, end, now, &mut self.log, &mut self.replies);
         }

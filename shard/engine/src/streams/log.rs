@@ -141,7 +141,7 @@ impl Log {
         self.put(record, store);
     }
 
-    fn await_commit(&mut self, store: &mut Persistence) {
+    pub(super) fn await_commit(&mut self, store: &mut Persistence) {
         let batch = store.journal().written().0;
         if self
             .uncommitted

@@ -485,3 +485,20 @@ fn messages_without_a_key_replace_no_last_value() {
         assert_eq!(queue.stats("q").messages, expected);
     }
 }
+
+#[test]
+fn a_key_is_free_only_when_its_dead_letter_is_committed() {
+    let mut queue = Fixture::new(|it| {
+        (it.is_ordered, it.deliveries_max) = (true, 1);
+        it.dead_letter_topic = "dead".try_into().ok();
+    });
+    let worker = queue.worker("w", "$share/q/t/#");
+    queue.fill("t/a", 0..2);
+    let first = queue.take(worker);
+    assert_eq!(first.len(), 1);
+    queue.broker.is_store_stalled = true;
+    queue.answer(worker, &first, ReasonCode::UnspecifiedError);
+    assert_eq!(queue.take(worker), []);
+    queue.broker.resume_store();
+    assert_eq!(queue.answer_all(worker, ReasonCode::Success), [1]);
+}

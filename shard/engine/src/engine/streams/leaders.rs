@@ -241,6 +241,8 @@ impl Engine {
             leader.take_dead_letters(has_dead_letter_queues, now, &mut self.clients.store)
         {
             self.publish_dead_letter(partition, message);
+            let leader = self.clients.streams.leaders.at(index)?;
+            leader.await_dead_letter(&mut self.clients.store);
         }
         if self.clients.streams.unconfirmed > 0 || !self.cluster.serves_partition(partition) {
             return None;
