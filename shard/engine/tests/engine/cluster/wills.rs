@@ -383,3 +383,16 @@ fn a_device_that_loses_two_nodes_in_a_row_gets_one_will() {
     }
     assert_eq!(scene.received_in(10), 1);
 }
+
+#[test]
+fn a_later_leader_evicts_a_connection_whose_will_was_published() {
+    let mut scene = Scene::new();
+    let client = scene.connect_clean(1);
+    scene.nodes.fail(1);
+    assert_eq!(scene.received_in(10), 1);
+    scene.move_leader();
+    scene.nodes.isolate(1, false);
+    scene.nodes.partitions.register(member(1, 1));
+    assert_eq!(scene.received_in(10), 0);
+    assert!(scene.nodes.brokers[1].is_closed(client));
+}

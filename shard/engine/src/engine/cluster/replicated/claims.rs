@@ -79,6 +79,12 @@ impl Replicated {
         if !self.store.is_loaded(self.partition_of(client.as_str())) {
             return [None, None];
         }
+        if !is_request && self.will_copies.is_published(claim) {
+            return [
+                None,
+                Some(Outgoing::new(from, claim, ClaimMessage::Superseded)),
+            ];
+        }
         let session = clients.find(client.as_str());
         // A report finds a conflict only after both connections have been open, as when a node was cut off.
         let is_late = !is_request && self.has_will_updates();

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use cluster_link::FeatureLevel;
 use cluster_link::link::{Purpose, Target};
-use shard_replication::{Claim, ClaimNumber, Endpoint, Member, PartitionId};
+use shard_replication::{Claim, ClaimNumber, Member, PartitionId};
 use store_model::{DelayedKey, Operation, StoredDelayed, UnixMillis};
-use wire_message::{Instant, Message, PublisherId, ShardId};
+use wire_message::{Instant, Message, PublisherId};
 
 use self::copies::{Presence, WillCopy};
 use super::Replicated;
@@ -270,7 +270,7 @@ impl ReplicatedWills<'_> {
             }
             Some(WillUpdate::Publish(id, owner)) => {
                 if let Some(copy) = self.cluster.replication().will_copies.remove(owner, id) {
-                    self.publish_copy(&copy);
+                    self.publish_copy(&copy, false);
                 }
             }
             Some(WillUpdate::Copy(_, _, client, _)) => {
@@ -278,18 +278,7 @@ impl ReplicatedWills<'_> {
                     // It was addressed under another partition count, so its deletion would miss it.
                     return;
                 }
-                let journal = self.clients.store.journal_mut();
-                let (due, number) = (COPY_DUE, journal.take_number().in_partition(partition.0));
-                journal.push(Operation::Delay {
-                    number,
-                    due,
-                    message: Arc::clone(message),
-                });
-                let record = StoredDelayed {
-                    key: DelayedKey { due, number },
-                    message: Arc::clone(message),
-                };
-                self.cluster.replication().will_copies.insert(record);
+                self.store_record(partition, message);
             }
             None => {}
         }
@@ -312,20 +301,37 @@ impl ReplicatedWills<'_> {
             Some(_) => Presence::Unreachable,
             None => Presence::Gone,
         };
-        for owner in state.will_copies.take_gone(presence) {
-            state.claims.forget(evictor_of(owner));
-        }
         let (wait, now) = (state.settings.failover_timeout * 2, self.clients.now);
         for copy in state
             .will_copies
             .take_due(presence, wait, WILL_COPIES_PER_RETRY_MAX, now)
         {
-            self.publish_copy(&copy);
+            self.publish_copy(&copy, true);
         }
     }
 
-    fn publish_copy(&mut self, copy: &WillCopy) {
+    fn store_record(&mut self, partition: PartitionId, message: &Arc<Message>) {
+        let journal = self.clients.store.journal_mut();
+        let (due, number) = (COPY_DUE, journal.take_number().in_partition(partition.0));
+        journal.push(Operation::Delay {
+            number,
+            due,
+            message: Arc::clone(message),
+        });
+        let record = StoredDelayed {
+            key: DelayedKey { due, number },
+            message: Arc::clone(message),
+        };
+        self.cluster.replication().will_copies.insert(record);
+    }
+
+    /// If its connection `may_be_open`, a tombstone remains, by which any later leader evicts that.
+    fn publish_copy(&mut self, copy: &WillCopy, may_be_open: bool) {
         let record = &copy.record;
+        if copy.is_outdated {
+            self.clients.store.push(removal(record));
+            return;
+        }
         let (Some(WillUpdate::Copy(id, owner, client, will)), Some(partition)) = (
             WillUpdate::decode(&record.message),
             record.key.number.partition(),
@@ -333,25 +339,24 @@ impl ReplicatedWills<'_> {
             return;
         };
         let (claims, session) = (
-            &mut self.cluster.replication().claims,
+            &self.cluster.replication().claims,
             self.clients.find(client.as_str()),
         );
         let claim = Claim {
             client: id.client,
             number: ClaimNumber(id.number),
         };
-        if copy.is_outdated
-            || claims.is_replaced(claim)
+        if claims.is_replaced(claim)
             || session.is_some_and(|key| self.clients.connection_of(key).is_some())
         {
             self.clients.store.push(removal(record));
             return;
         }
-        let newer = Claim {
-            number: ClaimNumber(id.number.saturating_add(1)),
-            ..claim
-        };
-        claims.grant(evictor_of(owner), newer);
+        self.clients.store.journal_mut().begin_atomic();
+        if may_be_open {
+            let tombstone = WillUpdate::Publish(id, owner).encode(self.clients.now);
+            self.store_record(PartitionId(partition), &tombstone);
+        }
         let message = Arc::new(will.message_at(self.clients.now).to_message());
         let mut outbox = OutboxWriter {
             cluster: self.cluster,
@@ -359,20 +364,13 @@ impl ReplicatedWills<'_> {
             internal: self.internal,
         };
         let item = outbox.write_outbox(partition, WILL_DUE, &message, Some(removal(record)));
+        self.clients.store.journal_mut().end_atomic();
         let author = shard_rules::Client {
             id: client.as_str(),
             ..shard_rules::Client::default()
         };
         self.internal
             .set_author(item, Arc::new(Publisher::new(message.publisher(), &author)));
-    }
-}
-
-/// The holder of the claims that evict a lost node's connections if it returns. No shard has this number.
-const fn evictor_of(owner: Member) -> Endpoint {
-    Endpoint {
-        node: owner.node,
-        shard: ShardId(u8::MAX),
     }
 }
 

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use shard_replication::{Member, PartitionId};
+use shard_replication::{Claim, Member, PartitionId};
 use store_model::StoredDelayed;
 use wire_message::Instant;
 
@@ -22,13 +22,15 @@ pub(crate) struct WillCopies {
 #[derive(Debug, Default)]
 struct Owner {
     copies: BTreeMap<WillId, WillCopy>,
+    /// The tombstones of published copies, until the process has ended their connections or is gone.
+    published: BTreeMap<WillId, WillCopy>,
     unreachable_since: Option<Instant>,
 }
 
 #[derive(Debug)]
 pub(super) struct WillCopy {
     pub(super) record: StoredDelayed,
-    /// Whether a later connection of the client has had a will, which reports on the device instead.
+    /// Whether it is only to be deleted: it is a tombstone, or a later connection of the client has had a will.
     pub(super) is_outdated: bool,
 }
 
@@ -44,7 +46,18 @@ pub(super) enum Presence {
 
 impl WillCopies {
     pub(crate) fn insert(&mut self, record: StoredDelayed) {
-        if let Some(WillUpdate::Copy(id, owner, ..)) = WillUpdate::decode(&record.message) {
+        let update = WillUpdate::decode(&record.message);
+        if let Some(WillUpdate::Publish(id, owner)) = update {
+            let tombstone = WillCopy {
+                record,
+                is_outdated: true,
+            };
+            self.by_owner
+                .entry(owner)
+                .or_default()
+                .published
+                .insert(id, tombstone);
+        } else if let Some(WillUpdate::Copy(id, owner, ..)) = update {
             for other in self.by_owner.values_mut() {
                 for (_, earlier) in other.copies.range_mut(WillId { number: 0, ..id }..id) {
                     earlier.is_outdated = true;
@@ -63,12 +76,31 @@ impl WillCopies {
     }
 
     pub(super) fn remove(&mut self, owner: Member, id: WillId) -> Option<WillCopy> {
-        self.by_owner.get_mut(&owner)?.copies.remove(&id)
+        let owner = self.by_owner.get_mut(&owner)?;
+        owner
+            .copies
+            .remove(&id)
+            .or_else(|| owner.published.remove(&id))
+    }
+
+    /// Whether the will of the connection with this claim has been published.
+    pub(crate) fn is_published(&self, claim: Claim) -> bool {
+        let id = WillId {
+            client: claim.client,
+            number: claim.number.0,
+        };
+        self.by_owner
+            .values()
+            .any(|it| it.published.contains_key(&id))
     }
 
     pub(crate) fn unload(&mut self, lost: &BTreeSet<PartitionId>) {
-        for owner in self.by_owner.values_mut() {
-            owner.copies.retain(|_, it| {
+        for records in self
+            .by_owner
+            .values_mut()
+            .flat_map(|it| [&mut it.copies, &mut it.published])
+        {
+            records.retain(|_, it| {
                 it.record
                     .key
                     .number
@@ -102,19 +134,16 @@ impl WillCopies {
             let is_lost = presence == Presence::Gone
                 || presence == Presence::Unreachable && now.since(since) >= wait;
             if is_lost && is_open {
-                let copies = core::iter::from_fn(|| owner.copies.pop_first());
+                let tombstones = core::iter::from_fn(|| {
+                    (presence == Presence::Gone).then(|| owner.published.pop_first())?
+                });
+                let copies = core::iter::from_fn(|| owner.copies.pop_first()).chain(tombstones);
                 let room = limit - due.len();
                 due.extend(copies.take(room).map(|(_, copy)| copy));
             }
         }
+        self.by_owner
+            .retain(|_, it| !it.copies.is_empty() || !it.published.is_empty());
         due
-    }
-
-    /// Forgets and returns the processes that are gone and have no copies left.
-    pub(super) fn take_gone(&mut self, presence: impl Fn(Member) -> Presence) -> Vec<Member> {
-        let gone = self.by_owner.extract_if(.., |member, it| {
-            it.copies.is_empty() && presence(*member) == Presence::Gone
-        });
-        gone.map(|(member, _)| member).collect()
     }
 }
