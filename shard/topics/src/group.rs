@@ -44,6 +44,8 @@ pub struct Group {
     /// Those that are connected come first.
     pub(crate) members: Vec<Member>,
     pub(crate) online: u32,
+    /// The number of members with a stored session.
+    persistent: u32,
     /// The round-robin position.
     pub(crate) turn: u32,
     pub(crate) sticky: Option<SessionIndex>,
@@ -59,6 +61,7 @@ impl Group {
             filter,
             members: Vec::new(),
             online: 0,
+            persistent: 0,
             turn: 0,
             sticky: None,
             is_routed: true,
@@ -68,12 +71,14 @@ impl Group {
     /// Adds or updates a subscriber. Returns its previous options.
     pub(crate) fn insert(&mut self, member: Member) -> Option<Subscription> {
         let session = member.session;
+        self.persistent += u32::from(member.subscription.persistent);
         if let Some(position) = self.position(session) {
             let old = core::mem::replace(
                 &mut self.members[position].subscription,
                 member.subscription,
             );
             self.set_online(session, member.online);
+            self.persistent -= u32::from(old.persistent);
             return Some(old);
         }
         self.members.push(Member {
@@ -90,6 +95,7 @@ impl Group {
         self.set_online(session, false);
         let position = self.position(session)?;
         let member = self.members.swap_remove(position);
+        self.persistent -= u32::from(member.subscription.persistent);
         if self.sticky == Some(session) {
             self.sticky = None;
         }
@@ -114,6 +120,11 @@ impl Group {
             self.members.swap(position, self.online as usize);
         }
         true
+    }
+
+    /// Whether a member's session is stored.
+    pub(crate) const fn has_persistent(&self) -> bool {
+        self.persistent > 0
     }
 
     fn position(&self, session: SessionIndex) -> Option<usize> {

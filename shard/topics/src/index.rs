@@ -290,7 +290,12 @@ impl Index {
             self.filters.get_mut(filter).add_group(id);
             id
         });
-        let replaced = self.groups.get_mut(id.0).insert(member);
+        let group = self.groups.get_mut(id.0);
+        let had_persistent = group.has_persistent();
+        let replaced = group.insert(member);
+        if group.has_persistent() != had_persistent {
+            self.changed(filter);
+        }
         Subscribed {
             id: id.into(),
             replaced,
@@ -301,10 +306,13 @@ impl Index {
         let group = self.groups.get_mut(id.0);
         let (filter, member) = (group.filter, group.remove(session)?);
         let last = group.members().is_empty();
+        let was_last_persistent = member.subscription.persistent && !group.has_persistent();
         if last {
             self.groups_by_hash.remove(&group.hash);
             self.groups.remove(id.0);
             self.filters.get_mut(filter).remove_group(id);
+        }
+        if last || was_last_persistent {
             self.changed(filter);
         }
         Some(Unsubscribed {
@@ -313,8 +321,7 @@ impl Index {
         })
     }
 
-    /// Updates the versions after a filter loses a group or its last non-shared or persistent
-    /// subscriber. Removes the filter if it is unused.
+    /// Updates the versions after a change that affects the filter's routes. Removes the filter if it is unused.
     fn changed(&mut self, id: FilterId) {
         let filter = trusted(self.filters.text(id));
         if self.filters.get(id).is_empty() {

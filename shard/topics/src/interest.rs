@@ -146,6 +146,7 @@ impl Interest {
         filter: FilterRef<'_>,
         shard: ShardId,
         presence: Presence,
+        mark: Mark,
     ) {
         let (name, seed) = (group.as_str(), self.seed);
         let (is_first, id) = self.change_shared((filter, Some(Summary::Mixed)), name, |set| {
@@ -154,6 +155,7 @@ impl Interest {
                 group_hash(name, filter.as_str(), seed),
                 shard,
                 presence,
+                mark,
             )
         });
         if is_first {
@@ -161,7 +163,7 @@ impl Interest {
         }
     }
 
-    /// The opposite of [`Self::join`], with the member's current presence.
+    /// The opposite of [`Self::join`], with the member's current presence and the same mark.
     ///
     /// # Panics
     ///
@@ -172,10 +174,12 @@ impl Interest {
         filter: FilterRef<'_>,
         shard: ShardId,
         presence: Presence,
+        mark: Mark,
     ) {
         let name = group.as_str();
-        let (is_last, id) =
-            self.change_shared((filter, None), name, |set| set.leave(name, shard, presence));
+        let (is_last, id) = self.change_shared((filter, None), name, |set| {
+            set.leave(name, shard, presence, mark)
+        });
         if is_last {
             self.announce(false, filter, name, id);
         }
@@ -194,8 +198,9 @@ impl Interest {
             Presence::Offline => Presence::Online,
             Presence::Online => Presence::Offline,
         };
-        self.join(group, filter, shard, now);
-        self.leave(group, filter, shard, before);
+        // The two marks cancel out.
+        self.join(group, filter, shard, now, Mark::Transient);
+        self.leave(group, filter, shard, before, Mark::Transient);
     }
 
     /// Claims `topic`, which this shard owns, for one session.

@@ -66,6 +66,8 @@ pub struct GroupRoute {
     pub filter: Box<str>,
     /// A hash of both, the same on every shard: names the group's [`crate::Cursors`].
     pub hash: u64,
+    /// Whether a member on this node has a stored session, so that acknowledgements wait for the picked shard.
+    pub has_persistent: bool,
     /// Members by shard, in ascending order of shards.
     pub shards: Box<[GroupShard]>,
 }

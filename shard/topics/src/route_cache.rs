@@ -3,6 +3,7 @@
 mod cached;
 mod clock;
 mod hash_index;
+mod interner;
 mod miss;
 mod prefetch;
 
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use wire_message::{Qos, Seed, TopicRef};
 
 use self::clock::{Admission, Clock};
+use self::interner::GroupInterner;
 use self::miss::admission;
 use crate::{
     FilterId, FilterSet, Index, Interest, PendingRoute, PrefixCache, Route, RouteVersions, TopicKey,
@@ -79,6 +81,7 @@ pub struct Local<'a> {
 pub struct RouteCache {
     seed: Seed,
     entries: Clock,
+    interner: GroupInterner,
     /// The route and the matches of the last topic that was not admitted.
     uncached: (Route, Vec<FilterId>),
     /// Routes for the next misses.
@@ -95,6 +98,7 @@ impl RouteCache {
         Self {
             seed,
             entries: Clock::new(limits),
+            interner: GroupInterner::default(),
             uncached: Default::default(),
             prefetch: Prefetch::default(),
             prefixes: PrefixCache::new(seed),

@@ -121,7 +121,7 @@ pub struct Interested {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InterestOptions {
     /// A shared subscription in the named group.
-    Member(Box<str>, Presence),
+    Member(Box<str>, Presence, Mark),
     /// A non-shared subscription.
     Plain(Mark),
 }

@@ -143,6 +143,14 @@ impl Router {
         self.index.subscription(id, SessionIndex(key.index()))
     }
 
+    /// Whether the subscription is a shared one in which the session counts as connected.
+    pub(crate) fn is_online_member(&self, id: SubscriptionId, key: SessionKey) -> bool {
+        id.group().is_some_and(|group| {
+            let mut members = self.index.group(group).members().iter();
+            members.any(|member| member.session == SessionIndex(key.index()) && member.online)
+        })
+    }
+
     /// The hash by which other shards know a shared subscription, given its local id.
     pub(crate) fn group_hash(&self, group: u32) -> u64 {
         self.index.group(GroupId::from_bits(group)).hash()

@@ -36,6 +36,62 @@ fn a_puback_waits_for_the_disk_if_a_stored_session_gets_the_message() {
     }
 }
 
+#[test]
+fn a_puback_waits_for_a_shared_subscription_only_while_it_has_a_stored_member() {
+    const GROUP: &str = "$share/g/work/+";
+    for shards in [1, 2] {
+        let mut broker = stored(shards);
+        let [away, clean, kept, writer] =
+            ["away", "clean", "kept", "writer"].map(|name| broker.id_on(0, name));
+        broker.offline_subscriber(&away, "other", Qos::AtLeastOnce);
+        broker.subscriber(&clean, GROUP, Qos::AtLeastOnce);
+        let writer = broker.client(Version::V5, &writer);
+        let publisher = broker.id_on(shards - 1, "p");
+        let publisher = broker.client(Version::V5, &publisher);
+        // How many of two messages are acknowledged while the members' shard has a write that is not durable.
+        let unsynced_acks = |broker: &mut Broker| {
+            broker.is_store_stalled = true;
+            broker.publish(writer, "other", "x", Qos::AtLeastOnce);
+            broker.publish(publisher, "work/1", "1", Qos::AtLeastOnce);
+            broker.publish(publisher, "work/1", "2", Qos::AtLeastOnce);
+            let early = acknowledged(broker, publisher).len();
+            broker.resume_store();
+            assert_eq!(early + acknowledged(broker, publisher).len(), 2);
+            early
+        };
+        assert_eq!(unsynced_acks(&mut broker), 2, "{shards}");
+        broker.persistent_subscriber(&kept, GROUP, Qos::AtLeastOnce);
+        assert!(unsynced_acks(&mut broker) < 2, "{shards}");
+        // A clean start ends the stored session.
+        broker.client(Version::V5, &kept);
+        assert_eq!(unsynced_acks(&mut broker), 2, "{shards}");
+    }
+}
+
+#[test]
+fn a_puback_waits_for_a_member_whose_session_was_promoted() {
+    let mut settings = Settings::default();
+    settings.listeners[0].durability = Durability::Memory;
+    let mut broker = Broker::stored(settings, 2, Disk::new());
+    let names = [0, 1].map(|shard| broker.id_on(shard, "c"));
+    broker.persistent_subscriber(&names[0], "$share/g/work", Qos::AtLeastOnce);
+    for engine in &mut broker.engines {
+        engine.listen(ListenerId(0), Settings::default().listeners.remove(0));
+    }
+    let publisher = broker.client(Version::V5, &names[1]);
+    broker.publish(publisher, "work", "1", Qos::AtLeastOnce);
+    broker.take(publisher);
+    assert!(resume(&mut broker, &names[0]).1);
+    broker.is_store_stalled = true;
+    broker.publish(publisher, "work", "2", Qos::AtLeastOnce);
+    assert_eq!(acknowledged(&mut broker, publisher).len(), 0);
+    broker.resume_store();
+    assert_eq!(acknowledged(&mut broker, publisher).len(), 1);
+    broker.client(Version::V5, &names[0]);
+    broker.publish(publisher, "work", "3", Qos::AtLeastOnce);
+    assert!(broker.take(publisher)[0].contains("NoMatchingSubscribers"));
+}
+
 /// Packet ids of the PUBACKs that a client got.
 fn acknowledged(broker: &mut Broker, client: Client) -> Vec<u16> {
     let mut ids = Vec::new();

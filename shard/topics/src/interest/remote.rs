@@ -155,6 +155,7 @@ impl RemoteNodes {
         }
         groups.push(GroupRoute {
             hash: group_hash(&group.group, &group.filter, self.seed),
+            has_persistent: false,
             shards: members.collect(),
             group: group.group.clone(),
             filter: group.filter.clone(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_link::interest::Members;
 use wire_message::ShardId;
 
-use super::Presence;
+use super::{Mark, Presence};
 use crate::{GroupRoute, GroupShard};
 
 /// The groups of a filter, each with its members by shard.
@@ -15,6 +15,8 @@ pub(super) struct SharedSet(BTreeMap<Box<str>, SharedGroup>);
 #[derive(Debug)]
 struct SharedGroup {
     hash: u64,
+    /// The number of members with a stored session.
+    persistent: u32,
     shards: Vec<GroupShard>,
 }
 
@@ -43,11 +45,14 @@ impl SharedSet {
         hash: u64,
         shard: ShardId,
         presence: Presence,
+        mark: Mark,
     ) -> bool {
         let group = self.0.entry(name.into()).or_insert_with(|| SharedGroup {
             hash,
+            persistent: 0,
             shards: Vec::new(),
         });
+        group.persistent += u32::from(mark == Mark::Persistent);
         let shards = &mut group.shards;
         let is_first = shards.is_empty();
         let position = shards.binary_search_by_key(&shard, |other| other.shard);
@@ -67,9 +72,20 @@ impl SharedSet {
     }
 
     /// Removes a member. Returns true if it was the group's last.
-    pub(super) fn leave(&mut self, name: &str, shard: ShardId, presence: Presence) -> bool {
+    pub(super) fn leave(
+        &mut self,
+        name: &str,
+        shard: ShardId,
+        presence: Presence,
+        mark: Mark,
+    ) -> bool {
         let group = self.0.get_mut(name);
-        let shards = &mut group.expect("a member leaves the group it joined").shards;
+        let group = group.expect("a member leaves the group it joined");
+        group.persistent = group
+            .persistent
+            .checked_sub(u32::from(mark == Mark::Persistent))
+            .expect("a member leaves with its recorded mark");
+        let shards = &mut group.shards;
         let at = shards.binary_search_by_key(&shard, |other| other.shard);
         let at = at.expect("a member leaves from the shard it joined from");
         let count = count(&mut shards[at], presence);
@@ -92,6 +108,7 @@ impl SharedSet {
             group: name.clone(),
             filter: filter.into(),
             hash: group.hash,
+            has_persistent: group.persistent > 0,
             shards: group.shards.clone().into_boxed_slice(),
         })
     }

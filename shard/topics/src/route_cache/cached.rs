@@ -2,6 +2,7 @@
 
 use wire_message::{Seed, ShardId, TopicName, TopicRef};
 
+use super::interner::GroupInterner;
 use crate::buckets::Buckets;
 use crate::pending::Stamp;
 use crate::{
@@ -108,6 +109,16 @@ impl Cached {
         self.route = Some((route_from(&self.local, index, shard), None));
     }
 
+    /// Shares the route's groups with other entries.
+    #[inline]
+    pub(super) fn intern_groups(&mut self, interner: &mut GroupInterner) {
+        if let Some((route, _)) = &mut self.route
+            && !route.groups.is_empty()
+        {
+            interner.intern(route);
+        }
+    }
+
     /// Bytes of memory, the value itself included.
     pub(super) fn bytes(&self) -> usize {
         let route = self.route.as_ref().map_or(0, |(route, stamp)| {
@@ -143,6 +154,7 @@ pub(super) fn route_from(matches: &[FilterId], index: &Index, shard: ShardId) ->
                 group: group.name().into(),
                 filter: entry.text().into(),
                 hash: group.hash(),
+                has_persistent: group.has_persistent(),
                 shards: Box::new([GroupShard {
                     shard,
                     online,

@@ -188,12 +188,14 @@ impl RouteCache {
                     cached.set_local(key, index, seed);
                 }
                 change(cached);
+                cached.intern_groups(&mut self.interner);
             });
             return position;
         }
         let mut cached = Box::new(Cached::new(key));
         cached.set_local(key, index, seed);
         change(&mut cached);
+        cached.intern_groups(&mut self.interner);
         let is_tapped = self.is_tapped(key.topic());
         self.entries.insert(key.hash(), cached, is_tapped)
     }

@@ -80,7 +80,7 @@ impl World {
             assert!(index.unsubscribe(subscription, session).is_some());
             self.holders(target, |interest| match target {
                 FilterTarget::Shared(group, filter) => {
-                    interest.leave(group, filter, id, Presence::Online);
+                    interest.leave(group, filter, id, Presence::Online, mark);
                 }
                 FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => {
                     interest.remove(target.filter(), id, mark);
@@ -96,7 +96,7 @@ impl World {
         assert_eq!(index.target(subscription), target);
         self.holders(target, |interest| match target {
             FilterTarget::Shared(group, filter) => {
-                interest.join(group, filter, id, Presence::Online);
+                interest.join(group, filter, id, Presence::Online, mark);
             }
             FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => {
                 interest.add(target.filter(), id, mark);
@@ -140,6 +140,9 @@ impl World {
         let mut found = BTreeMap::new();
         for group in route.groups.iter() {
             let text = format!("$share/{}/{}", group.group, group.filter);
+            let mut members = self.model.iter().filter(|((.., other), _)| *other == text);
+            let has_persistent = members.any(|(_, (_, mark))| *mark == Mark::Persistent);
+            assert_eq!(group.has_persistent, has_persistent, "{text}");
             let counts = group
                 .shards
                 .iter()
@@ -443,6 +446,22 @@ fn topics_that_come_back_displace_stale_ones_and_others_do_not() {
     let rounds: Vec<_> = (0..5).map(|_| publish(&mut world, "hot", 20)).collect();
     assert_eq!(rounds[4], 20, "{rounds:?}");
     assert_eq!(publish(&mut world, "once", 10_000), 20);
+}
+
+#[test]
+fn cached_routes_share_equal_lists_of_groups() {
+    for shards in [1, 2] {
+        let mut world = World::new(shards);
+        world.toggle(0, 0, "$share/g/fleet/+", Mark::Transient);
+        let [first, second] = ["fleet/1", "fleet/2"].map(|topic| {
+            world.publish(0, topic, true);
+            let entries = &mut world.shards[0].cache.entries;
+            let position = entries.find(key(topic)).expect("it is cached");
+            entries.get(position).known().0.groups.clone()
+        });
+        assert_eq!(first.len(), 1);
+        assert_eq!(first.as_ptr(), second.as_ptr());
+    }
 }
 
 #[test]

@@ -49,6 +49,7 @@ impl World {
             group: "g".into(),
             filter: "a/+".into(),
             hash,
+            has_persistent: false,
             shards: counts.into(),
         };
         Self {

@@ -140,6 +140,7 @@ impl Cluster {
             filter: Box::default(),
             // Use a round-robin cursor separate from the one for local shards.
             hash: !group.hash,
+            has_persistent: group.has_persistent,
             shards: nodes.into_iter().map(|(_, members)| members).collect(),
         }
     }

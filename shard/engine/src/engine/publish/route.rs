@@ -149,10 +149,9 @@ impl Engine {
         };
         for (shard, _) in picks {
             targets.insert(*shard);
-            // Whether members of groups are stored is known to their shards only.
-            if self.clients.store.journal().is_on() {
-                storing.insert(*shard);
-            }
+        }
+        if !picks.is_empty() && self.clients.store.journal().is_on() {
+            self.add_storing_picks(plan, &mut storing);
         }
         if envelope.message().qos == Qos::AtMostOnce {
             storing = ShardSet::EMPTY;
@@ -204,6 +203,19 @@ impl Engine {
             }
         }
         Routed::Sent(any, waits)
+    }
+
+    /// Adds the picked shards and nodes that may store the message, and so must confirm it.
+    fn add_storing_picks(&self, plan: RoutePlan<'_>, storing: &mut ShardSet) {
+        // A redispatched message may be stored already, and must stay so if a stored member joins meanwhile.
+        let may_store =
+            plan.scope != Scope::All || plan.route.groups.iter().any(|it| it.has_persistent);
+        for (shard, _) in plan.picks {
+            // Other nodes do not announce whether their members are stored.
+            if may_store || self.is_node(*shard) {
+                storing.insert(*shard);
+            }
+        }
     }
 
     /// Like [`Self::forward`], but another shard gets the packet's bytes if the envelope has them. It then allocates and frees
@@ -365,9 +377,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let key = TopicKey::new(envelope.message().topic, self.info.seed);
         let mut matches = self.router.take_matches();
-        matches.extend_from_slice(self.router.local_matches(key));
+        if mode.plain {
+            let key = TopicKey::new(envelope.message().topic, self.info.seed);
+            matches.extend_from_slice(self.router.local_matches(key));
+        }
         self.deliver_here(envelope, &matches, mode, picks, now, out);
         self.router.return_matches(matches);
     }

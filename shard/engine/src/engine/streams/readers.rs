@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_topics::{GroupId, Mark, Presence, SubscriptionId};
+use shard_topics::{GroupId, Presence, SubscriptionId};
 use store_model::StreamPosition;
 use wire_message::{FilterTarget, Instant};
 use wire_mqtt::{PacketId, ReasonCode};
@@ -181,13 +181,14 @@ impl Engine {
             let members = self.router.index().group(group).members().iter();
             let changed = members.filter_map(|member| {
                 let key = self.clients.session_key(member.session);
+                let mark = self.clients.sessions.get(key)?.mark;
                 let presence = if member.online {
                     Presence::Online
                 } else {
                     Presence::Offline
                 };
                 (self.clients.streams.readers.contains((key, id)) != has_source)
-                    .then(|| (key, Interested::new(target, Mark::Transient, presence)))
+                    .then(|| (key, Interested::new(target, mark, presence)))
             });
             for (key, interested) in changed.collect::<Vec<_>>() {
                 if self.remove_reader(key, id) {

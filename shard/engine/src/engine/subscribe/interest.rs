@@ -26,7 +26,7 @@ impl Interested {
     pub(crate) fn new(target: FilterTarget<'_>, mark: Mark, presence: Presence) -> Self {
         let options = match target {
             FilterTarget::Shared(group, _) => {
-                InterestOptions::Member(group.as_str().into(), presence)
+                InterestOptions::Member(group.as_str().into(), presence, mark)
             }
             FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => InterestOptions::Plain(mark),
         };
@@ -120,8 +120,8 @@ impl InterestHandler<'_> {
     pub(crate) fn add_interest(&mut self, interested: &Interested, shard: ShardId) {
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.options {
-            InterestOptions::Member(group, presence) => {
-                interest.join(share_group(group), filter, shard, *presence);
+            InterestOptions::Member(group, presence, mark) => {
+                interest.join(share_group(group), filter, shard, *presence, *mark);
             }
             InterestOptions::Plain(mark) => {
                 interest.add(filter, shard, *mark);
@@ -135,12 +135,12 @@ impl InterestHandler<'_> {
         self.cluster.update_fallback(self.router, self.info.shard);
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.options {
-            InterestOptions::Member(group, presence) => {
+            InterestOptions::Member(group, presence, mark) => {
                 if is_kept {
                     // The member itself must not be picked any more.
                     interest.add(filter, shard, Mark::Persistent);
                 }
-                interest.leave(share_group(group), filter, shard, *presence);
+                interest.leave(share_group(group), filter, shard, *presence, *mark);
             }
             InterestOptions::Plain(_) if is_kept => {}
             InterestOptions::Plain(mark) => {
@@ -151,7 +151,7 @@ impl InterestHandler<'_> {
 
     /// Records that a group member on `shard` went online or offline.
     pub(crate) fn change_presence(&mut self, interested: &Interested, shard: ShardId) {
-        if let InterestOptions::Member(group, presence) = &interested.options {
+        if let InterestOptions::Member(group, presence, _) = &interested.options {
             let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
             interest.present(share_group(group), filter, shard, *presence);
         }

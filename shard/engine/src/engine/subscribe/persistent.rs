@@ -39,14 +39,10 @@ impl RecordHandler<'_> {
             persistent: true,
             ..subscription
         };
-        let group = id.group();
-        let is_online = group.is_some_and(|group| {
-            let mut members = self.router.index().group(group).members().iter();
-            members.any(|member| member.session == index && member.online)
-        });
+        let is_online = self.router.is_online_member(id, key);
         let filters = self.router.index_mut();
         filters.subscribe(target(&put.filter), index, subscription);
-        if let Some(group) = group {
+        if let Some(group) = id.group() {
             let group = self.router.index_mut().group_mut(group);
             group.set_online(index, is_online);
         }

@@ -1,6 +1,6 @@
 //! Registering validated subscriptions, and sending SUBACK once their owners confirm.
 
-use shard_topics::{Mark, Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use shard_topics::{Mark, RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use store_model::StreamPosition;
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
 use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
@@ -346,13 +346,14 @@ impl Engine {
             self.record_handler()
                 .store_subscription(session, number, id);
             self.record_handler().rewrite_position(session, id);
-            if id.group().is_some() || before == Mark::Persistent {
-                // For group members, owners track only presence.
+            // The reader of a stream or queue has announced no interest.
+            if before == Mark::Persistent || self.clients.streams.readers.contains((session, id)) {
                 continue;
             }
             let target = self.router.index().target(id);
-            let [old, new] = [before, Mark::Persistent]
-                .map(|mark| Interested::new(target, mark, Presence::Offline));
+            let presence = super::presence(self.router.is_online_member(id, session));
+            let [old, new] =
+                [before, Mark::Persistent].map(|mark| Interested::new(target, mark, presence));
             let awaited = self
                 .interest_handler()
                 .announce(&new, Request::Interest(key), out);

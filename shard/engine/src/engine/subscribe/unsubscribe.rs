@@ -156,12 +156,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Interested> {
         let index = SessionIndex(key.index());
-        let member = id.group().and_then(|group| {
-            let members = self.router.index().group(group).members();
-            members.iter().find(|member| member.session == index)
-        });
-        let online = member.is_some_and(|member| member.online);
-        let presence = super::presence(online);
+        let presence = super::presence(self.router.is_online_member(id, key));
         let target = self.router.index().target(id);
         let is_wildcard = super::counts_as_wildcard(target);
         let interested = Interested::new(target, mark, presence);

@@ -161,7 +161,7 @@ fn a_node_is_named_for_the_very_filters_that_it_wants() {
     let (group, shared) = (ShareGroup::new("g"), FilterRef::new("s/t"));
     let (group, shared) = (group.expect("valid"), shared.expect("valid"));
     for owner in from.owners("s/t") {
-        owner.join(group, shared, ShardId(0), Presence::Online);
+        owner.join(group, shared, ShardId(0), Presence::Online, Mark::Transient);
     }
     announce_all(&from, &mut to);
     for (text, is_wanted) in [
@@ -211,7 +211,7 @@ fn a_shared_subscription_has_members_on_several_nodes() {
         let group = ShareGroup::new("g").expect("valid");
         for node in [&mut from, &mut to] {
             for owner in node.owners(filter) {
-                owner.join(group, parsed, ShardId(1), Presence::Online);
+                owner.join(group, parsed, ShardId(1), Presence::Online, Mark::Transient);
             }
         }
     }
@@ -249,7 +249,7 @@ fn a_node_announces_its_member_counts() {
         let (mut from, mut to) = (Node::new(1), Node::new(1));
         let parsed = FilterRef::new(filter).expect("valid");
         for _ in 0..3 {
-            from.shards[0].join(group, parsed, ShardId(0), Presence::Online);
+            from.shards[0].join(group, parsed, ShardId(0), Presence::Online, Mark::Transient);
         }
         announce_all(&from, &mut to);
         let members = |to: &Node| {
@@ -415,7 +415,13 @@ fn route_queries_of_a_fleet_spread_over_the_shards_and_miss_no_node() {
         node.subscribe("fleet/2/cmd/#");
         for owner in node.owners("fleet/#") {
             let group = ShareGroup::new("g").expect("valid");
-            owner.join(group, filter("fleet/+/state"), ShardId(1), Presence::Online);
+            owner.join(
+                group,
+                filter("fleet/+/state"),
+                ShardId(1),
+                Presence::Online,
+                Mark::Transient,
+            );
             owner.add(filter("fleet/+/alarm"), ShardId(2), Mark::Persistent);
         }
     }

@@ -83,6 +83,7 @@ impl Cluster {
                     group: Box::default(),
                     filter: Box::default(),
                     hash,
+                    has_persistent: true,
                     shards: Box::new([GroupShard {
                         shard,
                         online: 1,

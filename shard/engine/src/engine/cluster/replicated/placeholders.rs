@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shard_replication::PartitionId;
-use shard_topics::{GroupRoute, Presence, Route};
+use shard_topics::{GroupRoute, Mark, Presence, Route};
 use wire_message::FilterTarget;
 
 use super::view::View;
@@ -64,7 +64,11 @@ fn interest_of(subscription: &str) -> Option<Interested> {
     };
     Some(Interested {
         filter: target.filter().to_owned(),
-        options: InterestOptions::Member(format!("{PREFIX}{group}").into(), Presence::Online),
+        options: InterestOptions::Member(
+            format!("{PREFIX}{group}").into(),
+            Presence::Online,
+            Mark::Persistent,
+        ),
     })
 }
 
