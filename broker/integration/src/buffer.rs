@@ -2,6 +2,7 @@
 
 mod merge;
 mod partitioned;
+mod tail;
 
 use core::ops::ControlFlow;
 use core::time::Duration;
@@ -20,6 +21,7 @@ use tracing::warn;
 use wire_message::ShardId;
 
 use self::partitioned::Partitioned;
+use self::tail::Tail;
 use crate::lock;
 
 /// How long finished entries are collected before the store removes them together.
@@ -42,8 +44,6 @@ pub(crate) struct Buffers {
 struct Backing {
     /// The store, and the position from which its entries were written by this process. Set before the first read.
     store: OnceLock<(StoreHandle, Number)>,
-    /// Changes when any buffer has new entries.
-    appended: watch::Sender<()>,
     released: Notify,
     /// The number of shards, if this is a cluster node, whose buffers are stored in partitions.
     shards: OnceLock<usize>,
@@ -58,8 +58,12 @@ pub(crate) struct Queue {
     backing: Arc<Backing>,
     /// Set when `level` includes the entries of earlier processes.
     counted: OnceCell<()>,
+    /// Changes when it has new entries.
+    appended: watch::Sender<()>,
     state: Mutex<State>,
-    /// Takes the place of `state` on a cluster node.
+    /// Apart from `state`, so that the store's writer does not wait for senders.
+    tail: Mutex<Tail>,
+    /// Takes the place of `state` and `tail` on a cluster node.
     partitioned: Arc<Partitioned>,
 }
 
@@ -78,13 +82,37 @@ struct State {
 
 impl Buffers {
     /// Attaches the buffers to `store`. A cluster node passes its number of shards.
-    pub(crate) fn attach(&self, store: StoreHandle, shards: Option<usize>) {
+    pub(crate) fn attach(self: &Arc<Self>, store: StoreHandle, shards: Option<usize>) {
         if let Some(shards) = shards {
             _ = self.backing.shards.set(shards);
         }
-        let appended = self.backing.appended.clone();
-        let first = store.on_append(Box::new(move || appended.send_replace(())));
+        // The store must not keep alive what has a handle to it.
+        let buffers = Arc::downgrade(self);
+        let first = store.on_append(Box::new(move |entries| {
+            if let Some(buffers) = buffers.upgrade() {
+                buffers.add_each(
+                    entries,
+                    |it| &it.1,
+                    |queue, (number, append)| {
+                        lock(&queue.tail).push(into_entry(number, append));
+                    },
+                );
+            }
+        }));
         _ = self.backing.store.set((store, first));
+    }
+
+    /// Calls `add` for each new entry with its buffer, and then wakes the readers of those buffers once.
+    fn add_each<T>(&self, entries: Vec<T>, append: fn(&T) -> &Append, add: fn(&Queue, T)) {
+        let mut queues = BTreeMap::new();
+        for entry in entries {
+            let queue = queues.entry(Arc::clone(&append(&entry).action));
+            let queue: &Arc<Queue> = queue.or_insert_with_key(|name| self.queue(name));
+            add(queue, entry);
+        }
+        for queue in queues.values() {
+            queue.appended.send_replace(());
+        }
     }
 
     pub(crate) fn queue(&self, name: &str) -> Arc<Queue> {
@@ -97,7 +125,9 @@ impl Buffers {
             level: Arc::default(),
             backing: Arc::clone(&self.backing),
             counted: OnceCell::new(),
+            appended: watch::Sender::default(),
             state: Mutex::default(),
+            tail: Mutex::default(),
             partitioned: Arc::default(),
         });
         queues.insert(Arc::clone(&queue.name), Arc::clone(&queue));
@@ -124,7 +154,7 @@ impl Buffers {
         state.next_in_memory += 1;
         let entry = to_entry(state.next_in_memory, &append.entry());
         state.memory.insert(entry.position, entry);
-        self.backing.appended.send_replace(());
+        queue.appended.send_replace(());
     }
 
     /// The background task that removes finished entries from the store.
@@ -179,6 +209,23 @@ fn to_entry(position: u64, entry: &BufferEntry<'_>) -> Entry {
     }
 }
 
+/// The entry that the store has written as `number`.
+fn into_entry(number: Number, append: Append) -> Entry {
+    Entry {
+        position: number.0,
+        sequence: sequence(number),
+        key: append.order_key,
+        created_ms: append.created.0,
+        rule: append.rule,
+        output: append.output.into(),
+    }
+}
+
+fn sequence(number: Number) -> u64 {
+    // In a partition, the lowest byte only names the leader's shard.
+    number.partition().map_or(number.0, |_| number.0 >> 8)
+}
+
 /// The first positions that fit into a read, given each one's charged bytes. The very first always fits.
 fn first_within(
     costs: impl Iterator<Item = (u64, u64)>,
@@ -209,10 +256,8 @@ fn read_numbers(
             if number != wanted[found].1 {
                 return ControlFlow::Break(());
             }
-            // In a partition, the lowest byte only names the leader's shard.
-            let sequence = number.partition().map_or(number.0, |_| number.0 >> 8);
             entries.push(Entry {
-                sequence,
+                sequence: sequence(number),
                 ..to_entry(wanted[found].0, &or_empty(action, entry))
             });
             found += 1;
@@ -363,6 +408,10 @@ impl Queue {
                 ControlFlow::Break(())
             }
         };
+        if let Some(mut cached) = lock(&self.tail).entries(from) {
+            _ = cached.try_for_each(|entry| take(&mut entries, entry.clone()));
+            return Ok(entries);
+        }
         let Some((store, _)) = self.backing.store.get().cloned() else {
             let memory = &lock(&self.state).memory;
             _ = memory
@@ -400,7 +449,7 @@ impl Buffer for Queue {
         if self.is_partitioned() {
             return self.await_merged(from, max_entries, max_bytes).await;
         }
-        let mut appended = self.backing.appended.subscribe();
+        let mut appended = self.appended.subscribe();
         loop {
             let may_have_more = {
                 let state = lock(&self.state);
@@ -421,6 +470,7 @@ impl Buffer for Queue {
                         state.read_below = entry.position + 1;
                     }
                 }
+                lock(&self.tail).drop_below(state.read_below);
                 return Ok(entries);
             }
             appended

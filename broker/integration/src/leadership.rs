@@ -19,7 +19,7 @@ pub(crate) async fn follow(shared: Arc<Shared>, mut events: UnboundedReceiver<Bu
     while let Some(event) = events.recv().await {
         match event {
             BufferEvent::Leading(term) => begin_term(&shared, term).await,
-            BufferEvent::Committed(entries) => shared.buffers.add_committed(&entries),
+            BufferEvent::Committed(entries) => shared.buffers.add_committed(entries),
             BufferEvent::Deposed(term) => shared.buffers.end_term(term),
         }
     }

@@ -37,3 +37,6 @@ pub const READ_AHEAD_MAX: usize = 256;
 
 /// Bytes of one partition that are indexed ahead. Full: indexing resumes when these are taken.
 pub const READ_AHEAD_BYTES_MAX: u64 = 256 << 10;
+
+/// Bytes of a buffer's new entries that are also kept in memory. Full: the others are read from the store.
+pub const CACHED_BYTES_MAX: u64 = 2 << 20;

@@ -84,6 +84,12 @@ impl Writer {
         self.clock = clock;
     }
 
+    /// The position that an [`Operation::Append`] gets if it is written next.
+    #[must_use]
+    pub const fn next_position(&self) -> Number {
+        self.next
+    }
+
     /// Writes one operation.
     pub fn apply(&mut self, operation: &Operation, sink: &mut impl Sink) {
         match operation {

@@ -1,12 +1,12 @@
 //! Read access to action buffers from outside the shards.
 
-use store_model::{BufferKey, Number, VisitBuffer, measure_buffers, walk_buffer};
+use store_model::{Append, BufferKey, Number, VisitBuffer, measure_buffers, walk_buffer};
 
 use crate::view::View;
 use crate::{ReadError, Store};
 
-/// Called on the writer's thread after a group with buffer entries is written. It must not block.
-pub type AppendListener = Box<dyn Fn() + Send + Sync>;
+/// Called on the writer's thread with a group's buffer entries and their positions, once it is written. It must not block.
+pub type AppendListener = Box<dyn Fn(Vec<(Number, Append)>) + Send + Sync>;
 
 impl Store {
     /// Visits a buffer's entries from `start`. Blocks on the disk, so shards must not call it.

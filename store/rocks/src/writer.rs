@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use store_model::{Gc, Operation, Read, RequestId, StoreState, Writer as Encoder};
+use store_model::{Append, Gc, Number, Operation, Read, RequestId, StoreState, Writer as Encoder};
 use tracing::{error, info, warn};
 
 use crate::budget::Budget;
@@ -46,8 +46,8 @@ struct Collected {
     operations: usize,
     /// Whether any batch needs an immediate sync.
     is_urgent: bool,
-    /// Whether it adds to an action's buffer.
-    appends: bool,
+    /// Its entries for action buffers outside any partition, with their positions.
+    appends: Vec<(Number, Append)>,
 }
 
 /// Writes and syncs groups, dispatches reads and notifies shards.
@@ -170,8 +170,10 @@ impl<D: Disk> Writer<D> {
         }
         self.encoder.finish_group(group);
         if self.committer.commit(group, sync) {
-            if let Some(listener) = self.database.on_append.get().filter(|_| gathered.appends) {
-                listener();
+            if let Some(listener) = self.database.on_append.get()
+                && !gathered.appends.is_empty()
+            {
+                listener(gathered.appends);
             }
             if gathered.is_urgent {
                 let waiting = self
@@ -229,7 +231,10 @@ impl<D: Disk> Writer<D> {
                                 group.mark_boundary();
                             }
                             for operation in &batch.operations {
-                                collected.appends |= matches!(operation, Operation::Append(_));
+                                if let Operation::Append(append) = operation {
+                                    let position = self.encoder.next_position();
+                                    collected.appends.push((position, Append::clone(append)));
+                                }
                                 if let Operation::BeginSnapshot { partition }
                                 | Operation::ClearPartition { partition } = operation
                                 {

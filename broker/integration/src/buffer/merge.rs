@@ -5,7 +5,12 @@
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
+use broker_connectors::Entry;
+use shard_engine::BufferLevel;
 use store_model::Number;
+
+use super::first_within;
+use crate::limits::CACHED_BYTES_MAX;
 
 /// An index of the entries that have been read or come next. Of the others, it holds only counts.
 #[derive(Debug, Default)]
@@ -16,6 +21,7 @@ pub(super) struct Merge {
     last_position: u64,
     entries: u64,
     bytes: u64,
+    cached_bytes: u64,
 }
 
 /// Where an entry is stored.
@@ -37,6 +43,8 @@ struct Part {
     cursor: Number,
     /// The indexed entries that are not merged, with their creation times.
     ahead: VecDeque<(u64, Location)>,
+    /// The entries that were indexed without a read. They stay until they are released, as the store may not have them yet.
+    cached: BTreeMap<Number, Entry>,
     /// Released entries that the store still has.
     finished: Vec<Number>,
 }
@@ -62,12 +70,59 @@ impl Merge {
         self.bytes += bytes;
     }
 
+    /// Adds a new entry. It is indexed and cached if there is room, and all before it in its part are indexed.
+    pub(super) fn push(&mut self, term: Number, number: Number, entry: Entry) {
+        let (created_ms, cost) = (entry.created_ms, cost_of(&entry));
+        self.add(term, 1, cost);
+        if self.cached_bytes + cost <= CACHED_BYTES_MAX
+            && let Some(part) = self.parts.get_mut(&term).filter(|it| it.unread == 1)
+        {
+            part.cached.insert(number, entry);
+            self.cached_bytes += cost;
+            self.index(created_ms, Location { term, number, cost });
+        }
+    }
+
+    /// Merges and returns the entries from a position on, unless that takes a read of the store.
+    pub(super) fn read_cached(
+        &mut self,
+        from: u64,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Option<Vec<Entry>> {
+        if self.parts.values().any(|it| it.unread > 0) {
+            return None;
+        }
+        self.advance(self.missing(from, max_entries));
+        let positions = self.positions(from, max_entries, max_bytes);
+        positions.into_iter().map(|it| self.cached(it)).collect()
+    }
+
+    /// A merged entry, if it is cached.
+    pub(super) fn cached(&self, position: u64) -> Option<Entry> {
+        let Location { term, number, .. } = self.location(position)?;
+        let entry = self.parts.get(&term)?.cached.get(&number)?.clone();
+        Some(Entry { position, ..entry })
+    }
+
+    /// How many more entries must be merged to have `count` from a position on.
+    pub(super) fn missing(&self, from: u64, count: usize) -> usize {
+        count - self.merged(from).take(count).count()
+    }
+
+    /// The merged positions from `from` on that fit into a read.
+    pub(super) fn positions(&self, from: u64, max_entries: usize, max_bytes: usize) -> Vec<u64> {
+        let costs = self.merged(from).map(|(position, it)| (position, it.cost));
+        first_within(costs, max_entries, max_bytes)
+    }
+
     /// Forgets a part, and returns whether a reader may hold entries of it.
     pub(super) fn remove(&mut self, term: Number) -> bool {
         let before = self.unreleased.len();
         if let Some(part) = self.parts.remove(&term) {
             self.entries -= part.entries;
             self.bytes -= part.bytes;
+            self.cached_bytes -= part.cached.values().map(cost_of).sum::<u64>();
             self.unreleased.retain(|_, it| it.term != term);
         }
         self.unreleased.len() < before
@@ -147,6 +202,9 @@ impl Merge {
             } else {
                 location.cost.min(part.bytes)
             };
+            if let Some(entry) = part.cached.remove(&location.number) {
+                self.cached_bytes -= cost_of(&entry);
+            }
             part.finished.push(location.number);
             part.entries -= 1;
             part.bytes -= cost;
@@ -167,9 +225,14 @@ impl Merge {
     }
 }
 
+fn cost_of(entry: &Entry) -> u64 {
+    BufferLevel::cost(entry.output.len())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::buffer::tail::tests::large_entry;
 
     const ONE: Number = Number(100).in_partition(1);
     const TWO: Number = Number(100).in_partition(2);
@@ -220,5 +283,25 @@ mod tests {
         merge.release(&[1, 2, 3]);
         assert_eq!(merge.take_finished(), [(TWO, vec![Number(2)])]);
         assert_eq!(merge.size(), (1, 10));
+    }
+
+    #[test]
+    fn a_cached_entry_never_overtakes_one_that_only_the_store_has() {
+        let push = |merge: &mut Merge, number| merge.push(ONE, Number(number), large_entry(number));
+        let mut merge = Merge::default();
+        push(&mut merge, 10);
+        push(&mut merge, 20);
+        let read = merge.read_cached(0, 10, usize::MAX).unwrap();
+        let read: Vec<_> = read.iter().map(|it| (it.position, it.sequence)).collect();
+        assert_eq!(read, [(1, 10), (2, 20)]);
+        // The cache is full for the first of these, and has room for the second.
+        push(&mut merge, 30);
+        merge.release(&[1]);
+        push(&mut merge, 40);
+        assert!(merge.read_cached(3, 10, usize::MAX).is_none());
+        assert_eq!(merge.unindexed(), [(ONE, Number(21), 2)]);
+        assert!(merge.cached(1).is_none() && merge.cached(2).is_some());
+        merge.remove(ONE);
+        assert_eq!(merge.cached_bytes, 0);
     }
 }

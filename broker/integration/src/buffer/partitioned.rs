@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex};
 use broker_connectors::Entry;
 use shard_engine::BufferLevel;
 use shard_runtime::StoreHandle;
-use store_model::{BufferKey, Number};
+use store_model::{Append, BufferKey, Number};
 use tokio::sync::watch;
 
 use super::merge::{Location, Merge};
-use super::{Backing, Buffers, Queue, blocking, first_within, read_numbers};
+use super::{Backing, Buffers, Queue, blocking, into_entry, read_numbers};
 use crate::limits::{READ_AHEAD_BYTES_MAX, READ_AHEAD_MAX};
 use crate::lock;
 
@@ -24,7 +24,6 @@ pub(super) struct Partitioned {
     pub(super) merge: Mutex<Merge>,
     /// Signals that a reader may hold entries of a partition that this node no longer leads.
     pub(super) revoked: watch::Sender<()>,
-    added: watch::Sender<()>,
     /// Held while the store is read for the index, so that no entry is indexed twice.
     indexing: Mutex<()>,
 }
@@ -66,16 +65,14 @@ impl Buffers {
         Ok(sizes.into_iter().map(|(name, ..)| name).collect())
     }
 
-    pub(crate) fn add_committed(&self, entries: &[(Arc<str>, Number, u64)]) {
-        for run in entries.chunk_by(|one, other| one.0 == other.0) {
-            let queue = self.queue(&run[0].0);
-            queue.update(|merge| {
-                for (_, term, cost) in run {
-                    merge.add(*term, 1, *cost);
-                }
-            });
-            queue.partitioned.added.send_replace(());
-        }
+    pub(crate) fn add_committed(&self, entries: Vec<(Append, Number, Number)>) {
+        self.add_each(
+            entries,
+            |it| &it.0,
+            |queue, (append, term, number)| {
+                queue.update(|merge| merge.push(term, number, into_entry(number, append)));
+            },
+        );
     }
 
     /// Leaves a partition's entries to its next leader.
@@ -95,7 +92,7 @@ impl Queue {
 
     pub(super) fn add(&self, term: Number, entries: u64, bytes: u64) {
         self.update(|merge| merge.add(term, entries, bytes));
-        self.partitioned.added.send_replace(());
+        self.appended.send_replace(());
     }
 
     /// Changes the index, and shows its size to the shards.
@@ -113,7 +110,7 @@ impl Queue {
         max_entries: usize,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
-        let mut added = self.partitioned.added.subscribe();
+        let mut added = self.appended.subscribe();
         loop {
             if !lock(&self.partitioned.merge).has_entries(from) {
                 added.changed().await.map_err(|error| error.to_string())?;
@@ -127,21 +124,21 @@ impl Queue {
         }
     }
 
-    /// The entries from `from` on that the store has now.
+    /// The entries from `from` on that are cached, or that the store has now.
     pub(super) async fn read_merged(
         &self,
         from: u64,
         max_entries: usize,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
+        let cached = lock(&self.partitioned.merge).read_cached(from, max_entries, max_bytes);
+        if let Some(entries) = cached {
+            return Ok(entries);
+        }
         let reader = self.reader()?;
         blocking(move || {
             reader.merge(from, max_entries)?;
-            let positions = {
-                let merge = lock(&reader.buffer.merge);
-                let costs = merge.merged(from).map(|(position, it)| (position, it.cost));
-                first_within(costs, max_entries, max_bytes)
-            };
+            let positions = lock(&reader.buffer.merge).positions(from, max_entries, max_bytes);
             // If one is gone, its term is about to end.
             let entries = Some(reader.fetch(&positions)?);
             Ok(entries
@@ -178,7 +175,7 @@ impl Reader {
     fn merge(&self, from: u64, count: usize) -> Result<(), String> {
         let (_indexing, merge) = (lock(&self.buffer.indexing), &self.buffer.merge);
         loop {
-            let missing = count.saturating_sub(lock(merge).merged(from).take(count).count());
+            let missing = lock(merge).missing(from, count);
             if missing == 0 {
                 return Ok(());
             }
@@ -204,15 +201,17 @@ impl Reader {
 
     /// Reads merged entries, partition by partition.
     fn fetch(&self, positions: &[u64]) -> Result<Vec<Entry>, String> {
+        let mut entries = Vec::new();
         let mut by_term = BTreeMap::<_, Vec<_>>::new();
         let merge = lock(&self.buffer.merge);
         for &position in positions {
-            if let Some(Location { term, number, .. }) = merge.location(position) {
+            if let Some(entry) = merge.cached(position) {
+                entries.push(entry);
+            } else if let Some(Location { term, number, .. }) = merge.location(position) {
                 by_term.entry(term).or_default().push((position, number));
             }
         }
         drop(merge);
-        let mut entries = Vec::new();
         for wanted in by_term.values() {
             entries.extend(read_numbers(&self.store, &self.action, wanted)?);
         }

@@ -63,8 +63,8 @@ pub enum RuleReport {
 pub enum BufferEvent {
     /// A term has begun, and the store has the earlier entries.
     Leading(Number),
-    /// The buffer, term and [cost](crate::BufferLevel::cost) of new entries. They appear in the store shortly after.
-    Committed(Vec<(Arc<str>, Number, u64)>),
+    /// New entries, each with its term and its position. They appear in the store shortly after.
+    Committed(Vec<(Append, Number, Number)>),
     /// A term has ended.
     Deposed(Number),
 }

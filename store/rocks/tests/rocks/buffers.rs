@@ -35,14 +35,18 @@ fn entries_stay_in_order_until_they_are_released() {
     let folder = crate::file_locks::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 2, Settings::default());
     let (told, appended) = mpsc::channel();
-    store.on_append(Box::new(move || _ = told.send(())));
+    store.on_append(Box::new(move |entries| _ = told.send(entries)));
     write(
         &mut ports[1],
         1,
         vec![append("a", b"1"), append("ab", b"x")],
     );
     write(&mut ports[0], 1, vec![append("a", b"2")]);
-    assert_eq!(appended.try_iter().count(), 2);
+    let groups: Vec<_> = appended.try_iter().collect();
+    assert_eq!(groups.len(), 2);
+    let reported = groups.iter().flatten().filter(|it| &*it.1.action == "a");
+    let reported: (Vec<_>, Vec<_>) = reported.map(|it| (it.0, it.1.output[0])).unzip();
+    assert_eq!(reported, entries(&store, "a"));
     drop(store);
 
     let (store, mut ports) = start(folder.path(), 1, Settings::default());

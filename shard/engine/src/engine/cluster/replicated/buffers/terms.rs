@@ -2,21 +2,20 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use shard_replication::PartitionId;
 use store_model::{Append, Number, Operation, Sequence};
 
 use crate::interface::{ControlOutput, Outputs};
 use crate::persistence::Journal;
-use crate::rules::{BufferEvent, BufferLevel, RuleReport};
+use crate::rules::{BufferEvent, RuleReport};
 
 /// The current [terms](BufferEvent) of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Terms {
     current: BTreeMap<PartitionId, Number>,
-    /// The batch, buffer, term and cost of each new entry. Bounded by the journal.
-    uncommitted: VecDeque<(Sequence, Arc<str>, Number, u64)>,
+    /// Each new entry with its batch, term and position. Bounded by the journal.
+    uncommitted: VecDeque<(Sequence, Append, Number, Number)>,
 }
 
 impl Terms {
@@ -46,25 +45,21 @@ impl Terms {
             .current
             .get(&partition)
             .expect("a loaded partition has a term");
-        let (action, cost) = (
-            Arc::clone(&append.action),
-            BufferLevel::cost(append.output.len()),
-        );
         let position = journal.take_number().in_partition(partition.0);
-        let batch = journal.push(Operation::AppendAt(position, Box::new(append)));
+        let batch = journal.push(Operation::AppendAt(position, Box::new(append.clone())));
         if !journal.has_failed() {
-            self.uncommitted.push_back((batch, action, term, cost));
+            self.uncommitted.push_back((batch, append, term, position));
         }
     }
 
     /// Reports the entries of the batches up to `committed`.
     pub(super) fn report_committed(&mut self, committed: Sequence, out: &mut Outputs) {
         let mut entries = Vec::new();
-        while let Some((_, action, term, cost)) =
+        while let Some((_, append, term, position)) =
             self.uncommitted.pop_front_if(|it| it.0 <= committed)
         {
             if self.is_current(term) {
-                entries.push((action, term, cost));
+                entries.push((append, term, position));
             }
         }
         if !entries.is_empty() {
