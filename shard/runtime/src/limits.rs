@@ -24,9 +24,6 @@ pub(crate) const DIRECT_SEND_BYTES: usize = 24 * 1024;
 /// or ring entry.
 pub(crate) const LARGE_SEND_BYTES: usize = 64 * 1024;
 
-/// Time budget for new connections in a turn with little other work. Full: the rest stay queued.
-pub(crate) const NEW_CONNECTIONS_TIME_MIN: Duration = Duration::from_micros(200);
-
 /// Time budget for new connections in a busy turn. Full: the rest stay queued.
 pub(crate) const NEW_CONNECTIONS_TIME_MAX: Duration = Duration::from_millis(10);
 
@@ -38,7 +35,7 @@ pub(crate) const NEW_CONNECTIONS_DIVISOR: usize = 64;
 /// from the client pauses until some are sent.
 pub(crate) const CONTROL_BYTES_MAX: u32 = 64 * 1024;
 
-/// TLS handshakes that the shard itself runs per turn, and the same number per QUIC listener. Each takes up to a
+/// Handshakes that the shard starts per turn and QUIC listener. Each takes up to a
 /// millisecond. Full: the rest stay queued.
 pub(crate) const HANDSHAKES_PER_TURN_MAX: usize = 1;
 

@@ -21,7 +21,11 @@ impl Shard {
         };
         let key = self.state.lingering.insert(lingering, self.state.now);
         self.driver.retag(socket, lingering_tag(key));
-        self.poll_lingering(key);
+        if self.driver.queued_bytes(socket) == 0 {
+            self.state.pending_connections.push_closing(key);
+        } else {
+            self.poll_lingering(key);
+        }
     }
 
     /// Advances the close of a lingering socket as far as possible.

@@ -1,4 +1,4 @@
-//! Serves new connections within a time budget per turn, so that a connection storm does not delay connected clients.
+//! Serves new and closing connections within a time budget per turn, so that a connection storm does not delay connected clients.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -6,16 +6,32 @@ use std::collections::VecDeque;
 use shard_engine::ConnectionKey;
 
 use super::Shard;
-use crate::limits::{NEW_CONNECTIONS_DIVISOR, NEW_CONNECTIONS_TIME_MAX, NEW_CONNECTIONS_TIME_MIN};
+use crate::limits::{NEW_CONNECTIONS_DIVISOR, NEW_CONNECTIONS_TIME_MAX};
+use crate::lingering::LingeringKey;
 
-/// Connections that are new or have just been authenticated, oldest first.
+/// Connections that are being opened or closed, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct PendingConnections(VecDeque<ConnectionKey>);
+pub(super) struct PendingConnections(VecDeque<Pending>);
 
-/// Connections served between two clock reads.
+#[derive(Debug)]
+enum Pending {
+    /// A connection that is new or has just been authenticated.
+    Opening(ConnectionKey),
+    /// A socket that the engine has finished with. Shutting it down costs as much as a send.
+    Closing(LingeringKey),
+}
+
+/// A turn up to this long serves the minimum of pending connections, since the next one follows soon.
+const SHORT_TURN: Duration = Duration::from_micros(200);
+
+/// Connections served between two clock reads, and so the minimum per turn.
 const CLOCK_CHECK_INTERVAL: usize = 4;
 
 impl PendingConnections {
+    pub(super) fn push_closing(&mut self, socket: LingeringKey) {
+        self.0.push_back(Pending::Closing(socket));
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -27,7 +43,10 @@ impl Shard {
         if let Some(io) = self.state.connections.get_mut(connection) {
             io.readable |= is_readable;
             if !core::mem::replace(&mut io.queued, true) {
-                self.state.pending_connections.0.push_back(connection);
+                self.state
+                    .pending_connections
+                    .0
+                    .push_back(Pending::Opening(connection));
             }
         }
     }
@@ -46,8 +65,11 @@ impl Shard {
         }
         let (started, mut served) = (self.clock.now(), 0);
         let budget = time_budget(started.since(self.state.now));
-        while let Some(connection) = self.state.pending_connections.0.pop_front() {
-            self.serve(connection);
+        while let Some(pending) = self.state.pending_connections.0.pop_front() {
+            match pending {
+                Pending::Opening(connection) => self.serve(connection),
+                Pending::Closing(socket) => self.poll_lingering(socket),
+            }
             served += 1;
             if served % CLOCK_CHECK_INTERVAL == 0
                 && is_budget_spent(served, waiting, self.clock.now().since(started), budget)
@@ -66,7 +88,7 @@ const fn is_budget_spent(served: usize, waiting: usize, took: Duration, budget: 
 /// The time for new connections in a turn that has been `busy` with connected clients. It grows with the load, so that
 /// traffic cannot starve them.
 fn time_budget(busy: Duration) -> Duration {
-    (busy * 4).clamp(NEW_CONNECTIONS_TIME_MIN, NEW_CONNECTIONS_TIME_MAX)
+    (busy.saturating_sub(SHORT_TURN) * 4).min(NEW_CONNECTIONS_TIME_MAX)
 }
 
 #[cfg(test)]
@@ -75,8 +97,9 @@ mod tests {
 
     #[test]
     fn the_time_budget_follows_the_load() {
-        let budgets = [0, 500, 50_000].map(|us| time_budget(Duration::from_micros(us)).as_micros());
-        assert_eq!(budgets, [200, 2_000, 10_000]);
+        let budgets =
+            [150, 500, 50_000].map(|us| time_budget(Duration::from_micros(us)).as_micros());
+        assert_eq!(budgets, [0, 1_200, 10_000]);
     }
 
     #[test]
