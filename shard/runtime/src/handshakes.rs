@@ -1,26 +1,21 @@
-//! A worker thread that runs TLS handshakes at idle priority.
+//! A worker thread that runs TLS handshakes at low priority.
 //!
-//! A handshake step takes 0.1 ms or more, which would delay connected clients if the shard ran it. When all CPUs are
-//! busy the worker starves, and the shard falls back to one handshake per turn.
+//! A handshake step takes 0.1 ms or more, which would delay connected clients if the shard ran it. The worker must not
+//! run at idle priority: no other thread can take over a step that it has begun, or the locks of the TLS libraries.
 
-use core::time::Duration;
 use std::io;
 use std::thread::{self, Thread};
 
 use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::ConnectionKey;
 use shard_tls::{Progress, TlsConnection, TlsError};
-use shard_uring::run_when_idle;
+use shard_uring::{allow_preemption, run_at_low_priority};
 use store_rocks::Wake as _;
-use wire_message::Instant;
 
 use crate::store::ShardWake;
 
 /// Handshakes that the worker holds at once. Full: further ones queue on the shard.
 const IN_FLIGHT_MAX: usize = 16;
-
-/// How long the worker may make no progress before the shard runs handshakes itself.
-const STALL_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// A TLS connection whose next handshake step is expensive.
 struct Task {
@@ -46,8 +41,6 @@ pub(crate) struct HandshakeWorker {
     results: Consumer<HandshakeResult>,
     thread: Thread,
     in_flight: usize,
-    /// When the worker last returned a result, or received a task while idle.
-    last_progress: Instant,
 }
 
 impl HandshakeWorker {
@@ -66,7 +59,6 @@ impl HandshakeWorker {
             results,
             thread: thread.thread().clone(),
             in_flight: 0,
-            last_progress: Instant::ZERO,
         })
     }
 
@@ -76,15 +68,7 @@ impl HandshakeWorker {
     }
 
     /// Queues the next handshake step of a connection.
-    pub(crate) fn submit(
-        &mut self,
-        connection: ConnectionKey,
-        tls: Box<TlsConnection>,
-        now: Instant,
-    ) {
-        if self.in_flight == 0 {
-            self.last_progress = now;
-        }
+    pub(crate) fn submit(&mut self, connection: ConnectionKey, tls: Box<TlsConnection>) {
         if let Some(tasks) = &mut self.tasks {
             let pushed = tasks.push(Task { connection, tls });
             assert!(pushed.is_ok(), "the queue holds all tasks in flight");
@@ -94,21 +78,15 @@ impl HandshakeWorker {
     }
 
     /// Returns the next completed step.
-    pub(crate) fn poll(&mut self, now: Instant) -> Option<HandshakeResult> {
+    pub(crate) fn poll(&mut self) -> Option<HandshakeResult> {
         let result = self.results.pop().ok()?;
         self.in_flight -= 1;
-        self.last_progress = now;
         Some(result)
     }
 
     /// Whether no result is ready.
     pub(crate) fn is_empty(&self) -> bool {
         self.results.is_empty()
-    }
-
-    /// When the worker counts as starved and the shard takes over. `None` if nothing is in flight.
-    pub(crate) fn fallback_deadline(&self) -> Option<Instant> {
-        (self.in_flight > 0).then(|| self.last_progress + STALL_TIMEOUT)
     }
 }
 
@@ -120,8 +98,8 @@ impl Drop for HandshakeWorker {
 }
 
 fn work(mut tasks: Consumer<Task>, mut results: Producer<HandshakeResult>, shard: &ShardWake) {
-    // On failure the worker still functions, but competes for CPU time.
-    _ = run_when_idle();
+    // On failure the worker still functions, but may preempt a shard.
+    _ = run_at_low_priority();
     loop {
         let Ok(Task {
             connection,
@@ -147,5 +125,6 @@ fn work(mut tasks: Consumer<Task>, mut results: Producer<HandshakeResult>, shard
         if done.is_ok() {
             shard.wake();
         }
+        allow_preemption();
     }
 }

@@ -274,7 +274,6 @@ impl Shard {
             self.state.lingering_clients.next_deadline(),
             self.state.stalled.front().map(|(due, _)| *due),
             self.shutdown_deadline(),
-            self.handshake_fallback_deadline(),
             self.state.gateways.next_timeout(),
         ];
         let quic = self.quic.iter();

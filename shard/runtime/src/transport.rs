@@ -67,7 +67,7 @@ pub(crate) enum LayerOutcome {
     Continue,
     /// The input was decrypted in place, and now begins with this many MQTT bytes.
     Decrypted(usize),
-    /// An expensive handshake step is pending: see [`Transport::answer_hello`].
+    /// An expensive handshake step is pending: see [`Transport::take_tls`].
     HelloWaiting,
     /// The PROXY header was the only layer, so further input goes directly to the engine.
     Bare,
@@ -237,7 +237,7 @@ impl Transport {
         }
     }
 
-    /// Whether the next [`Self::answer_hello`] starts a handshake rather than continuing one.
+    /// Whether the next step starts a handshake rather than continuing one.
     pub(crate) fn is_first_step(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| !tls.is_answered())
     }
@@ -260,11 +260,6 @@ impl Transport {
             wire.extend_from_slice(&result.wire);
             result.progress
         })
-    }
-
-    /// Runs the pending handshake step on this thread. It takes up to a millisecond.
-    pub(crate) fn answer_hello(&mut self, scratch: &mut Scratch) -> LayerOutcome {
-        self.decrypt(scratch, TlsConnection::answer_hello)
     }
 
     /// Decodes input, decrypting in place where possible.

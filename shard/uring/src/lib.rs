@@ -56,7 +56,9 @@ pub use output_buffer::OutputBuffer;
 pub use probe::{OpenFiles, ProbeError, probe, raise_memory_lock, raise_open_files};
 pub use settings::{DriverSettings, SendPath, WakePath};
 pub use shared_bytes::SharedBytes;
-pub use slice::{run_as_batch, take_short_slices};
+pub use slice::{
+    allow_preemption, run_as_batch, run_at_low_priority, take_short_slices, thread_cpu_time,
+};
 pub use slots::SocketKey;
 pub use tunnel::open_tunnel;
 pub use waker::Waker;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use broker_access::{Answer, Request};
-use shard_uring::run_as_batch;
+use shard_uring::{allow_preemption, run_as_batch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -51,6 +51,7 @@ impl Shared {
     /// Serves the queue until the backend is dropped, and runs health checks while idle.
     async fn run_worker(self: Arc<Self>, mut client: Box<dyn BackendClient>) {
         loop {
+            allow_preemption();
             // One idle worker waits on the queue; the others wait for its lock.
             let next = {
                 let mut receiver = self.receiver.lock().await;

@@ -15,7 +15,7 @@ mod queues;
 use core::cell::{Cell, RefCell};
 use core::num::NonZeroUsize;
 use core::time::Duration;
-use shard_uring::run_as_batch;
+use shard_uring::{allow_preemption, run_as_batch};
 use std::io;
 use std::sync::Arc;
 use std::time::Instant;
@@ -262,6 +262,7 @@ impl Worker {
     /// The main loop of a worker thread.
     fn serve(self: &Arc<Self>, queue: &QueueReceiver, hasher: Option<&Hasher>) {
         while let Some(mut job) = queue.pop() {
+            allow_preemption();
             let step = match self.step(&mut job, hasher) {
                 Ok(step) => step,
                 Err(Delegate::Hasher) => {

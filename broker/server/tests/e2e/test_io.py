@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import transports
-from broker import HOST, free_port
+from broker import HOST, Broker, free_port, until
 from confine import IO_URING, confine
 from datagrams import gateway
 from machine import UNSHARE_MOUNTS, require_io_uring, require_mount_namespaces
@@ -40,16 +40,24 @@ def delivers(broker):
     assert subscriber.payloads(1) == [b"x"]
 
 
-def shard_affinities(broker):
-    tasks = Path(f"/proc/{broker.process.pid}/task").iterdir()
-    shards = []
-    for task in tasks:
+def threads(broker: Broker, prefix: str) -> list[int]:
+    found = []
+    for task in Path(f"/proc/{broker.process.pid}/task").iterdir():
         try:
-            if (task / "comm").read_text().startswith("shard-"):
-                shards.append(os.sched_getaffinity(int(task.name)))
+            if (task / "comm").read_text().startswith(prefix):
+                found.append(int(task.name))
         except (FileNotFoundError, ProcessLookupError):
             pass
-    return shards
+    return found
+
+
+def shard_affinities(broker):
+    return [os.sched_getaffinity(thread) for thread in threads(broker, "shard-")]
+
+
+@pytest.mark.config({"node.shards": 2})
+def test_handshake_threads_have_a_policy_that_does_not_starve(broker: Broker) -> None:
+    until(lambda: [os.sched_getscheduler(thread) for thread in threads(broker, "handshakes-")] == [os.SCHED_BATCH] * 2, "the policy")
 
 
 @pytest.mark.config({"node.io": "auto"})

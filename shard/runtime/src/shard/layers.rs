@@ -4,12 +4,11 @@ use shard_engine::{ConnectionKey, Input, RefusalCause, TransportInfo};
 use shard_uring::SocketKey;
 use tracing::debug;
 use wire_framing::CloseCode;
-use wire_message::Instant;
 
 use super::feed::Source;
 use super::{Shard, State};
 use crate::connections::Io;
-use crate::limits::{HANDSHAKES_PER_TURN_MAX, QUEUED_HANDSHAKES_MAX};
+use crate::limits::QUEUED_HANDSHAKES_MAX;
 use crate::quic::recycle_buffer;
 use crate::transport::{LayerOutcome, Transport};
 
@@ -28,10 +27,10 @@ impl Shard {
 
     /// Advances queued TLS handshakes.
     ///
-    /// Signing takes up to a millisecond, so it runs on the worker thread. While the worker is starved, the shard runs
-    /// a limited number per turn itself. An overloaded shard starts none, and they wait up to their CONNECT timeout.
+    /// Signing takes up to a millisecond, so it runs on the worker thread.
+    /// An overloaded shard starts none, and they wait up to their CONNECT timeout.
     pub(super) fn advance_handshakes(&mut self) {
-        while let Some(result) = self.handshakes.poll(self.state.now) {
+        while let Some(result) = self.handshakes.poll() {
             let (state, connection) = (&mut self.state, result.connection);
             if let Some(io) = state.connections.get_mut(connection)
                 && let Some(transport) = state.transports.get_mut(connection)
@@ -57,35 +56,9 @@ impl Shard {
         {
             let transport = self.state.transports.get_mut(connection);
             if let Some(tls) = transport.and_then(Transport::take_tls) {
-                self.handshakes.submit(connection, tls, self.state.now);
+                self.handshakes.submit(connection, tls);
             }
         }
-        if self
-            .handshake_fallback_deadline()
-            .is_none_or(|due| self.state.now < due)
-        {
-            return;
-        }
-        for _ in 0..HANDSHAKES_PER_TURN_MAX {
-            let Some(connection) = self.next_handshake() else {
-                return;
-            };
-            let state = &mut self.state;
-            state.unfinished = true;
-            if let Some(io) = state.connections.get_mut(connection)
-                && let Some(transport) = state.transports.get_mut(connection)
-            {
-                io.paused = false;
-                let outcome = transport.answer_hello(&mut state.scratch);
-                self.handle_outcome(connection, outcome);
-            }
-        }
-    }
-
-    /// When the shard must take over from a starved worker. `None` if no handshake is queued.
-    pub(super) fn handshake_fallback_deadline(&self) -> Option<Instant> {
-        let waits = !self.state.hellos.is_empty();
-        self.handshakes.fallback_deadline().filter(|_| waits)
     }
 
     /// Dequeues the oldest handshake, skipping closed connections.

@@ -2,21 +2,31 @@
 //!
 //! A password hash occupies a CPU for tens of milliseconds, which would delay the messages of connected clients. It is
 //! therefore computed on an idle-priority thread, which may use the CPUs of the shards. That thread can starve on a saturated
-//! machine, so after a timeout the caller computes the hash itself.
+//! machine, so after a timeout or a slow result the caller computes hashes itself for a while.
 
 use core::cell::Cell;
 use core::time::Duration;
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use broker_access::{HashMemory, Password};
-use shard_uring::{available_cores, run_when_idle, set_affinity};
+use shard_uring::{available_cores, run_when_idle, set_affinity, thread_cpu_time};
 
 use crate::sync::locked;
 
 /// How long to wait for the idle-priority thread: about fifty times the duration of a hash on an idle machine.
 const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The thread is starved if a result takes this many times its CPU time, plus [`SCHEDULING_DELAY`].
+const STARVED_SLOWDOWN: u32 = 4;
+
+/// A wait for a CPU that is no sign of a saturated machine.
+const SCHEDULING_DELAY: Duration = Duration::from_millis(100);
+
+/// Hashes that the caller computes itself before it tries a starved thread again.
+const FALLBACK_HASHES: u32 = 32;
 
 /// Idle time after which the thread frees its hashing memory.
 const MEMORY_TTL: Duration = Duration::from_secs(10);
@@ -25,7 +35,9 @@ const MEMORY_TTL: Duration = Duration::from_secs(10);
 pub(super) struct Hasher {
     jobs: SyncSender<Job>,
     /// The reply channel of a job that timed out and is still running.
-    overdue: Cell<Option<Receiver<bool>>>,
+    overdue: Cell<Option<Receiver<Reply>>>,
+    /// What is left of [`FALLBACK_HASHES`].
+    fallback_hashes: Cell<u32>,
     /// Held while hashing at normal priority, so that the workers that share it take one CPU at most.
     fallback: Arc<Mutex<()>>,
 }
@@ -33,7 +45,12 @@ pub(super) struct Hasher {
 struct Job {
     stored: Password,
     password: Box<[u8]>,
-    reply: SyncSender<bool>,
+    reply: SyncSender<Reply>,
+}
+
+struct Reply {
+    is_match: bool,
+    cpu_time: Duration,
 }
 
 impl Hasher {
@@ -47,11 +64,16 @@ impl Hasher {
                 _ = run_when_idle().and_then(|()| set_affinity(&available_cores()));
                 run(&queue);
             })?;
-        Ok(Self {
+        Ok(Self::new(jobs, fallback))
+    }
+
+    const fn new(jobs: SyncSender<Job>, fallback: Arc<Mutex<()>>) -> Self {
+        Self {
             jobs,
             overdue: Cell::new(None),
+            fallback_hashes: Cell::new(0),
             fallback,
-        })
+        }
     }
 
     /// Whether `password` matches `stored`.
@@ -64,6 +86,10 @@ impl Hasher {
             let _permit = locked(&self.fallback);
             stored.verify(password)
         };
+        if let Some(left) = self.fallback_hashes.get().checked_sub(1) {
+            self.fallback_hashes.set(left);
+            return verify_here();
+        }
         if self.is_busy() {
             return verify_here();
         }
@@ -73,23 +99,34 @@ impl Hasher {
             password: password.into(),
             reply,
         };
+        let started = Instant::now();
         if self.jobs.try_send(job).is_err() {
             return verify_here();
         }
-        result.recv_timeout(timeout).unwrap_or_else(|_| {
+        let Ok(reply) = result.recv_timeout(timeout) else {
             self.overdue.set(Some(result));
-            verify_here()
-        })
+            self.fallback_hashes.set(FALLBACK_HASHES);
+            return verify_here();
+        };
+        if is_starved(started.elapsed(), reply.cpu_time) {
+            self.fallback_hashes.set(FALLBACK_HASHES);
+        }
+        reply.is_match
     }
 
     /// Whether the thread is still running a job that timed out.
     fn is_busy(&self) -> bool {
         let overdue = self.overdue.take();
-        let overdue = overdue.filter(|overdue| overdue.try_recv() == Err(TryRecvError::Empty));
+        let overdue =
+            overdue.filter(|overdue| matches!(overdue.try_recv(), Err(TryRecvError::Empty)));
         let is_busy = overdue.is_some();
         self.overdue.set(overdue);
         is_busy
     }
+}
+
+fn is_starved(waited: Duration, cpu_time: Duration) -> bool {
+    waited > cpu_time * STARVED_SLOWDOWN + SCHEDULING_DELAY
 }
 
 /// The main loop of the idle-priority thread.
@@ -103,9 +140,11 @@ fn run(queue: &Receiver<Job>) {
         };
         match job {
             Ok(job) => {
+                let before = thread_cpu_time();
                 let is_match = job.stored.verify_with(&mut memory, &job.password);
+                let cpu_time = thread_cpu_time().saturating_sub(before);
                 // The caller may have stopped waiting.
-                _ = job.reply.try_send(is_match);
+                _ = job.reply.try_send(Reply { is_match, cpu_time });
             }
             Err(RecvTimeoutError::Timeout) => memory = HashMemory::default(),
             Err(RecvTimeoutError::Disconnected) => return,
@@ -116,6 +155,30 @@ fn run(queue: &Receiver<Job>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_starved_thread_gets_few_jobs_and_none_while_it_holds_one() {
+        let (jobs, queue) = sync_channel(1);
+        let hasher = Hasher::new(jobs, Arc::default());
+        let stored = Password::new("$plain$open").expect("valid");
+        let log_in = || {
+            assert!(hasher.verify_within(Duration::ZERO, &stored, b"open"));
+            queue.try_recv().ok()
+        };
+        let jobs_of = |logins: u32| (0..logins).filter_map(|_| log_in()).count();
+        let begun = log_in().expect("the first job goes to the thread");
+        assert_eq!(jobs_of(3 * FALLBACK_HASHES), 0);
+        drop(begun);
+        assert_eq!(jobs_of(3 * FALLBACK_HASHES), 3);
+    }
+
+    #[test]
+    fn an_expensive_hash_is_not_taken_for_starvation() {
+        let ms = Duration::from_millis;
+        assert!(is_starved(ms(900), ms(30)));
+        assert!(!is_starved(ms(900), ms(600)));
+        assert!(!is_starved(ms(20), ms(1)));
+    }
 
     #[test]
     fn verification_gives_the_same_result_after_a_timeout() {
