@@ -49,7 +49,7 @@ pub enum ClaimMessage {
     Hosted,
     /// From the leader: a later connection has the client ID.
     Evicted,
-    /// From the leader: the same, and it is too late for the will. The client is online again, or the will's copy was published.
+    /// From the leader: the same, and it is too late for the will. The client is online again, or the will has a tombstone.
     Superseded,
 }
 
@@ -133,12 +133,10 @@ impl ClaimTable {
         }
     }
 
-    /// Whether another claim than this one holds its client ID.
+    /// The number of the claim that holds a client ID.
     #[must_use]
-    pub fn is_replaced(&self, claim: Claim) -> bool {
-        self.claims
-            .get(claim.client)
-            .is_some_and(|(_, number)| number != claim.number.0)
+    pub fn number_of(&self, client: u64) -> Option<ClaimNumber> {
+        self.claims.get(client).map(|(_, it)| ClaimNumber(it))
     }
 
     /// Removes and returns any claim to a client ID.

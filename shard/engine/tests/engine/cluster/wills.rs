@@ -376,12 +376,43 @@ fn a_device_that_loses_two_nodes_in_a_row_gets_one_will() {
         watcher,
         device,
     };
-    for node in [3, 4] {
-        scene.connect_clean(node);
+    let connections = [3, 4].map(|node| {
+        let client = scene.connect_clean(node);
         scene.nodes.fail(node);
         assert_eq!(scene.received_in(1), 0);
-    }
+        (node, client)
+    });
     assert_eq!(scene.received_in(10), 1);
+    for (node, _) in connections {
+        scene.nodes.isolate(node, false);
+        scene.nodes.partitions.register(member(node, 1));
+    }
+    assert_eq!(scene.received_in(3), 0);
+    for (node, client) in connections {
+        assert!(scene.nodes.brokers[node].is_closed(client), "node {node}");
+    }
+}
+
+#[test]
+fn a_connection_whose_will_was_dropped_is_evicted_even_if_its_successor_has_ended() {
+    for is_clean in [true, false] {
+        let mut scene = Scene::new();
+        let stale = scene.connect_clean(1);
+        scene.nodes.fail(1);
+        let later = if is_clean {
+            scene.connect_clean(SAFE)
+        } else {
+            scene.connect_stored(SAFE)
+        };
+        assert_eq!(scene.received_in(10), 0);
+        scene.nodes.brokers[SAFE].drop_connection(later);
+        assert_eq!(scene.received_in(1), 1);
+        scene.move_leader();
+        scene.nodes.isolate(1, false);
+        scene.nodes.partitions.register(member(1, 1));
+        assert_eq!(scene.received_in(3), 0, "{is_clean}");
+        assert!(scene.nodes.brokers[1].is_closed(stale), "{is_clean}");
+    }
 }
 
 #[test]

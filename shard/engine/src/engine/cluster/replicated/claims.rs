@@ -79,7 +79,7 @@ impl Replicated {
         if !self.store.is_loaded(self.partition_of(client.as_str())) {
             return [None, None];
         }
-        if !is_request && self.will_copies.is_published(claim) {
+        if !is_request && self.will_copies.has_tombstone(claim) {
             return [
                 None,
                 Some(Outgoing::new(from, claim, ClaimMessage::Superseded)),
@@ -101,7 +101,9 @@ impl Replicated {
         let loser = if is_request {
             self.claims.grant(from, claim)
         } else {
-            self.claims.report(from, claim)
+            let loser = self.claims.report(from, claim);
+            self.will_copies.update_outdated(claim.client, &self.claims);
+            loser
         };
         let answer = if loser.is_some_and(|(holder, _)| holder != from) {
             ClaimMessage::GrantedAfterEviction

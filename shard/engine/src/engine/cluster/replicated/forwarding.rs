@@ -184,10 +184,8 @@ impl OutboxWriter<'_> {
             if record.key.due < FIRST_DUE {
                 self.queue_record(record.key, &record.message, None);
             } else if record.key.due == COPY_DUE {
-                self.cluster
-                    .replication()
-                    .will_copies
-                    .insert(record.clone());
+                let state = self.cluster.replication();
+                state.will_copies.insert(record.clone(), &state.claims);
             } else {
                 self.cluster
                     .replication()

@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use cluster_link::FeatureLevel;
 use cluster_link::link::{Purpose, Target};
-use shard_replication::{Claim, ClaimNumber, Member, PartitionId};
+use shard_replication::{Member, PartitionId};
 use store_model::{DelayedKey, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Instant, Message, PublisherId};
 
-use self::copies::{Presence, WillCopy};
+use self::copies::{Presence, WillRecord};
 use super::Replicated;
 use super::forwarding::{OutboxWriter, WILL_DUE};
 use super::limits::{WILL_COPIES_PER_RETRY_MAX, WILL_SCAN_PER_TICK_MAX};
@@ -264,13 +264,13 @@ impl ReplicatedWills<'_> {
                 }
             }
             Some(WillUpdate::Delete(id, owner)) => {
-                if let Some(copy) = self.cluster.replication().will_copies.remove(owner, id) {
-                    self.clients.store.push(removal(&copy.record));
+                if let Some(record) = self.cluster.replication().will_copies.remove(owner, id) {
+                    self.clients.store.push(removal(record.key()));
                 }
             }
             Some(WillUpdate::Publish(id, owner)) => {
-                if let Some(copy) = self.cluster.replication().will_copies.remove(owner, id) {
-                    self.publish_copy(&copy, false);
+                if let Some(record) = self.cluster.replication().will_copies.remove(owner, id) {
+                    self.resolve(&record, false);
                 }
             }
             Some(WillUpdate::Copy(_, _, client, _)) => {
@@ -302,11 +302,12 @@ impl ReplicatedWills<'_> {
             None => Presence::Gone,
         };
         let (wait, now) = (state.settings.failover_timeout * 2, self.clients.now);
-        for copy in state
-            .will_copies
-            .take_due(presence, wait, WILL_COPIES_PER_RETRY_MAX, now)
+        for (record, presence) in
+            state
+                .will_copies
+                .take_due(presence, wait, WILL_COPIES_PER_RETRY_MAX, now)
         {
-            self.publish_copy(&copy, true);
+            self.resolve(&record, presence == Presence::Unreachable);
         }
     }
 
@@ -322,40 +323,38 @@ impl ReplicatedWills<'_> {
             key: DelayedKey { due, number },
             message: Arc::clone(message),
         };
-        self.cluster.replication().will_copies.insert(record);
+        let state = self.cluster.replication();
+        state.will_copies.insert(record, &state.claims);
     }
 
-    /// If its connection `may_be_open`, a tombstone remains, by which any later leader evicts that.
-    fn publish_copy(&mut self, copy: &WillCopy, may_be_open: bool) {
-        let record = &copy.record;
-        if copy.is_outdated {
-            self.clients.store.push(removal(record));
+    /// Deletes a record, and publishes its will unless the client has had a later connection.
+    ///
+    /// If the will's own connection `may_be_open`, a tombstone remains either way, by which any later leader evicts that.
+    fn resolve(&mut self, record: &WillRecord, may_be_open: bool) {
+        let key = record.key();
+        let WillRecord::Copy(copy) = record else {
+            self.clients.store.push(removal(key));
             return;
-        }
+        };
         let (Some(WillUpdate::Copy(id, owner, client, will)), Some(partition)) = (
-            WillUpdate::decode(&record.message),
-            record.key.number.partition(),
+            WillUpdate::decode(&copy.record.message),
+            key.number.partition(),
         ) else {
             return;
         };
-        let (claims, session) = (
-            &self.cluster.replication().claims,
-            self.clients.find(client.as_str()),
-        );
-        let claim = Claim {
-            client: id.client,
-            number: ClaimNumber(id.number),
-        };
-        if claims.is_replaced(claim)
-            || session.is_some_and(|key| self.clients.connection_of(key).is_some())
-        {
-            self.clients.store.push(removal(record));
-            return;
-        }
+        let holder = self.cluster.replication().claims.number_of(id.client);
+        let session = self.clients.find(client.as_str());
+        let is_replaced = holder.is_some_and(|it| it.0 != id.number)
+            || session.is_some_and(|it| self.clients.connection_of(it).is_some());
         self.clients.store.journal_mut().begin_atomic();
         if may_be_open {
             let tombstone = WillUpdate::Publish(id, owner).encode(self.clients.now);
             self.store_record(PartitionId(partition), &tombstone);
+        }
+        if copy.is_outdated || is_replaced {
+            self.clients.store.push(removal(key));
+            self.clients.store.journal_mut().end_atomic();
+            return;
         }
         let message = Arc::new(will.message_at(self.clients.now).to_message());
         let mut outbox = OutboxWriter {
@@ -363,7 +362,7 @@ impl ReplicatedWills<'_> {
             clients: self.clients,
             internal: self.internal,
         };
-        let item = outbox.write_outbox(partition, WILL_DUE, &message, Some(removal(record)));
+        let item = outbox.write_outbox(partition, WILL_DUE, &message, Some(removal(key)));
         self.clients.store.journal_mut().end_atomic();
         let author = shard_rules::Client {
             id: client.as_str(),
@@ -374,7 +373,6 @@ impl ReplicatedWills<'_> {
     }
 }
 
-const fn removal(record: &StoredDelayed) -> Operation {
-    let DelayedKey { due, number } = record.key;
+const fn removal(DelayedKey { due, number }: DelayedKey) -> Operation {
     Operation::DropDelayed { due, number }
 }

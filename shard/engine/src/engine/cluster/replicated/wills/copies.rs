@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use shard_replication::{Claim, Member, PartitionId};
-use store_model::StoredDelayed;
+use shard_replication::{Claim, ClaimTable, Member, PartitionId};
+use store_model::{DelayedKey, StoredDelayed};
 use wire_message::Instant;
 
 use super::update::{WillId, WillUpdate};
@@ -22,16 +22,32 @@ pub(crate) struct WillCopies {
 #[derive(Debug, Default)]
 struct Owner {
     copies: BTreeMap<WillId, WillCopy>,
-    /// The tombstones of published copies, until the process has ended their connections or is gone.
-    published: BTreeMap<WillId, WillCopy>,
+    /// The copies that were published or dropped while the process was unreachable, until it has ended their connections or is gone.
+    tombstones: BTreeMap<WillId, DelayedKey>,
     unreachable_since: Option<Instant>,
 }
 
 #[derive(Debug)]
 pub(super) struct WillCopy {
     pub(super) record: StoredDelayed,
-    /// Whether it is only to be deleted: it is a tombstone, or a later connection of the client has had a will.
+    /// Whether a later connection of the client has had a will.
     pub(super) is_outdated: bool,
+}
+
+/// What a partition stores about the will of one connection.
+#[derive(Debug)]
+pub(super) enum WillRecord {
+    Copy(WillCopy),
+    Tombstone(DelayedKey),
+}
+
+impl WillRecord {
+    pub(super) const fn key(&self) -> DelayedKey {
+        match self {
+            Self::Copy(copy) => copy.record.key,
+            Self::Tombstone(key) => *key,
+        }
+    }
 }
 
 /// What a leader knows of a process.
@@ -45,68 +61,67 @@ pub(super) enum Presence {
 }
 
 impl WillCopies {
-    pub(crate) fn insert(&mut self, record: StoredDelayed) {
-        let update = WillUpdate::decode(&record.message);
-        if let Some(WillUpdate::Publish(id, owner)) = update {
-            let tombstone = WillCopy {
-                record,
-                is_outdated: true,
-            };
-            self.by_owner
-                .entry(owner)
-                .or_default()
-                .published
-                .insert(id, tombstone);
-        } else if let Some(WillUpdate::Copy(id, owner, ..)) = update {
-            for other in self.by_owner.values_mut() {
-                for (_, earlier) in other.copies.range_mut(WillId { number: 0, ..id }..id) {
-                    earlier.is_outdated = true;
-                }
+    pub(crate) fn insert(&mut self, record: StoredDelayed, claims: &ClaimTable) {
+        match WillUpdate::decode(&record.message) {
+            Some(WillUpdate::Publish(id, owner)) => {
+                let owner = self.by_owner.entry(owner).or_default();
+                owner.tombstones.insert(id, record.key);
             }
-            let copy = WillCopy {
-                record,
-                is_outdated: false,
-            };
-            self.by_owner
-                .entry(owner)
-                .or_default()
-                .copies
-                .insert(id, copy);
+            Some(WillUpdate::Copy(id, owner, ..)) => {
+                let copy = WillCopy {
+                    record,
+                    is_outdated: false,
+                };
+                let owner = self.by_owner.entry(owner).or_default();
+                owner.copies.insert(id, copy);
+                self.update_outdated(id.client, claims);
+            }
+            Some(WillUpdate::Withdraw(_) | WillUpdate::Delete(..)) | None => {}
         }
     }
 
-    pub(super) fn remove(&mut self, owner: Member, id: WillId) -> Option<WillCopy> {
-        let owner = self.by_owner.get_mut(&owner)?;
-        owner
-            .copies
-            .remove(&id)
-            .or_else(|| owner.published.remove(&id))
+    /// Marks all but the latest of a client's copies as outdated, in whichever order they have arrived.
+    ///
+    /// The connection that holds the client ID is exempt. The numbers come from different clocks, so it need not have the highest.
+    pub(crate) fn update_outdated(&mut self, client: u64, claims: &ClaimTable) {
+        let [first, last] = [0, u64::MAX].map(|number| WillId { client, number });
+        let owners = self.by_owner.values();
+        let copies = owners.flat_map(|it| it.copies.range(first..=last));
+        let latest = copies.map(|(id, _)| id.number).max();
+        let holder = claims.number_of(client).map(|it| it.0);
+        for owner in self.by_owner.values_mut() {
+            for (id, copy) in owner.copies.range_mut(first..=last) {
+                let number = Some(id.number);
+                copy.is_outdated = number != holder && (copy.is_outdated || number < latest);
+            }
+        }
     }
 
-    /// Whether the will of the connection with this claim has been published.
-    pub(crate) fn is_published(&self, claim: Claim) -> bool {
+    pub(super) fn remove(&mut self, owner: Member, id: WillId) -> Option<WillRecord> {
+        let owner = self.by_owner.get_mut(&owner)?;
+        let copy = owner.copies.remove(&id).map(WillRecord::Copy);
+        copy.or_else(|| owner.tombstones.remove(&id).map(WillRecord::Tombstone))
+    }
+
+    /// Whether the will of the connection with this claim has been published or dropped.
+    pub(crate) fn has_tombstone(&self, claim: Claim) -> bool {
         let id = WillId {
             client: claim.client,
             number: claim.number.0,
         };
         self.by_owner
             .values()
-            .any(|it| it.published.contains_key(&id))
+            .any(|it| it.tombstones.contains_key(&id))
     }
 
     pub(crate) fn unload(&mut self, lost: &BTreeSet<PartitionId>) {
-        for records in self
-            .by_owner
-            .values_mut()
-            .flat_map(|it| [&mut it.copies, &mut it.published])
-        {
-            records.retain(|_, it| {
-                it.record
-                    .key
-                    .number
-                    .partition()
-                    .is_none_or(|id| !lost.contains(&PartitionId(id)))
-            });
+        let is_kept = |key: DelayedKey| {
+            let partition = key.number.partition();
+            partition.is_none_or(|id| !lost.contains(&PartitionId(id)))
+        };
+        for owner in self.by_owner.values_mut() {
+            owner.copies.retain(|_, it| is_kept(it.record.key));
+            owner.tombstones.retain(|_, key| is_kept(*key));
         }
     }
 
@@ -119,14 +134,14 @@ impl WillCopies {
         self.paused_until <= Some(now)
     }
 
-    /// Takes at most `limit` copies of processes that are gone, or have been unreachable for `wait`.
+    /// Takes at most `limit` records of processes that are gone, or have been unreachable for `wait`.
     pub(super) fn take_due(
         &mut self,
         presence: impl Fn(Member) -> Presence,
         wait: Duration,
         limit: usize,
         now: Instant,
-    ) -> Vec<WillCopy> {
+    ) -> Vec<(WillRecord, Presence)> {
         let (mut due, is_open) = (Vec::new(), self.are_claims_reported(now));
         for (member, owner) in &mut self.by_owner {
             let (presence, since) = (presence(*member), owner.unreachable_since.unwrap_or(now));
@@ -134,16 +149,107 @@ impl WillCopies {
             let is_lost = presence == Presence::Gone
                 || presence == Presence::Unreachable && now.since(since) >= wait;
             if is_lost && is_open {
-                let tombstones = core::iter::from_fn(|| {
-                    (presence == Presence::Gone).then(|| owner.published.pop_first())?
-                });
-                let copies = core::iter::from_fn(|| owner.copies.pop_first()).chain(tombstones);
+                let records = core::iter::from_fn(|| owner.pop(presence));
                 let room = limit - due.len();
-                due.extend(copies.take(room).map(|(_, copy)| copy));
+                due.extend(records.take(room).map(|it| (it, presence)));
             }
         }
         self.by_owner
-            .retain(|_, it| !it.copies.is_empty() || !it.published.is_empty());
+            .retain(|_, it| !it.copies.is_empty() || !it.tombstones.is_empty());
         due
+    }
+}
+
+impl Owner {
+    /// Takes a copy, or else a tombstone that is no longer needed.
+    fn pop(&mut self, presence: Presence) -> Option<WillRecord> {
+        if let Some((_, copy)) = self.copies.pop_first() {
+            return Some(WillRecord::Copy(copy));
+        }
+        let entry = self.tombstones.first_entry();
+        let entry = entry.filter(|_| presence == Presence::Gone)?;
+        Some(WillRecord::Tombstone(entry.remove()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_link::NodeId;
+    use shard_replication::{ClaimNumber, Endpoint, Incarnation};
+    use shard_session::Will;
+    use store_model::Number;
+    use wire_message::{ClientId, ShardId};
+
+    use super::super::COPY_DUE;
+    use super::*;
+
+    const CLIENT: u64 = 7;
+
+    /// Each connection of the client is on a node of its own.
+    fn connection(number: u8) -> (Member, WillId) {
+        let owner = Member {
+            node: NodeId([number; 16]),
+            incarnation: Incarnation(1),
+        };
+        (
+            owner,
+            WillId {
+                client: CLIENT,
+                number: number.into(),
+            },
+        )
+    }
+
+    fn copies_of(numbers: [u8; 2], claims: &ClaimTable) -> WillCopies {
+        let mut copies = WillCopies::default();
+        for (owner, id) in numbers.map(connection) {
+            let any = WillUpdate::Withdraw(id).encode(Instant::ZERO);
+            let will = Box::new(Will::new(&(*any).as_ref(), None, 0));
+            let message =
+                WillUpdate::Copy(id, owner, ClientId::new("c"), will).encode(Instant::ZERO);
+            let key = DelayedKey {
+                due: COPY_DUE,
+                number: Number(id.number),
+            };
+            copies.insert(StoredDelayed { key, message }, claims);
+        }
+        copies
+    }
+
+    fn outdated(copies: &WillCopies) -> [bool; 2] {
+        [1, 2]
+            .map(connection)
+            .map(|(owner, id)| copies.by_owner[&owner].copies[&id].is_outdated)
+    }
+
+    #[test]
+    fn the_older_copy_is_outdated_in_either_order_of_arrival() {
+        for order in [[1, 2], [2, 1]] {
+            let copies = copies_of(order, &ClaimTable::default());
+            assert_eq!(outdated(&copies), [true, false]);
+        }
+    }
+
+    #[test]
+    fn the_copy_of_the_connection_that_holds_the_client_id_is_not_outdated() {
+        let mut claims = ClaimTable::default();
+        let holder = Endpoint {
+            node: connection(1).0.node,
+            shard: ShardId(0),
+        };
+        claims.grant(
+            holder,
+            Claim {
+                client: CLIENT,
+                number: ClaimNumber(1),
+            },
+        );
+        for order in [[1, 2], [2, 1]] {
+            assert_eq!(outdated(&copies_of(order, &claims)), [false; 2]);
+            // A new leader loads the copies before the claim is reported.
+            let mut loaded = copies_of(order, &ClaimTable::default());
+            loaded.update_outdated(CLIENT, &claims);
+            assert_eq!(outdated(&loaded), [false; 2]);
+        }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) enum WillUpdate {
     /// That process has accepted a will.
     Copy(WillId, Member, ClientId, Box<Will>),
     /// That process has lost the connection during a pause, so the client may be connected elsewhere.
-    /// As a stored record, it is the tombstone of a published copy.
+    /// As a stored record, it is the tombstone of a copy that was published or dropped.
     Publish(WillId, Member),
 }
 
