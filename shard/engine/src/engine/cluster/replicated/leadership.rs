@@ -363,6 +363,9 @@ impl Engine {
             self.cluster.barriers.count_answered();
             let leaders = self.cluster.leader_shards();
             let state = self.cluster.replication();
+            if !state.producer.view().suspended.is_subset(&view.suspended) {
+                state.will_scan.request();
+            }
             state.producer.set_view(View {
                 leaders,
                 ..Arc::unwrap_or_clone(view)

@@ -55,8 +55,6 @@ impl Replicated {
         let is_sent = match update {
             // Each follows a copy, which bounds them.
             WillUpdate::Delete(..) | WillUpdate::Publish(..) => true,
-            // It would take the room of other partitions' messages. A later scan makes the copy.
-            WillUpdate::Copy(..) if self.producer.view().suspended.contains(&partition) => false,
             WillUpdate::Copy(..) | WillUpdate::Withdraw(_) => self.producer.is_half_empty(),
         };
         if is_sent && self.has_will_updates() {
@@ -158,6 +156,11 @@ impl ReplicatedWills<'_> {
         if will.copy().is_some() || !clients.needs_will_record(session) {
             return;
         }
+        let partition = state.partition_of(session.client.as_str());
+        if state.producer.view().suspended.contains(&partition) {
+            // It would take the room of other partitions' messages. A scan makes the copy when the partition resumes.
+            return;
+        }
         let (client, time) = (
             clients.hash_of(session.client.as_str()),
             clients.store.clock().at(clients.now),
@@ -168,7 +171,6 @@ impl ReplicatedWills<'_> {
             .0;
         let (id, will) = (WillId { client, number }, Box::new(will.clone()));
         let update = WillUpdate::Copy(id, state.settings.member, session.client.clone(), will);
-        let partition = state.partition_of(session.client.as_str());
         if !state.send_will_update(partition, &update, clients.now) {
             state.will_scan.request();
         } else if let Some(will) = clients.sessions.get_mut(key).and_then(Session::will_mut) {
@@ -226,7 +228,7 @@ impl ReplicatedWills<'_> {
         }
     }
 
-    /// Continues to copy the wills that were skipped, because no map allowed copies or replication was too far behind.
+    /// Continues to copy the wills that were skipped, because no map allowed copies, their partition was suspended, or replication was too far behind.
     pub(super) fn copy_skipped(&mut self) {
         for _ in 0..WILL_SCAN_PER_TICK_MAX {
             let state = self.cluster.replication();
