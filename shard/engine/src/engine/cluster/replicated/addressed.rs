@@ -136,14 +136,9 @@ impl Engine {
         });
         if let Some(waits) = &waits {
             let producer = &mut self.cluster.replication().producer;
-            producer.mark_sent(&[], waits);
-            if producer
-                .view()
-                .suspended
-                .contains(&partition_of(tag.target))
-            {
-                producer.hold_last();
-            }
+            let suspended = &producer.view().suspended;
+            let is_held = suspended.contains(&partition_of(tag.target));
+            producer.mark_sent(&[], waits, is_held);
         }
         waits.is_some()
     }

@@ -162,7 +162,6 @@ impl Producer {
         let has_rejoined = view.own_stamp() != self.view.own_stamp();
         for one in &mut self.messages {
             let waits = core::mem::take(&mut one.waits);
-            one.needs_suspended = false;
             one.picks.retain(|id| {
                 let stamp = view.stamp(id);
                 !has_rejoined && stamp.is_some() && stamp == self.view.stamp(id)
@@ -279,10 +278,11 @@ impl Producer {
         picks: &[(ShardId, GroupPick)],
         tag: DeliveryTag,
         waits: &Watermarks,
+        needs_suspended: bool,
     ) -> Watermarks {
         debug_assert_eq!(self.unsent(), 0, "no message overtakes a retransmission");
         self.append(message, audience, tag.target, tag.identity);
-        self.mark_sent(picks, waits);
+        self.mark_sent(picks, waits, needs_suspended);
         self.last_watermark()
     }
 
@@ -396,19 +396,21 @@ impl Producer {
         )
     }
 
-    pub(super) fn mark_sent(&mut self, picks: &[(ShardId, GroupPick)], waits: &Watermarks) {
+    /// Records the transmission of the next message. If a suspended partition must get it too, it is held for the next view.
+    pub(super) fn mark_sent(
+        &mut self,
+        picks: &[(ShardId, GroupPick)],
+        waits: &Watermarks,
+        needs_suspended: bool,
+    ) {
         let one = &mut self.messages[self.sent];
         let is_offer = one.identity.is_some();
         one.picks
             .add(picks, |to| is_offer && self.view.destination(to).is_some());
         one.waits.join(waits);
         one.sent_through = Some(self.view.epoch);
+        one.needs_suspended = needs_suspended;
         self.sent += 1;
-    }
-
-    /// Keeps the message that was sent last for the next view, because a suspended partition must get it too.
-    pub(super) fn hold_last(&mut self) {
-        self.messages[self.sent - 1].needs_suspended = true;
     }
 
     /// Handles a node's confirmation. A deposed or restarted leader confirms without storing, and has another stamp.

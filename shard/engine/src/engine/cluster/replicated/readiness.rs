@@ -214,7 +214,7 @@ impl Readiness {
     }
 
     /// Enters the stages that have become possible, once this shard has loaded its partitions.
-    pub(super) fn advance(&mut self, view: &View) {
+    pub(super) fn advance(&mut self, view: &Arc<View>) {
         debug_assert_eq!(view.epoch, self.epoch, "the view is of the latest map");
         loop {
             let (next, is_local) = match self.stage {
@@ -242,8 +242,8 @@ impl Readiness {
         }
     }
 
-    fn complete(&mut self, view: &View) {
-        (self.complete, self.fallback) = (Arc::new(view.clone()), ShardSet::EMPTY);
+    fn complete(&mut self, view: &Arc<View>) {
+        (self.complete, self.fallback) = (Arc::clone(view), ShardSet::EMPTY);
         // A leader may have withdrawn filters while this shard was paused.
         for shard in view.shards.iter().filter(|it| it.address.node.is_some()) {
             if self.reported_stamp(shard.address) != Some(shard.stamp) {
@@ -374,7 +374,7 @@ mod tests {
     fn a_leader_with_an_unexpected_generation_is_routed_everything() {
         let (mut readiness, expected) = (Readiness::new(OWN), Stamp::from_bits(4));
         readiness.set_epoch(Epoch(2));
-        readiness.advance(&View::with_remote_leader(Epoch(2), expected));
+        readiness.advance(&Arc::new(View::with_remote_leader(Epoch(2), expected)));
         let from = Address {
             node: Some(Peer(0)),
             shard: ShardId(0),
@@ -399,6 +399,7 @@ mod tests {
             });
             address
         });
+        let view = Arc::new(view);
         let status = |stage: Stage| Status {
             epoch: Epoch(2),
             stage: stage as u8,

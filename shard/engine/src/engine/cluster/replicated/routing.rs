@@ -180,10 +180,7 @@ impl Engine {
         let is_plain = !targets.plain.is_empty() || is_held && scope == Scope::All;
         let (message, audience) = (Arc::clone(envelope.owned()), Audience { is_plain, scope });
         let producer = &mut self.cluster.replication().producer;
-        let waits = producer.push(message, audience, picks, tag, &waits);
-        if is_held {
-            producer.hold_last();
-        }
+        let waits = producer.push(message, audience, picks, tag, &waits, is_held);
         Routed::Sent(is_plain || is_held || !picks.is_empty(), waits)
     }
 
@@ -353,10 +350,8 @@ impl Engine {
             }
             let waits = self.transmit(&mut envelope, &targets, tag, now, out);
             let producer = &mut self.cluster.replication().producer;
-            producer.mark_sent(&picks, &waits);
-            if needs_suspended(producer.view(), &route, scope) {
-                producer.hold_last();
-            }
+            let is_held = needs_suspended(producer.view(), &route, scope);
+            producer.mark_sent(&picks, &waits, is_held);
         }
     }
 

@@ -41,7 +41,7 @@ fn send(producer: &mut Producer) -> DeliveryTag {
         scope: Scope::All,
     };
     let message = Arc::new(message.to_message());
-    producer.push(message, audience, &[], tag, &waits_for(tag));
+    producer.push(message, audience, &[], tag, &waits_for(tag), false);
     tag
 }
 
@@ -93,7 +93,7 @@ fn a_new_leader_epoch_gets_the_retransmissions_first_and_in_order() {
         assert_eq!(tag.identity, original.identity);
         assert_eq!(reached(original), [true, true, false, false]);
         assert_eq!(reached(tag), [false, false, true, false]);
-        producer.mark_sent(&[], &waits_for(tag));
+        producer.mark_sent(&[], &waits_for(tag), false);
     }
     assert!(producer.admit(true));
 }
@@ -109,7 +109,7 @@ fn a_message_for_a_deposed_leader_holds_up_no_later_one() {
         producer.messages[0].audience,
     );
     let tag = producer.first_tag(None, false);
-    let waits = producer.push(message, audience, &[], tag, &Watermarks::NONE);
+    let waits = producer.push(message, audience, &[], tag, &Watermarks::NONE, false);
     assert_eq!(
         waits,
         Watermarks::on(
@@ -130,7 +130,7 @@ fn a_message_for_a_deposed_leader_holds_up_no_later_one() {
     for (original, position) in [(stuck, 2), (later, 3)] {
         let (_, tag) = producer.plan_retransmission(&mut Vec::new());
         assert_eq!(tag.identity, original.identity);
-        producer.mark_sent(&[], &waits_for(tag));
+        producer.mark_sent(&[], &waits_for(tag), false);
         producer.handle_confirmation(NODE, RESTARTED, tag);
         assert_eq!(confirmed(&mut producer, own), QueuePosition(position));
     }
