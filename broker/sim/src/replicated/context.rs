@@ -118,6 +118,8 @@ pub(super) struct Context {
     pub(super) faulty: Vec<usize>,
     /// The feature level of the first map.
     pub(super) level: FeatureLevel,
+    /// The highest level that the nodes support. At the first, all pairs of shards have a channel.
+    pub(super) supported_level: FeatureLevel,
     pub(super) raises_level: bool,
     /// With zero, the ordinary clients have wills; otherwise the devices do.
     pub(super) will_grace_s: u32,
@@ -174,6 +176,11 @@ impl Context {
                 FeatureLevel::LATEST
             } else {
                 FeatureLevel::FIRST
+            },
+            supported_level: if seed % 11 == 9 {
+                FeatureLevel::FIRST
+            } else {
+                FeatureLevel::LATEST
             },
             raises_level: seed % 11 == 10,
             will_grace_s: if seed.is_multiple_of(3) { 4 } else { 0 },

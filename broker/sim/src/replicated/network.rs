@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, Member};
 use wire_message::{Instant, ShardId};
 
@@ -27,6 +28,8 @@ pub(super) enum Loss {
 pub(super) struct Process {
     pub(super) member: Member,
     pub(super) shards: u8,
+    /// The highest level that it supports.
+    pub(super) level: FeatureLevel,
 }
 
 impl Process {

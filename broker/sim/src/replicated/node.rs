@@ -75,7 +75,7 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn start(process: Process, persisted: Persisted, context: &mut Context) -> Self {
-        let Process { member, shards } = process;
+        let Process { member, shards, .. } = process;
         let (name, run) = (label(member.node), member.incarnation.0);
         context.log(format_args!(
             "n{name} starts incarnation {run} with {shards} shards"

@@ -94,6 +94,7 @@ impl World {
             process: Process {
                 member: *member,
                 shards: context.rng.pick(&shards),
+                level: context.supported_level,
             },
             persisted: Persisted::default(),
             start_at: Instant::ZERO,
