@@ -136,6 +136,7 @@ impl MapFollower {
             self.state.send_modify(|(id, _)| *id = Some(next.id));
         }
         warn_of_too_few(last.as_deref(), &next.map);
+        log_suspensions(last.as_deref(), &next.map);
         let map = last.insert(Arc::clone(&next.map));
         let behind = map
             .partitions()
@@ -196,6 +197,28 @@ fn warn_of_too_few(before: Option<&PartitionMap>, map: &PartitionMap) {
             shards = map.shard_count(),
             recommended,
             "The cluster has too few partitions to use all its shards evenly"
+        );
+    }
+}
+
+/// Logs how many partitions a map suspends and resumes, and how many are suspended then.
+fn log_suspensions(before: Option<&PartitionMap>, map: &PartitionMap) {
+    let before = before.map(PartitionMap::suspended).unwrap_or_default();
+    let after = map.suspended();
+    if !after.is_subset(&before) {
+        info!(
+            code = "partitions_suspended",
+            partitions = after.difference(&before).count(),
+            suspended = after.len(),
+            "Partitions are suspended until they have enough in-sync replicas"
+        );
+    }
+    if !before.is_subset(&after) {
+        info!(
+            code = "partitions_resumed",
+            partitions = before.difference(&after).count(),
+            suspended = after.len(),
+            "Suspended partitions are in service again"
         );
     }
 }
