@@ -14,7 +14,7 @@ use scripts_golden::{Samples, assert_every_variant};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use shard_replication::Command;
+use shard_replication::{Command, MapDelta, PartitionMap};
 
 use crate::group::Status;
 use crate::map::MapChange;
@@ -316,4 +316,17 @@ fn responses_match_their_samples() {
         let decoded = response::<TransferLeaderResponse<Types>>(samples, name, &value);
         assert_eq!(decoded.is_ok(), name == "transfer");
     }
+}
+
+#[test]
+fn a_suspended_partition_matches_its_samples() {
+    let samples = &mut Samples::open(env!("CARGO_MANIFEST_DIR"), "suspension");
+    let [map, delta] = [map()["map"].take(), delta()].map(|mut it| {
+        it["level"] = json!(2);
+        it["partitions"][0]["is_suspended"] = json!(true);
+        it
+    });
+    let map: PartitionMap = pin(samples, "map", &map);
+    assert_eq!(map.suspended().len(), 1);
+    pin::<MapDelta>(samples, "delta", &delta);
 }
