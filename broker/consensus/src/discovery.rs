@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
 use crate::group::Status;
 use crate::network::{Request, call};
+use crate::tick::next_tick;
 use crate::voters::Roster;
 use crate::{Consensus, Peer, State, voters};
 
-/// The pause between two rounds.
+/// The period of the rounds.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a node may take to answer a status request.
@@ -64,7 +65,7 @@ impl Discovery {
                 }
                 discovery.failure = failure;
             }
-            _ = timeout(INTERVAL, shared.wake_discovery.notified()).await;
+            _ = timeout_at(next_tick(INTERVAL), shared.wake_discovery.notified()).await;
         }
     }
 

@@ -27,6 +27,7 @@ mod network;
 mod raft;
 mod state;
 mod store;
+mod tick;
 mod voters;
 
 use raft::{Raft, Types};
@@ -36,3 +37,4 @@ pub use host::{Host, Peer};
 pub use map::{CommittedMap, MapId, MapSettings, Parent, Report};
 pub use state::{Entry, Proposal, Revision, State, Values};
 pub use store::read_backup;
+pub use tick::next_tick;

@@ -11,7 +11,7 @@ use shard_replication::{
     Balancer, Controller, Exclusion, PARTITIONS_AUTO_MIN, PartitionMap, Registration,
 };
 use tokio::task::JoinSet;
-use tokio::time::{Instant as TokioInstant, sleep, timeout};
+use tokio::time::{Instant as TokioInstant, sleep_until, timeout};
 use wire_message::Instant;
 
 use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Running};
@@ -20,9 +20,10 @@ use crate::map::MapChange;
 use crate::network::{Request, call};
 use crate::raft::Change;
 use crate::store::lock;
+use crate::tick::next_tick;
 use crate::{CommittedMap, Host, MapId, MapSettings, Report};
 
-/// The pause between two rounds. All commands of a round share one log entry.
+/// The period of the rounds. All commands of a round share one log entry.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// The reports since the last round.
@@ -92,7 +93,7 @@ pub(super) async fn run(consensus: Consensus) {
     let (mut founders, mut previous_map) = (Founders::default(), None);
     let mut commit = Commit::default();
     loop {
-        sleep(INTERVAL).await;
+        sleep_until(next_tick(INTERVAL)).await;
         let (now, reports) = (Instant::ZERO + start.elapsed(), shared.reports.take());
         let voter = consensus
             .running()

@@ -9,13 +9,14 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{Config, RaftMetrics, SnapshotPolicy};
 use tokio::sync::{Mutex, watch};
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 use super::{Applied, Settings};
 use crate::group::{Backup, Group, Member, Status};
 use crate::limits::ENTRIES_MAX;
 use crate::network::Network;
 use crate::store::{LogStore, Record, StateMachine};
+use crate::tick::next_tick;
 use crate::voters::Roster;
 use crate::{Host, Raft, State, Types};
 
@@ -208,6 +209,6 @@ impl Running {
 /// Runs until the member stops. Only a leader sends anything.
 async fn send_heartbeats(raft: Raft) {
     while raft.trigger().heartbeat().await.is_ok() {
-        sleep(HEARTBEAT_INTERVAL).await;
+        sleep_until(next_tick(HEARTBEAT_INTERVAL)).await;
     }
 }

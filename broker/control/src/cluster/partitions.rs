@@ -7,11 +7,11 @@ use core::time::Duration;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-use broker_consensus::{Consensus, Report};
+use broker_consensus::{Consensus, Report, next_tick};
 use cluster_link::FeatureLevel;
 use shard_replication::{Command, Heartbeat};
 use shard_runtime::StoreHandle;
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 use tracing::error;
 
 use self::follower::MapFollower;
@@ -108,7 +108,7 @@ impl Partitions {
             if is_member && current.is_none_or(|it| self.follower.check(&it.map, &nodes).is_ok()) {
                 consensus.report(report);
             }
-            _ = timeout(HEARTBEAT_INTERVAL, nodes.report_now.notified()).await;
+            _ = timeout_at(next_tick(HEARTBEAT_INTERVAL), nodes.report_now.notified()).await;
         }
     }
 

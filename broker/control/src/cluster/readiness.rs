@@ -2,13 +2,14 @@
 
 use core::fmt;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_consensus::Consensus;
+use broker_consensus::{Consensus, next_tick};
 use cluster_link::NodeId;
 use shard_replication::{Exclusion, PartitionMap};
 use shard_runtime::ClusterCommand;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::nodes::Nodes;
@@ -71,10 +72,14 @@ pub(super) async fn run(nodes: Arc<Nodes>, consensus: Consensus, failover_timeou
     let (started, patience) = (Instant::now(), failover_timeout + FAILOVER_MARGIN);
     let mut served_at: Option<Instant> = None;
     let mut connected_at = started;
+    let mut cache = CommittingCache::default();
     loop {
         let map = nodes.map().filter(|map| is_registered(&nodes, map));
         let (committing, all) = map.as_ref().map_or((0, 0), |map| {
-            (committing(&nodes, map), map.partitions().count())
+            (
+                cache.count(map, nodes.reachable()),
+                usize::from(map.partition_count()),
+            )
         });
         let serves = match served_at {
             Some(_) => 2 * committing > all,
@@ -103,7 +108,7 @@ pub(super) async fn run(nodes: Arc<Nodes>, consensus: Consensus, failover_timeou
             Some(Unready::Starting)
         };
         publish(&nodes, unready);
-        sleep(INTERVAL).await;
+        sleep_until(next_tick(INTERVAL)).await;
     }
 }
 
@@ -133,10 +138,27 @@ fn is_registered(nodes: &Nodes, map: &PartitionMap) -> bool {
         .is_some_and(|it| it.member.incarnation.0 == nodes.own.run)
 }
 
+/// The last result of [`committing`], which visits every partition, with its arguments.
+#[derive(Default)]
+struct CommittingCache {
+    map: Option<Arc<PartitionMap>>,
+    reachable: BTreeSet<NodeId>,
+    count: usize,
+}
+
+impl CommittingCache {
+    fn count(&mut self, map: &Arc<PartitionMap>, reachable: BTreeSet<NodeId>) -> usize {
+        if reachable != self.reachable || self.map.as_ref().is_none_or(|it| !Arc::ptr_eq(it, map)) {
+            self.count = committing(map, reachable.clone());
+            (self.map, self.reachable) = (Some(Arc::clone(map)), reachable);
+        }
+        self.count
+    }
+}
+
 /// The partitions that can commit writes. A minority's map is out of date, so the nodes must be
 /// reachable as well as live.
-fn committing(nodes: &Nodes, map: &PartitionMap) -> usize {
-    let mut available = nodes.reachable();
+fn committing(map: &PartitionMap, mut available: BTreeSet<NodeId>) -> usize {
     available.retain(|id| map.live_node(*id).is_some());
     let is_open = map.importing().next().is_none();
     map.partitions()

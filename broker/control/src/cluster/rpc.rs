@@ -26,8 +26,8 @@ use super::handshake::{self, PeerConnection, Purpose};
 use super::nodes::Nodes;
 use crate::sync::locked;
 
-/// Idle connections to one node. Full: another is closed.
-const IDLE_MAX: usize = 2;
+/// Idle connections to one node, which can get three periodic requests at once. Full: another is closed.
+const IDLE_MAX: usize = 4;
 
 /// Bytes that are buffered in each direction.
 const BUFFER_BYTES: usize = 32 << 10;

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use wire_message::Instant;
 
-use crate::map::{Command, PartitionMap};
+use crate::map::{Command, PartitionMap, Version};
 
 /// Each change disconnects or delays clients. So a quick catch-up causes none, and slow ones end in groups.
 #[derive(Debug)]
@@ -13,12 +13,15 @@ pub(super) struct SuspensionTimer {
     blocked_since: Option<Instant>,
     /// Since when a suspended partition has been able to commit.
     repaired_since: Option<Instant>,
+    /// The version that was found to need no change, which takes a visit to every partition.
+    settled: Option<Version>,
 }
 
 impl SuspensionTimer {
     pub(super) const IDLE: Self = Self {
         blocked_since: None,
         repaired_since: None,
+        settled: None,
     };
 
     pub(super) fn poll(
@@ -27,9 +30,15 @@ impl SuspensionTimer {
         failover_timeout: Duration,
         now: Instant,
     ) -> Option<Command> {
+        if self.settled == Some(map.version()) {
+            return None;
+        }
         let before = core::mem::replace(self, Self::IDLE);
         let current = map.suspended();
-        let due = map.due_for_suspension().filter(|it| *it != current)?;
+        let Some(due) = map.due_for_suspension().filter(|it| *it != current) else {
+            self.settled = Some(map.version());
+            return None;
+        };
         self.blocked_since =
             (!due.is_subset(&current)).then(|| before.blocked_since.unwrap_or(now));
         self.repaired_since =

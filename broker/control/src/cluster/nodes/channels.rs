@@ -7,13 +7,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
+use broker_consensus::next_tick;
 use cluster_link::NodeId;
 use cluster_link::link::LinkIdentity;
 use futures_util::future::join_all;
 use shard_replication::{FlapDetector, Incarnation, Mesh};
 use shard_runtime::{ChannelHandle, ClusterCommand};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 use tracing::debug;
 use wire_message::ShardId;
 
@@ -173,7 +174,8 @@ async fn dial(nodes: Arc<Nodes>, node: NodeId, mut node_address: NodeAddress) {
             continue;
         }
         node_address.reset_backoff();
-        let upgrade = timeout(POLL_INTERVAL, node_address.until_tls_upgrade(false)).await;
+        let deadline = next_tick(POLL_INTERVAL);
+        let upgrade = timeout_at(deadline, node_address.until_tls_upgrade(false)).await;
         if upgrade.is_ok()
             && let Some(channels) = nodes.table().channels(node)
         {
