@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use wire_message::Qos;
-use wire_mqtt::FilterRequest;
+use wire_mqtt::{Connect, FilterRequest, Version};
 
 use super::barriers::subscribe;
 use super::nodes::Nodes;
 use crate::engine_stored::harness::Client;
+use crate::engine_stored::real_clients::with_will;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -43,6 +44,15 @@ impl Scene {
             affected,
             publisher,
         }
+    }
+
+    /// Another client ID of the affected partition.
+    fn neighbour(&self) -> String {
+        let map = &self.nodes.partitions.map;
+        (0..100)
+            .map(|it| format!("n{it}"))
+            .find(|it| map.partition_of(it) == map.partition_of(&self.affected))
+            .expect("there are few partitions")
     }
 
     /// A client ID of each partition that is in service.
@@ -120,14 +130,11 @@ fn a_shared_subscription_with_a_member_in_service_does_not_wait() {
 #[test]
 fn outbox_records_and_addressed_messages_are_held_for_a_suspended_partition() {
     let mut scene = Scene::new([0, 1], "a/b");
+    let neighbour = scene.neighbour();
     let (name, nodes) = (scene.bystanders().remove(0), &mut scene.nodes);
     let (stored, _) = nodes.resume(4, &name);
     nodes.brokers[4].publish(stored, "a/b", "once", Qos::ExactlyOnce);
-    let map = &nodes.partitions.map;
-    let neighbour = (0..100)
-        .map(|it| format!("n{it}"))
-        .find(|it| map.partition_of(it) == map.partition_of(&scene.affected));
-    let (clean, _) = nodes.connect_clean(3, &neighbour.unwrap());
+    let (clean, _) = nodes.connect_clean(3, &neighbour);
     nodes.brokers[3].publish(clean, "$delayed/4/later", "delayed", Qos::AtMostOnce);
     nodes.advance(SECOND);
     assert!(
@@ -145,6 +152,27 @@ fn outbox_records_and_addressed_messages_are_held_for_a_suspended_partition() {
     nodes.subscribe(4, client, "later", Qos::AtMostOnce);
     nodes.advance(2 * SECOND);
     assert_eq!(nodes.receive(4, client), ["delayed"]);
+}
+
+#[test]
+fn a_will_from_a_suspension_is_copied_when_its_partition_resumes() {
+    let mut scene = Scene::new([0, 1], "a/b");
+    let (device, nodes) = (scene.neighbour(), &mut scene.nodes);
+    let (watcher, _) = nodes.connect_clean(4, "watcher");
+    nodes.subscribe(4, watcher, "state", Qos::AtLeastOnce);
+    nodes.connect(
+        3,
+        &with_will(&Connect::new(Version::V311, &device), "state", false),
+    );
+    resume_partitions(nodes);
+    for node in [0, 1] {
+        nodes.restart(node);
+        nodes.isolate(node, false);
+    }
+    nodes.advance(2 * SECOND);
+    nodes.fail(3);
+    nodes.advance_by(10 * SECOND, SECOND / 2);
+    assert_eq!(nodes.receive(4, watcher).len(), 1);
 }
 
 #[test]
