@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use regex::Regex;
 use shard_engine::{
-    AutoSubscription, Closed, DelayedSettings, EventSettings, FlappingSettings, ListenerSettings,
-    MqttSettings, Overlap, OverloadSettings, RetainedSettings, RewriteRule, Settings,
-    SharedSettings, Tenant, TenantSettings, Zone,
+    AutoSubscription, Closed, CommitSettings, DelayedSettings, EventSettings, FlappingSettings,
+    ListenerSettings, MqttSettings, Overlap, OverloadSettings, RetainedSettings, RewriteRule,
+    Settings, SharedSettings, Tenant, TenantSettings, Zone,
 };
 use shard_session::{ConnectLimits, InboundLimits, Overflow, Priorities, QueueLimits};
 use shard_topics::{RetainHandling, Strategy};
@@ -93,6 +93,7 @@ impl Config {
             rewrite: self.rewrite.iter().map(rewrite).collect(),
             route_cache_topics: self.broker.route_cache_size as usize,
             store_wait_max: self.store.wait_max.0,
+            commit: self.commit_settings(),
             waiting_bytes_max: self
                 .store
                 .max_waiting_bytes
@@ -100,6 +101,14 @@ impl Config {
                 .and_then(Limit::finite)
                 .map_or(u64::MAX, |bytes| bytes.0.div_ceil(shards.into())),
             access: Arc::new(Closed),
+        }
+    }
+
+    fn commit_settings(&self) -> CommitSettings {
+        CommitSettings {
+            interval: self.store.commit_interval.0,
+            removal_delay: (self.store.sync_interval.0 / 10)
+                .min(CommitSettings::PACED.removal_delay),
         }
     }
 

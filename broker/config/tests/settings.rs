@@ -27,6 +27,7 @@ fn defaults_are_those_of_the_engine() {
         node: "skein@127.0.0.1".into(),
         // The caller must install an access policy.
         access: Arc::new(Closed),
+        commit: shard_engine::CommitSettings::PACED,
         ..engine
     };
     assert_eq!(format!("{ours:?}"), format!("{engine:?}"));

@@ -272,6 +272,7 @@ fn store_settings(store: Option<&StorePlan>, settings: &mut Settings) {
     let durability = store.map_or(Durability::Memory, |store| store.durability);
     settings.listeners[0].durability = durability;
     if let Some(store) = store {
+        settings.commit = shard_engine::CommitSettings::PACED;
         let is_short = store.faults.seed.is_multiple_of(2);
         settings.store_wait_max = Duration::from_millis(if is_short { 300 } else { 10_000 });
         if store.faults.seed.is_multiple_of(4) {

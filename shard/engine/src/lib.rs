@@ -62,9 +62,9 @@ pub use rules::{
     RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,
 };
 pub use settings::{
-    AutoSubscription, DelayedSettings, Durability, EventSettings, ListenerId, ListenerSettings,
-    MessageKey, MqttSettings, Overlap, QueueDefinition, RetainedSettings, RewriteAction,
-    RewriteRule, Settings, ShardInfo, SharedSettings, SlowKind, SlowSettings, StreamDefinition,
-    Zone, dead_letter_name, dead_letter_owner,
+    AutoSubscription, CommitSettings, DelayedSettings, Durability, EventSettings, ListenerId,
+    ListenerSettings, MessageKey, MqttSettings, Overlap, QueueDefinition, RetainedSettings,
+    RewriteAction, RewriteRule, Settings, ShardInfo, SharedSettings, SlowKind, SlowSettings,
+    StreamDefinition, Zone, dead_letter_name, dead_letter_owner,
 };
 pub use store_model::{StreamRecord, StreamStart};

@@ -60,6 +60,15 @@ pub const MATCHES_FREE_MAX: usize = 16;
 /// still arrive.
 pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 
+/// Operations in a batch that stays open for later turns. At the limit, it is submitted.
+pub const OPEN_BATCH_OPERATIONS_MAX: usize = 96;
+
+/// Bytes of such a batch. At the limit, it is submitted.
+pub const OPEN_BATCH_BYTES_MAX: u64 = 1 << 20;
+
+/// Publishers that a shard remembers, to recognize those in lockstep. At the limit, a new one replaces another.
+pub const RECENT_PUBLISHERS_MAX: usize = 512;
+
 /// Deliveries blocked on streams that the client does not read. Leaves half of the packet IDs free.
 /// Full: as if the session's queue were full.
 pub const STREAM_BLOCKED_MAX: u32 = 1 << 15;

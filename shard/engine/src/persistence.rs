@@ -1,7 +1,7 @@
 //! The engine's side of the store.
 //!
-//! Changes to persistent sessions, retained and delayed messages are appended to a [`Journal`]; the driver hands each turn's
-//! operations to the store as one batch. An acknowledgement waits until its [`Watermarks`] are durable, which the store reports
+//! Changes to persistent sessions, retained and delayed messages are appended to a [`Journal`]; the driver hands the operations of one
+//! or more turns to the store as one batch. An acknowledgement waits until its [`Watermarks`] are durable, which the store reports
 //! for this shard's batches, and other shards for theirs. Waiting packets keep their order in an [`AckQueue`].
 //!
 //! An offline persistent session has only its entry in memory. Its queue is on the disk, and is paged in when it resumes.
@@ -12,6 +12,7 @@ mod deferred;
 mod journal;
 mod loading;
 mod message_range;
+mod pacer;
 mod quota;
 mod reads;
 mod session_state;
@@ -37,6 +38,7 @@ pub(crate) use self::deferred::{Continuation, DeferredKey};
 pub(crate) use self::journal::Journal;
 pub(crate) use self::loading::{Inflight, InflightKind, Loading, split};
 pub(crate) use self::message_range::{CONFIRMED, CONFIRMED_RANGE, MessageRange};
+pub(crate) use self::pacer::Pacer;
 pub(crate) use self::quota::{ENTRY_BYTES, Quota, part_bytes};
 pub(crate) use self::reads::{ReadKind, Reader};
 pub(crate) use self::session_state::{InboundQos2, Qos0, StoredState};
@@ -75,8 +77,9 @@ impl Persistence {
     pub(crate) fn new(info: &ShardInfo, settings: &Settings) -> Self {
         let shares = || Box::new(Shares::new(info.seed, settings.tenant_quota.clone()));
         let shares = settings.tenant_attribute.is_some().then(shares);
+        let pacer = Pacer::new(settings.commit, info.shards, info.versions.is_in_cluster());
         Self {
-            journal: Journal::new(info.shard, info.store, info.clock),
+            journal: Journal::new(info.shard, info.store, info.clock, pacer),
             waiters: DurableWaiters::new(info.shards),
             reads: PendingReads::new(),
             quota: Quota::new(settings.waiting_bytes_max, shares),

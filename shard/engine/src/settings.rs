@@ -52,6 +52,8 @@ pub struct Settings {
     /// How long a publish is parked while the store lags or cannot write, and how long an
     /// acknowledgement waits for durability. The client then gets 0x97.
     pub store_wait_max: Duration,
+    /// How long writes may wait to share a commit. Read only at the start.
+    pub commit: CommitSettings,
     /// The byte limit per shard of offline clients' queues on disk, including follower copies. Further messages are dropped.
     pub waiting_bytes_max: u64,
     /// The capacity of a shard's route cache, in topics.
@@ -122,6 +124,7 @@ impl Default for Settings {
             auto_subscribe: Vec::new(),
             rewrite: Vec::new(),
             store_wait_max: Duration::from_secs(10),
+            commit: CommitSettings::default(),
             waiting_bytes_max: u64::MAX,
             route_cache_topics: 65_536,
             congestion_threshold: Duration::from_mins(1),
@@ -134,6 +137,23 @@ impl Default for Settings {
             streams: Arc::default(),
         }
     }
+}
+
+/// How long writes may wait to share a commit. By default, each turn's writes are submitted at its end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CommitSettings {
+    /// How often a busy shard commits the messages of occasional publishers. Zero disables all waiting.
+    pub interval: Duration,
+    /// How long the removal of a delivered message waits for another write. No write waits longer.
+    pub removal_delay: Duration,
+}
+
+impl CommitSettings {
+    /// The broker's defaults.
+    pub const PACED: Self = Self {
+        interval: Duration::from_millis(5),
+        removal_delay: Duration::from_millis(100),
+    };
 }
 
 /// A shard's identity: its number, seeds, clock and store.

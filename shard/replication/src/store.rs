@@ -234,6 +234,7 @@ impl ReplicatedStore {
         } else if batch.urgent && self.last_local > self.disk.durable() {
             self.disk.write(core::iter::empty(), true);
         }
+        self.disk.delay_sync(batch.sync_delay_us);
         self.commits.add_batch(batch.sequence, self.last_local);
         for (id, data) in entries {
             let id = PartitionId(id);
@@ -332,6 +333,7 @@ impl ReplicatedStore {
     pub fn handle_timeout(&mut self, now: Instant, channels: &mut Channels) {
         self.snapshots.expire(&self.slots, now, &mut self.disk);
         self.visit_active(now, channels);
+        self.disk.submit_deferred();
         if self.unread == 0 || self.map.is_some() {
             self.pooled.clear();
         }
@@ -429,7 +431,7 @@ impl ReplicatedStore {
                         "each entry is applied once, in order"
                     );
                     for _ in 0..indexes.end - indexes.start {
-                        self.disk.write(once(slot.tail.apply()), false);
+                        self.disk.write_later(slot.tail.apply());
                     }
                 }
                 Output::Propose(command) => self.proposals.push(command),

@@ -165,6 +165,7 @@ fn populate(folder: &Path, sessions: u64) {
         let batch = Batch {
             sequence: Sequence(sequence),
             urgent: false,
+            sync_delay_us: 0,
             operations: operations.collect(),
         };
         submit(port, batch);

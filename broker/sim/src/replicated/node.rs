@@ -334,7 +334,10 @@ impl Node {
 }
 
 fn settings(context: &mut Context) -> Settings {
-    let mut settings = Settings::default();
+    let mut settings = Settings {
+        commit: shard_engine::CommitSettings::PACED,
+        ..Settings::default()
+    };
     if context.has_streams {
         settings.streams = super::streams::definitions();
     }

@@ -70,7 +70,12 @@ impl Engine {
             return Some(Instant::ZERO);
         }
         let wheel = self.clients.next_timer();
-        wheel.into_iter().chain(self.interest_scan_due()).min()
+        let commit = self.clients.store.journal().next_timeout();
+        wheel
+            .into_iter()
+            .chain(self.interest_scan_due())
+            .chain(commit)
+            .min()
     }
 
     /// The driver did not run for `length`, until `now`. No client was read meanwhile, so no

@@ -1,4 +1,4 @@
-//! A shard's store operations, in order, batched per turn.
+//! A shard's store operations, in order and in batches.
 
 #[cfg(test)]
 mod tests;
@@ -15,8 +15,9 @@ use store_model::{
 };
 use wire_message::{Instant, ShardId};
 
+use super::pacer::Pacer;
 use crate::interface::{Output, Outputs};
-use crate::limits::{JOURNAL_BYTES_MAX, TRANSACTION_OPERATIONS_MAX};
+use crate::limits::{JOURNAL_BYTES_MAX, OPEN_BATCH_BYTES_MAX, TRANSACTION_OPERATIONS_MAX};
 
 /// The limit on submitted batches that are not yet durable. The rest of the store's ring is for
 /// reads.
@@ -42,6 +43,7 @@ pub(crate) struct Journal {
     /// Unsubmitted batches. The last one accepts operations while `is_open`.
     batches: VecDeque<Batch>,
     is_open: bool,
+    pacer: Pacer,
     /// The number of atomic sections that have begun and not ended.
     atomic_depth: u8,
     /// Whether the last batch is to be synced at once.
@@ -63,7 +65,12 @@ pub(crate) struct Journal {
 impl Journal {
     /// Creates a journal whose sequence numbers start beyond `first` and any that an earlier
     /// incarnation may have allocated. `None` disables persistence.
-    pub(crate) fn new(shard: ShardId, first: Option<Number>, clock: WallClock) -> Self {
+    pub(crate) fn new(
+        shard: ShardId,
+        first: Option<Number>,
+        clock: WallClock,
+        pacer: Pacer,
+    ) -> Self {
         // Zero stands for "no number".
         let begin = Number(first.map_or(1, |first| first.0.saturating_add(RESTART_GAP)));
         Self {
@@ -75,6 +82,7 @@ impl Journal {
             pressure_since: Instant::ZERO,
             batches: VecDeque::new(),
             is_open: false,
+            pacer,
             atomic_depth: 0,
             is_last_urgent: false,
             last: 0,
@@ -107,7 +115,7 @@ impl Journal {
         self.state = state;
         if state == StoreState::Failed {
             self.batches.clear();
-            self.is_open = false;
+            self.close_batch();
             self.last = self.last.max(self.durable + 1);
         }
     }
@@ -200,6 +208,7 @@ impl Journal {
         if self.has_failed() {
             return;
         }
+        self.pacer.close();
         self.last += 1;
         self.is_open = true;
         self.is_last_urgent = false;
@@ -208,6 +217,7 @@ impl Journal {
             sequence: Sequence(self.last),
             operations: Vec::with_capacity(self.capacity_hint),
             urgent: false,
+            sync_delay_us: 0,
         });
     }
 
@@ -280,15 +290,33 @@ impl Journal {
         self.durable == self.last
     }
 
-    /// Closes the turn's batch and submits as many as the store's ring accepts. Returns the numbers
+    /// Ends the open batch, so that it is submitted at the end of this turn.
+    pub(crate) const fn close_batch(&mut self) {
+        self.is_open = false;
+        self.pacer.close();
+    }
+
+    /// When a batch that has stayed open must be submitted.
+    #[inline]
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.pacer.due()
+    }
+
+    /// Submits as many batches as the store's ring accepts, unless the only one can stay open. Returns the numbers
     /// of batches and operations submitted.
-    pub(crate) fn end_turn(&mut self, out: &mut Outputs) -> (u64, u64) {
+    pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Outputs) -> (u64, u64) {
         let mut submitted = (0, 0);
         if self.last - self.durable > SUBMITTED_MAX / 2 || self.size > JOURNAL_BYTES_MAX / 2 {
             // Sync early, before the journal fills up.
             self.mark_urgent();
+        } else if self.is_open
+            && self.batches.len() == 1
+            && self.batch_sizes.back() < Some(&OPEN_BATCH_BYTES_MAX)
+            && self.pacer.keeps_open(&mut self.batches[0], now)
+        {
+            return submitted;
         }
-        self.is_open = false;
+        self.close_batch();
         while self.submitted - self.durable < SUBMITTED_MAX {
             let Some(batch) = self.batches.pop_front() else {
                 break;
@@ -323,7 +351,10 @@ impl Journal {
 
     /// Whether a batch could be submitted now.
     pub(crate) fn has_work(&self) -> bool {
-        !self.batches.is_empty() && self.submitted - self.durable < SUBMITTED_MAX
+        self.batches
+            .front()
+            .is_some_and(|it| !self.pacer.is_unchanged(it))
+            && self.submitted - self.durable < SUBMITTED_MAX
     }
 
     /// The batch that the next operation is in, after [`Self::begin`].

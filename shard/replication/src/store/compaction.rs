@@ -44,7 +44,7 @@ impl Slot {
                 through: through.0,
                 epoch: self.replica.trimmed().epoch.0,
             };
-            disk.write(once(trim), false);
+            disk.write_later(trim);
         }
     }
 }

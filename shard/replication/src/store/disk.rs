@@ -23,6 +23,12 @@ pub enum StoreRequest {
 #[derive(Debug)]
 pub(super) struct Disk<T> {
     unsubmitted: VecDeque<Batch>,
+    /// Whether [`Self::write_later`] defers.
+    defers: bool,
+    /// Whether `unsubmitted` is one batch that nothing waits for.
+    is_deferred: bool,
+    /// The [`Batch::sync_delay_us`] of the next batch.
+    sync_delay_us: u16,
     last: LocalBatch,
     durable: LocalBatch,
     /// The last batch that was submitted to be synced at once.
@@ -37,6 +43,9 @@ impl<T> Disk<T> {
     pub(super) const fn new() -> Self {
         Self {
             unsubmitted: VecDeque::new(),
+            defers: false,
+            is_deferred: false,
+            sync_delay_us: 0,
             last: LocalBatch(0),
             durable: LocalBatch(0),
             urgent: LocalBatch(0),
@@ -52,6 +61,7 @@ impl<T> Disk<T> {
         mut operations: impl ExactSizeIterator<Item = Operation>,
         urgent: bool,
     ) -> LocalBatch {
+        self.submit_deferred();
         // An atomic section of the journal can make a batch larger than the local store takes.
         while operations.len() > BATCH_OPERATIONS_MAX {
             let part: Vec<_> = operations.by_ref().take(BATCH_OPERATIONS_MAX).collect();
@@ -68,14 +78,36 @@ impl<T> Disk<T> {
                     sequence: Sequence(self.last.0),
                     operations: operations.collect(),
                     urgent,
+                    sync_delay_us: 0,
                 });
             }
         }
         self.last
     }
 
+    /// Queues a write that may wait for the next other request, or for [`Self::submit_deferred`].
+    pub(super) fn write_later(&mut self, operation: Operation) {
+        let can_wait = self.defers && self.is_idle();
+        self.write(core::iter::once(operation), false);
+        self.is_deferred = can_wait && self.unsubmitted.len() == 1;
+    }
+
+    pub(super) const fn enable_deferring(&mut self) {
+        self.defers = true;
+    }
+
+    pub(super) const fn submit_deferred(&mut self) {
+        self.is_deferred = false;
+    }
+
+    /// Lets the store wait for other batches before it syncs the next one.
+    pub(super) const fn delay_sync(&mut self, micros: u16) {
+        self.sync_delay_us = micros;
+    }
+
     /// Queues a read that sees all writes so far.
     pub(super) fn read(&mut self, purpose: T, read: Read) {
+        self.submit_deferred();
         self.reads.push_back((self.last, purpose, read));
     }
 
@@ -108,12 +140,17 @@ impl<T> Disk<T> {
     }
 
     pub(super) fn next_request(&mut self) -> Option<StoreRequest> {
+        let sync_delay_us = core::mem::take(&mut self.sync_delay_us);
+        if self.is_deferred {
+            return None;
+        }
         let submitted = LocalBatch(self.last.0 - self.unsubmitted.len() as u64);
         let (pending, window) = (
             submitted.0 - self.durable.0,
             (REQUESTS_MAX - PENDING_READS_MAX) as u64,
         );
         if let Some(mut batch) = self.unsubmitted.pop_front_if(|_| pending < window) {
+            batch.sync_delay_us = sync_delay_us;
             batch.urgent |= pending > window / 2;
             if batch.urgent {
                 self.urgent = LocalBatch(batch.sequence.0);
@@ -130,6 +167,41 @@ impl<T> Disk<T> {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.unsubmitted.is_empty() && self.reads.is_empty()
+        self.is_deferred || self.unsubmitted.is_empty() && self.reads.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OPERATION: Operation = Operation::ClearPartition { partition: 0 };
+
+    #[test]
+    fn a_deferred_write_goes_with_the_next_request_or_a_full_batch() {
+        let triggers: [fn(&mut Disk<()>); 4] = [
+            Disk::submit_deferred,
+            |disk| _ = disk.write(core::iter::empty(), true),
+            |disk| {
+                disk.read(
+                    (),
+                    Read::Log {
+                        partition: 0,
+                        first: 1,
+                        end: 2,
+                    },
+                )
+            },
+            |disk| (0..BATCH_OPERATIONS_MAX).for_each(|_| disk.write_later(OPERATION)),
+        ];
+        for trigger in triggers {
+            let mut disk = Disk::new();
+            disk.enable_deferring();
+            disk.write_later(OPERATION);
+            assert!(disk.next_request().is_none() && disk.is_idle());
+            trigger(&mut disk);
+            disk.write_later(OPERATION);
+            assert!(matches!(disk.next_request(), Some(StoreRequest::Write(_))));
+        }
     }
 }

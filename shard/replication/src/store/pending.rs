@@ -3,6 +3,11 @@
 use super::ReplicatedStore;
 
 impl ReplicatedStore {
+    /// From now on, applying and trimming entries waits for the next request to the local store, or the next timeout.
+    pub const fn defer_applying(&mut self) {
+        self.disk.enable_deferring();
+    }
+
     /// Whether [`Self::flush`] has left an event.
     #[must_use]
     pub fn has_events(&self) -> bool {

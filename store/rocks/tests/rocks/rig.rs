@@ -137,6 +137,7 @@ pub(crate) fn batch(sequence: u64, operations: Vec<Operation>) -> Batch {
         sequence,
         operations,
         urgent: true,
+        sync_delay_us: 0,
     }
 }
 

@@ -253,6 +253,9 @@ impl Engine {
             retry_at: Instant::ZERO,
             ping_at: Instant::ZERO,
         }));
+        if !self.clients.settings.commit.interval.is_zero() {
+            self.cluster.replication().store.defer_applying();
+        }
         self.clients.store.waiters_mut().add_node(CONFIRMED);
         self.router.interest_mut().announce_marks();
         self.action_buffers().update_rule_runner();

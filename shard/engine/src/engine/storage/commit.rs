@@ -32,17 +32,30 @@ impl Engine {
             let place = (self.info.shard, self.info.shards);
             self.rings.notify_behind(place, is_behind, out);
         }
-        let (batches, operations) = self.clients.store.journal_mut().end_turn(out);
-        self.clients.counters.store_batches += batches;
-        self.clients.counters.store_operations += operations;
+        if !self.clients.store.journal().is_submitted() {
+            self.submit_batches(out);
+        }
         self.clients.issue_reads(out);
         self.clients.store.report_durable(out);
     }
 
+    fn submit_batches(&mut self, out: &mut Outputs) {
+        let clients = &mut self.clients;
+        // A read sees only submitted writes.
+        if clients.has_reads() || self.stopping.has_begun() {
+            clients.store.journal_mut().close_batch();
+        }
+        let (batches, operations) = clients.store.journal_mut().end_turn(clients.now, out);
+        clients.counters.store_batches += batches;
+        clients.counters.store_operations += operations;
+    }
+
     /// Whether [`Self::end_turn`] has something to do.
     pub(crate) fn has_turn_to_end(&self) -> bool {
-        self.clients.store.journal().has_work()
-            || self.clients.store.journal().is_submitted() && self.clients.has_reads()
+        let journal = self.clients.store.journal();
+        journal.has_work()
+            || (journal.is_submitted() || journal.next_timeout().is_some())
+                && self.clients.has_reads()
             || self.has_replication_work()
     }
 

@@ -1,9 +1,23 @@
 //! Tests of batching, urgency and the journal's limits.
 
+use core::time::Duration;
+use std::sync::Arc;
+
+use store_model::{EntryPlace, Queued};
+use wire_message::{Expiry, MessageRef, PublisherId, Qos, TopicRef};
+
 use super::*;
+use crate::limits::OPEN_BATCH_OPERATIONS_MAX;
+use crate::settings::CommitSettings;
+
+const START: Instant = Instant::from_secs(10);
+
+fn pacer() -> Pacer {
+    Pacer::new(CommitSettings::PACED, 2, false)
+}
 
 fn journal() -> Journal {
-    Journal::new(ShardId(3), Some(Number(0)), WallClock::default())
+    Journal::new(ShardId(3), Some(Number(0)), WallClock::default(), pacer())
 }
 
 fn write(journal: &mut Journal) -> u64 {
@@ -12,8 +26,12 @@ fn write(journal: &mut Journal) -> u64 {
 }
 
 fn submitted(journal: &mut Journal) -> Vec<Batch> {
+    submitted_at(journal, 0)
+}
+
+fn submitted_at(journal: &mut Journal, millis: u64) -> Vec<Batch> {
     let mut out = Outputs::default();
-    journal.end_turn(&mut out);
+    journal.end_turn(START + Duration::from_millis(millis), &mut out);
     let mut batches = Vec::new();
     for output in out.actions {
         if let Output::Store(batch) = output {
@@ -44,7 +62,7 @@ fn a_turn_is_a_batch() {
 
 #[test]
 fn numbers_are_never_zero() {
-    let mut journal = Journal::new(ShardId(0), Some(Number(0)), WallClock::default());
+    let mut journal = Journal::new(ShardId(0), Some(Number(0)), WallClock::default(), pacer());
     assert!(journal.take_number().0 > 0);
 }
 
@@ -115,4 +133,131 @@ fn a_failed_store_gets_nothing_and_nothing_is_durable() {
     let mark = write(&mut journal);
     assert!(mark > journal.durable && !journal.is_settled());
     assert!(submitted(&mut journal).is_empty());
+}
+
+/// Queues a message whose acknowledgement waits, and returns its number.
+fn publish(journal: &mut Journal, publisher: u64, sessions: &[u64]) -> Number {
+    let message = MessageRef {
+        topic: TopicRef::new("t").expect("it is valid"),
+        payload: b"",
+        properties: &[],
+        qos: Qos::AtLeastOnce,
+        retain: false,
+        expiry: Expiry::NEVER,
+        received_at: START,
+        publisher: PublisherId(publisher),
+    };
+    let entry = |session: &u64| Queued {
+        session: Number(*session),
+        priority: 0,
+        qos: Qos::AtLeastOnce,
+        retain: false,
+        packet_id: None,
+        group: None,
+        subscription_ids: Vec::new(),
+    };
+    let number = journal.take_number();
+    journal.push(Operation::Enqueue(Box::new(Enqueue {
+        number,
+        message: Arc::new(message.to_message()),
+        entries: sessions.iter().map(entry).collect(),
+        receipt: None,
+    })));
+    journal.request_sync();
+    number
+}
+
+fn remove(journal: &mut Journal, number: Number) {
+    journal.push(Operation::Remove(EntryPlace {
+        session: Number(1),
+        priority: 0,
+        number,
+        is_shared: false,
+    }));
+}
+
+/// A journal that has had a message of another publisher in each of its first 100 milliseconds.
+fn busy_journal() -> Journal {
+    let mut journal = journal();
+    for millis in 0..=100 {
+        publish(&mut journal, millis, &[1]);
+        let is_due = millis % 5 == 0;
+        assert!(submitted_at(&mut journal, millis).len() == usize::from(is_due) || millis < 10);
+    }
+    journal
+}
+
+#[test]
+fn occasional_publishers_share_a_commit_only_while_the_shard_is_busy() {
+    let mut journal = busy_journal();
+    publish(&mut journal, 200, &[1]);
+    assert!(submitted_at(&mut journal, 101).is_empty() && !journal.has_work());
+    assert_eq!(
+        journal.next_timeout(),
+        Some(START + Duration::from_millis(105))
+    );
+    let batch = submitted_at(&mut journal, 105).remove(0);
+    assert!(batch.urgent && batch.sync_delay_us > 0);
+    publish(&mut journal, 201, &[1]);
+    assert_eq!(submitted_at(&mut journal, 201)[0].sync_delay_us, 0);
+}
+
+#[test]
+fn a_publisher_in_lockstep_does_not_wait() {
+    for (mut journal, recognized_at) in [(journal(), 101), (busy_journal(), 104)] {
+        for millis in 101..130 {
+            publish(&mut journal, 200, &[1]);
+            publish(&mut journal, millis, &[1]);
+            let batches = submitted_at(&mut journal, millis);
+            assert!(millis < recognized_at || batches[0].sync_delay_us == 0);
+        }
+    }
+}
+
+#[test]
+fn a_removal_waits_for_another_write_a_waiter_or_its_limits() {
+    let triggers: [(fn(&mut Journal), _); 5] = [
+        (|_| {}, 100),
+        (|it| _ = write(it), 99),
+        (Journal::request_sync, 99),
+        (Journal::close_batch, 99),
+        (
+            |it| (0..OPEN_BATCH_OPERATIONS_MAX).for_each(|_| remove(it, Number(9))),
+            99,
+        ),
+    ];
+    for (trigger, at) in triggers {
+        let mut journal = journal();
+        for millis in [0, 98] {
+            remove(&mut journal, Number(millis));
+            assert!(submitted_at(&mut journal, millis).is_empty());
+        }
+        trigger(&mut journal);
+        assert_eq!(journal.has_work(), at < 100);
+        assert_eq!(submitted_at(&mut journal, at).len(), 1);
+        assert_eq!(journal.next_timeout(), None);
+    }
+}
+
+#[test]
+fn a_message_is_not_written_if_its_only_receiver_has_acknowledged_it() {
+    let mut journal = busy_journal();
+    let [acknowledged, shared, pending] =
+        [&[1][..], &[1, 2], &[1]].map(|it| publish(&mut journal, 200, it));
+    assert!(submitted_at(&mut journal, 101).is_empty());
+    remove(&mut journal, acknowledged);
+    remove(&mut journal, shared);
+    let batch = submitted_at(&mut journal, 105).remove(0);
+    let [
+        Operation::Enqueue(first),
+        Operation::Enqueue(second),
+        Operation::Remove(removed),
+    ] = &batch.operations[..]
+    else {
+        panic!("{batch:?}");
+    };
+    assert_eq!(
+        [first.number, second.number, removed.number],
+        [shared, pending, shared]
+    );
 }

@@ -273,10 +273,13 @@ mod tests {
 
     use super::*;
     use crate::interface::InterestOptions;
+    use crate::persistence::Pacer;
+    use crate::settings::CommitSettings;
 
     #[test]
     fn stored_interest_is_withdrawn_only_after_the_commit() {
-        let mut journal = Journal::new(ShardId(0), Some(Number(1)), WallClock::default());
+        let pacer = Pacer::new(CommitSettings::default(), 1, true);
+        let mut journal = Journal::new(ShardId(0), Some(Number(1)), WallClock::default(), pacer);
         let mut withdrawals = Withdrawals::default();
         let interested = Interested {
             filter: FilterRef::new("t").unwrap().to_owned(),
@@ -286,7 +289,7 @@ mod tests {
         let session = Number(1).in_partition(0);
         let removal = journal.push(Operation::DropSession { session });
         assert_eq!(withdrawals.take_committed(&journal), []);
-        journal.end_turn(&mut Outputs::default());
+        journal.end_turn(Instant::ZERO, &mut Outputs::default());
         assert_eq!(withdrawals.take_committed(&journal), []);
         journal.durable(removal);
         assert_eq!(withdrawals.take_committed(&journal), [interested]);

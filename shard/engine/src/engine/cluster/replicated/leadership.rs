@@ -142,6 +142,8 @@ impl Engine {
                 StoreEvent::Journal(event) => self.handle_journal_event(event, now, out),
                 StoreEvent::Leading(partition) => {
                     let journal = self.clients.store.journal_mut();
+                    // The writes of this term must not join a batch of an earlier one.
+                    journal.close_batch();
                     let first = self
                         .cluster
                         .replication()
