@@ -106,6 +106,13 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
         tables.set_bloom_filter(10.0, false);
     }
     let mut options = base_options();
+    if let Some(bytes) = insert_hint_bytes(family) {
+        // The C API has no setter for this.
+        let hint = format!("memtable_insert_with_hint_prefix_extractor=fixed:{bytes}");
+        options = options
+            .get_options_from_string(hint)
+            .expect("the option exists");
+    }
     options.set_block_based_table_factory(&tables);
     options.set_write_buffer_size(memtable_bytes(family));
     // All families switch memtables together, even while earlier ones are still being flushed.
@@ -124,6 +131,16 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
         });
     }
     options
+}
+
+/// The length of the key prefixes within which writes are close together. A single writer searches the memtable from
+/// the last write with the same prefix, at a cost of about 300 bytes per prefix.
+fn insert_hint_bytes(family: Family) -> Option<usize> {
+    // A block of 256 entries separates a log's appends from its trimming and its applied index.
+    let prefixes = [(Family::Log, 9), (Family::PartitionBuffers, 8)];
+    prefixes
+        .into_iter()
+        .find_map(|(it, bytes)| (it == family).then_some(bytes))
 }
 
 /// Whether the family gets point lookups that may miss.
