@@ -61,6 +61,10 @@ pub(crate) const STOP_POLL: Duration = Duration::from_millis(50);
 /// Polling interval for stage completion, once no worker has pending operations.
 pub(crate) const SETTLE_POLL: Duration = Duration::from_millis(20);
 
+/// How long to wait, while none arrive, for deliveries that offline clients may have missed.
+/// Full: the stage ends if no other delivery is missing.
+pub(crate) const SETTLE_QUIET: Duration = Duration::from_millis(200);
+
 /// How long to wait for missing deliveries while none arrive; longer than a typical broker pause.
 /// Full: they count as lost.
 pub(crate) const SETTLE_STALL: Duration = Duration::from_secs(10);

@@ -65,3 +65,6 @@ pub(crate) const RESPONSES_MAX: usize = 100_000;
 
 /// Reconnect delay while the previous connection is still closing.
 pub(crate) const RECONNECT_RETRY: Duration = Duration::from_millis(10);
+
+/// Delay after a reconnect that was refused or has failed.
+pub(crate) const RECONNECT_BACKOFF: Duration = Duration::from_millis(200);

@@ -27,7 +27,7 @@ mod receive;
 mod responder;
 mod slow;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use loadgen_plan::{Audience, Plan, RunId, Worker};
@@ -75,6 +75,8 @@ pub struct ClientPool {
     pending_connects: Vec<PendingConnects>,
     /// Clients that churn took offline, with their reconnect times.
     reconnects: VecDeque<(Instant, u32)>,
+    /// Those of them that have tried to reconnect, and retry until they are ready.
+    returning: BTreeSet<u32>,
     /// Publishers that may be able to send.
     send_queue: Vec<u32>,
     slow: SlowReaders,
@@ -107,7 +109,7 @@ impl ClientPool {
         match input {
             Input::Begin(stage) => self.begin(stage, now, out),
             Input::Connected(client) => self.opened(self.local(client), now, out),
-            Input::ConnectFailed(client) => self.open_failed(self.local(client)),
+            Input::ConnectFailed(client) => self.open_failed(self.local(client), now),
             Input::Bytes(client, bytes) => self.receive(self.local(client), bytes, now, out),
             Input::Closed(client) => self.closed(self.local(client), now, out),
             Input::Writable { client, left } => self.writable(self.local(client), left),
@@ -174,6 +176,7 @@ impl ClientPool {
         let outstanding = counters.backlog + counters.unacknowledged + counters.clears;
         Progress {
             open: counters.transitional
+                + self.returning.len() as u64
                 + outstanding
                 + pending_connects.sum::<u64>()
                 + left.sum::<u64>(),

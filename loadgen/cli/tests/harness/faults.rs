@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::harness::{Fault, Relay, loadgen};
+use super::harness::{Fault, Relay, loadgen, scratch, stage};
 use super::server;
 
 tests! {
@@ -10,6 +10,7 @@ tests! {
     a_swapping_relay_is_caught_as_reordering,
     a_corrupting_relay_is_caught_as_corruption,
     a_doubling_relay_is_caught_at_quality_of_service_0,
+    the_drain_waits_for_lost_messages_but_not_for_those_missed_offline,
     allowed_faults_are_counted_but_not_violations
 }
 
@@ -73,4 +74,31 @@ fn a_doubling_relay_is_caught_at_quality_of_service_0() {
 fn allowed_faults_are_counted_but_not_violations() {
     let (checks, injected) = checks(Fault::Drop, "-q 0 --allow loss", 0);
     assert_eq!(count(&checks, "lost"), injected, "{checks}");
+}
+
+/// A subscriber that stays, and a clean one that leaves.
+const CHURN: &str = r#"
+name = "churn"
+run = { warm_up = "0s", duration = "500ms" }
+group = [
+  { name = "stays", clients = 1, subscribe = [{ filter = "t", qos = 1 }] },
+  { name = "leaves", clients = 1, subscribe = [{ filter = "t", qos = 1 }], churn = { rate = 20, offline = "1m" } },
+  { name = "sender", clients = 1, publish = { topic = "t", qos = 0, rate = 400 } },
+]
+"#;
+
+fn the_drain_waits_for_lost_messages_but_not_for_those_missed_offline() {
+    let (server, folder) = (server(), scratch("churn"));
+    let file = folder.join("churn.toml");
+    std::fs::write(&file, CHURN).unwrap();
+    let drain_s = |address, limit: &str, code| {
+        let arguments = format!("run {} --drain {limit} --json -", file.display());
+        let report = loadgen(&arguments, address).report(code);
+        stage(&report, "drain")["seconds"].as_f64().unwrap()
+    };
+    // The generator gives up on missing messages after ten seconds.
+    assert!(drain_s(server.address(), "1m", 0) < 10.0);
+    let relay = Relay::start(server.address(), Fault::Drop, 10, 7);
+    assert!(drain_s(relay.address(), "1s", 2) >= 1.0);
+    std::fs::remove_dir_all(folder).unwrap();
 }

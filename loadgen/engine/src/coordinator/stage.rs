@@ -8,11 +8,13 @@ use loadgen_report::Stage;
 use loadgen_work::Progress;
 use wire_message::Instant;
 
-use super::Coordinator;
 use super::recorder::StageRecorder;
+use super::{Coordinator, FinalResults};
 use crate::clock;
 use crate::execution::IntervalUpdate;
-use crate::limits::{COMMAND_LEAD, RECENT_DELIVERY, SETTLE_POLL, SETTLE_STALL, STOP_POLL};
+use crate::limits::{
+    COMMAND_LEAD, RECENT_DELIVERY, SETTLE_POLL, SETTLE_QUIET, SETTLE_STALL, STOP_POLL,
+};
 use crate::message::{Command, Notice};
 use crate::monitor::Memory;
 use crate::run_error::RunError;
@@ -33,6 +35,8 @@ struct Settling {
     /// The last delivery count seen; `changed` is when it last changed.
     delivered: u64,
     changed: Instant,
+    /// The delivery count at the last check for loss.
+    checked: Option<u64>,
 }
 
 impl Coordinator<'_> {
@@ -59,6 +63,7 @@ impl Coordinator<'_> {
             next_poll: at,
             delivered: 0,
             changed: at,
+            checked: None,
         };
         loop {
             // Stretch the interval if sampling overran it. A coordinator that fell behind would
@@ -241,11 +246,38 @@ impl Coordinator<'_> {
             settling.delivered = progress.delivered;
             settling.changed = now;
         }
-        let stalled = progress.is_sent() && now.since(settling.changed) >= SETTLE_STALL;
+        let quiet = now.since(settling.changed);
         Ok(match until {
             Until::Elapsed(_) => false,
             Until::Sent { .. } => progress.is_sent(),
-            Until::Settled { .. } => progress.is_settled() || stalled,
+            Until::Settled { .. } if !progress.is_sent() => false,
+            Until::Settled { .. } if progress.is_settled() || quiet >= SETTLE_STALL => true,
+            Until::Settled { .. } => {
+                quiet >= SETTLE_QUIET
+                    && settling.checked.replace(progress.delivered) != Some(progress.delivered)
+                    && self.is_settled_except_for_churn()?
+            }
         })
+    }
+
+    /// Whether only deliveries to clean sessions that were offline are missing. They never arrive.
+    fn is_settled_except_for_churn(&mut self) -> Result<bool, RunError> {
+        let subscribers = || {
+            self.plan
+                .groups
+                .iter()
+                .filter(|it| !it.subscribe.is_empty())
+        };
+        let may_catch_up = subscribers().any(|group| {
+            group.reading != Reading::Full || (group.churn.is_some() && !group.connect.clean_start)
+        });
+        if may_catch_up || subscribers().all(|group| group.churn.is_none()) {
+            return Ok(false);
+        }
+        let FinalResults {
+            totals, uncertain, ..
+        } = self.totals()?;
+        let checks = totals.evaluate(&self.plan, &self.audience, &uncertain);
+        Ok(checks.lost == 0 && checks.wills_lost == 0)
     }
 }

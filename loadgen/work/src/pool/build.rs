@@ -1,6 +1,6 @@
 //! Setting up a pool.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use loadgen_plan::{Audience, Group, Load, Plan, RunId, TemplateContext, Worker, topic_hash};
@@ -50,6 +50,7 @@ pub(super) fn pool(
         filler,
         pending_connects: Vec::new(),
         reconnects: VecDeque::new(),
+        returning: BTreeSet::new(),
         send_queue: Vec::new(),
         slow: SlowReaders::default(),
         scan,

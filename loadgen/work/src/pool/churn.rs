@@ -7,7 +7,7 @@ use wire_message::Instant;
 
 use super::ClientPool;
 use super::member::Phase;
-use crate::limits::CHURN_PER_TURN_MAX;
+use crate::limits::{CHURN_PER_TURN_MAX, RECONNECT_BACKOFF};
 use crate::pacer::Pacer;
 use crate::{Action, Out};
 
@@ -60,6 +60,7 @@ impl ClientPool {
                 Phase::Offline => {
                     // A persistent session keeps its subscriptions.
                     let subscribe = !self.group_of(local).keeps_session;
+                    self.returning.insert(local);
                     self.open(local, subscribe, now, out);
                 }
                 // The previous connection is still closing.
@@ -69,6 +70,14 @@ impl ClientPool {
                 }
                 Phase::Opening | Phase::Connecting | Phase::Subscribing | Phase::Ready => {}
             }
+        }
+    }
+
+    /// Schedules another attempt if a reconnect was refused or has failed. Otherwise the messages
+    /// that are queued for the client would count as lost.
+    pub(super) fn retry_reconnect(&mut self, local: u32, now: Instant) {
+        if self.returning.contains(&local) {
+            self.reconnects.push_back((now + RECONNECT_BACKOFF, local));
         }
     }
 

@@ -25,6 +25,7 @@ impl ClientPool {
         let members = state.members..state.members + state.share;
         self.reconnects
             .retain(|(_, local)| !members.contains(local));
+        self.returning.retain(|local| !members.contains(local));
         for local in members {
             self.disconnect_member(local, abrupt, forget, now, out);
         }
@@ -124,6 +125,7 @@ impl ClientPool {
             }
         }
         self.enter(local, Phase::Offline);
+        self.retry_reconnect(local, now);
         if self.group_of(local).cycling {
             self.open(local, false, now, out);
         }

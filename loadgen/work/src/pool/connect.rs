@@ -169,12 +169,12 @@ impl ClientPool {
         self.emit_send(local, now, out);
     }
 
-    pub(super) fn open_failed(&mut self, local: u32) {
+    pub(super) fn open_failed(&mut self, local: u32, now: Instant) {
         if self.members[local as usize].phase == Phase::Opening {
             self.counters.tally.connections.failed += 1;
         }
-
         self.enter(local, Phase::Offline);
+        self.retry_reconnect(local, now);
     }
 
     /// Handles a successful CONNACK.
@@ -226,6 +226,7 @@ impl ClientPool {
     pub(super) fn ready(&mut self, local: u32, now: Instant, out: &mut Out) {
         self.member(local).flags.set(Flags::WAS_READY, true);
         self.enter(local, Phase::Ready);
+        self.returning.remove(&local);
         if let Some(publisher) = self.members[local as usize].publisher {
             self.retransmit(publisher, now, out);
             self.take_group_backlog(publisher);

@@ -67,6 +67,21 @@ fn nothing_is_lost_for_sessions_that_persist() {
 }
 
 #[test]
+fn a_refused_reconnect_is_retried_until_the_queue_is_delivered() {
+    let mut world = World::new(churning(Qos::AtLeastOnce, true, true, &[0]), 2);
+    for stage in 0..3 {
+        world.run_stage(stage);
+    }
+    world.broker.refuses = (0..10).collect();
+    world.run_stage(3);
+    assert!(world.tally.connections.refused >= 10);
+    world.broker.refuses.clear();
+    world.run_stage(4);
+    assert_eq!(world.checks().violations, Vec::<String>::new());
+    assert!(world.progress().is_settled());
+}
+
+#[test]
 fn offline_clients_without_a_session_may_miss_messages() {
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce] {
         for abrupt in [false, true] {

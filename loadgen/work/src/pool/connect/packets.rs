@@ -180,6 +180,7 @@ impl ClientPool {
             }) => {
                 self.note_refusal(RefusingPacket::Suback, reason);
                 self.checker.faults.refused += 1;
+                self.returning.remove(&local);
                 self.counters.tally.connections.refused += 1;
                 self.disconnect_member(local, false, false, now, out);
             }
