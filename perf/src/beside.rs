@@ -31,6 +31,9 @@ pub(crate) struct BesideOptions {
     /// Seconds per measurement
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(2..=3600))]
     seconds: u32,
+    /// Shards of the broker
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=128))]
+    shards: u32,
     /// Measure only these background loads, and the idle baseline
     #[arg(long, value_name = "LOAD", value_delimiter = ',')]
     only: Vec<Background>,
@@ -50,16 +53,16 @@ pub(crate) fn run(options: &BesideOptions) -> Result<()> {
     });
     cases.insert(0, Background::Idle);
     let samples = bench.interleave(options.rounds, &cases, |case| {
-        measure(&bench, *case, options.seconds)
+        measure(&bench, *case, options.shards, options.seconds)
     })?;
     print_table(&table(&cases, &samples));
     Ok(())
 }
 
 /// Measures the traffic on a fresh broker, while the background load runs throughout.
-fn measure(bench: &Bench, case: Background, seconds: u32) -> Result<Sample> {
+fn measure(bench: &Bench, case: Background, shards: u32, seconds: u32) -> Result<Sample> {
     let backend = HttpServer::at_idle_priority().context("start the authentication backend")?;
-    let mut brokers = [bench.start(&background::adapter(backend.address)?)?];
+    let mut brokers = [bench.start(&background::adapter(backend.address, shards)?)?];
     let (address, others) = (brokers[0].address, brokers[0].others);
     if case == Background::Monitoring {
         ApiClient::new(others[0]).start_trace()?;

@@ -1,7 +1,7 @@
 //! An HTTP server that accepts every request: an authentication backend, or the target of a bridge.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,8 +17,8 @@ const NO_CONTENT: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
 pub(crate) struct HttpServer {
     pub(crate) address: SocketAddr,
     is_stopped: Arc<AtomicBool>,
-    /// The hashes of all request bodies.
-    bodies: Arc<Mutex<BTreeSet<u64>>>,
+    /// The hashes of the lines of all request bodies.
+    lines: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 impl HttpServer {
@@ -32,16 +32,16 @@ impl HttpServer {
         Self::listen(|| _ = run_when_idle())
     }
 
-    /// The number of different request bodies so far.
-    pub(crate) fn distinct_bodies(&self) -> u64 {
-        self.bodies.lock().map_or(0, |it| it.len() as u64)
+    /// The number of different lines in request bodies so far.
+    pub(crate) fn distinct_lines(&self) -> u64 {
+        self.lines.lock().map_or(0, |it| it.len() as u64)
     }
 
     fn listen(set_priority: fn()) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let (address, is_stopped) = (listener.local_addr()?, Arc::<AtomicBool>::default());
-        let bodies = Arc::<Mutex<BTreeSet<u64>>>::default();
-        let (stop, shared) = (Arc::clone(&is_stopped), Arc::clone(&bodies));
+        let lines = Arc::<Mutex<BTreeSet<u64>>>::default();
+        let (stop, shared) = (Arc::clone(&is_stopped), Arc::clone(&lines));
         thread::spawn(move || {
             set_priority();
             for stream in listener.incoming() {
@@ -49,16 +49,16 @@ impl HttpServer {
                     return;
                 }
                 if let Ok(stream) = stream {
-                    let bodies = Arc::clone(&shared);
+                    let lines = Arc::clone(&shared);
                     // It stops when the broker closes the connection.
-                    thread::spawn(move || _ = serve(&stream, &bodies));
+                    thread::spawn(move || _ = serve(&stream, &lines));
                 }
             }
         });
         Ok(Self {
             address,
             is_stopped,
-            bodies,
+            lines,
         })
     }
 }
@@ -71,7 +71,7 @@ impl Drop for HttpServer {
 }
 
 /// Answers every request on a connection.
-fn serve(stream: &TcpStream, bodies: &Mutex<BTreeSet<u64>>) -> io::Result<()> {
+fn serve(stream: &TcpStream, lines: &Mutex<BTreeSet<u64>>) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut requests = BufReader::new(stream);
     let mut line = String::new();
@@ -92,11 +92,15 @@ fn serve(stream: &TcpStream, bodies: &Mutex<BTreeSet<u64>>) -> io::Result<()> {
                 break;
             }
         }
-        let (mut body, mut hasher) = (vec![0; length], DefaultHasher::new());
+        let mut body = vec![0; length];
         requests.read_exact(&mut body)?;
-        hasher.write(&body);
-        if let Ok(mut bodies) = bodies.lock() {
-            bodies.insert(hasher.finish());
+        if let Ok(mut lines) = lines.lock() {
+            let hasher = BuildHasherDefault::<DefaultHasher>::default();
+            lines.extend(
+                String::from_utf8_lossy(&body)
+                    .lines()
+                    .map(|it| hasher.hash_one(it)),
+            );
         }
         (&mut &*stream).write_all(NO_CONTENT)?;
     }
@@ -107,16 +111,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_request_is_answered_and_a_repeated_body_counts_once() {
+    fn each_request_is_answered_and_a_repeated_line_counts_once() {
         let server = HttpServer::start().unwrap();
         let mut stream = TcpStream::connect(server.address).unwrap();
-        let head = "POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\n";
-        for body in ["{}", "[]", "{}"] {
+        let head = "POST / HTTP/1.1\r\nContent-Length: 4\r\n\r\n";
+        for body in ["1\n2\n", "2\n34", "1\n2\n"] {
             write!(stream, "{head}{body}").unwrap();
         }
         let mut responses = vec![0; 3 * NO_CONTENT.len()];
         stream.read_exact(&mut responses).unwrap();
         assert_eq!(responses, NO_CONTENT.repeat(3));
-        assert_eq!(server.distinct_bodies(), 2);
+        assert_eq!(server.distinct_lines(), 3);
     }
 }

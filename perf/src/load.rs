@@ -82,15 +82,15 @@ impl Load {
 
     /// Runs the load while monitoring `brokers`. Fails if one exits or violates a guarantee.
     pub(crate) fn run(&self, bench: &Bench, brokers: &mut [Running]) -> Result<Report> {
-        self.run_observed(bench, brokers, || Ok(()))
+        self.run_observed(bench, brokers, |_| Ok(()))
     }
 
-    /// Like [`Self::run`], and calls `observe` every few milliseconds.
+    /// Like [`Self::run`], and calls `observe` with the generator every few milliseconds.
     pub(crate) fn run_observed(
         &self,
         bench: &Bench,
         brokers: &mut [Running],
-        mut observe: impl FnMut() -> Result<()>,
+        mut observe: impl FnMut(&Group) -> Result<()>,
     ) -> Result<Report> {
         let folder = temp_dir()?;
         let temporary = folder.path().join("report.json");
@@ -112,7 +112,7 @@ impl Load {
         let timeout = Duration::from_secs(self.seconds.into()) + TIME_MARGIN;
         let status = bench.interrupt.wait_for("loadgen", timeout, || {
             brokers.iter_mut().try_for_each(Running::ensure_alive)?;
-            observe()?;
+            observe(&child)?;
             if monitor.take_if(|it| it.is_stable(brokers)).is_some() {
                 child.request_exit();
             }
@@ -131,7 +131,7 @@ impl Load {
         let is_valid = self.allow_violations || report.verdict != Verdict::Violated;
         let refused: u64 = report.stages.iter().map(|it| it.connections.refused).sum();
         let violations = describe_violations(&report.checks);
-        // A refused client does not retry, so the messages in its queue count as lost.
+        // If a client is refused until the end, the messages in its queue count as lost.
         ensure!(
             is_valid || refused == 0,
             "{refused} connects were refused; {violations}"

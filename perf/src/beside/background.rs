@@ -77,8 +77,9 @@ pub(super) struct Throughput {
 }
 
 /// A broker that serves all background loads, with `backend` as its HTTP authenticator.
-pub(super) fn adapter(backend: SocketAddr) -> Result<Adapter> {
-    let mut adapter = skein(&CONFIG.replace("BACKEND", &backend.to_string()))?;
+pub(super) fn adapter(backend: SocketAddr, shards: u32) -> Result<Adapter> {
+    let config = CONFIG.replace("BACKEND", &backend.to_string());
+    let mut adapter = skein(&format!("node.shards = {shards}\n{config}"))?;
     adapter.set_file("passwords", USERS);
     adapter.set_file("keys", format!("{}:administrator\n", ApiClient::KEY));
     Ok(adapter)

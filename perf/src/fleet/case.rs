@@ -1,14 +1,15 @@
 //! One variant of the fleet, and the servers that it runs on.
 
 use std::fmt::{self, Write as _};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use loadgen_report::units::Unit;
 
-use super::sample::Sample;
-use super::workload::{Sessions, Workload};
+use super::sample::{Sample, SystemCalls};
+use super::workload::{Sessions, Variant, Workload};
 use crate::adapter::{self, Adapter, Feature, Found, Transport};
 use crate::bench::{Bench, skein};
 use crate::cluster::nodes::Nodes;
@@ -22,14 +23,16 @@ listeners.ssl.default {
 }
 "#;
 
-/// Posts telemetry and commands, but no wills. Every payload differs, and so every body does.
+/// Posts telemetry and commands, but no wills. Every payload differs, and so every line does.
 const BRIDGE_CONFIG: &str = r#"
 actions.http.sink { connector = sink, parameters.path = "/messages" }
 rule_engine.rules.fleet {
-  sql = """SELECT topic, base64_encode(payload) AS data FROM "fleet/+/+/+" WHERE qos = 1"""
+  sql = """SELECT topic, base64_encode(payload) AS data FROM "fleet/+/+/+" WHERE qos > 0"""
   actions = ["http:sink"]
 }
 "#;
+
+const BATCH_CONFIG: &str = "actions.http.sink.parameters.batch_format = lines\n";
 
 /// Time for a bridge to send its backlog after the load.
 const BRIDGE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -50,7 +53,10 @@ pub(super) enum Listener {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Bridge {
     None,
+    /// One request per message
     Http,
+    /// One line per message, and many lines per request
+    HttpBatched,
 }
 
 /// A workload, and the deployment that serves it.
@@ -61,21 +67,32 @@ pub(super) struct Case {
     pub(super) nodes: u8,
 }
 
+/// A build and configuration of Skein.
+pub(super) struct Skein {
+    pub(super) title: String,
+    /// Replaces the program under test.
+    pub(super) program: Option<PathBuf>,
+    pub(super) config: String,
+}
+
 /// A system under test.
 pub(super) enum Server {
-    Skein { shards: u32 },
+    Skein(Skein),
     Other(Box<Adapter>, Found),
     Relay,
 }
 
 impl Server {
-    /// The server with this name, if it is installed.
-    pub(super) fn find(name: &str, shards: u32) -> Result<Option<Self>> {
-        let adapter = match name {
-            "skein" => return Ok(Some(Self::Skein { shards })),
+    /// The relay or the other broker with this name, if it is installed.
+    pub(super) fn find(name: &str, threads: u32) -> Result<Option<Self>> {
+        let mut adapter = match name {
             "relay" => return Ok(Some(Self::Relay)),
             _ => adapter::load(name)?,
         };
+        // By default it has a thread per core, and more threads are less efficient.
+        if let Some(config) = adapter.files.get_mut("flashmq.conf") {
+            writeln!(config, "thread_count {threads}")?;
+        }
         let found = adapter::find(&adapter)?;
         if found.is_none() {
             eprintln!("{name} is not installed; {}", adapter.find.install);
@@ -85,37 +102,46 @@ impl Server {
 
     pub(super) fn title(&self) -> &str {
         match self {
-            Self::Skein { .. } => "Skein",
+            Self::Skein(variant) => &variant.title,
             Self::Other(adapter, _) => &adapter.title,
             Self::Relay => "bare relay",
         }
     }
 
+    pub(super) fn is_flashmq(&self) -> bool {
+        matches!(self, Self::Other(adapter, _) if adapter.name == "flashmq")
+    }
+
     pub(super) fn supports(&self, case: &Case) -> bool {
         match self {
-            Self::Skein { .. } => true,
+            // Without acknowledgements, nothing says how many messages a bridge must send.
+            Self::Skein(_) => case.bridge == Bridge::None || case.workload.variant.qos() > 0,
             Self::Other(..) | Self::Relay if case.nodes > 1 || case.bridge != Bridge::None => false,
             Self::Other(adapter, found) => {
-                adapter.unsupported_reason(&found.version, &NEEDS).is_none()
+                let mut needs = NEEDS.to_vec();
+                needs.extend((case.workload.variant == Variant::Qos2).then_some(Feature::Qos2));
+                adapter.unsupported_reason(&found.version, &needs).is_none()
                     && adapter.missing_listener(case.transport()).is_none()
             }
             Self::Relay => {
-                case.listener == Listener::Tcp && case.workload.sessions == Sessions::Clean
+                case.listener == Listener::Tcp
+                    && case.workload.sessions == Sessions::Clean
+                    && case.workload.variant == Variant::Base
             }
         }
     }
 
     /// Measures the case on a fresh instance.
-    pub(super) fn measure(&self, bench: &Bench, case: &Case) -> Result<Sample> {
+    pub(super) fn measure(&self, bench: &Bench, case: &Case, calls: SystemCalls) -> Result<Sample> {
         match self {
-            Self::Skein { shards } => case.run_on_skein(bench, *shards),
+            Self::Skein(variant) => case.run_on_skein(bench, variant, calls),
             Self::Other(adapter, found) => {
                 let broker = Running::broker(adapter, &found.program, &bench.interrupt)?;
-                case.run(bench, &mut [broker])
+                run_and_kill(broker, |nodes| case.run(bench, nodes, calls))
             }
             Self::Relay => {
                 let relay = Running::relay(&bench.interrupt)?;
-                Sample::take(bench, case.workload.for_relay(), &mut [relay])
+                Sample::take(bench, case.workload.for_relay(), &mut [relay], calls)
             }
         }
     }
@@ -126,23 +152,29 @@ impl Case {
         (self.listener == Listener::Tls).then_some(Transport::Ssl)
     }
 
-    fn run_on_skein(&self, bench: &Bench, shards: u32) -> Result<Sample> {
-        let sink = (self.bridge == Bridge::Http)
+    fn run_on_skein(&self, bench: &Bench, variant: &Skein, calls: SystemCalls) -> Result<Sample> {
+        let sink = (self.bridge != Bridge::None)
             .then(HttpServer::start)
             .transpose()?;
-        let mut config = format!("node.shards = {shards}{TLS_CONFIG}");
+        let mut config = TLS_CONFIG.to_owned();
         if let Some(HttpServer { address, .. }) = &sink {
             write!(
                 config,
                 "connectors.http.sink.url = \"http://{address}\"{BRIDGE_CONFIG}"
             )?;
         }
-        let mut adapter = skein(&config)?;
+        if self.bridge == Bridge::HttpBatched {
+            config.push_str(BATCH_CONFIG);
+        }
+        let mut adapter = skein(&(config + &variant.config))?;
+        if let Some(program) = &variant.program {
+            adapter.start.command[0] = program.display().to_string();
+        }
         adapter.start.transports = [(Transport::Ssl, "{port4}".to_owned())].into();
         let run = |nodes: &mut [Running]| {
-            let sample = self.run(bench, nodes)?;
+            let sample = self.run(bench, nodes, calls)?;
             if let Some(sink) = &sink {
-                let missing = || sample.acknowledged.saturating_sub(sink.distinct_bodies());
+                let missing = || sample.acknowledged.saturating_sub(sink.distinct_lines());
                 let poll = || Ok((missing() == 0).then_some(()));
                 let result = bench.interrupt.wait_for("the bridge", BRIDGE_TIMEOUT, poll);
                 result.with_context(|| format!("the HTTP server lacks {} messages", missing()))?;
@@ -150,12 +182,12 @@ impl Case {
             Ok(sample)
         };
         if self.nodes == 1 {
-            return run(&mut [bench.start(&adapter)?]);
+            return run_and_kill(bench.start(&adapter)?, run);
         }
         run(&mut Nodes::form_from(bench, adapter, self.nodes.into())?.running)
     }
 
-    fn run(&self, bench: &Bench, nodes: &mut [Running]) -> Result<Sample> {
+    fn run(&self, bench: &Bench, nodes: &mut [Running], calls: SystemCalls) -> Result<Sample> {
         let mut load = self.workload.open_loop();
         for node in &*nodes {
             node.settle();
@@ -166,7 +198,7 @@ impl Case {
         }
         let flags = self.transport().into_iter().flat_map(Transport::arguments);
         load.arguments.extend(flags.copied().map(str::to_owned));
-        Sample::take(bench, load, nodes)
+        Sample::take(bench, load, nodes, calls)
     }
 }
 
@@ -174,15 +206,35 @@ impl fmt::Display for Case {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = Unit::PerSecond.format(self.workload.rate.into());
         write!(out, "{:?}, {rate}", self.workload.sessions)?;
+        out.write_str(match self.workload.variant {
+            Variant::Base => "",
+            Variant::Qos0 => ", QoS 0",
+            Variant::Qos2 => ", QoS 2",
+            Variant::Overlap => ", overlapping filters",
+            Variant::Large => ", large payloads",
+            Variant::NewTopics => ", new topics",
+        })?;
         if self.listener == Listener::Tls {
             out.write_str(", TLS")?;
         }
-        if self.bridge == Bridge::Http {
-            out.write_str(", HTTP bridge")?;
-        }
+        out.write_str(match self.bridge {
+            Bridge::None => "",
+            Bridge::Http => ", HTTP bridge",
+            Bridge::HttpBatched => ", batched HTTP bridge",
+        })?;
         if self.nodes > 1 {
             write!(out, ", {} nodes", self.nodes)?;
         }
         Ok(())
     }
+}
+
+/// The broker's data is discarded, so a graceful shutdown would only take time.
+fn run_and_kill(
+    mut broker: Running,
+    run: impl FnOnce(&mut [Running]) -> Result<Sample>,
+) -> Result<Sample> {
+    let sample = run(std::slice::from_mut(&mut broker));
+    broker.kill();
+    sample
 }

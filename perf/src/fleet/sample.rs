@@ -4,9 +4,10 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use loadgen_report::units::float;
+use nix::sys::signal::Signal;
 use scripts_testkit::Port;
 
-use super::system_calls::SystemCalls;
+use super::system_calls;
 use super::threads::{SHARDS, Threads, wake_ups};
 use crate::bench::Bench;
 use crate::cluster::forwarding::loopback_bytes;
@@ -37,51 +38,55 @@ pub(crate) struct Sample {
 /// The counters at one end of the sample.
 struct Reading {
     at: Instant,
-    delivered: f64,
     wake_ups: f64,
     threads: Threads,
     network_bytes: f64,
-    syncs: f64,
+}
+
+/// Whether to count system calls, which takes another second after the measured stage.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SystemCalls {
+    Count,
+    Skip,
 }
 
 impl Sample {
-    /// Runs the load, and samples its planned duration. Fails if a message is refused or missing.
-    pub(crate) fn take(bench: &Bench, mut load: Load, nodes: &mut [Running]) -> Result<Self> {
-        let (port, pids) = (
-            Port::reserve(),
-            nodes.iter().flat_map(Running::pids).collect::<Vec<_>>(),
-        );
-        let flags = [
-            "--interval",
-            "50ms",
-            "--prometheus",
-            &port.address().to_string(),
-        ];
-        load.arguments.extend(flags.map(str::to_owned));
-        let (mut readings, mut counter, mut calls_per_s) = (Vec::<Reading>::new(), None, None);
+    /// Runs the load of a workload, and samples its measured stage. Fails if a message is refused or missing.
+    pub(crate) fn take(
+        bench: &Bench,
+        mut load: Load,
+        nodes: &mut [Running],
+        calls: SystemCalls,
+    ) -> Result<Self> {
+        let port = Port::reserve();
+        let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
+        // Sampling delays the generator. With this interval, its metrics name the last completed stage.
+        let flags = format!("--interval 1h --prometheus {}", port.address());
+        load.arguments.extend(flags.split(' ').map(str::to_owned));
+        let has_completed = |stage: &str| {
+            Metrics::scrape(port.address())
+                .is_ok_and(|it| it.0.contains(&format!("stage=\"{stage}")))
+        };
         if load.addresses.is_empty() {
             load.addresses.extend(nodes.iter().map(|it| it.address));
         }
-        // The generator is given no brokers to monitor: it would read all their threads in every interval.
-        let report = load.run_observed(bench, &mut [], || {
+        let (mut readings, mut syncs, mut calls_per_s) = (Vec::<Reading>::new(), 0.0, None);
+        let report = load.run_observed(bench, &mut [], |generator| {
             nodes.iter_mut().try_for_each(Running::ensure_alive)?;
-            // The endpoint is not up at first.
-            let Ok(live) = Metrics::scrape(port.address()) else {
-                return Ok(());
-            };
-            let is_measuring = live.0.contains("stage=\"measure\"");
-            if is_measuring && readings.is_empty() {
-                readings.push(Reading::take(&live, &pids, nodes)?);
-                counter = SystemCalls::start(&pids);
+            // A scrape costs the broker CPU time, so both are outside the readings.
+            if readings.is_empty() && has_completed("warm-up") {
+                syncs -= total_syncs(nodes, &pids);
+                readings.push(Reading::take(&pids)?);
             } else if let [first] = &readings[..]
-                && (!is_measuring || first.at.elapsed().as_secs() >= load.seconds.into())
+                && first.at.elapsed().as_secs() >= load.seconds.into()
+                && has_completed("measure")
             {
-                ensure!(
-                    !live.0.contains("stage=\"disconnect\""),
-                    "the sample ended too late"
-                );
-                readings.push(Reading::take(&live, &pids, nodes)?);
-                calls_per_s = counter.take().and_then(|it| it.finish(&bench.interrupt));
+                readings.push(Reading::take(&pids)?);
+                syncs += total_syncs(nodes, &pids);
+                if calls == SystemCalls::Count {
+                    calls_per_s = system_calls::count(&pids, &bench.interrupt);
+                }
+                generator.signal(Signal::SIGUSR1);
             }
             Ok(())
         })?;
@@ -91,16 +96,16 @@ impl Sample {
             .pop()
             .zip(readings.pop())
             .context("the measured stage was missed")?;
-        let count = last.delivered - first.delivered;
-        ensure!(count > 0.0, "nothing was delivered");
         let stage = report.measured().next().context("no measured stage")?;
+        let messages_per_s = float(stage.messages.delivered) / stage.seconds;
+        let count = messages_per_s * last.at.duration_since(first.at).as_secs_f64();
+        ensure!(count > 0.0, "nothing was delivered");
         let latency = stage.primary_latency().context("no latency")?;
-        let messages_per_s = count / last.at.duration_since(first.at).as_secs_f64();
         Ok(Self {
             threads: last.threads.minus(&first.threads).per(count),
             wake_ups: (last.wake_ups - first.wake_ups) / count,
             system_calls: calls_per_s.unwrap_or(f64::NAN) / messages_per_s,
-            syncs: (last.syncs - first.syncs) / count,
+            syncs: syncs / count,
             network_bytes: (last.network_bytes - first.network_bytes) / count,
             messages_per_s,
             p50_ns: float(latency.p50_ns),
@@ -116,19 +121,21 @@ impl Sample {
 }
 
 impl Reading {
-    fn take(live: &Metrics, pids: &[u32], nodes: &[Running]) -> Result<Self> {
-        let (at, threads, network_bytes) = (Instant::now(), Threads::read(pids), loopback_bytes()?);
-        let syncs = nodes
-            .iter()
-            .map(|it| it.metric("skein_store_syncs_total").unwrap_or(f64::NAN));
-        let is_skein = threads.pools().contains(SHARDS);
+    fn take(pids: &[u32]) -> Result<Self> {
         Ok(Self {
-            at,
-            delivered: live.value("loadgen_messages_delivered_total")?,
+            at: Instant::now(),
+            threads: Threads::read(pids),
             wake_ups: wake_ups(pids),
-            threads,
-            network_bytes,
-            syncs: if is_skein { syncs.sum() } else { f64::NAN },
+            network_bytes: loopback_bytes()?,
         })
     }
+}
+
+/// NaN unless the nodes are Skein's.
+fn total_syncs(nodes: &[Running], pids: &[u32]) -> f64 {
+    if !Threads::read(pids).pools().contains(SHARDS) {
+        return f64::NAN;
+    }
+    let syncs = nodes.iter().map(|it| it.metric("skein_store_syncs_total"));
+    syncs.map(|it| it.unwrap_or(f64::NAN)).sum()
 }

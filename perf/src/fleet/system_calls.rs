@@ -1,46 +1,27 @@
 //! Counts system calls with Linux's `perf stat`. Unlike strace, it does not stop the threads, which
 //! would change how they batch.
 
-use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use tempfile::NamedTempFile;
-
+use crate::command;
 use crate::interrupt::Interrupt;
-use crate::process::Group;
 
 const CALLS: &str = "raw_syscalls:sys_enter";
-const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const DURATION_MS: &str = "500";
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A running count.
-pub(super) struct SystemCalls {
-    child: Group,
-    output: NamedTempFile,
-}
-
-impl SystemCalls {
-    /// `None` if the tool is not installed.
-    pub(super) fn start(pids: &[u32]) -> Option<Self> {
-        let pids: Vec<_> = pids.iter().map(u32::to_string).collect();
-        let output = NamedTempFile::new().ok()?;
-        // The `perf` in the search path may be this program.
-        let mut command = Command::new("/usr/bin/perf");
-        command
-            .args(["stat", "-e", CALLS, "-p", &pids.join(",")])
-            .env("LC_ALL", "C");
-        command.stdin(Stdio::null()).stderr(output.reopen().ok()?);
-        let child = Group::start(&mut command).ok()?;
-        Some(Self { child, output })
-    }
-
-    /// Ends the count and returns calls per second; `None` without permission to use tracepoints.
-    pub(super) fn finish(mut self, interrupt: &Interrupt) -> Option<f64> {
-        self.child.request_exit();
-        let poll = || Ok(self.child.status()?);
-        interrupt.wait_for("perf stat", EXIT_TIMEOUT, poll).ok()?;
-        rate(&fs::read_to_string(self.output.path()).ok()?)
-    }
+/// Calls per second; `None` without the tool, or without permission to use tracepoints.
+///
+/// The tracepoint makes every call slower, so nothing else should be measured meanwhile.
+pub(super) fn count(pids: &[u32], interrupt: &Interrupt) -> Option<f64> {
+    let pids: Vec<_> = pids.iter().map(u32::to_string).collect();
+    // The `perf` in the search path may be this program.
+    let mut stat = Command::new("/usr/bin/perf");
+    stat.args(["stat", "-e", CALLS, "-p", &pids.join(",")]);
+    stat.args(["--timeout", DURATION_MS]).env("LC_ALL", "C");
+    let output = command::output(&mut stat, TIMEOUT, interrupt).ok()?;
+    rate(&String::from_utf8_lossy(&output.stderr))
 }
 
 fn rate(output: &str) -> Option<f64> {

@@ -7,6 +7,7 @@ use crate::load::Load;
 /// Payload sizes of telemetry with their weights, and their mean.
 const SIZES: &str = "64:50,256:40,1024:9,4096:1";
 const SIZE_MEAN: u32 = 268;
+const SIZES_LARGE: &str = "9000..32768";
 
 /// One message in this many is a command, and one device in this many receives commands.
 const COMMAND_EVERY: u32 = 10;
@@ -14,8 +15,15 @@ const COMMAND_EVERY: u32 = 10;
 /// Messages per reconnect.
 pub(crate) const RECONNECT_EVERY: u32 = 100;
 
-/// Connects per second before the measurement.
-const CONNECT_RATE: u32 = 1_500;
+/// Concurrent connects before the measurement; fewer than fit in Mosquitto's listen backlog.
+const CONNECT_WINDOW: u32 = 64;
+
+/// The filters of further subscribers, each of which receives all telemetry.
+const OVERLAPPING: [&str; 3] = [
+    "fleet/+/telemetry/#",
+    "fleet/+/telemetry/+",
+    "+/+/telemetry/#",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Sessions {
@@ -24,11 +32,29 @@ pub(crate) enum Sessions {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Topics {
-    /// Each device keeps its topic
-    Fixed,
+pub(crate) enum Variant {
+    /// QoS 1, up to 4 KiB, and each device keeps its topic
+    Base,
+    /// Telemetry and commands at QoS 0
+    Qos0,
+    /// Telemetry and commands at QoS 2
+    Qos2,
+    /// Three more subscribers receive all telemetry through overlapping wildcard filters
+    Overlap,
+    /// Telemetry of 9 to 33 kB
+    Large,
     /// No topic repeats, so every message misses the route cache, as in a very large fleet
-    New,
+    NewTopics,
+}
+
+impl Variant {
+    pub(super) fn qos(self) -> u8 {
+        match self {
+            Self::Qos0 => 0,
+            Self::Qos2 => 2,
+            Self::Base | Self::Overlap | Self::Large | Self::NewTopics => 1,
+        }
+    }
 }
 
 /// The size and behaviour of a fleet.
@@ -37,7 +63,7 @@ pub(crate) struct Workload {
     pub(crate) devices: u32,
     pub(crate) consumers: u32,
     pub(crate) sessions: Sessions,
-    pub(crate) topics: Topics,
+    pub(crate) variant: Variant,
     /// Messages per second, commands included.
     pub(crate) rate: u32,
     pub(crate) seconds: u32,
@@ -47,18 +73,18 @@ impl Workload {
     /// Messages at Poisson times.
     pub(crate) fn open_loop(self) -> Load {
         let commands = self.rate / COMMAND_EVERY;
-        self.load(&self.groups(&poisson(self.rate - commands), &poisson(commands)))
+        self.fleet(&poisson(self.rate - commands), &poisson(commands))
     }
 
     /// Saturation: every client publishes again as soon as its last message is delivered.
     pub(crate) fn closed_loop(self) -> Load {
-        self.load(&self.groups("window = 1", "window = 1"))
+        self.fleet("window = 1", "window = 1")
     }
 
     /// As much as the relay supports: telemetry of the mean size to one consumer.
     pub(super) fn for_relay(self) -> Load {
         let (devices, pace) = (self.devices, poisson(self.rate));
-        let mut load = self.load(&format!(
+        let groups = format!(
             r#"
 [[group]]
 name = "consumer"
@@ -70,36 +96,44 @@ name = "devices"
 clients = {devices}
 publish = {{ topic = "fleet/d${{i}}/telemetry/0", qos = 1, size = {SIZE_MEAN}, {pace} }}
 "#
-        ));
+        );
+        let mut load = self.load(&groups, &["consumer"], &["devices"], "");
         load.arguments.push("--raw".to_owned());
         load
     }
 
     /// A publisher has one topic, so each device that receives commands has its own sender.
-    fn groups(self, telemetry_pace: &str, command_pace: &str) -> String {
+    fn fleet(self, telemetry_pace: &str, command_pace: &str) -> Load {
         let (devices, consumers) = (self.devices, self.consumers);
         let (senders, reconnects) = (devices / COMMAND_EVERY, self.rate / RECONNECT_EVERY);
         let session = match self.sessions {
             Sessions::Clean => "",
             Sessions::Persistent => "clean_start = false\nsession_expiry_s = 3600",
         };
-        let leaf = match self.topics {
-            Topics::Fixed => "${rand:8}",
-            Topics::New => "${r}-${s}",
+        let leaf = if self.variant == Variant::NewTopics {
+            "${r}-${s}"
+        } else {
+            "${rand:8}"
         };
-        format!(
+        let sizes = if self.variant == Variant::Large {
+            SIZES_LARGE
+        } else {
+            SIZES
+        };
+        let qos = self.variant.qos();
+        let mut groups = vec![format!(
             r#"
 [[group]]
 name = "consumers"
 clients = {consumers}
-subscribe = [{{ filter = "$share/backend/fleet/+/telemetry/+", qos = 1 }}]
+subscribe = [{{ filter = "$share/backend/fleet/+/telemetry/+", qos = {qos} }}]
 {session}
 
 [[group]]
 name = "devices"
 clients = {devices}
-subscribe = [{{ filter = "fleet/d${{i}}/commands/#", qos = 1 }}]
-publish = {{ topic = "fleet/d${{i}}/telemetry/{leaf}", qos = 1, size = "{SIZES}", {telemetry_pace} }}
+subscribe = [{{ filter = "fleet/d${{i}}/commands/#", qos = {qos} }}]
+publish = {{ topic = "fleet/d${{i}}/telemetry/{leaf}", qos = {qos}, size = "{sizes}", {telemetry_pace} }}
 will = {{ topic = "fleet/d${{i}}/status", qos = 1, retain = true }}
 churn = {{ rate = {reconnects}, abrupt = true, offline = "200ms" }}
 {session}
@@ -107,19 +141,52 @@ churn = {{ rate = {reconnects}, abrupt = true, offline = "200ms" }}
 [[group]]
 name = "command senders"
 clients = {senders}
-publish = {{ topic = "fleet/d${{i}}/commands/{leaf}", qos = 1, size = "32..256", {command_pace} }}
+publish = {{ topic = "fleet/d${{i}}/commands/{leaf}", qos = {qos}, size = "32..256", {command_pace} }}
 "#
+        )];
+        let mut subscribers = vec!["consumers"];
+        if self.variant == Variant::Overlap {
+            subscribers.extend(OVERLAPPING);
+            groups.extend(OVERLAPPING.map(|filter| {
+                format!(
+                    "[[group]]\nname = \"{filter}\"\nclients = 1\n{session}\n\
+                     subscribe = [{{ filter = \"{filter}\", qos = {qos} }}]\n"
+                )
+            }));
+        }
+        let churn = r#"{ verb = "churn", groups = ["devices"] }"#;
+        self.load(
+            &groups.concat(),
+            &subscribers,
+            &["devices", "command senders"],
+            churn,
         )
     }
 
-    fn load(self, groups: &str) -> Load {
+    /// Adds the stages. The sample begins in the second warm-up, so that reading the counters delays
+    /// no measured message. The traffic continues until the sampler ends the overtime.
+    fn load(self, groups: &str, subscribers: &[&str], publishers: &[&str], churn: &str) -> Load {
+        let (seconds, warm_up) = (self.seconds, self.seconds.div_ceil(4).min(5));
+        let all = [subscribers, publishers].concat();
         let text = format!(
-            "version = 5\nconnect_rate = {CONNECT_RATE}\nwarm_up = \"2s\"\ndrain = \"30s\"\n{groups}"
+            r#"
+name = "fleet"
+run.version = 5
+stage = [
+  {{ name = "subscribe", until = "sent", at_most = "1m", do = [{{ verb = "connect", groups = {subscribers:?}, window = {CONNECT_WINDOW} }}] }},
+  {{ name = "connect", until = "sent", at_most = "1m", do = [{{ verb = "connect", groups = {publishers:?}, window = {CONNECT_WINDOW} }}] }},
+  {{ name = "warm-up", until = "{warm_up}s", do = [{{ verb = "publish", groups = {publishers:?} }}, {churn}] }},
+  {{ name = "warm-up 2", until = "50ms", do = [] }},
+  {{ name = "measure", until = "{seconds}s", measured = true, do = [] }},
+  {{ name = "overtime", until = "30s", do = [] }},
+  {{ name = "drain", until = "settled", at_most = "30s", do = [{{ verb = "stop", groups = {publishers:?} }}] }},
+  {{ name = "disconnect", until = "sent", at_most = "10s", do = [{{ verb = "disconnect", groups = {all:?} }}] }},
+]
+{groups}"#
         );
-        // The traffic outlasts the sample, which thus includes no disconnecting.
         Load {
-            seconds: self.seconds,
-            ..Load::scenario(&text, self.seconds + 1)
+            scenario: Some(text),
+            ..Load::new("run", seconds)
         }
     }
 }

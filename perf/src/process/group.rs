@@ -19,7 +19,12 @@ impl Group {
 
     /// Sends SIGINT.
     pub(crate) fn request_exit(&self) {
-        _ = super::signal(self.0.id(), Signal::SIGINT);
+        self.signal(Signal::SIGINT);
+    }
+
+    /// Signals the child, but not its group.
+    pub(crate) fn signal(&self, signal: Signal) {
+        _ = super::signal(self.0.id(), signal);
     }
 
     /// The exit status, if it has exited.

@@ -16,9 +16,9 @@ use crate::cluster::forwarding::Cost;
 use crate::cluster::nodes::Nodes;
 use crate::command;
 use crate::compare::measure_once;
-use crate::fleet::sample::Sample;
+use crate::fleet::sample::{Sample, SystemCalls};
 use crate::fleet::threads::Threads;
-use crate::fleet::workload::{Sessions, Topics, Workload};
+use crate::fleet::workload::{Sessions, Variant, Workload};
 use crate::gate::connection;
 use crate::load::Load;
 use crate::process::Running;
@@ -132,7 +132,7 @@ fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
         devices: DEVICES,
         consumers: CONSUMERS,
         sessions,
-        topics: Topics::New,
+        variant: Variant::NewTopics,
         rate,
         seconds: SECONDS,
     };
@@ -141,7 +141,12 @@ fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
     let idle = idle_per_s(&nodes.running);
     let mut measure = |sessions: Sessions, saturated| -> Result<SessionCost> {
         eprintln!("{sessions:?} sessions");
-        let paced = Sample::take(bench, workload(sessions).open_loop(), &mut nodes.running)?;
+        let paced = Sample::take(
+            bench,
+            workload(sessions).open_loop(),
+            &mut nodes.running,
+            SystemCalls::Skip,
+        )?;
         let idle = idle.clone().per(paced.messages_per_s);
         Ok(SessionCost {
             above_idle: paced.threads.clone().minus(&idle),
@@ -170,7 +175,12 @@ fn saturate_writer(bench: &Bench, workload: Workload) -> Result<Sample> {
         devices: DEVICES / 2,
         ..workload
     };
-    Sample::take(bench, fewer.closed_loop(), &mut nodes.running)
+    Sample::take(
+        bench,
+        fewer.closed_loop(),
+        &mut nodes.running,
+        SystemCalls::Skip,
+    )
 }
 
 /// Nodes with the store's writer threads of a large machine.
