@@ -76,6 +76,7 @@ fn snapshot() -> Snapshot {
             LoopMetrics {
                 turns: 9,
                 sleeps: 4,
+                read_batches: 2,
                 handshakes: 2,
                 handshakes_refused: 1,
                 ..LoopMetrics::default()

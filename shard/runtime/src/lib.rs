@@ -36,6 +36,7 @@ mod listening;
 mod local_connector;
 mod mailbox;
 mod quic;
+mod read_batching;
 mod refusal;
 mod reply_sender;
 mod rings;

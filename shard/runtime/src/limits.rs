@@ -187,3 +187,6 @@ pub(crate) const WAITING_DATAGRAMS_BYTES_MAX: usize = 32 << 20;
 
 /// Timers of translators that run in one turn. Full: they run in the next turn.
 pub(crate) const GATEWAY_TIMERS_PER_TURN_MAX: usize = 1024;
+
+/// Connections of a shard whose sockets begin outside the driver's batch set. Full: new ones begin in it.
+pub(crate) const UNBATCHED_CONNECTIONS: usize = 256;

@@ -1,5 +1,6 @@
 //! One shard: its engine, its sockets, its rings, and the turn that moves bytes between them.
 
+mod batching;
 mod channels;
 mod cluster;
 mod feed;
@@ -41,6 +42,7 @@ use crate::lingering::{LingerSet, LingeringSockets};
 use crate::listener_commands::CommandReceiver;
 use crate::mailbox::ShardMailbox;
 use crate::quic::{QuicClient, QuicListeners};
+use crate::read_batching::{ClientRates, Ticks};
 use crate::rings::PeerRings;
 use crate::sleep_flag::SleepFlag;
 use crate::stop::Shutdown;
@@ -108,6 +110,9 @@ pub(crate) struct State {
     /// Connections to serve in the next turn, without duplicates.
     ready: Vec<ConnectionKey>,
     serving: Vec<ConnectionKey>,
+    /// When slow clients are read.
+    ticks: Ticks,
+    client_rates: ClientRates,
     /// All reads go here; most use only its first [`READ_BYTES`](crate::limits::READ_BYTES).
     buffer: Box<[u8]>,
     now: Instant,
@@ -127,7 +132,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub(crate) fn new(batch_delay_max: Duration, now: Instant) -> Self {
         Self {
             connections: Connections::default(),
             transports: Transports::default(),
@@ -148,6 +153,8 @@ impl State {
             pending_connections: PendingConnections::default(),
             ready: Vec::new(),
             serving: Vec::new(),
+            ticks: Ticks::new(batch_delay_max, now),
+            client_rates: ClientRates::new(batch_delay_max, now),
             buffer: vec![0; LARGE_READ_BYTES].into_boxed_slice(),
             now,
             wall: (None, now),
@@ -189,6 +196,7 @@ impl Shard {
     fn turn(&mut self) {
         self.begin_turn();
         self.check_wall_clock();
+        self.poll_tick();
         self.poll_driver();
         self.receive_quic_datagrams();
         if !self.listening.datagrams.is_empty() {
@@ -242,9 +250,10 @@ impl Shard {
         let result = if self.has_pending_input() {
             self.driver.submit()
         } else {
-            let timeout = self.sleep_time();
+            let now = self.clock.now();
+            let timeout = self.sleep_time(now);
             self.mailbox.turns().count_sleep();
-            self.state.slept_at = Some(self.clock.now());
+            self.state.slept_at = Some(now);
             self.driver.submit_and_wait(Some(timeout))
         };
         self.sleeping.clear();
@@ -266,11 +275,12 @@ impl Shard {
             || self.should_begin_shutdown()
     }
 
-    fn sleep_time(&self) -> Duration {
+    fn sleep_time(&self, now: Instant) -> Duration {
         let deadlines = [
             self.engine.next_timeout(),
             self.state.lingering.next_deadline(),
             self.state.accept_again,
+            self.state.ticks.next_tick(),
             self.state.lingering_clients.next_deadline(),
             self.state.stalled.front().map(|(due, _)| *due),
             self.shutdown_deadline(),
@@ -279,7 +289,7 @@ impl Shard {
         let quic = self.quic.iter();
         let quic = quic.filter_map(|listener| listener.endpoint.next_timeout());
         let next = deadlines.into_iter().flatten().chain(quic).min();
-        next.map_or(HEARTBEAT, |due| due.since(self.state.now).min(HEARTBEAT))
+        next.map_or(HEARTBEAT, |due| due.since(now).min(HEARTBEAT))
     }
 
     fn poll_control(&mut self) {

@@ -55,6 +55,7 @@ pub(crate) struct ShardInit {
     pub(crate) transports: Arc<[Arc<TransportSettings>]>,
     pub(crate) driver: DriverSettings,
     pub(crate) grace: Duration,
+    pub(crate) batch_delay_max: Duration,
     pub(crate) clock: Clock,
     pub(crate) shutdown: Arc<Shutdown>,
 }
@@ -159,6 +160,7 @@ fn build_shard(
         bound,
         transports,
         grace,
+        batch_delay_max,
         clock,
         shutdown,
         driver: _,
@@ -206,7 +208,7 @@ fn build_shard(
         cpu_placement: core
             .zip(free_core)
             .and_then(|(home, free)| CpuPlacement::new(home, free, now)),
-        state: State::new(now),
+        state: State::new(batch_delay_max, now),
     }
 }
 

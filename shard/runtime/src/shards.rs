@@ -59,6 +59,8 @@ pub struct ShardsSettings {
     pub driver: DriverSettings,
     /// The grace period for closing connections after [`StopSignal::stop`].
     pub grace: Duration,
+    /// How long the input of a slow client may wait to be read with that of others. Zero turns that off.
+    pub batch_delay_max: Duration,
     /// The store's settings. `None` disables persistence.
     pub store: Option<StoreSettings>,
     /// The cluster settings. `None` runs a standalone node.
@@ -130,6 +132,7 @@ impl Shards {
                 transports: Arc::clone(&transports),
                 driver,
                 grace: settings.grace,
+                batch_delay_max: settings.batch_delay_max,
                 clock,
                 shutdown: Arc::clone(&shutdown),
             };

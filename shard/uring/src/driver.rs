@@ -1,11 +1,11 @@
 //! The per-thread socket driver.
 
 mod accept;
+mod batch_set;
 mod close;
 mod connect;
 mod datagrams;
 mod epoll;
-mod overflow;
 mod reap;
 mod receive;
 mod send;
@@ -23,7 +23,6 @@ use io_uring::{opcode, squeue};
 use socket2::SockRef;
 
 use crate::backend::Backend;
-use crate::poller::Poller;
 use crate::pool::Pool;
 use crate::ring::{Completion, Wait};
 use crate::slots::{PollState, Slots};
@@ -35,6 +34,7 @@ pub use receive::ReceiveError;
 pub use wake::PeerId;
 
 use accept::Listener;
+use batch_set::BatchSet;
 use datagrams::DatagramSockets;
 
 /// Owns all sockets of one thread, on one ring or epoll instance.
@@ -61,8 +61,7 @@ use datagrams::DatagramSockets;
 /// ```
 pub struct Driver {
     backend: Backend,
-    /// With `io_uring`, the epoll set of the sockets beyond [`DriverSettings::ring_polls_max`].
-    overflow: Option<Poller>,
+    batch_set: BatchSet,
     slots: Slots,
     listeners: Vec<Option<Listener>>,
     /// Whether descriptors are close to the reserved range, so that listeners accept only a few
@@ -100,7 +99,7 @@ impl Driver {
         }
         let mut driver = Self {
             backend,
-            overflow: None,
+            batch_set: BatchSet::default(),
             slots: Slots::new(),
             listeners: Vec::new(),
             uses_single_shot: settings.first_reserved_descriptor <= crate::limits::ACCEPT_HEADROOM,
@@ -226,7 +225,7 @@ impl Driver {
         if self.backend.is_epoll() {
             return self.register(key);
         }
-        if self.slots.len() > self.settings.ring_polls_max && self.add_to_overflow(key) {
+        if self.direct_sockets() > self.settings.ring_polls_max && self.add_to_batch_set(key) {
             return;
         }
         let Some(slot) = self.slots.open(key) else {

@@ -50,6 +50,17 @@ pub(crate) enum PollState {
     No,
     /// The poll has completed at least once, so it has been submitted.
     Submitted,
+    /// The poll is being cancelled. After its last completion, the socket joins the batch set.
+    Cancelled,
+    /// The socket is in the batch set.
+    Batched,
+}
+
+impl PollState {
+    /// Whether the backend itself watches the socket.
+    pub(crate) const fn is_direct(self) -> bool {
+        !matches!(self, Self::No | Self::Batched)
+    }
 }
 
 /// Per-socket state, which is all the memory that an idle socket needs in this crate.
@@ -74,7 +85,7 @@ pub(crate) struct Slot {
     pub(crate) watch: PollState,
     /// CLOSE has not completed.
     pub(crate) close_pending: bool,
-    /// The socket is in an epoll set: that of the backend, or the overflow set of a ring.
+    /// The socket is registered with the epoll backend.
     pub(crate) registered: bool,
 }
 

@@ -9,8 +9,8 @@ pub(crate) enum Operation {
     Close,
     Connect,
     Poll,
-    /// The ring's poll of the overflow set.
-    PollOverflow,
+    /// The poll of the batch set.
+    PollBatchSet,
     ReceiveDatagrams,
     Send,
     SendDatagrams,
@@ -28,7 +28,7 @@ const OPERATIONS: [Operation; 12] = [
     Operation::Close,
     Operation::Connect,
     Operation::Poll,
-    Operation::PollOverflow,
+    Operation::PollBatchSet,
     Operation::ReceiveDatagrams,
     Operation::Send,
     Operation::SendDatagrams,

@@ -12,6 +12,7 @@ const OVERFLOWS: bool = false;
 #[path = "harness/lib.rs"]
 mod harness;
 
+mod batch_set;
 mod datagrams;
 mod descriptors;
 mod forbidden;
@@ -27,13 +28,14 @@ mod epoll {
     #[path = "harness/lib.rs"]
     mod harness;
 
+    mod batch_set;
     mod datagrams;
     mod descriptors;
     mod loopback;
     mod threads;
 }
 
-/// `io_uring` with all sockets in the overflow set.
+/// `io_uring` with all sockets in the batch set.
 #[path = "."]
 mod overflow {
     const BACKEND: super::IoBackend = super::IoBackend::IoUring;

@@ -46,7 +46,8 @@ impl Shard {
     pub(super) fn serve(&mut self, connection: ConnectionKey) {
         self.read_connection(connection);
         if let Some(io) = self.state.connections.get_mut(connection) {
-            self.driver.watch(io.socket);
+            let socket = io.socket;
+            self.watch(socket);
         }
     }
 
@@ -109,7 +110,9 @@ impl Shard {
                     return self.feed_layered(connection, bytes);
                 }
                 let packet_bytes = io.first_packet_bytes(&self.state.buffer[..bytes]);
-                if io.unread.is_some() {
+                let has_unread = io.unread.is_some();
+                self.record_input(connection, Source::Socket(bytes));
+                if has_unread {
                     self.feed_unread(connection, Source::Socket(bytes));
                 } else {
                     self.feed_received(connection, Source::Socket(bytes));

@@ -57,6 +57,7 @@ impl Shard {
         if waiting == 0 {
             return;
         }
+        self.serve_batched();
         // Output for connected clients does not wait for the new ones.
         self.seal_staged();
         self.driver.flush_paced();

@@ -40,6 +40,9 @@ impl Driver {
         slot.phase = Phase::Closing;
         slot.close_pending = true;
         let operations = pending_operations(slot);
+        if slot.watch == PollState::Batched {
+            self.batch_set.count_closed();
+        }
         if let Some(output) = slot.queued.take() {
             self.pool.recycle(output);
         }
@@ -119,16 +122,17 @@ impl Driver {
             self.pool.recycle(output);
         }
         let SocketKey { index, generation } = socket;
-        if self.backend.is_epoll() || slot.registered {
-            if let Some(overflow) = &self.overflow {
-                overflow.delete(&descriptor);
-            } else if slot.registered {
-                self.backend.poller().delete(&descriptor);
-            }
+        if slot.registered {
+            self.backend.poller().delete(&descriptor);
+        }
+        if watch == PollState::Batched {
+            self.batch_set.remove(&descriptor);
+        }
+        if self.backend.is_epoll() {
             self.slots.remove(index);
             return Ok(descriptor);
         }
-        if watch != PollState::No {
+        if watch.is_direct() {
             let poll = Token::new(Operation::Poll, index, generation);
             let remove = opcode::PollRemove::new(poll.encode()).build();
             self.push_without_buffer(remove, Token::new(Operation::Cancel, index, generation));
@@ -242,7 +246,7 @@ impl Drop for Driver {
 /// A socket's poll in the ring, and its connect or send.
 fn pending_operations(slot: &Slot) -> [Option<Operation>; 2] {
     [
-        (slot.watch != PollState::No && !slot.registered).then_some(Operation::Poll),
+        slot.watch.is_direct().then_some(Operation::Poll),
         match slot.in_flight {
             InFlight::Connecting(_) => Some(Operation::Connect),
             InFlight::Idle => None,

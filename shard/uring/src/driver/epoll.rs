@@ -33,12 +33,12 @@ impl Driver {
             match operation {
                 Operation::Accept => self.listener_ready(index),
                 Operation::Poll => self.stream_ready(SocketKey { index, generation }, flags),
+                Operation::PollBatchSet => self.batch_set_ready(),
                 Operation::ReceiveDatagrams => self.datagrams_ready(index, flags),
                 Operation::WokenByDescriptor => self.woken(),
                 Operation::Cancel
                 | Operation::Close
                 | Operation::Connect
-                | Operation::PollOverflow
                 | Operation::Send
                 | Operation::SendDatagrams
                 | Operation::WakePeer
@@ -56,7 +56,7 @@ impl Driver {
             return;
         };
         let mut flags = EpollFlags::EPOLLET;
-        flags.set(READ, slot.watch != PollState::No);
+        flags.set(READ, slot.watch.is_direct());
         flags.set(
             EpollFlags::EPOLLOUT,
             !matches!(slot.in_flight, InFlight::Idle),

@@ -54,10 +54,17 @@ impl Driver {
         let Some(slot) = self.slots.current(index, generation) else {
             return;
         };
-        slot.watch = PollState::Submitted;
+        if slot.watch == PollState::Queued {
+            slot.watch = PollState::Submitted;
+        }
         let (socket, tag) = (slot.key(index), slot.tag);
-        if self.slots.open(socket).is_none() {
+        let Some(slot) = self.slots.open(socket) else {
             return;
+        };
+        if slot.watch == PollState::Cancelled && !completion.more {
+            // The set reports any readiness that the socket already has.
+            slot.watch = PollState::No;
+            return self.watch_batched(socket);
         }
         // Report a failed poll as readiness, so that the next receive returns the error.
         let end: i32 = (libc::POLLRDHUP | libc::POLLHUP | libc::POLLERR).into();

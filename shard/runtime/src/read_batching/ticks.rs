@@ -1,0 +1,177 @@
+//! Adapts the interval between reads to the rate of slow clients' messages.
+
+use std::time::Duration;
+
+use wire_message::Instant;
+
+/// The rate is measured over this many messages, or until it is known to be too low.
+const WINDOW: u32 = 128;
+
+/// The interval is halved, at most twice, while the half still collects this many messages.
+const BATCH: u32 = 8;
+
+/// How long batching stays off after it has lowered the rate. The time doubles while that repeats.
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(8);
+
+/// The times at which a shard reads its slow clients.
+///
+/// Ticks are multiples of the interval on the shards' common clock, so that shards are awake for each other's messages.
+#[derive(Debug)]
+pub(crate) struct Ticks {
+    delay_max: Duration,
+    /// Zero while input is read at once.
+    interval: Duration,
+    next: Instant,
+    window_start: Instant,
+    messages: u32,
+    /// If the last window lengthened the interval, its mean time between messages.
+    gap_before: Option<Duration>,
+    off_until: Instant,
+    backoff: Duration,
+}
+
+impl Ticks {
+    pub(crate) const fn new(delay_max: Duration, now: Instant) -> Self {
+        Self {
+            delay_max,
+            interval: Duration::ZERO,
+            next: now,
+            window_start: now,
+            messages: 0,
+            gap_before: None,
+            off_until: now,
+            backoff: BACKOFF_MIN,
+        }
+    }
+
+    /// Whether the settings allow any delay.
+    pub(crate) const fn is_enabled(&self) -> bool {
+        !self.delay_max.is_zero()
+    }
+
+    /// The next tick, or `None` while input is read at once.
+    pub(crate) fn next_tick(&self) -> Option<Instant> {
+        (!self.interval.is_zero()).then_some(self.next)
+    }
+
+    /// Counts a message of a slow client.
+    pub(crate) const fn count_message(&mut self) {
+        self.messages = self.messages.saturating_add(1);
+    }
+
+    /// Records that all waiting input was read at `now`.
+    pub(crate) fn advance(&mut self, now: Instant) {
+        let interval = u64::try_from(self.interval.as_nanos()).unwrap_or(u64::MAX);
+        self.next = Instant::from_nanos((now.as_nanos() + 1).next_multiple_of(interval.max(1)));
+    }
+
+    /// Chooses the interval anew if a window has ended.
+    pub(crate) fn adapt(&mut self, now: Instant) {
+        let elapsed = now.since(self.window_start);
+        if self.messages < WINDOW && elapsed <= self.gap_max() * WINDOW {
+            return;
+        }
+        let gap = elapsed / self.messages.max(1);
+        (self.window_start, self.messages) = (now, 0);
+        match self.gap_before.take() {
+            // The clients wait for each other, as when one program uses many connections in turn.
+            Some(before) if gap > before * 3 / 2 => {
+                self.off_until = now + self.backoff;
+                self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+            }
+            Some(_) => self.backoff = BACKOFF_MIN,
+            None => {}
+        }
+        let interval = if now < self.off_until || gap > self.gap_max() {
+            Duration::ZERO
+        } else {
+            let shorter = [self.delay_max / 4, self.delay_max / 2];
+            shorter
+                .into_iter()
+                .find(|it| *it >= gap * BATCH)
+                .unwrap_or(self.delay_max)
+        };
+        self.gap_before = (interval > self.interval).then_some(gap);
+        self.interval = interval;
+    }
+
+    /// With more time between messages, ticks would cost more wake-ups than they save. An unbatched message causes about two: its
+    /// own, and that of another shard or of its subscriber's acknowledgement.
+    fn gap_max(&self) -> Duration {
+        self.delay_max * 3 / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DELAY_MAX: Duration = Duration::from_millis(2);
+
+    /// Feeds messages at a fixed rate, and returns the time of the last.
+    fn run(ticks: &mut Ticks, mut now: Instant, per_second: u32) -> Instant {
+        for _ in 0..per_second * 5 {
+            now = now + Duration::from_secs(1) / per_second;
+            ticks.count_message();
+            ticks.adapt(now);
+        }
+        now
+    }
+
+    #[test]
+    fn the_interval_follows_the_rate() {
+        let (mut ticks, mut now) = (Ticks::new(DELAY_MAX, Instant::ZERO), Instant::ZERO);
+        for (rate, interval_us) in [
+            (100, 0),
+            (500, 2000),
+            (10_000, 1000),
+            (100_000, 500),
+            (2_000, 2000),
+            (300, 0),
+        ] {
+            now = run(&mut ticks, now, rate);
+            assert_eq!(ticks.interval.as_micros(), interval_us, "{rate}");
+        }
+    }
+
+    #[test]
+    fn zero_turns_it_off() {
+        let mut ticks = Ticks::new(Duration::ZERO, Instant::ZERO);
+        run(&mut ticks, Instant::ZERO, 5_000);
+        assert_eq!(ticks.next_tick(), None);
+    }
+
+    #[test]
+    fn ticks_are_aligned_and_bounded_and_end_on_an_idle_shard() {
+        let start = Instant::from_nanos(123_456);
+        let mut ticks = Ticks::new(DELAY_MAX, start);
+        let mut now = run(&mut ticks, start, 1_000);
+        let idle_since = now;
+        ticks.advance(now);
+        while let Some(next) = ticks.next_tick() {
+            assert!(now < next && next <= now + DELAY_MAX);
+            assert_eq!(next.as_nanos() % 2_000_000, 0);
+            assert!(next.since(idle_since) < Duration::from_secs(1));
+            now = next;
+            ticks.advance(now);
+            ticks.adapt(now);
+        }
+        assert!(now > idle_since);
+    }
+
+    #[test]
+    fn lockstep_over_many_connections_keeps_its_rate() {
+        for round_trip_us in [50, 200, 1_000] {
+            let (mut ticks, mut now) = (Ticks::new(DELAY_MAX, Instant::ZERO), Instant::ZERO);
+            for _ in 0..60_000_000 / round_trip_us {
+                now = now + Duration::from_micros(round_trip_us);
+                now = ticks.next_tick().map_or(now, |it| it.max(now));
+                ticks.count_message();
+                ticks.advance(now);
+                ticks.adapt(now);
+            }
+            assert!(now < Instant::from_secs(64), "{round_trip_us}: {now:?}");
+        }
+    }
+}
