@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use shard_engine::limits::RING_RESERVE;
-use shard_engine::{Durability, ExternalAccess, OverloadSettings, Settings};
+use shard_engine::{CommitSettings, Durability, ExternalAccess, OverloadSettings, Settings};
 use shard_session::{Overflow, QueueLimits, Rate};
 use shard_topics::Strategy;
 use store_memory::{FaultPlan, Rng};
@@ -267,12 +267,25 @@ fn vary_queues(seed: u64, queue: &mut QueueLimits) {
     }
 }
 
+/// Simulated clients are too few to keep a shard busy at the default commit interval, so many seeds have a longer one.
+pub(crate) const fn commit_settings(seed: u64) -> CommitSettings {
+    let interval = match seed % 17 {
+        0 => Duration::ZERO,
+        1..=8 => Duration::from_millis(25),
+        _ => CommitSettings::PACED.interval,
+    };
+    CommitSettings {
+        interval,
+        ..CommitSettings::PACED
+    }
+}
+
 /// Applies the store plan to the engine settings.
 fn store_settings(store: Option<&StorePlan>, settings: &mut Settings) {
     let durability = store.map_or(Durability::Memory, |store| store.durability);
     settings.listeners[0].durability = durability;
     if let Some(store) = store {
-        settings.commit = shard_engine::CommitSettings::PACED;
+        settings.commit = commit_settings(store.faults.seed);
         let is_short = store.faults.seed.is_multiple_of(2);
         settings.store_wait_max = Duration::from_millis(if is_short { 300 } else { 10_000 });
         if store.faults.seed.is_multiple_of(4) {

@@ -4,11 +4,13 @@ use core::fmt::Arguments;
 use core::time::Duration;
 
 use cluster_link::{FeatureLevel, NodeId};
+use shard_engine::CommitSettings;
 use store_memory::Rng;
 use wire_message::{Instant, Qos};
 
 use super::defect::ReplicatedDefect;
 use super::permanent::PermanentFault;
+use crate::plan::commit_settings;
 use crate::trace::Trace;
 
 pub(super) const PARTITIONS: u16 = 8;
@@ -121,6 +123,7 @@ pub(super) struct Context {
     /// The highest level that the nodes support. At the first, all pairs of shards have a channel.
     pub(super) supported_level: FeatureLevel,
     pub(super) raises_level: bool,
+    pub(super) commit: CommitSettings,
     /// With zero, the ordinary clients have wills; otherwise the devices do.
     pub(super) will_grace_s: u32,
     /// The QoS of all subscriptions.
@@ -183,6 +186,7 @@ impl Context {
                 FeatureLevel::LATEST
             },
             raises_level: seed % 11 == 10,
+            commit: commit_settings(seed),
             will_grace_s: if seed.is_multiple_of(3) { 4 } else { 0 },
             qos_max: if seed.is_multiple_of(3) {
                 Qos::AtLeastOnce

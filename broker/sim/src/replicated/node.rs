@@ -335,7 +335,7 @@ impl Node {
 
 fn settings(context: &mut Context) -> Settings {
     let mut settings = Settings {
-        commit: shard_engine::CommitSettings::PACED,
+        commit: context.commit,
         ..Settings::default()
     };
     if context.has_streams {
