@@ -172,7 +172,8 @@ impl Pacer {
         if self.publishers.is_empty() {
             self.publishers = vec![first; RECENT_PUBLISHERS_MAX];
         }
-        let [low, high, ..] = publisher.to_le_bytes();
+        // The lowest bit is set for all clients.
+        let [_, low, high, ..] = publisher.to_le_bytes();
         let index = usize::from(u16::from_le_bytes([low, high])) % RECENT_PUBLISHERS_MAX;
         let streak = &mut self.publishers[index];
         let gap_max = self.settings.interval * STREAK_INTERVALS;

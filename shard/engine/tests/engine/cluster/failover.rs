@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    AdminQuery, AdminReply, ControlInput, ControlOutput, ControlRequestId, DelayedId,
+    AdminQuery, AdminReply, CommitSettings, ControlInput, ControlOutput, ControlRequestId,
+    DelayedId,
 };
 use shard_testkit::Start;
 use store_model::{ImportItem, ImportRecord};
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use wire_mqtt::{Connect, Version};
 
 use super::nodes::Nodes;
 use super::partitions::member;
@@ -326,4 +328,32 @@ fn a_pooled_broadcast_survives_a_failover_and_a_restart_of_all_nodes() {
         nodes.advance(SECOND);
     }
     collect(&mut nodes, &names[12..]);
+}
+
+#[test]
+fn a_message_in_the_open_batch_of_a_deposed_leader_reaches_the_next() {
+    let mut nodes = Nodes::with(&[1, 1, 1], |_, it| {
+        it.commit = CommitSettings {
+            interval: SECOND,
+            removal_delay: SECOND,
+        }
+    });
+    let name = nodes.led_by(0, "s");
+    let (subscriber, _) = nodes.resume(0, &name);
+    nodes.subscribe(0, subscriber, "t", Qos::AtLeastOnce);
+    let mut sent = Vec::new();
+    let waiting = (0..20).find_map(|number| {
+        let id = number.to_string();
+        let (device, _) = nodes.connect(0, &Connect::new(Version::V5, &id));
+        nodes.advance(Duration::from_millis(20));
+        let is_acknowledged = nodes.publish(0, device, "t", &id);
+        sent.push(id);
+        (!is_acknowledged).then_some(device)
+    });
+    let waiting = waiting.expect("the shard becomes busy");
+    nodes.partitions.move_leader(&name, 1);
+    nodes.advance(3 * SECOND);
+    assert!(nodes.brokers[0].take(waiting)[0].starts_with("Puback"));
+    let (subscriber, _) = nodes.resume(1, &name);
+    assert_eq!(nodes.receive(1, subscriber), sent);
 }
