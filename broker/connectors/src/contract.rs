@@ -104,6 +104,13 @@ pub trait Action: Sized + Send + Sync + 'static {
     /// Why the target cannot take this output. Only this entry fails.
     fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Self::Item, String>;
 
+    /// Divides a batch that cannot be one request, and returns the number of each item's part. `bytes_max` is `batch_bytes`.
+    ///
+    /// There must be at least two parts. They are sent in order, as batches of their own, so a client's numbers must not fall.
+    fn split(&self, _items: &[Self::Item], _bytes_max: usize) -> Option<Vec<usize>> {
+        None
+    }
+
     /// Sends a batch of at least one item in order, and returns when the target has confirmed it.
     ///
     /// Calls run concurrently, but never with items of the same client. A protocol that pipelines
@@ -130,6 +137,8 @@ pub struct Batching {
     /// `batch_time`: how long the first entry waits for more. With zero, a batch is what has
     /// accumulated during the previous request.
     pub time: Duration,
+    /// `max_linger`: the longest wait between two reads of the buffer, under load from many clients.
+    pub linger_max: Duration,
     /// `inflight_window`: concurrent batches. Clients are distributed over them by hash.
     pub inflight: usize,
     /// The largest `batch_size` that [`Action::send`] can take. A larger setting is reduced to it.
@@ -144,6 +153,7 @@ impl Batching {
             size,
             bytes: 1 << 20,
             time: Duration::ZERO,
+            linger_max: Duration::ZERO,
             inflight,
             size_max: usize::MAX,
         }

@@ -1,38 +1,32 @@
-//! The HTTP connector and its action: one request per message.
+//! The HTTP connector and its action: one request per message, or per batch.
 
+mod batch;
 mod body;
+mod head;
 mod headers;
+mod pool;
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use broker_net::dial;
-use broker_net::http::{Endpoint, exchange_with_retry_after};
+use broker_net::http::{Endpoint, retry_after};
 use bytes::Bytes;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Client, Url};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shard_rules::Output;
-use tokio::io::AsyncWriteExt as _;
-use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
+use self::batch::BatchFormat;
 use self::body::Body;
+use self::head::{Head, HeadTemplate};
 use self::headers::Headers;
+use self::pool::Pool;
 use crate::contract::{Action, Batching, Connector, Failure, Identity, Settings};
 use crate::limits::INFLIGHT_MAX;
 use crate::setting::{Interval, Piece, Templated, Tls};
 use crate::{Entry, Error};
-
-/// All but the unreserved characters of RFC 3986.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
 
 /// An HTTP server.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
@@ -84,6 +78,9 @@ pub(crate) struct WebhookParameters {
     headers: Headers,
     /// Request body. Empty: the rule's output as JSON.
     body: Templated,
+    /// Sends several messages in one request, as a `json_array` or as `lines`. Unset: one request per message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    batch_format: Option<BatchFormat>,
     /// Status codes that are retried. Any other status outside 2xx rejects the message.
     retry_statuses: Vec<u16>,
     #[serde(rename = "max_retries", skip_serializing)]
@@ -97,6 +94,7 @@ impl Default for WebhookParameters {
             path: Templated::literal(""),
             headers: Headers::default(),
             body: Templated::literal(""),
+            batch_format: None,
             retry_statuses: vec![401, 408, 429, 500, 502, 503, 504],
             _max_retries: Value::Null,
         }
@@ -125,11 +123,6 @@ pub(crate) struct Http {
     headers: Headers,
     connect_timeout: Duration,
     pool_size: usize,
-}
-
-pub(crate) struct Pool {
-    client: Client,
-    permits: Semaphore,
 }
 
 #[async_trait]
@@ -162,46 +155,35 @@ impl Connector for Http {
     }
 
     async fn connect(&self, _identity: &Identity) -> Result<Pool, String> {
-        Ok(Pool {
-            client: self.origin.client()?,
-            permits: Semaphore::new(self.pool_size),
-        })
+        Ok(Pool::new(
+            self.origin.clone(),
+            self.connect_timeout,
+            self.pool_size,
+        ))
     }
 
     /// Opens a connection and sends no request, since none is known to be harmless.
-    async fn check(&self, _pool: &Pool) -> Result<(), String> {
-        let url = self.origin.url();
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let port = url.port_or_known_default().unwrap_or_default();
-        let open = async {
-            let stream = dial::tcp(host, port).await?;
-            if url.scheme() == "https" {
-                let config = Arc::new(self.origin.tls().clone());
-                _ = dial::tls(stream, config, host).await?.shutdown().await;
-            }
-            Ok(())
-        };
-        let opened = tokio::time::timeout(self.connect_timeout, open).await;
-        opened.unwrap_or_else(|_| Err(format!("cannot connect to {host}:{port}: timed out")))
+    async fn check(&self, pool: &Pool) -> Result<(), String> {
+        pool.check().await
     }
 }
 
 pub(crate) struct Webhook {
-    origin: Url,
-    /// Those of the connector, and of the action.
-    paths: [Vec<Piece>; 2],
-    headers: [Headers; 2],
     method: reqwest::Method,
+    head: HeadTemplate,
     body: Option<Body>,
+    batch_format: Option<BatchFormat>,
     retry_statuses: Vec<u16>,
     pool_size: usize,
 }
 
+/// The request for one message, or its part of a batch.
 #[derive(Debug)]
 pub(crate) struct Request {
-    url: Url,
-    headers: HeaderMap,
-    body: Option<Bytes>,
+    head: Arc<Head>,
+    body: Bytes,
+    /// The key of its entry.
+    client: u64,
 }
 
 #[async_trait]
@@ -218,12 +200,23 @@ impl Action for Webhook {
         {
             return Err(Error::new("retry_statuses", "must be from 300 to 599"));
         }
+        let content_type = match (parameters.method, parameters.batch_format) {
+            (Method::Get, None) => None,
+            (Method::Get, Some(_)) => {
+                return Err(Error::new("batch_format", "a `get` has no body"));
+            }
+            (_, Some(BatchFormat::Lines)) => Some("application/x-ndjson"),
+            (_, Some(BatchFormat::JsonArray) | None) => Some("application/json"),
+        };
         let body = Some(parameters.body).filter(|body| !body.source().is_empty());
         let body = body.unwrap_or_else(|| Templated::literal("${.}"));
         Ok(Self {
-            origin: connector.origin.url().clone(),
-            paths: [connector.path.clone(), parameters.path.pieces()],
-            headers: [connector.headers.clone(), parameters.headers],
+            head: HeadTemplate::new(
+                connector.origin.url().clone(),
+                [connector.path.clone(), parameters.path.pieces()],
+                [connector.headers.clone(), parameters.headers],
+                content_type,
+            ),
             method: match parameters.method {
                 Method::Post => reqwest::Method::POST,
                 Method::Put => reqwest::Method::PUT,
@@ -232,94 +225,95 @@ impl Action for Webhook {
                 Method::Delete => reqwest::Method::DELETE,
             },
             body: (parameters.method != Method::Get).then(|| Body::new(body)),
+            batch_format: parameters.batch_format,
             retry_statuses: parameters.retry_statuses,
             pool_size: connector.pool_size,
         })
     }
 
     fn batching(&self) -> Batching {
+        let batching = if self.batch_format.is_some() {
+            // More lanes would make the batches smaller.
+            Batching::new(100, self.pool_size.min(4))
+        } else {
+            Batching {
+                size_max: 1,
+                ..Batching::new(1, self.pool_size)
+            }
+        };
         Batching {
-            size_max: 1,
-            ..Batching::new(1, self.pool_size)
+            linger_max: Duration::from_millis(5),
+            ..batching
         }
     }
 
-    fn render(&self, output: &Output<'_>, _entry: &Entry) -> Result<Request, String> {
-        let mut headers = HeaderMap::new();
-        if self.body.is_some() {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Request, String> {
+        let head = self.head.render(output)?;
+        let is_json = head.is_json || self.batch_format == Some(BatchFormat::JsonArray);
+        let body = self.body.as_ref().map(|body| body.render(output, is_json));
+        let mut body = body.transpose()?.unwrap_or_default();
+        if self.batch_format.is_some() {
+            body = batch::element(&body, is_json)?;
         }
-        for some in &self.headers {
-            some.render(output, &mut headers)?;
-        }
-        let body = self.body.as_ref().map(|body| body.render(output, &headers));
         Ok(Request {
-            url: self.url(output)?,
-            headers,
-            body: body.transpose()?,
+            head,
+            body,
+            client: entry.key,
         })
     }
 
-    async fn send(&self, pool: &Pool, requests: &[Request]) -> Result<(), Failure> {
-        let _permit = pool.permits.acquire().await;
+    /// A message joins the last part with its head, if that has room and does not precede its client's last message.
+    fn split(&self, requests: &[Request], bytes_max: usize) -> Option<Vec<usize>> {
+        let bytes = |request: &Request| request.body.len() + 1;
+        let is_uniform = requests
+            .iter()
+            .all(|it| Arc::ptr_eq(&it.head, &requests[0].head));
+        if is_uniform && requests.iter().map(bytes).sum::<usize>() < bytes_max {
+            return None;
+        }
+        let (mut by_head, mut by_client) = (BTreeMap::new(), BTreeMap::new());
+        let (mut sizes, mut parts) = (Vec::<usize>::new(), Vec::new());
         for request in requests {
-            let builder = pool
-                .client
-                .request(self.method.clone(), request.url.clone());
-            let mut builder = builder.headers(request.headers.clone());
-            if let Some(body) = &request.body {
-                builder = builder.body(body.clone());
+            let earliest: &mut usize = by_client.entry(request.client).or_default();
+            let part = by_head.entry(request.head.key()).or_insert(sizes.len());
+            let has_room = sizes
+                .get(*part)
+                .is_some_and(|size| size + bytes(request) < bytes_max);
+            if !has_room || *part < *earliest {
+                *part = sizes.len();
+                sizes.push(0);
             }
-            let (status, body, wait) = exchange_with_retry_after(builder)
-                .await
-                .map_err(Failure::Retry)?;
-            let colon = if body.is_empty() { "" } else { ": " };
-            let message = || format!("HTTP {status}{colon}{body}");
-            if self.retry_statuses.contains(&status.as_u16()) {
-                return Err(Failure::Retry(message()).with_retry_after(wait));
-            } else if !status.is_success() {
-                return Err(Failure::Rejected(message()));
-            }
+            sizes[*part] += bytes(request);
+            *earliest = *part;
+            parts.push(*part);
         }
-        Ok(())
+        (sizes.len() > 1).then_some(parts)
     }
-}
 
-impl Webhook {
-    fn url(&self, output: &Output<'_>) -> Result<Url, String> {
-        let (mut path, mut queries) = (String::new(), Vec::new());
-        for pieces in &self.paths {
-            let mut text = String::new();
-            for piece in pieces {
-                match piece {
-                    Piece::Text(literal) => text.push_str(literal),
-                    Piece::Placeholder(it) => {
-                        text.extend(percent_encode(&it.bytes(output)?, ESCAPED));
-                    }
-                }
-            }
-            let (more, query) = text.split_once('?').unwrap_or((&text, ""));
-            if !more.is_empty() {
-                let (before, more) = (
-                    path.trim_end_matches('/'),
-                    more.strip_prefix('/').unwrap_or(more),
-                );
-                path = format!("{before}/{more}");
-            }
-            queries.extend((!query.is_empty()).then(|| query.to_owned()));
+    async fn send(&self, pool: &Pool, requests: &[Request]) -> Result<(), Failure> {
+        let Request { head, body, .. } = &requests[0];
+        let body = match self.batch_format {
+            Some(format) => format.join(requests.iter().map(|it| &it.body[..])),
+            None => body.clone(),
+        };
+        let mut request = hyper::Request::new(reqwest::Body::from(body));
+        request.method_mut().clone_from(&self.method);
+        request.uri_mut().clone_from(&head.target);
+        request.headers_mut().clone_from(&head.headers);
+        let response = pool.exchange(request).await.map_err(Failure::Retry)?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(());
         }
-        // These would be resolved, even if percent-encoded, and lead to another resource.
-        if path.split('/').any(|it| it == "." || it == "..") {
-            return Err("the path has a `.` or `..` segment".to_owned());
-        }
-        let (mut url, query) = (self.origin.clone(), queries.join("&"));
-        url.set_path(&path);
-        url.set_query((!query.is_empty()).then_some(&query));
-        // The client cannot build a longer one, and that error would be retried for ever.
-        if url.as_str().len() > usize::from(u16::MAX - 1) {
-            return Err("the URL is longer than 65534 bytes".to_owned());
-        }
-        Ok(url)
+        let body = String::from_utf8_lossy(response.body());
+        let body = body.trim();
+        let colon = if body.is_empty() { "" } else { ": " };
+        let message = format!("HTTP {status}{colon}{body}");
+        Err(if self.retry_statuses.contains(&status.as_u16()) {
+            Failure::Retry(message).with_retry_after(retry_after(response.headers()))
+        } else {
+            Failure::Rejected(message)
+        })
     }
 }
 
@@ -338,17 +332,20 @@ mod tests {
     #[test]
     fn the_default_request_is_the_output_as_json() {
         let request = request("http://h", &json!({}), "x").unwrap();
-        assert_eq!(request.url.as_str(), "http://h/");
-        assert_eq!(request.headers["content-type"], "application/json");
-        assert_eq!(request.body.unwrap(), r#"{"v":"x"}"#);
+        assert_eq!(request.head.target, "/");
+        assert_eq!(request.head.headers["host"], "h");
+        assert_eq!(request.head.headers["content-type"], "application/json");
+        assert_eq!(request.body, r#"{"v":"x"}"#);
     }
 
     #[test]
     fn a_value_stays_data_in_the_url() {
         let parameters = json!({"path": "d/${v}?q=${v}"});
-        let url = |value| request("http://h:1/api/?k=1", &parameters, value).map(|it| it.url);
+        let url = |value| {
+            request("http://h:1/api/?k=1", &parameters, value).map(|it| it.head.target.to_string())
+        };
         let escaped = "a%2F..%3Fb%26c%23%20%25";
-        let expected = format!("http://h:1/api/d/{escaped}?k=1&q={escaped}");
+        let expected = format!("/api/d/{escaped}?k=1&q={escaped}");
         assert_eq!(url("a/..?b&c# %").unwrap().as_str(), expected);
         assert!(url("..").unwrap_err().contains("segment"));
         assert!(url(&"x".repeat(40_000)).unwrap_err().contains("longer"));
@@ -379,6 +376,31 @@ mod tests {
         ] {
             let error = action::<Webhook>(&settings, &json!({})).err().unwrap();
             assert_eq!(error.key, key, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_batch_is_split_by_head_and_size_and_keeps_the_order_of_each_client() {
+        for mut parameters in [
+            json!({"path": "${v}"}),
+            json!({"path": "?${v}"}),
+            json!({"headers": {"x-v": "${v}"}}),
+        ] {
+            parameters["batch_format"] = "json_array".into();
+            let webhook: Webhook = action(&json!({"url": "http://h"}), &parameters).unwrap();
+            let split = |messages: &[(u64, &str)], bytes_max| {
+                let requests = messages.iter().map(|&(client, value)| Request {
+                    client,
+                    ..render(&webhook, &json!({"v": value})).unwrap()
+                });
+                webhook.split(&requests.collect::<Vec<_>>(), bytes_max)
+            };
+            let mixed = [(1, "a"), (2, "b"), (3, "a"), (1, "b"), (2, "a")];
+            assert_eq!(split(&mixed, 1000), Some(vec![0, 1, 0, 1, 2]));
+            let bytes = r#"[{"v":"a"},{"v":"a"}]"#.len();
+            assert_eq!(split(&[(1, "a"); 2], bytes), None);
+            assert_eq!(split(&[(1, "a"); 2], bytes - 1), Some(vec![0, 1]));
+            assert_eq!(split(&[(1, "a")], 1), None);
         }
     }
 }

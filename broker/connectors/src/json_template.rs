@@ -130,7 +130,7 @@ impl JsonTemplate {
 }
 
 /// In valid JSON, line breaks are white space.
-fn one_line(json: &str) -> String {
+pub(crate) fn one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }
 

@@ -138,6 +138,7 @@ pub(crate) trait AnyAction: Send + Sync {
     /// An empty batch, to which `push` adds rendered items.
     fn no_items(&self) -> Box<AnyItems>;
     fn push(&self, items: &mut AnyItems, output: &Output<'_>, entry: &Entry) -> Result<(), String>;
+    fn parts(&self, items: &AnyItems, bytes_max: usize) -> Option<Vec<usize>>;
     async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure>;
     async fn health(&self, connection: &AnyConnection) -> Result<(), String>;
 }
@@ -157,6 +158,10 @@ impl<A: Action> AnyAction for A {
         let items = items.expect("the items come from `no_items`");
         items.push(self.render(output, entry)?);
         Ok(())
+    }
+
+    fn parts(&self, items: &AnyItems, bytes_max: usize) -> Option<Vec<usize>> {
+        self.split(cast::<Vec<A::Item>>(items), bytes_max)
     }
 
     async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure> {

@@ -16,7 +16,7 @@ pub use self::blocking::agent;
 use crate::{Trust, describe};
 
 /// Length at which [`exchange`] truncates a response body.
-const BODY_BYTES_MAX: usize = 4096;
+pub const BODY_BYTES_MAX: usize = 4096;
 
 /// Errors that indicate a connection closed by the server.
 const CLOSED: [ErrorKind; 4] = [
@@ -141,7 +141,8 @@ pub async fn exchange_with_retry_after(
 
 /// The delay in a `Retry-After` header, unless it is invalid or over. A date is compared with the server's own clock.
 #[expect(clippy::disallowed_methods, reason = "a response may have no `Date`")]
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+#[must_use]
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok();
     let date = |name: HeaderName| httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok();
     let wait = match seconds {

@@ -20,15 +20,18 @@ impl Body {
         Self { plain, json }
     }
 
-    /// The body of a request with these headers.
-    pub(super) fn render(&self, output: &Output<'_>, headers: &HeaderMap) -> Result<Bytes, String> {
-        let media_type = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
-        let is_json = media_type.is_some_and(|it| it.to_ascii_lowercase().contains("json"));
+    pub(super) fn render(&self, output: &Output<'_>, is_json: bool) -> Result<Bytes, String> {
         match &self.json {
             Some(json) if is_json => json.text(output).map(Bytes::from),
             Some(_) | None => self.plain.bytes(output).map(Bytes::from),
         }
     }
+}
+
+/// Whether the content type in `headers` is some kind of JSON.
+pub(super) fn is_json(headers: &HeaderMap) -> bool {
+    let media_type = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    media_type.is_some_and(|it| it.to_ascii_lowercase().contains("json"))
 }
 
 #[cfg(test)]
@@ -43,7 +46,7 @@ mod tests {
 
     fn render(source: &'static str, kind: &'static str, it: &Output<'_>) -> Result<Bytes, String> {
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(kind))]);
-        Body::new(Templated::literal(source)).render(it, &headers)
+        Body::new(Templated::literal(source)).render(it, is_json(&headers))
     }
 
     #[test]

@@ -44,6 +44,14 @@ enum Content {
 }
 
 impl Headers {
+    /// The text and the placeholders of all values.
+    pub(super) fn pieces(&self) -> impl Iterator<Item = Piece> {
+        self.0.iter().flat_map(|header| {
+            let (Content::Secret(template) | Content::Plain(template)) = &header.content;
+            template.pieces()
+        })
+    }
+
     /// Sets these headers in `map`. A value that would end its line is an error.
     pub(super) fn render(&self, output: &Output<'_>, map: &mut HeaderMap) -> Result<(), String> {
         for Header { name, content, .. } in &self.0 {

@@ -3,14 +3,16 @@
 use core::time::Duration;
 use std::sync::{Arc, Mutex};
 
+use futures_util::FutureExt as _;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::backoff::{Backoff, pause_max, within};
 use super::connector::ConnectionSlot;
 use super::detector::PoisonDetector;
+use super::groups::Groups;
 use super::lane::Lane;
+use super::linger::Linger;
 use super::metrics::Counters;
 use super::unit::{Health, shortened};
 use super::window::Window;
@@ -89,19 +91,22 @@ impl Producer {
     /// Sends entries until some pass to another node. The lanes then drop all that they hold, to be read again.
     async fn run_lanes(self: &Arc<Self>, run_guard: &Arc<OwnedMutexGuard<()>>) {
         let revoked = self.window.revoked();
-        let mut tasks = JoinSet::new();
+        let mut lanes = Vec::new();
         for index in 0..self.lanes.len() {
             let (producer, run_guard) = (Arc::clone(self), Arc::clone(run_guard));
-            tasks.spawn(async move {
+            let lane = async move {
                 let _run_guard = run_guard;
                 producer.lanes[index].run(&producer).await;
-            });
+            };
+            lanes.push(lane.boxed());
         }
+        let mut groups = Groups::default();
         tokio::select! {
+            () = groups.run(lanes) => {}
             () = self.distribute() => {}
             () = revoked => {}
         }
-        tasks.shutdown().await;
+        groups.shutdown().await;
         for lane in &self.lanes {
             lane.reset(&self.plan);
         }
@@ -158,6 +163,7 @@ impl Producer {
     async fn distribute(&self) {
         let mut by_lane: Vec<_> = self.lanes.iter().map(|_| Vec::new()).collect();
         let mut backoff = Backoff::new(self.plan.header.health);
+        let mut linger = Linger::new(self.plan.batching.linger_max, self.started.elapsed());
         let (mut from, mut round_robin) = (0, 0);
         loop {
             // During an outage, following each commit would only take CPU time from the shards.
@@ -170,6 +176,7 @@ impl Producer {
                 backoff.pause().await;
                 continue;
             };
+            let wait = linger.after_read(messages.iter().map(|it| it.key), self.started.elapsed());
             for message in messages {
                 from = message.position + 1;
                 round_robin += 1;
@@ -185,7 +192,11 @@ impl Producer {
                     lane.extend(core::mem::take(messages));
                 }
             }
-            tokio::task::yield_now().await;
+            if wait.is_zero() {
+                tokio::task::coop::consume_budget().await;
+            } else {
+                sleep(wait).await;
+            }
         }
     }
 

@@ -144,6 +144,10 @@ impl Driver<'_> {
         if !request.is_repeat() {
             self.pass_on_rejected().await;
         }
+        let plan = &producer.plan;
+        if let Some(parts) = plan.action.parts(&*items, plan.batching.bytes) {
+            return self.update(|schedule, now| schedule.split(request, &parts, now));
+        }
         // A message that may close the connection is sent while no other is, so that no other is blamed.
         let is_alone = request.is_repeat() && producer.slot.is_unstable();
         let ready = async {

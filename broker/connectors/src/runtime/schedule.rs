@@ -159,6 +159,12 @@ impl Schedule {
         self.resume(request.client, now, false);
     }
 
+    /// Takes back a request as several batches, given the number of each message's batch.
+    pub(super) fn split(&mut self, request: Request, parts: &[usize], now: Duration) {
+        self.backlog(request.client).split(request.batch, parts);
+        self.resume(request.client, now, false);
+    }
+
     /// The target was unreachable, which explains all failures so far. `sender` must have no request.
     pub(super) fn outage(&mut self, sender: Sender, now: Duration) {
         match sender {

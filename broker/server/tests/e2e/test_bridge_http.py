@@ -1,6 +1,7 @@
 """The HTTP action, and with it what all data bridges share: the API, the buffer, retries and fallback actions."""
 
 import json
+import socket
 import ssl
 import threading
 from dataclasses import dataclass
@@ -11,7 +12,7 @@ import pytest
 
 import transports
 from bridges import QUICK, action, alarms, await_metrics, await_status, call, connector, ok, rule
-from broker import HOST, free_port, until
+from broker import HOST, Broker, free_port, until
 
 pytestmark = pytest.mark.skein
 
@@ -298,3 +299,100 @@ def test_bridges_come_from_the_configuration_file_and_the_command_line(start, ta
     assert (shown["enable"], shown["parameters"]["path"]) == (False, "/b")
     run("actions", "delete", "http:b")
     assert "no action `http:b`" in run("actions", "show", "http:b", code=1)
+
+
+def batched_bridge(broker: Broker, target: Target, parameters: dict, options: dict | None = None) -> None:
+    connector(broker, "http", {"url": target.url})
+    action(broker, "http", {"body": "${payload}"} | parameters, options={"inflight_window": 1} | (options or {}))
+    rule(broker, SELECT, "http:a")
+
+
+@pytest.mark.parametrize(
+    ("parameters", "content_type", "body"),
+    [
+        ({"batch_format": "json_array"}, "application/json", b'[{"a": 1},"1,2"]'),
+        ({"batch_format": "lines"}, "application/x-ndjson", b'{"a": 1}\n"1,2"\n'),
+        ({"batch_format": "lines", "headers": {"content-type": "text/csv"}}, "text/csv", b"\xff\n1,2\n"),
+    ],
+)
+def test_a_payload_is_one_element_of_a_batch_or_fails_alone(
+    broker: Broker, target: Target, parameters: dict, content_type: str, body: bytes
+) -> None:
+    broker.expect_log("action_failed")
+    batched_bridge(broker, target, parameters)
+    broker.client("c").publish_many(("t/1", payload) for payload in (b'{"a":\n1}', b"\xff", b"1,2"))
+    target.start()
+    await_metrics(broker, ACTION, {"success": 2, "failed": 1, "queuing": 0})
+    assert [(it.headers["content-type"], it.body) for it in target.accepted] == [(content_type, body)]
+
+
+@pytest.mark.config({"node.shards": 2})
+def test_messages_share_a_request_only_with_the_same_path_and_headers(broker: Broker, target: Target) -> None:
+    parameters = {"batch_format": "json_array", "path": "${topic}", "headers": {"x-id": "${clientid}"}}
+    batched_bridge(broker, target, parameters)
+    clients = {name: broker.client(name) for name in "ab"}
+    for number, (name, level) in enumerate(["ax", "bx", "ax", "by", "bx"]):
+        clients[name].publish(f"t/{level}", str(number), 1)
+    target.start()
+    await_metrics(broker, ACTION, {"success": 5})
+    requests = [(it.headers["x-id"] + it.path[-1], json.loads(it.body)) for it in target.accepted]
+    assert requests == [("ax", [0, 2]), ("bx", [1]), ("by", [3]), ("bx", [4])]
+
+
+def test_a_batch_survives_a_hang_a_size_limit_and_one_invalid_message(broker: Broker, target: Target) -> None:
+    attempts, repeated = [], threading.Event()
+
+    def status(request: Request) -> int:
+        attempts.append(numbers := json.loads(request.body))
+        if len(attempts) == 1:
+            repeated.wait(60)
+        repeated.set()
+        return 413 if len(numbers) > 10 else 400 if 17 in numbers else 200
+
+    broker.expect_log("action_failed")
+    batched_bridge(broker, target, {"batch_format": "json_array"}, {"request_timeout": "1s"})
+    broker.client("c").publish_many(("t/1", str(number)) for number in range(40))
+    target.status = status
+    target.start()
+    await_metrics(broker, ACTION, {"success": 39, "failed": 1, "queuing": 0})
+    assert attempts[0] == attempts[1] == list(range(40))
+    first_arrivals = dict.fromkeys(number for it in target.accepted for number in json.loads(it.body))
+    assert list(first_arrivals) == [number for number in range(40) if number != 17]
+
+
+def test_a_connection_is_reused_only_after_a_complete_response(broker: Broker, target: Target) -> None:
+    chunked = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
+    # Each response, whether the server then closes the connection, and the number of that connection.
+    script = [
+        (b"HTTP/1.1 204 No Content\r\n\r\n", False, 0),
+        (b"HTTP/1.1 100 Continue\r\n\r\n" + chunked + b"1\r\na\r\n1\r\nb\r\n0\r\n\r\n", False, 0),
+        (b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok", True, 0),
+        (b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\ncut", True, 1),
+        (chunked + b"ffffff\r\n" + b"x" * 5000, False, 2),
+        (b"HTTP/1.0 200 OK\r\n\r\nuntil the end", True, 3),
+        (b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n", False, 4),
+        (b"HTTP/1.1 307 Elsewhere\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n", False, 5),
+    ]
+    connections, answered = {}, {}
+
+    class Scripted(Handler):
+        def do_POST(self) -> None:
+            number = int(self.rfile.read(1))
+            used = connections.setdefault(self, len(connections))
+            response, self.close_connection, _ = script[number]
+            self.connection.sendall(response)
+            if self.close_connection:
+                self.connection.shutdown(socket.SHUT_WR)
+            answered[number] = (self.headers["host"], self.path, used)
+
+    broker.expect_log("action_failed")
+    target.RequestHandlerClass = Scripted
+    target.start()
+    bridge(broker, target)
+    client = broker.client("c")
+    for number in range(len(script)):
+        await_metrics(broker, ACTION, {"success": number})
+        client.publish("t/1", str(number), 1)
+        until(lambda number=number: number in answered, "the response is sent", 60)
+    await_metrics(broker, ACTION, {"success": len(script) - 1, "failed": 1, "retried": 0})
+    assert list(answered.values()) == [(f"{HOST}:{target.port}", "/", used) for _, _, used in script]

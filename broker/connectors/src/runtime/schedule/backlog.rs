@@ -2,7 +2,7 @@
 
 use core::mem::take;
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::contract::Batching;
 use crate::limits::BATCHES_BEFORE_GROWTH;
@@ -20,7 +20,7 @@ pub(super) struct Batch {
 #[derive(Debug)]
 pub(super) struct Backlog {
     limits: Batching,
-    /// What is left of a batch that failed.
+    /// What is left of a batch that failed or was split.
     parts: VecDeque<Batch>,
     /// The next batch, its bytes, and when it is sent even if it is not full.
     filling: Vec<Message>,
@@ -105,6 +105,18 @@ impl Backlog {
     pub(super) fn put_back(&mut self, batch: Batch) {
         if !batch.messages.is_empty() {
             self.parts.push_front(batch);
+        }
+    }
+
+    /// Puts back a batch in parts, given the number of each message's part.
+    pub(super) fn split(&mut self, batch: Batch, numbers: &[usize]) {
+        assert_eq!(batch.messages.len(), numbers.len());
+        let (mut parts, failures) = (BTreeMap::<_, Vec<_>>::new(), batch.failures);
+        for (message, number) in batch.messages.into_iter().zip(numbers) {
+            parts.entry(number).or_default().push(message);
+        }
+        for messages in parts.into_values().rev() {
+            self.put_back(Batch { messages, failures });
         }
     }
 
