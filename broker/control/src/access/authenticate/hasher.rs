@@ -25,8 +25,8 @@ const STARVED_SLOWDOWN: u32 = 4;
 /// A wait for a CPU that is no sign of a saturated machine.
 const SCHEDULING_DELAY: Duration = Duration::from_millis(100);
 
-/// Hashes that the caller computes itself before it tries a starved thread again.
-const FALLBACK_HASHES: u32 = 32;
+/// Time between two jobs for a starved thread. The caller computes the other hashes.
+const RETRY_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Idle time after which the thread frees its hashing memory.
 const MEMORY_TTL: Duration = Duration::from_secs(10);
@@ -36,8 +36,8 @@ pub(super) struct Hasher {
     jobs: SyncSender<Job>,
     /// The reply channel of a job that timed out and is still running.
     overdue: Cell<Option<Receiver<Reply>>>,
-    /// What is left of [`FALLBACK_HASHES`].
-    fallback_hashes: Cell<u32>,
+    /// When a starved thread gets its next job.
+    retry_at: Cell<Option<Instant>>,
     /// Held while hashing at normal priority, so that the workers that share it take one CPU at most.
     fallback: Arc<Mutex<()>>,
 }
@@ -71,26 +71,28 @@ impl Hasher {
         Self {
             jobs,
             overdue: Cell::new(None),
-            fallback_hashes: Cell::new(0),
+            retry_at: Cell::new(None),
             fallback,
         }
     }
 
     /// Whether `password` matches `stored`.
     pub(super) fn verify(&self, stored: &Password, password: &[u8]) -> bool {
-        self.verify_within(TIMEOUT, stored, password)
+        self.verify_within(TIMEOUT, Instant::now(), stored, password)
     }
 
-    fn verify_within(&self, timeout: Duration, stored: &Password, password: &[u8]) -> bool {
+    fn verify_within(
+        &self,
+        timeout: Duration,
+        now: Instant,
+        stored: &Password,
+        password: &[u8],
+    ) -> bool {
         let verify_here = || {
             let _permit = locked(&self.fallback);
             stored.verify(password)
         };
-        if let Some(left) = self.fallback_hashes.get().checked_sub(1) {
-            self.fallback_hashes.set(left);
-            return verify_here();
-        }
-        if self.is_busy() {
+        if self.retry_at.get().is_some_and(|due| now < due) || self.is_busy() {
             return verify_here();
         }
         let (reply, result) = sync_channel(1);
@@ -99,17 +101,16 @@ impl Hasher {
             password: password.into(),
             reply,
         };
-        let started = Instant::now();
         if self.jobs.try_send(job).is_err() {
             return verify_here();
         }
         let Ok(reply) = result.recv_timeout(timeout) else {
             self.overdue.set(Some(result));
-            self.fallback_hashes.set(FALLBACK_HASHES);
+            self.retry_at.set(Some(now + RETRY_INTERVAL));
             return verify_here();
         };
-        if is_starved(started.elapsed(), reply.cpu_time) {
-            self.fallback_hashes.set(FALLBACK_HASHES);
+        if is_starved(now.elapsed(), reply.cpu_time) {
+            self.retry_at.set(Some(now + RETRY_INTERVAL));
         }
         reply.is_match
     }
@@ -161,15 +162,16 @@ mod tests {
         let (jobs, queue) = sync_channel(1);
         let hasher = Hasher::new(jobs, Arc::default());
         let stored = Password::new("$plain$open").expect("valid");
-        let log_in = || {
-            assert!(hasher.verify_within(Duration::ZERO, &stored, b"open"));
+        let start = Instant::now();
+        let log_in = |second: u64| {
+            let now = start + Duration::from_secs(second);
+            assert!(hasher.verify_within(Duration::ZERO, now, &stored, b"open"));
             queue.try_recv().ok()
         };
-        let jobs_of = |logins: u32| (0..logins).filter_map(|_| log_in()).count();
-        let begun = log_in().expect("the first job goes to the thread");
-        assert_eq!(jobs_of(3 * FALLBACK_HASHES), 0);
+        let begun = log_in(0).expect("the first job goes to the thread");
+        assert_eq!((1..20).filter_map(log_in).count(), 0);
         drop(begun);
-        assert_eq!(jobs_of(3 * FALLBACK_HASHES), 3);
+        assert_eq!((20..32).filter_map(log_in).count(), 3);
     }
 
     #[test]
@@ -186,10 +188,11 @@ mod tests {
         let slow = broker_access::hash_password(b"open", b"0123456789abcdef").expect("valid");
         for stored in [&slow, "$plain$open"] {
             let stored = Password::new(stored).expect("valid");
+            hasher.retry_at.set(None);
             // A zero timeout forces the fallback, both while the thread is busy and after it has caught up.
             for timeout in [Duration::from_mins(5), Duration::ZERO, Duration::ZERO] {
-                assert!(hasher.verify_within(timeout, &stored, b"open"));
-                assert!(!hasher.verify_within(timeout, &stored, b"shut"));
+                assert!(hasher.verify_within(timeout, Instant::now(), &stored, b"open"));
+                assert!(!hasher.verify_within(timeout, Instant::now(), &stored, b"shut"));
             }
         }
     }
