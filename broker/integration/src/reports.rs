@@ -19,7 +19,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn start(shared: &Arc<Shared>, broker: &BrokerHandle) {
     if let Some(mut reports) = broker.take_rule_reports() {
-        // It grows only while a new leader counts its entries.
+        // Its receiver never stops reading, so it does not grow.
         let (changes, events) = mpsc::unbounded_channel();
         tokio::spawn(crate::leadership::follow(Arc::clone(shared), events));
         let shared = Arc::clone(shared);

@@ -90,7 +90,7 @@ impl Queue {
         self.backing.shards.get().is_some()
     }
 
-    pub(super) fn add(&self, term: Number, entries: u64, bytes: u64) {
+    pub(crate) fn add(&self, term: Number, entries: u64, bytes: u64) {
         self.update(|merge| merge.add(term, entries, bytes));
         self.appended.send_replace(());
     }

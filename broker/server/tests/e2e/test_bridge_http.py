@@ -371,7 +371,8 @@ def test_a_connection_is_reused_only_after_a_complete_response(broker: Broker, t
         (chunked + b"ffffff\r\n" + b"x" * 5000, False, 2),
         (b"HTTP/1.0 200 OK\r\n\r\nuntil the end", True, 3),
         (b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n", False, 4),
-        (b"HTTP/1.1 307 Elsewhere\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n", False, 5),
+        (b"HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 408 Unsolicited\r\ncontent-length: 0\r\n\r\n", False, 5),
+        (b"HTTP/1.1 307 Elsewhere\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n", False, 6),
     ]
     connections, answered = {}, {}
 
