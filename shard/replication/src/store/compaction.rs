@@ -1,7 +1,5 @@
 //! Trims logs, and installs snapshots on followers that lack trimmed entries.
 
-use core::iter::once;
-
 use bytes::Bytes;
 use store_model::{BodyLink, LogEntry, Operation};
 use wire_message::Instant;

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use shard_engine::ConnectionKey;
 use wire_message::Instant;
 
-/// Connections share this many buckets, and so need no memory of their own. Sharing can only make a slow client look fast.
-const BUCKETS: usize = 4096;
+/// The buckets are in a set-associative cache, so an idle connection needs no memory. Full: a set's emptiest bucket is replaced.
+const SETS: usize = 1024;
+const WAYS: usize = 4;
 
 /// What a request adds to its bucket, in multiples of the longest delay. For a slow client, the delay is thus at most a sixteenth
 /// of the time between its requests.
@@ -31,45 +33,74 @@ pub(crate) enum Pace {
     Fast,
 }
 
+#[derive(Clone, Copy)]
+struct Bucket {
+    connection: u64,
+    empty_at: Instant,
+}
+
 /// The request rates of a shard's clients.
 pub(crate) struct ClientRates {
-    /// When each bucket will be empty.
-    empty_at: Box<[Instant]>,
+    sets: Box<[[Bucket; WAYS]]>,
     delay_max: Duration,
 }
 
 impl ClientRates {
     pub(crate) fn new(delay_max: Duration, now: Instant) -> Self {
+        let empty = Bucket {
+            connection: u64::MAX,
+            empty_at: now,
+        };
         Self {
-            empty_at: vec![now; BUCKETS].into(),
+            sets: vec![[empty; WAYS]; SETS].into(),
             delay_max,
         }
     }
 
-    /// Records a read from the connection with this index. `is_awaited` says whether anything waits for it, if that is known.
+    /// Records a read from a connection. `is_awaited` says whether anything waits for it, if that is known.
     pub(crate) fn record(
         &mut self,
-        connection: u32,
+        connection: ConnectionKey,
         is_awaited: Option<bool>,
         now: Instant,
     ) -> Pace {
-        let empty_at = &mut self.empty_at[connection as usize % BUCKETS];
+        let unit = self.delay_max;
+        let empty_at = &mut self.bucket(connection).empty_at;
         let level = empty_at.since(now);
         let cost = is_awaited.map_or(POSSIBLE_REQUEST, |it| u32::from(it) * REQUEST);
-        *empty_at = now + (level + self.delay_max * cost).min(self.delay_max * FULL);
+        *empty_at = now + (level + unit * cost).min(unit * FULL);
         if level.is_zero() {
             Pace::Slow
-        } else if level > self.delay_max * FAST {
+        } else if level > unit * FAST {
             Pace::Fast
         } else {
             Pace::Between
         }
+    }
+
+    fn bucket(&mut self, key: ConnectionKey) -> &mut Bucket {
+        let (set, connection) = (&mut self.sets[key.index() as usize % SETS], key.to_bits());
+        let own_or_emptiest = set
+            .iter_mut()
+            .min_by_key(|it| (it.connection != connection, it.empty_at));
+        let bucket = own_or_emptiest.expect("a set has buckets");
+        if bucket.connection != connection {
+            *bucket = Bucket {
+                connection,
+                empty_at: Instant::ZERO,
+            };
+        }
+        bucket
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn key(index: u64) -> ConnectionKey {
+        ConnectionKey::from_bits(1 << 32 | index)
+    }
 
     fn rates() -> ClientRates {
         ClientRates::new(Duration::from_millis(2), Instant::ZERO)
@@ -87,7 +118,8 @@ mod tests {
         ] {
             let mut rates = rates();
             let is_fast = |read| {
-                rates.record(7, is_awaited, Instant::from_millis(read * cycle_ms)) == Pace::Fast
+                rates.record(key(7), is_awaited, Instant::from_millis(read * cycle_ms))
+                    == Pace::Fast
             };
             assert_eq!(
                 (0..1000).position(is_fast),
@@ -101,10 +133,11 @@ mod tests {
     fn a_fast_client_becomes_slow_after_a_pause_and_leaves_others_slow() {
         let mut rates = rates();
         let mut record =
-            |connection, ms| rates.record(connection, Some(true), Instant::from_millis(ms));
+            |connection, ms| rates.record(key(connection), Some(true), Instant::from_millis(ms));
         for _ in 0..10_000 {
             record(1, 0);
         }
+        assert!((3..100_000).all(|other| record(other, 0) == Pace::Slow));
         assert_eq!(
             [
                 record(2, 0),

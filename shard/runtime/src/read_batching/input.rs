@@ -3,8 +3,10 @@
 /// What one read contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InputKind {
-    /// Only PUBACK, PUBREC, PUBREL and PUBCOMP.
+    /// Only PUBACK, PUBREL and PUBCOMP.
     Acknowledgements,
+    /// Those and PUBREC. Many clients pass a message to their application only at the PUBREL that answers it.
+    Receipts,
     /// The first other packet is PUBLISH or PINGREQ.
     Traffic,
     /// Anything else.
@@ -14,9 +16,13 @@ pub(crate) enum InputKind {
 impl InputKind {
     /// `bytes` must begin with a packet. They are not validated.
     pub(crate) fn of(mut bytes: &[u8]) -> Self {
+        let mut kind = Self::Acknowledgements;
         loop {
+            if bytes.first() == Some(&0x50) {
+                kind = Self::Receipts;
+            }
             bytes = match bytes {
-                [] => return Self::Acknowledgements,
+                [] => return kind,
                 [0x40..=0x7F, length @ ..0x80, rest @ ..] => {
                     rest.get(usize::from(*length)..).unwrap_or_default()
                 }
@@ -38,7 +44,7 @@ mod tests {
                 &[0x40, 2, 0, 1, 0x62, 3, 0, 0x30, 0],
                 InputKind::Acknowledgements,
             ),
-            (&[0x70, 2, 0], InputKind::Acknowledgements),
+            (&[0x70, 2, 0, 1, 0x50, 2, 0], InputKind::Receipts),
             (&[0x40, 2, 0, 1, 0x32, 200], InputKind::Traffic),
             (&[0xC0, 0], InputKind::Traffic),
             (&[0x50, 2, 0, 1, 0x82], InputKind::Other),

@@ -32,8 +32,8 @@ impl Shard {
 
     /// Records a client's input before the engine sees it, and decides whether its next input may wait for a tick.
     pub(super) fn record_input(&mut self, connection: ConnectionKey, source: Source) {
+        let uses_batch_set = self.uses_batch_set();
         let state = &mut self.state;
-        let is_crowded = state.connections.len() > UNBATCHED_CONNECTIONS;
         let io = state.connections.get_mut(connection);
         let Some(io) = io.filter(|io| io.socket != SocketKey::VOID && state.ticks.is_enabled())
         else {
@@ -47,26 +47,34 @@ impl Shard {
         };
         let is_awaited = match kind {
             InputKind::Acknowledgements => self.engine.awaits_acknowledgement(connection),
+            InputKind::Receipts => self
+                .engine
+                .awaits_acknowledgement(connection)
+                .filter(|it| *it),
             InputKind::Traffic | InputKind::Other => Some(true),
         };
-        let pace = state
-            .client_rates
-            .record(connection.index(), is_awaited, state.now);
+        let pace = state.client_rates.record(connection, is_awaited, state.now);
         if kind == InputKind::Traffic && pace != Pace::Fast {
             state.ticks.count_message();
         }
         match pace {
             Pace::Fast => self.driver.leave_batch_set(io.socket),
-            Pace::Slow if is_crowded || state.ticks.next_tick().is_some() => {
-                self.driver.join_batch_set(io.socket)
+            Pace::Slow if uses_batch_set => {
+                self.driver.join_batch_set(io.socket);
             }
             Pace::Slow | Pace::Between => {}
         }
     }
 
-    /// Watches a connection's socket unless it is watched. Among many connections, a new one is presumed to be slow.
+    /// Whether slow clients belong in the batch set. Many join it early, since a socket moves only when it is read.
+    fn uses_batch_set(&self) -> bool {
+        let (ticks, connections) = (&self.state.ticks, self.state.connections.len());
+        ticks.next_tick().is_some() || ticks.is_enabled() && connections > UNBATCHED_CONNECTIONS
+    }
+
+    /// Watches a connection's socket unless it is watched. A new one is presumed to be slow.
     pub(super) fn watch(&mut self, socket: SocketKey) {
-        if self.state.ticks.is_enabled() && self.state.connections.len() > UNBATCHED_CONNECTIONS {
+        if self.uses_batch_set() {
             self.driver.watch_batched(socket);
         } else {
             self.driver.watch(socket);

@@ -109,23 +109,31 @@ impl Shard {
                 if io.layered {
                     return self.feed_layered(connection, bytes);
                 }
-                let packet_bytes = io.first_packet_bytes(&self.state.buffer[..bytes]);
-                let has_unread = io.unread.is_some();
-                self.record_input(connection, Source::Socket(bytes));
-                if has_unread {
-                    self.feed_unread(connection, Source::Socket(bytes));
-                } else {
-                    self.feed_received(connection, Source::Socket(bytes));
-                }
-                if let Some(io) = self.state.connections.get_mut(connection) {
-                    io.expect_packet(packet_bytes);
-                }
+                self.feed_plain(connection, bytes);
             }
             Err(ReceiveError::Empty) if !io.broken => io.readable = false,
             Err(ReceiveError::Finished) if !io.broken => self.transport_closed(connection, true),
             Err(ReceiveError::Broken(_) | ReceiveError::Empty | ReceiveError::Finished) => {
                 self.transport_closed(connection, false);
             }
+        }
+    }
+
+    /// Feeds what was read from a socket without transport layers.
+    fn feed_plain(&mut self, connection: ConnectionKey, bytes: usize) {
+        let source = Source::Socket(bytes);
+        self.record_input(connection, source);
+        let Some(io) = self.state.connections.get_mut(connection) else {
+            return;
+        };
+        let packet_bytes = io.first_packet_bytes(&self.state.buffer[..bytes]);
+        if io.unread.is_some() {
+            self.feed_unread(connection, source);
+        } else {
+            self.feed_received(connection, source);
+        }
+        if let Some(io) = self.state.connections.get_mut(connection) {
+            io.expect_packet(packet_bytes);
         }
     }
 

@@ -75,11 +75,11 @@ impl Driver {
         }
     }
 
-    /// Takes the socket out of the batch set, unless the ring has
-    /// [all the polls that it may have](crate::DriverSettings::ring_polls_max).
+    /// Takes the socket out of the batch set, unless the ring has three quarters of
+    /// [its polls](crate::DriverSettings::ring_polls_max). The rest is kept for [`Self::watch`].
     pub fn leave_batch_set(&mut self, socket: SocketKey) {
         let has_room =
-            self.backend.is_epoll() || self.direct_sockets() < self.settings.ring_polls_max;
+            self.backend.is_epoll() || self.direct_sockets() < self.settings.ring_polls_max / 4 * 3;
         if let Some(slot) = self.slots.open(socket)
             && has_room
             && slot.watch == PollState::Batched
