@@ -73,7 +73,7 @@ pub struct ClientPool {
     filler: Filler,
     /// Pending connects.
     pending_connects: Vec<PendingConnects>,
-    /// Clients that churn took offline, with their reconnect times.
+    /// Clients that churn took offline, sorted by their reconnect times.
     reconnects: VecDeque<(Instant, u32)>,
     /// Those of them that have tried to reconnect, and retry until they are ready.
     returning: BTreeSet<u32>,

@@ -7,7 +7,7 @@ use wire_message::Instant;
 
 use super::ClientPool;
 use super::member::Phase;
-use crate::limits::{CHURN_PER_TURN_MAX, RECONNECT_BACKOFF};
+use crate::limits::{CHURN_PER_TURN_MAX, RECONNECT_BACKOFF, RECONNECT_RETRY};
 use crate::pacer::Pacer;
 use crate::{Action, Out};
 
@@ -47,11 +47,10 @@ impl ClientPool {
                     out.actions.push(Action::Move(client));
                 } else {
                     self.disconnect_member(local, churn.abrupt, false, now, out);
-                    self.reconnects.push_back((now + churn.offline, local));
+                    self.reconnect_at(local, now + churn.offline);
                 }
             }
         }
-        // Offline times differ between groups, so the queue is only roughly sorted.
         while let Some(&(back, local)) = self.reconnects.front()
             && back <= now
         {
@@ -64,10 +63,7 @@ impl ClientPool {
                     self.open(local, subscribe, now, out);
                 }
                 // The previous connection is still closing.
-                Phase::Closing => {
-                    self.reconnects
-                        .push_back((now + crate::limits::RECONNECT_RETRY, local));
-                }
+                Phase::Closing => self.reconnect_at(local, now + RECONNECT_RETRY),
                 Phase::Opening | Phase::Connecting | Phase::Subscribing | Phase::Ready => {}
             }
         }
@@ -77,8 +73,13 @@ impl ClientPool {
     /// that are queued for the client would count as lost.
     pub(super) fn retry_reconnect(&mut self, local: u32, now: Instant) {
         if self.returning.contains(&local) {
-            self.reconnects.push_back((now + RECONNECT_BACKOFF, local));
+            self.reconnect_at(local, now + RECONNECT_BACKOFF);
         }
+    }
+
+    fn reconnect_at(&mut self, local: u32, due: Instant) {
+        let position = self.reconnects.partition_point(|(other, _)| *other <= due);
+        self.reconnects.insert(position, (due, local));
     }
 
     fn next_churn_member(&mut self, group: usize) -> Option<u32> {
