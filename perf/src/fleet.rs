@@ -1,6 +1,7 @@
 //! `perf fleet`: brokers under thousands of devices that each send one message at a time.
 
 mod case;
+mod flashmq;
 pub(crate) mod sample;
 mod system_calls;
 pub(crate) mod threads;
@@ -14,6 +15,7 @@ use clap::{Args, value_parser};
 use loadgen_report::document::Table;
 use loadgen_report::units::Unit;
 
+use crate::adapter;
 use crate::bench::{Bench, print_table};
 use crate::build::{BROKER, GENERATOR};
 use crate::statistics::{median_of, ratio_of};
@@ -53,7 +55,7 @@ pub(crate) struct FleetOptions {
     /// Variants of the traffic
     #[arg(long, value_delimiter = ',', default_value = "base")]
     variants: Vec<Variant>,
-    /// Shards of each Skein node; the first number is also the thread count of `flashmq`
+    /// Shards of each Skein node, and threads of `flashmq`
     #[arg(long, value_delimiter = ',', default_value = "2", value_parser = value_parser!(u32).range(1..=128))]
     shards: Vec<u32>,
     /// Another build of Skein to measure in the same rounds; repeatable
@@ -80,10 +82,15 @@ pub(crate) fn run(options: &FleetOptions) -> Result<()> {
     let bench = Bench::new(&[BROKER, GENERATOR])?;
     let mut servers = Vec::new();
     for name in &options.brokers {
-        if name == "skein" {
-            servers.extend(options.skeins()?.into_iter().map(Server::Skein));
-        } else {
-            servers.extend(Server::find(name, options.shards[0])?);
+        match name.as_str() {
+            "skein" => servers.extend(options.skeins()?.into_iter().map(Server::Skein)),
+            "relay" => servers.push(Server::Relay),
+            flashmq::NAME => {
+                for &threads in &options.shards {
+                    servers.extend(Server::find(flashmq::with_threads(threads)?)?);
+                }
+            }
+            _ => servers.extend(Server::find(adapter::load(name)?)?),
         }
     }
     let mut table = Table::new(

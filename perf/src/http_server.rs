@@ -1,12 +1,13 @@
 //! An HTTP server that accepts every request: an authentication backend, or the target of a bridge.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Instant;
 
 use shard_uring::run_when_idle;
 
@@ -17,8 +18,8 @@ const NO_CONTENT: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
 pub(crate) struct HttpServer {
     pub(crate) address: SocketAddr,
     is_stopped: Arc<AtomicBool>,
-    /// The hashes of the lines of all request bodies.
-    lines: Arc<Mutex<BTreeSet<u64>>>,
+    /// When each line of a request body first arrived, by its hash.
+    lines: Arc<Mutex<BTreeMap<u64, Instant>>>,
 }
 
 impl HttpServer {
@@ -32,15 +33,17 @@ impl HttpServer {
         Self::listen(|| _ = run_when_idle())
     }
 
-    /// The number of different lines in request bodies so far.
-    pub(crate) fn distinct_lines(&self) -> u64 {
-        self.lines.lock().map_or(0, |it| it.len() as u64)
+    /// The number of different lines in request bodies up to a time.
+    pub(crate) fn lines_until(&self, end: Instant) -> u64 {
+        self.lines
+            .lock()
+            .map_or(0, |it| it.values().filter(|at| **at <= end).count() as u64)
     }
 
     fn listen(set_priority: fn()) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let (address, is_stopped) = (listener.local_addr()?, Arc::<AtomicBool>::default());
-        let lines = Arc::<Mutex<BTreeSet<u64>>>::default();
+        let lines = Arc::<Mutex<BTreeMap<u64, Instant>>>::default();
         let (stop, shared) = (Arc::clone(&is_stopped), Arc::clone(&lines));
         thread::spawn(move || {
             set_priority();
@@ -71,7 +74,7 @@ impl Drop for HttpServer {
 }
 
 /// Answers every request on a connection.
-fn serve(stream: &TcpStream, lines: &Mutex<BTreeSet<u64>>) -> io::Result<()> {
+fn serve(stream: &TcpStream, lines: &Mutex<BTreeMap<u64, Instant>>) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut requests = BufReader::new(stream);
     let mut line = String::new();
@@ -96,11 +99,11 @@ fn serve(stream: &TcpStream, lines: &Mutex<BTreeSet<u64>>) -> io::Result<()> {
         requests.read_exact(&mut body)?;
         if let Ok(mut lines) = lines.lock() {
             let hasher = BuildHasherDefault::<DefaultHasher>::default();
-            lines.extend(
-                String::from_utf8_lossy(&body)
-                    .lines()
-                    .map(|it| hasher.hash_one(it)),
-            );
+            for line in String::from_utf8_lossy(&body).lines() {
+                lines
+                    .entry(hasher.hash_one(line))
+                    .or_insert_with(Instant::now);
+            }
         }
         (&mut &*stream).write_all(NO_CONTENT)?;
     }
@@ -112,6 +115,7 @@ mod tests {
 
     #[test]
     fn each_request_is_answered_and_a_repeated_line_counts_once() {
+        let started = Instant::now();
         let server = HttpServer::start().unwrap();
         let mut stream = TcpStream::connect(server.address).unwrap();
         let head = "POST / HTTP/1.1\r\nContent-Length: 4\r\n\r\n";
@@ -121,6 +125,7 @@ mod tests {
         let mut responses = vec![0; 3 * NO_CONTENT.len()];
         stream.read_exact(&mut responses).unwrap();
         assert_eq!(responses, NO_CONTENT.repeat(3));
-        assert_eq!(server.distinct_lines(), 3);
+        assert_eq!(server.lines_until(Instant::now()), 3);
+        assert_eq!(server.lines_until(started), 0);
     }
 }

@@ -2,12 +2,13 @@
 
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use loadgen_report::units::Unit;
 
+use super::flashmq;
 use super::sample::{Sample, SystemCalls};
 use super::workload::{Sessions, Variant, Workload};
 use crate::adapter::{self, Adapter, Feature, Found, Transport};
@@ -83,19 +84,14 @@ pub(super) enum Server {
 }
 
 impl Server {
-    /// The relay or the other broker with this name, if it is installed.
-    pub(super) fn find(name: &str, threads: u32) -> Result<Option<Self>> {
-        let mut adapter = match name {
-            "relay" => return Ok(Some(Self::Relay)),
-            _ => adapter::load(name)?,
-        };
-        // By default it has a thread per core, and more threads are less efficient.
-        if let Some(config) = adapter.files.get_mut("flashmq.conf") {
-            writeln!(config, "thread_count {threads}")?;
-        }
+    /// Another broker, if it is installed.
+    pub(super) fn find(adapter: Adapter) -> Result<Option<Self>> {
         let found = adapter::find(&adapter)?;
         if found.is_none() {
-            eprintln!("{name} is not installed; {}", adapter.find.install);
+            eprintln!(
+                "{} is not installed; {}",
+                adapter.name, adapter.find.install
+            );
         }
         Ok(found.map(|it| Self::Other(Box::new(adapter), it)))
     }
@@ -109,7 +105,7 @@ impl Server {
     }
 
     pub(super) fn is_flashmq(&self) -> bool {
-        matches!(self, Self::Other(adapter, _) if adapter.name == "flashmq")
+        matches!(self, Self::Other(adapter, _) if adapter.name == flashmq::NAME)
     }
 
     pub(super) fn supports(&self, case: &Case) -> bool {
@@ -137,6 +133,9 @@ impl Server {
             Self::Skein(variant) => case.run_on_skein(bench, variant, calls),
             Self::Other(adapter, found) => {
                 let broker = Running::broker(adapter, &found.program, &bench.interrupt)?;
+                if self.is_flashmq() {
+                    flashmq::pin(&broker, &bench.interrupt)?;
+                }
                 run_and_kill(broker, |nodes| case.run(bench, nodes, calls))
             }
             Self::Relay => {
@@ -174,10 +173,7 @@ impl Case {
         let run = |nodes: &mut [Running]| {
             let sample = self.run(bench, nodes, calls)?;
             if let Some(sink) = &sink {
-                let missing = || sample.acknowledged.saturating_sub(sink.distinct_lines());
-                let poll = || Ok((missing() == 0).then_some(()));
-                let result = bench.interrupt.wait_for("the bridge", BRIDGE_TIMEOUT, poll);
-                result.with_context(|| format!("the HTTP server lacks {} messages", missing()))?;
+                check_bridge(bench, sink, &sample)?;
             }
             Ok(sample)
         };
@@ -227,6 +223,25 @@ impl fmt::Display for Case {
         }
         Ok(())
     }
+}
+
+/// Fails if the bridge loses messages, or if it falls behind, which would make it look cheap.
+fn check_bridge(bench: &Bench, sink: &HttpServer, sample: &Sample) -> Result<()> {
+    let missing = || {
+        sample
+            .acknowledged
+            .saturating_sub(sink.lines_until(Instant::now()))
+    };
+    let poll = || Ok((missing() == 0).then_some(()));
+    let result = bench.interrupt.wait_for("the bridge", BRIDGE_TIMEOUT, poll);
+    result.with_context(|| format!("the HTTP server lacks {} messages", missing()))?;
+    let (end, due) = sample.end.context("the sample has no end")?;
+    let sent = sink.lines_until(end);
+    ensure!(
+        sent >= due - due / 10,
+        "the bridge fell behind: it sent {sent} of {due} messages in time"
+    );
+    Ok(())
 }
 
 /// The broker's data is discarded, so a graceful shutdown would only take time.

@@ -33,6 +33,8 @@ pub(crate) struct Sample {
     pub(crate) is_spoiled: bool,
     /// Messages of the whole run.
     pub(crate) acknowledged: u64,
+    /// When the sample ended, and the messages that were acknowledged by then.
+    pub(crate) end: Option<(Instant, u64)>,
 }
 
 /// The counters at one end of the sample.
@@ -101,6 +103,8 @@ impl Sample {
         let count = messages_per_s * last.at.duration_since(first.at).as_secs_f64();
         ensure!(count > 0.0, "nothing was delivered");
         let latency = stage.primary_latency().context("no latency")?;
+        let earlier = report.stages.iter().take_while(|it| !it.measured);
+        let due = earlier.chain([stage]).map(|it| it.messages.acknowledged);
         Ok(Self {
             threads: last.threads.minus(&first.threads).per(count),
             wake_ups: (last.wake_ups - first.wake_ups) / count,
@@ -116,6 +120,7 @@ impl Sample {
                 .iter()
                 .map(|it| it.messages.acknowledged)
                 .sum(),
+            end: Some((last.at, due.sum())),
         })
     }
 }
