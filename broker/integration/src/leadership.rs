@@ -43,11 +43,11 @@ pub(crate) async fn follow(shared: Arc<Shared>, mut events: UnboundedReceiver<Bu
                 }
             }
             Some(Change::Event(BufferEvent::Committed(entries))) => {
-                shared.buffers.add_committed(entries)
+                shared.buffers.add_committed(entries);
             }
             Some(Change::Event(BufferEvent::Deposed(term))) => shared.buffers.end_term(term),
             Some(Change::Stored(name, term, cost)) => {
-                shared.buffers.queue(&name).add(term, 1, cost)
+                shared.buffers.queue(&name).add(term, 1, cost);
             }
             None => return,
         }
