@@ -7,8 +7,11 @@ use wire_message::Instant;
 /// The rate is measured over this many messages, or until it is known to be too low.
 const WINDOW: u32 = 128;
 
-/// The interval is halved, at most twice, while the half still collects this many messages.
-const BATCH: u32 = 8;
+/// From how many messages per longest delay on the interval is which fraction of that delay.
+///
+/// Wake-ups cost in proportion to their frequency, and waiting in proportion to the interval and the rate. The best interval
+/// therefore falls with the square root of the rate.
+const DIVISORS: [(u32, u32); 2] = [(24, 4), (6, 2)];
 
 /// How long batching stays off after it has lowered the rate. The time doubles while that repeats.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
@@ -86,11 +89,10 @@ impl Ticks {
         let interval = if now < self.off_until || gap > self.gap_max() {
             Duration::ZERO
         } else {
-            let shorter = [self.delay_max / 4, self.delay_max / 2];
-            shorter
-                .into_iter()
-                .find(|it| *it >= gap * BATCH)
-                .unwrap_or(self.delay_max)
+            let step = DIVISORS
+                .iter()
+                .find(|(messages, _)| gap * *messages <= self.delay_max);
+            self.delay_max / step.map_or(1, |(_, divisor)| *divisor)
         };
         self.gap_before = (interval > self.interval).then_some(gap);
         self.interval = interval;
