@@ -13,7 +13,11 @@ use crate::settings::CommitSettings;
 const START: Instant = Instant::from_secs(10);
 
 fn pacer() -> Pacer {
-    Pacer::new(CommitSettings::PACED, 2, false)
+    let settings = CommitSettings {
+        interval: Duration::from_millis(5),
+        ..CommitSettings::PACED
+    };
+    Pacer::new(settings, 2, false)
 }
 
 fn journal() -> Journal {
