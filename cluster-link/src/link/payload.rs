@@ -145,8 +145,11 @@ const TAGGED_MESSAGE: u8 = 5;
 impl<'a> Payload<'a> {
     /// Whether the receiver may delay the acknowledgement.
     #[must_use]
-    pub const fn is_lazy_ack(&self) -> bool {
+    pub fn is_lazy_ack(&self) -> bool {
         match self {
+            Self::Interest(_, Content::Stamped(_, content)) => {
+                matches!(**content, Content::Confirm(_))
+            }
             Self::Interest(..) | Self::Rpc(..) => false,
             Self::Message(message) => message.is_lazy_ack,
             Self::Packets(packets) => packets.is_lazy_ack,

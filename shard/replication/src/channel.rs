@@ -12,7 +12,7 @@ use store_model::PooledBody;
 use wire_message::ShardId;
 
 use crate::bodies::{ReceivedBodies, SentBodies};
-use crate::limits::{CHANNEL_BYTES_MAX, FRAME_BYTES_MAX};
+use crate::limits::{CHANNEL_BYTES_MAX, DEFERRED_CREDIT_MAX, FRAME_BYTES_MAX};
 use crate::map::{Incarnation, Member, PartitionId};
 
 const HEADER_BYTES: usize = 5;
@@ -60,8 +60,10 @@ pub enum Service {
 #[derive(Debug, Default)]
 pub struct Channels {
     open: BTreeMap<Endpoint, Channel>,
-    /// The open channels with unsent bytes, each once.
+    /// The open channels with unsent bytes that are not deferred, each once.
     unflushed: Vec<Endpoint>,
+    /// Whether a frame has been deferred since [`Self::send_deferred`].
+    has_deferred: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +76,8 @@ struct Channel {
     taken: usize,
     /// The start of the last frame, until the driver takes bytes.
     last: Option<usize>,
+    /// The credit in the unsent frames, if all of them are deferred.
+    deferred_credit: Option<u32>,
     sent_bodies: SentBodies,
     received_bodies: ReceivedBodies,
 }
@@ -89,6 +93,7 @@ impl Channels {
             output: Vec::new(),
             taken: 0,
             last: None,
+            deferred_credit: None,
             sent_bodies: SentBodies::default(),
             received_bodies: ReceivedBodies::default(),
         };
@@ -140,6 +145,33 @@ impl Channels {
             let start = channel.begin(service, &[]);
             channel.write(start, write);
         });
+    }
+
+    /// Queues a frame that only returns `credit` bytes of a window. It may wait for another frame, or for [`Self::send_deferred`].
+    pub fn send_credit(
+        &mut self,
+        to: Endpoint,
+        service: Service,
+        credit: u32,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let Some(channel) = self.open.get_mut(&to) else {
+            return;
+        };
+        let total = credit.saturating_add(channel.deferred_credit.unwrap_or(0));
+        if channel.is_due() || total >= DEFERRED_CREDIT_MAX {
+            return self.send(to, service, write);
+        }
+        let start = channel.begin(service, &[]);
+        channel.write(start, write);
+        (channel.deferred_credit, self.has_deferred) = (Some(total), true);
+    }
+
+    /// Hands all deferred frames to the driver.
+    pub fn send_deferred(&mut self) {
+        if core::mem::take(&mut self.has_deferred) {
+            self.queue_on_all(|_| {});
+        }
     }
 
     /// Appends to the last frame if that is unsent and its payload starts with `header`. Otherwise starts such a frame.
@@ -297,12 +329,17 @@ impl Channel {
         self.output.len() - self.taken
     }
 
-    /// Returns whether `write` has queued the first unsent bytes.
+    const fn is_due(&self) -> bool {
+        self.unsent() > 0 && self.deferred_credit.is_none()
+    }
+
+    /// Ends any deferral, and returns whether the channel has become due.
     #[inline]
     fn queue(&mut self, write: impl FnOnce(&mut Self)) -> bool {
-        let was_flushed = self.unsent() == 0;
+        let was_due = self.is_due();
+        self.deferred_credit = None;
         write(self);
-        was_flushed && self.unsent() > 0
+        !was_due && self.is_due()
     }
 
     fn begin(&mut self, service: Service, header: &[u8]) -> usize {
@@ -382,6 +419,27 @@ mod tests {
         assert_eq!(channels.unflushed(), [PEER]);
         channels.close(PEER);
         assert_eq!(channels.unflushed(), []);
+    }
+
+    #[test]
+    fn credit_waits_for_another_frame_the_tick_or_its_limit() {
+        let triggers: [fn(&mut Channels); 3] = [
+            |it| it.send(PEER, Service::Log, |_| {}),
+            Channels::send_deferred,
+            |it| it.send_credit(PEER, Service::Proxy, DEFERRED_CREDIT_MAX - 4, |_| {}),
+        ];
+        let mut channels = opened();
+        for trigger in triggers {
+            channels.send_credit(PEER, Service::Proxy, 4, |out| out.push(7));
+            assert_eq!(channels.unflushed(), []);
+            trigger(&mut channels);
+            channels.send_credit(PEER, Service::Proxy, 4, |_| {});
+            channels.send_deferred();
+            assert_eq!(channels.unflushed(), [PEER]);
+            let mut bytes = Vec::new();
+            channels.take_output(PEER, usize::MAX, &mut bytes);
+            assert_eq!(bytes[HEADER_BYTES], 7);
+        }
     }
 
     #[test]

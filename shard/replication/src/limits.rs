@@ -26,6 +26,10 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Unsent bytes of a channel. Full: log entries and claim reports wait. Proxied connections have their own windows.
 pub(crate) const CHANNEL_BYTES_MAX: usize = 4 << 20;
 
+/// The credit, in bytes, that the deferred frames of a channel hold back. At the limit, they are sent. It is a quarter of
+/// the lowest high watermark of a connection.
+pub(crate) const DEFERRED_CREDIT_MAX: u32 = 4 << 10;
+
 /// Bytes of a frame, which must hold a turn's writes to one partition. Full: the receiver closes the channel.
 pub(crate) const FRAME_BYTES_MAX: usize = 1 << 31;
 

@@ -190,7 +190,7 @@ mod tests {
                         first: 1,
                         end: 2,
                     },
-                )
+                );
             },
             |disk| (0..BATCH_OPERATIONS_MAX).for_each(|_| disk.write_later(OPERATION)),
         ];

@@ -434,6 +434,7 @@ impl Engine {
             return;
         };
         state.store.handle_timeout(now, &mut state.channels);
+        state.channels.send_deferred();
         if now >= state.retry_at {
             state.retry_at = now + Duration::from_millis(RETRY_INTERVAL_MS.into());
             // The answers that wait for the unloading would look like a hung disk.

@@ -76,8 +76,8 @@ fn qos_0_in_flight_to_an_unreachable_node_is_dropped_and_counted_once() {
 }
 
 #[test]
-fn only_awaited_frames_are_acknowledged_immediately() {
-    for (filter, qos, is_awaited) in [
+fn messages_and_confirmations_are_acknowledged_lazily_and_no_puback_waits_for_that() {
+    for (filter, qos, is_confirmed) in [
         ("t", Qos::AtMostOnce, false),
         ("t", Qos::AtLeastOnce, false),
         ("$share/g/t", Qos::AtLeastOnce, true),
@@ -85,8 +85,10 @@ fn only_awaited_frames_are_acknowledged_immediately() {
         let (mut nodes, publisher, _) = with_pair(filter);
         nodes.publish_together(publisher, &[qos]);
         nodes.settle();
-        let is_acknowledged = nodes.unsettled_bytes(0, 1) == 0;
-        assert_eq!(is_acknowledged, is_awaited, "{filter} {qos:?}");
+        assert!(nodes.unsettled_bytes(0, 1) > 0, "{filter} {qos:?}");
+        assert_eq!(nodes.unsettled_bytes(1, 0) > 0, is_confirmed);
+        let pubacks = nodes.brokers[0].take(publisher).len();
+        assert_eq!(pubacks, usize::from(qos == Qos::AtLeastOnce));
         nodes.advance(SECOND / 10);
         assert_eq!(nodes.unsettled_bytes(0, 1), 0);
     }

@@ -41,9 +41,10 @@ impl RingMessage {
                     groups: groups.map(|group| group.hash).collect(),
                     received_at: Some(clock.at(message.received_at()).0),
                     tag: publish.tag(),
-                    // Only untagged stored messages and group messages need a prompt acknowledgement.
+                    // Stored and group messages need a prompt acknowledgement, unless they are confirmed apart from it.
                     is_lazy_ack: publish.picks.as_ref().map_or(!publish.stored, |it| {
-                        it.tag.is_some() && it.groups.is_empty()
+                        it.tag
+                            .is_some_and(|tag| tag.transmission.is_some() || it.groups.is_empty())
                     }),
                 })
             }

@@ -127,10 +127,15 @@ impl Stream {
     }
 
     pub(crate) fn request(self, request: &Request<'_>, channels: &mut Channels) {
-        channels.send(self.peer, Service::Proxy, |frame| {
+        let write = |frame: &mut Vec<u8>| {
             self.id.write(frame);
             request.encode(frame);
-        });
+        };
+        if let Request::Sent(bytes) = request {
+            channels.send_credit(self.peer, Service::Proxy, *bytes, write);
+        } else {
+            channels.send(self.peer, Service::Proxy, write);
+        }
     }
 
     pub(crate) fn respond(self, response: &Response<'_>, channels: &mut Channels) {
