@@ -190,3 +190,6 @@ pub(crate) const GATEWAY_TIMERS_PER_TURN_MAX: usize = 1024;
 
 /// Connections of a shard whose sockets begin outside the driver's batch set. Full: new ones begin in it.
 pub(crate) const UNBATCHED_CONNECTIONS: usize = 256;
+
+/// Turns between two yields to the executor, which has no other task. A yield costs a twentieth of a short turn.
+pub(crate) const TURNS_PER_YIELD: u64 = 256;

@@ -37,7 +37,9 @@ use crate::connections::Connections;
 use crate::cpu_placement::CpuPlacement;
 use crate::gateway::Gateways;
 use crate::handshakes::HandshakeWorker;
-use crate::limits::{CONTROL_PER_TURN_MAX, EXPIRED_PER_TURN_MAX, HEARTBEAT, LARGE_READ_BYTES};
+use crate::limits::{
+    CONTROL_PER_TURN_MAX, EXPIRED_PER_TURN_MAX, HEARTBEAT, LARGE_READ_BYTES, TURNS_PER_YIELD,
+};
 use crate::lingering::{LingerSet, LingeringSockets};
 use crate::listener_commands::CommandReceiver;
 use crate::mailbox::ShardMailbox;
@@ -169,7 +171,7 @@ impl State {
 }
 
 impl Shard {
-    /// Runs the event loop until shutdown, yielding to the executor once per turn.
+    /// Runs the event loop until shutdown, yielding to the executor every [`TURNS_PER_YIELD`] turns.
     pub(crate) async fn run(mut self) {
         loop {
             self.turn();
@@ -183,7 +185,9 @@ impl Shard {
                 _ = self.driver.submit();
                 return;
             }
-            futures_lite::future::yield_now().await;
+            if self.mailbox.turns().turns().is_multiple_of(TURNS_PER_YIELD) {
+                futures_lite::future::yield_now().await;
+            }
             if let Err(error) = self.wait() {
                 error!(code = "ring_broken", shard = self.id.0, %error, "A shard's io_uring has failed");
                 self.shutdown.abort();

@@ -30,7 +30,7 @@ section! {
         io: NodeIo = "auto",
         /// How long a busy shard may leave a slow client's input unread, to
         /// [serve many clients in one batch](sizing-and-tuning.md#batching). `0s` turns that off.
-        max_batch_delay: Interval = "2ms"; in "0s..100ms",
+        max_batch_delay: Interval = "4ms"; in "0s..100ms",
         /// Memory budget of the process. From 80 % on it refuses new sessions, subscriptions, retained and delayed messages, and
         /// disconnects the clients that hold most; from 90 % on it refuses all connections and publishes. `auto`: three quarters
         /// of the machine's memory, or of the cgroup's limit.

@@ -16,7 +16,7 @@ section! {
         sync_interval: Interval = "1s"; in "1ms..1m",
         /// How often a busy shard commits the QoS 1 messages of occasional publishers, so that they share an fsync. It delays their
         /// acknowledgements by up to 1.25 times this, but not deliveries. 0 commits every write at once.
-        commit_interval: Interval = "10ms"; in "0s..100ms",
+        commit_interval: Interval = "8ms"; in "0s..100ms",
         /// How long a publish waits while the disk is full or too slow, before it is refused with 0x97, Quota exceeded.
         wait_max: Interval = "10s"; in "0s..1h",
         /// Disk budget of a node for sessions, streams, queues, buffers, follower copies and replication logs together. At the limit,

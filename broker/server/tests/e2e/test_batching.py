@@ -9,8 +9,12 @@ import wire
 from broker import until
 
 pytestmark = [pytest.mark.skein, pytest.mark.config({"node.shards": 2, "node.max_batch_delay": "100ms"})]
-BATCHES = "skein_shard_read_batches_total"
 EXCHANGES = 1000
+
+
+def batches(broker):
+    metrics = broker.metrics()
+    return [metrics[f'skein_shard_read_batches_total{{shard="{shard}"}}'] for shard in (0, 1)]
 
 
 @pytest.fixture(params=["auto", "epoll"])
@@ -33,7 +37,7 @@ def busy(idle, request):
     thread = threading.Thread(target=publish)
     thread.start()
     try:
-        until(lambda: all(idle.metrics()[f'{BATCHES}{{shard="{it}"}}'] for it in (0, 1)), "batching", timeout=60)
+        until(lambda: all(batches(idle)), "batching", timeout=60)
         yield idle
     finally:
         stop.set()
@@ -44,12 +48,12 @@ def busy(idle, request):
 def test_clients_in_lockstep_do_not_wait_for_batches(busy):
     subscriber, publisher = busy.client("subscriber", props={"receive_maximum": 1}), busy.client("publisher")
     subscriber.subscribe(("a", 1))
-    before = busy.counter(BATCHES)
+    before = sum(batches(busy))
     for index in range(EXCHANGES):
         publisher.publish("a", b"%d" % index, 1)
     assert subscriber.payloads(EXCHANGES) == [b"%d" % index for index in range(EXCHANGES)]
     # If either client waited, each exchange would take a batch of both shards.
-    assert busy.counter(BATCHES) - before < EXCHANGES
+    assert sum(batches(busy)) - before < EXCHANGES
 
 
 def test_a_new_connection_does_not_overtake_the_end_of_the_old_one(busy):
@@ -66,4 +70,4 @@ def test_a_single_busy_client_starts_no_batching(broker):
     client = broker.client("alone")
     for _ in range(EXCHANGES):
         client.publish("a", "x", 1)
-    assert broker.counter(BATCHES) == 0
+    assert batches(broker) == [0, 0]

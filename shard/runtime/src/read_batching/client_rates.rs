@@ -9,12 +9,9 @@ use wire_message::Instant;
 const SETS: usize = 1024;
 const WAYS: usize = 4;
 
-/// What a request adds to its bucket, in multiples of the longest delay. For a slow client, the delay is thus at most a sixteenth
+/// What a request adds to its bucket, in multiples of the longest delay. For a slow client, the delay is thus at most an eighth
 /// of the time between its requests.
-const REQUEST: u32 = 16;
-
-/// The same for acknowledgements that may or may not hold up deliveries. If they do, they come at nearly every tick.
-const POSSIBLE_REQUEST: u32 = 2;
+const REQUEST: u32 = 8;
 
 /// The level above which a client is fast. It allows for a device's first packets.
 const FAST: u32 = 6 * REQUEST;
@@ -62,13 +59,19 @@ impl ClientRates {
         &mut self,
         connection: ConnectionKey,
         is_awaited: Option<bool>,
+        tick_interval: Duration,
         now: Instant,
     ) -> Pace {
         let unit = self.delay_max;
         let empty_at = &mut self.bucket(connection).empty_at;
         let level = empty_at.since(now);
-        let cost = is_awaited.map_or(POSSIBLE_REQUEST, |it| u32::from(it) * REQUEST);
-        *empty_at = now + (level + unit * cost).min(unit * FULL);
+        let cost = match is_awaited {
+            Some(true) => unit * REQUEST,
+            Some(false) => Duration::ZERO,
+            // If these acknowledgements hold up deliveries, they come at nearly every tick.
+            None => tick_interval * 3 / 2,
+        };
+        *empty_at = now + (level + cost).min(unit * FULL);
         if level.is_zero() {
             Pace::Slow
         } else if level > unit * FAST {
@@ -98,28 +101,34 @@ impl ClientRates {
 mod tests {
     use super::*;
 
+    const TICK: Duration = Duration::from_millis(2);
+
     fn key(index: u64) -> ConnectionKey {
         ConnectionKey::from_bits(1 << 32 | index)
     }
 
     fn rates() -> ClientRates {
-        ClientRates::new(Duration::from_millis(2), Instant::ZERO)
+        ClientRates::new(Duration::from_millis(4), Instant::ZERO)
     }
 
     #[test]
     fn a_client_is_fast_if_the_delay_is_a_large_part_of_its_cycle() {
         for (cycle_ms, is_awaited, delayed_reads) in [
-            (2, Some(true), Some(7)),
+            (2_u64, Some(true), Some(7)),
             (20, Some(true), Some(17)),
             (32, Some(true), None),
             (2, Some(false), None),
-            (2, None, Some(97)),
+            (2, None, Some(193)),
             (4, None, None),
         ] {
             let mut rates = rates();
-            let is_fast = |read| {
-                rates.record(key(7), is_awaited, Instant::from_millis(read * cycle_ms))
-                    == Pace::Fast
+            let is_fast = |read: u64| {
+                rates.record(
+                    key(7),
+                    is_awaited,
+                    TICK,
+                    Instant::from_millis(read * cycle_ms),
+                ) == Pace::Fast
             };
             assert_eq!(
                 (0..1000).position(is_fast),
@@ -132,8 +141,9 @@ mod tests {
     #[test]
     fn a_fast_client_becomes_slow_after_a_pause_and_leaves_others_slow() {
         let mut rates = rates();
-        let mut record =
-            |connection, ms| rates.record(key(connection), Some(true), Instant::from_millis(ms));
+        let mut record = |connection, ms| {
+            rates.record(key(connection), Some(true), TICK, Instant::from_millis(ms))
+        };
         for _ in 0..10_000 {
             record(1, 0);
         }

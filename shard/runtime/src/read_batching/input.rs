@@ -3,10 +3,10 @@
 /// What one read contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InputKind {
-    /// Only PUBACK, PUBREL and PUBCOMP.
+    /// Only PUBACK, PUBREC, PUBREL and PUBCOMP.
     Acknowledgements,
-    /// Those and PUBREC. Many clients pass a message to their application only at the PUBREL that answers it.
-    Receipts,
+    /// Those, with exactly one PUBREC, as in lockstep. Many clients pass a message to their application only at the PUBREL that answers it.
+    Receipt,
     /// The first other packet is PUBLISH or PINGREQ.
     Traffic,
     /// Anything else.
@@ -16,13 +16,12 @@ pub(crate) enum InputKind {
 impl InputKind {
     /// `bytes` must begin with a packet. They are not validated.
     pub(crate) fn of(mut bytes: &[u8]) -> Self {
-        let mut kind = Self::Acknowledgements;
+        let mut receipts = 0;
         loop {
-            if bytes.first() == Some(&0x50) {
-                kind = Self::Receipts;
-            }
+            receipts += usize::from(bytes.first() == Some(&0x50));
             bytes = match bytes {
-                [] => return kind,
+                [] if receipts == 1 => return Self::Receipt,
+                [] => return Self::Acknowledgements,
                 [0x40..=0x7F, length @ ..0x80, rest @ ..] => {
                     rest.get(usize::from(*length)..).unwrap_or_default()
                 }
@@ -39,12 +38,13 @@ mod tests {
 
     #[test]
     fn a_request_behind_acknowledgements_counts() {
-        let cases: [(&[u8], _); 6] = [
+        let cases: [(&[u8], _); 7] = [
+            (&[0x50, 2, 0, 1, 0x50, 2, 0, 2], InputKind::Acknowledgements),
             (
                 &[0x40, 2, 0, 1, 0x62, 3, 0, 0x30, 0],
                 InputKind::Acknowledgements,
             ),
-            (&[0x70, 2, 0, 1, 0x50, 2, 0], InputKind::Receipts),
+            (&[0x70, 2, 0, 1, 0x50, 2, 0], InputKind::Receipt),
             (&[0x40, 2, 0, 1, 0x32, 200], InputKind::Traffic),
             (&[0xC0, 0], InputKind::Traffic),
             (&[0x50, 2, 0, 1, 0x82], InputKind::Other),

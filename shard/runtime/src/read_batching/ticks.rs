@@ -10,8 +10,8 @@ const WINDOW: u32 = 128;
 /// From how many messages per longest delay on the interval is which fraction of that delay.
 ///
 /// Wake-ups cost in proportion to their frequency, and waiting in proportion to the interval and the rate. The best interval
-/// therefore falls with the square root of the rate.
-const DIVISORS: [(u32, u32); 2] = [(24, 4), (6, 2)];
+/// therefore falls about with the square root of the rate.
+const DIVISORS: [(u32, u32); 3] = [(64, 8), (12, 4), (3, 2)];
 
 /// How long batching stays off after it has lowered the rate. The time doubles while that repeats.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
@@ -53,6 +53,11 @@ impl Ticks {
         !self.delay_max.is_zero()
     }
 
+    /// The time between ticks, or zero while input is read at once.
+    pub(crate) const fn interval(&self) -> Duration {
+        self.interval
+    }
+
     /// The next tick, or `None` while input is read at once.
     pub(crate) fn next_tick(&self) -> Option<Instant> {
         (!self.interval.is_zero()).then_some(self.next)
@@ -72,7 +77,7 @@ impl Ticks {
     /// Chooses the interval anew if a window has ended.
     pub(crate) fn adapt(&mut self, now: Instant) {
         let elapsed = now.since(self.window_start);
-        if self.messages < WINDOW && elapsed <= self.gap_max() * WINDOW {
+        if self.messages < WINDOW && elapsed <= self.delay_max * WINDOW {
             return;
         }
         let gap = elapsed / self.messages.max(1);
@@ -86,7 +91,8 @@ impl Ticks {
             Some(_) => self.backoff = BACKOFF_MIN,
             None => {}
         }
-        let interval = if now < self.off_until || gap > self.gap_max() {
+        // With less than one message per tick, ticks would cost more wake-ups than they save.
+        let interval = if now < self.off_until || gap > self.delay_max {
             Duration::ZERO
         } else {
             let step = DIVISORS
@@ -97,19 +103,13 @@ impl Ticks {
         self.gap_before = (interval > self.interval).then_some(gap);
         self.interval = interval;
     }
-
-    /// With more time between messages, ticks would cost more wake-ups than they save. An unbatched message causes about two: its
-    /// own, and that of another shard or of its subscriber's acknowledgement.
-    fn gap_max(&self) -> Duration {
-        self.delay_max * 3 / 2
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const DELAY_MAX: Duration = Duration::from_millis(2);
+    const DELAY_MAX: Duration = Duration::from_millis(4);
 
     /// Feeds messages at a fixed rate, and returns the time of the last.
     fn run(ticks: &mut Ticks, mut now: Instant, per_second: u32) -> Instant {
@@ -126,11 +126,11 @@ mod tests {
         let (mut ticks, mut now) = (Ticks::new(DELAY_MAX, Instant::ZERO), Instant::ZERO);
         for (rate, interval_us) in [
             (100, 0),
-            (500, 2000),
+            (500, 4000),
             (10_000, 1000),
             (100_000, 500),
             (2_000, 2000),
-            (300, 0),
+            (200, 0),
         ] {
             now = run(&mut ticks, now, rate);
             assert_eq!(ticks.interval.as_micros(), interval_us, "{rate}");
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn lockstep_over_many_connections_keeps_its_rate() {
-        for round_trip_us in [50, 200, 1_000] {
+        for round_trip_us in [50, 200, 1_000, 2_000] {
             let (mut ticks, mut now) = (Ticks::new(DELAY_MAX, Instant::ZERO), Instant::ZERO);
             for _ in 0..60_000_000 / round_trip_us {
                 now = now + Duration::from_micros(round_trip_us);
@@ -173,7 +173,7 @@ mod tests {
                 ticks.advance(now);
                 ticks.adapt(now);
             }
-            assert!(now < Instant::from_secs(64), "{round_trip_us}: {now:?}");
+            assert!(now < Instant::from_secs(66), "{round_trip_us}: {now:?}");
         }
     }
 }

@@ -47,13 +47,16 @@ impl Shard {
         };
         let is_awaited = match kind {
             InputKind::Acknowledgements => self.engine.awaits_acknowledgement(connection),
-            InputKind::Receipts => self
+            InputKind::Receipt => self
                 .engine
                 .awaits_acknowledgement(connection)
                 .filter(|it| *it),
             InputKind::Traffic | InputKind::Other => Some(true),
         };
-        let pace = state.client_rates.record(connection, is_awaited, state.now);
+        let pace =
+            state
+                .client_rates
+                .record(connection, is_awaited, state.ticks.interval(), state.now);
         if kind == InputKind::Traffic && pace != Pace::Fast {
             state.ticks.count_message();
         }
