@@ -151,7 +151,7 @@ pub struct CommitSettings {
 impl CommitSettings {
     /// The broker's defaults.
     pub const PACED: Self = Self {
-        interval: Duration::from_millis(10),
+        interval: Duration::from_millis(8),
         removal_delay: Duration::from_millis(100),
     };
 }
