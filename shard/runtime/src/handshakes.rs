@@ -9,7 +9,7 @@ use std::thread::{self, Thread};
 use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::ConnectionKey;
 use shard_tls::{Progress, TlsConnection, TlsError};
-use shard_uring::{allow_preemption, run_at_low_priority};
+use shard_uring::{Slice, allow_preemption, run_at_low_priority};
 use store_rocks::Wake as _;
 
 use crate::store::ShardWake;
@@ -99,7 +99,7 @@ impl Drop for HandshakeWorker {
 
 fn work(mut tasks: Consumer<Task>, mut results: Producer<HandshakeResult>, shard: &ShardWake) {
     // On failure the worker still functions, but may preempt a shard.
-    _ = run_at_low_priority();
+    _ = run_at_low_priority(Slice::Short);
     loop {
         let Ok(Task {
             connection,

@@ -57,7 +57,7 @@ pub use probe::{OpenFiles, ProbeError, probe, raise_memory_lock, raise_open_file
 pub use settings::{DriverSettings, SendPath, WakePath};
 pub use shared_bytes::SharedBytes;
 pub use slice::{
-    allow_preemption, run_as_batch, run_at_low_priority, take_short_slices, thread_cpu_time,
+    Slice, allow_preemption, run_as_batch, run_at_low_priority, take_short_slices, thread_cpu_time,
 };
 pub use slots::SocketKey;
 pub use tunnel::open_tunnel;

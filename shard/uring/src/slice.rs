@@ -21,6 +21,15 @@ const THIS_THREAD: libc::pid_t = 0;
 
 const NO_FLAGS: libc::c_uint = 0;
 
+/// The time slice of a low-priority thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Slice {
+    /// For a thread that computes for long: a waiting thread gets the CPU at the next [`allow_preemption`].
+    Short,
+    /// For a thread that wakes often: it queues behind the threads with shorter slices.
+    Long,
+}
+
 /// Requests a short time slice, so that the calling thread can preempt busy threads when it wakes.
 /// Its CPU share is unchanged, and threads that it spawns inherit the setting.
 ///
@@ -51,8 +60,13 @@ pub fn run_as_batch() -> io::Result<()> {
 /// # Errors
 ///
 /// The OS error; the policy is then unchanged.
-pub fn run_at_low_priority() -> io::Result<()> {
-    set_policy(libc::SCHED_BATCH, BATCH_SLICE_NS, LOW_PRIORITY_NICE)
+pub fn run_at_low_priority(slice: Slice) -> io::Result<()> {
+    let slice_ns = match slice {
+        // Only a thread with a shorter slice can preempt it.
+        Slice::Short => 2 * SLICE_NS,
+        Slice::Long => BATCH_SLICE_NS,
+    };
+    set_policy(libc::SCHED_BATCH, slice_ns, LOW_PRIORITY_NICE)
 }
 
 /// Lets the scheduler switch to a thread that is due, which would otherwise wait for the next tick. Call it between jobs.
@@ -116,7 +130,7 @@ mod tests {
         };
         let competing = AtomicU64::new(0);
         let low_priority = || {
-            run_at_low_priority().unwrap();
+            run_at_low_priority(Slice::Short).unwrap();
             let before = competing.load(Ordering::Relaxed);
             for _ in 0..JOBS {
                 job();

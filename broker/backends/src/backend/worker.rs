@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use broker_access::{Answer, Request};
-use shard_uring::{allow_preemption, run_as_batch};
+use shard_uring::{Slice, allow_preemption, run_at_low_priority};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ impl Shared {
                 .spawn(move || {
                     if is_for_logins {
                         // If this is not permitted, the thread may preempt a shard.
-                        _ = run_as_batch();
+                        _ = run_at_low_priority(Slice::Long);
                     }
                     runtime.block_on(workers.join_all());
                 })?;

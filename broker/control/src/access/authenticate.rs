@@ -15,7 +15,7 @@ mod queues;
 use core::cell::{Cell, RefCell};
 use core::num::NonZeroUsize;
 use core::time::Duration;
-use shard_uring::{allow_preemption, run_as_batch};
+use shard_uring::{Slice, allow_preemption, run_as_batch, run_at_low_priority};
 use std::io;
 use std::sync::Arc;
 use std::time::Instant;
@@ -253,7 +253,12 @@ impl Worker {
         let worker = Arc::clone(self);
         let thread = std::thread::Builder::new().name(name).spawn(move || {
             // If this is not permitted, the thread may preempt a shard.
-            _ = run_as_batch();
+            _ = if hasher.is_some() {
+                // It hashes only on a saturated machine, where it needs its full share.
+                run_as_batch()
+            } else {
+                run_at_low_priority(Slice::Long)
+            };
             worker.serve(&queue, hasher.as_ref());
         });
         thread.map(drop)
