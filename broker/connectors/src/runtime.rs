@@ -21,9 +21,11 @@ use core::fmt;
 use core::num::NonZero;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{io, thread};
 
 pub(crate) use lane::now_ms;
 pub use metrics::Metrics;
+use shard_uring::{available_cores, set_affinity};
 use tokio::runtime::{Builder, Handle, Runtime};
 pub use unit::{Report, Status};
 use unit::{Task, Unit};
@@ -161,12 +163,7 @@ impl Bridges {
         if let Some(runtime) = &*slot {
             return Ok(runtime.handle().clone());
         }
-        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(cores.min(THREADS_MAX))
-            .thread_name("skein-bridge")
-            .enable_all()
-            .build()
+        let runtime = start_runtime()
             .map_err(|error| format!("cannot start the threads for bridges: {error}"))?;
         runtime.spawn(monitor::run(Arc::clone(&self.running)));
         Ok(slot.insert(runtime).handle().clone())
@@ -183,6 +180,23 @@ impl fmt::Debug for Bridges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Bridges").finish_non_exhaustive()
     }
+}
+
+/// Starts a thread per CPU of the process. The caller may be confined to one CPU, which they must not inherit.
+fn start_runtime() -> io::Result<Runtime> {
+    let starter = thread::Builder::new().spawn(|| {
+        // On failure, bridges share the caller's CPUs.
+        _ = set_affinity(&available_cores());
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        Builder::new_multi_thread()
+            .worker_threads(cores.min(THREADS_MAX))
+            .thread_name("skein-bridge")
+            .enable_all()
+            .build()
+    })?;
+    starter
+        .join()
+        .map_err(|_| io::Error::other("a thread panicked"))?
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 import transports
+from bridges import connector
 from broker import HOST, Broker, free_port, until
 from confine import IO_URING, confine
 from datagrams import gateway
@@ -57,7 +58,20 @@ def shard_affinities(broker):
 
 @pytest.mark.config({"node.shards": 2})
 def test_handshake_threads_have_a_policy_that_does_not_starve(broker: Broker) -> None:
-    until(lambda: [os.sched_getscheduler(thread) for thread in threads(broker, "handshakes-")] == [os.SCHED_BATCH] * 2, "the policy")
+    until(
+        lambda: [os.sched_getscheduler(thread) for thread in threads(broker, "handshakes-")] == [os.SCHED_BATCH] * 2,
+        "the policy",
+    )
+
+
+@pytest.mark.config({"node.shards": 1})
+def test_bridge_threads_may_use_every_cpu(broker: Broker) -> None:
+    connector(broker, "http", {"url": f"http://{HOST}:{free_port()}", "enable": False})
+    until(lambda: threads(broker, "skein-bridge"), "the threads")
+    assert all(
+        os.sched_getaffinity(thread) == os.sched_getaffinity(broker.process.pid)
+        for thread in threads(broker, "skein-bridge")
+    )
 
 
 @pytest.mark.config({"node.io": "auto"})
