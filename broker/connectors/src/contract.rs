@@ -137,8 +137,6 @@ pub struct Batching {
     /// `batch_time`: how long the first entry waits for more. With zero, a batch is what has
     /// accumulated during the previous request.
     pub time: Duration,
-    /// `max_linger`: the longest wait between two reads of the buffer, under load from many clients.
-    pub linger_max: Duration,
     /// `inflight_window`: concurrent batches. Clients are distributed over them by hash.
     pub inflight: usize,
     /// The largest `batch_size` that [`Action::send`] can take. A larger setting is reduced to it.
@@ -153,7 +151,6 @@ impl Batching {
             size,
             bytes: 1 << 20,
             time: Duration::ZERO,
-            linger_max: Duration::ZERO,
             inflight,
             size_max: usize::MAX,
         }

@@ -232,7 +232,7 @@ impl Action for Webhook {
     }
 
     fn batching(&self) -> Batching {
-        let batching = if self.batch_format.is_some() {
+        if self.batch_format.is_some() {
             // More lanes would make the batches smaller.
             Batching::new(100, self.pool_size.min(4))
         } else {
@@ -240,10 +240,6 @@ impl Action for Webhook {
                 size_max: 1,
                 ..Batching::new(1, self.pool_size)
             }
-        };
-        Batching {
-            linger_max: Duration::from_millis(5),
-            ..batching
         }
     }
 

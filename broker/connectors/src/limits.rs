@@ -57,11 +57,6 @@ pub const REASON_BYTES_MAX: usize = 1024;
 /// Full: bridges share them.
 pub const THREADS_MAX: usize = 64;
 
-/// `max_linger`.
-///
-/// Full: the configuration is refused.
-pub const LINGER_MAX: Duration = Duration::from_millis(25);
-
 /// The first pause before a retry. It doubles up to `health_check_interval` or [`PAUSE_MAX`].
 pub const PAUSE_FIRST: Duration = Duration::from_millis(100);
 

@@ -7,7 +7,6 @@ mod detector;
 mod finish;
 mod groups;
 mod lane;
-mod linger;
 mod metrics;
 mod monitor;
 mod schedule;

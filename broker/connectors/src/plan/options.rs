@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::fallback::FallbackSettings;
 use crate::Error;
 use crate::contract::{Batching, Settings};
-use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, INFLIGHT_MAX, LINGER_MAX};
+use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, INFLIGHT_MAX};
 use crate::setting::{ByteCount, Interval};
 
 /// EMQX's keys of `resource_opts` that are accepted and have no effect.
@@ -99,9 +99,6 @@ pub(crate) struct DeliveryOptions {
     batch_bytes: Option<ByteCount>,
     /// How long a message waits for its batch to fill. The default depends on the type.
     batch_time: Option<Interval>,
-    /// Longest wait for more messages under load from many clients, which saves CPU time. The default depends on the type.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    max_linger: Option<Interval>,
     /// Maximum number of concurrent requests. The default depends on the type.
     inflight_window: Option<usize>,
     /// `per_clientid` keeps each client's messages in order; `random` spreads them over requests.
@@ -152,13 +149,6 @@ impl DeliveryOptions {
                 return Err(Error::new(key, "must be at least 1KB"));
             }
         }
-        let linger_max = self.max_linger.map_or(defaults.linger_max, |time| time.0);
-        if linger_max > LINGER_MAX {
-            return Err(Error::new(
-                "max_linger",
-                format!("must be at most {LINGER_MAX:?}"),
-            ));
-        }
         let size = self.batch_size.unwrap_or(defaults.size);
         let bytes = self.batch_bytes.map_or(defaults.bytes, ByteCount::as_usize);
         let inflight = self.inflight_window.unwrap_or(defaults.inflight);
@@ -168,7 +158,6 @@ impl DeliveryOptions {
             size: within("batch_size", size, BATCH_ENTRIES_MAX)?.min(defaults.size_max),
             bytes: within("batch_bytes", bytes, BATCH_BYTES_MAX)?.min(room),
             time: self.batch_time.map_or(defaults.time, |time| time.0),
-            linger_max,
             inflight: within("inflight_window", inflight, INFLIGHT_MAX)?,
             size_max: defaults.size_max,
         })
@@ -181,7 +170,6 @@ impl Default for DeliveryOptions {
             batch_size: None,
             batch_bytes: None,
             batch_time: None,
-            max_linger: None,
             inflight_window: None,
             dispatch_strategy: Dispatch::PerClientid,
             request_timeout: Interval::seconds(60),

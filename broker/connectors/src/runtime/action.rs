@@ -12,7 +12,6 @@ use super::connector::ConnectionSlot;
 use super::detector::PoisonDetector;
 use super::groups::Groups;
 use super::lane::Lane;
-use super::linger::Linger;
 use super::metrics::Counters;
 use super::unit::{Health, shortened};
 use super::window::Window;
@@ -163,7 +162,6 @@ impl Producer {
     async fn distribute(&self) {
         let mut by_lane: Vec<_> = self.lanes.iter().map(|_| Vec::new()).collect();
         let mut backoff = Backoff::new(self.plan.header.health);
-        let mut linger = Linger::new(self.plan.batching.linger_max, self.started.elapsed());
         let (mut from, mut round_robin) = (0, 0);
         loop {
             // During an outage, following each commit would only take CPU time from the shards.
@@ -176,7 +174,6 @@ impl Producer {
                 backoff.pause().await;
                 continue;
             };
-            let wait = linger.after_read(messages.iter().map(|it| it.key), self.started.elapsed());
             for message in messages {
                 from = message.position + 1;
                 round_robin += 1;
@@ -192,11 +189,7 @@ impl Producer {
                     lane.extend(core::mem::take(messages));
                 }
             }
-            if wait.is_zero() {
-                tokio::task::coop::consume_budget().await;
-            } else {
-                sleep(wait).await;
-            }
+            tokio::task::coop::consume_budget().await;
         }
     }
 

@@ -125,7 +125,6 @@ const advanced = () => ({
   batch_size: t("Messages per batch"),
   batch_bytes: t("Bytes per batch"),
   batch_time: t("Batch wait time"),
-  max_linger: t("Maximum linger time"),
   inflight_window: t("Concurrent requests"),
   dispatch_strategy: t("Dispatch strategy"),
   pool_size: t("Pool size"),
