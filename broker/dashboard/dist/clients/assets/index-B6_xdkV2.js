@@ -1,0 +1,1 @@
+import "../../assets/index-B6_xdkV2.js";
