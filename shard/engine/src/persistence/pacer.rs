@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use store_model::{Batch, EntryPlace, Operation};
+use store_model::{Batch, Operation};
 use wire_message::{Instant, Message, Qos};
 
 use crate::limits::{OPEN_BATCH_OPERATIONS_MAX, RECENT_PUBLISHERS_MAX};
@@ -102,7 +102,7 @@ impl Pacer {
         self.open = None;
     }
 
-    /// Whether the batch stays open after this turn. Takes the entries out that it both adds and removes.
+    /// Whether the batch stays open after this turn.
     pub(super) fn keeps_open(&mut self, batch: &mut Batch, now: Instant) -> bool {
         self.open = self.examine(batch, now);
         if let Some(open) = self.open.take_if(|it| it.due <= now)
@@ -115,8 +115,8 @@ impl Pacer {
     }
 
     /// Looks at the turn's operations. `None` if the batch must not wait.
-    fn examine(&mut self, batch: &mut Batch, now: Instant) -> Option<OpenBatch> {
-        let operations = &mut batch.operations;
+    fn examine(&mut self, batch: &Batch, now: Instant) -> Option<OpenBatch> {
+        let operations = &batch.operations;
         if self.settings.interval.is_zero() || operations.len() >= OPEN_BATCH_OPERATIONS_MAX {
             return None;
         }
@@ -126,7 +126,7 @@ impl Pacer {
             due: now + self.settings.removal_delay,
         });
         let (mut has_messages, mut is_paced, mut is_lockstep) = (false, false, false);
-        while let Some(operation) = operations.get(open.operations) {
+        for operation in operations.iter().skip(open.operations) {
             match Patience::of(operation) {
                 Patience::None => return None,
                 Patience::Message(publisher) => {
@@ -136,18 +136,8 @@ impl Pacer {
                 Patience::Interval => is_paced = true,
                 Patience::Removal => {}
             }
-            if open.has_messages
-                && let Operation::Remove(place) = operation
-                && let Some(added) = find_entry(&operations[..open.operations], place)
-            {
-                // The batch is atomic, so no crash could show the entry.
-                operations.remove(open.operations);
-                operations.remove(added);
-                open.operations -= 1;
-            } else {
-                open.operations += 1;
-            }
         }
+        open.operations = operations.len();
         open.has_messages |= has_messages;
         // Otherwise something waits for a removal, or a message has been acknowledged without waiting.
         if is_lockstep || open.has_messages != batch.urgent {
@@ -246,14 +236,4 @@ impl Patience {
             Self::Message(message.publisher().0)
         }
     }
-}
-
-/// The position of the operation that adds an entry and nothing else.
-fn find_entry(operations: &[Operation], place: &EntryPlace) -> Option<usize> {
-    operations.iter().rposition(|operation| {
-        matches!(operation, Operation::Enqueue(it)
-            if it.number == place.number
-                && it.receipt.is_none()
-                && matches!(&it.entries[..], [only] if only.session == place.session))
-    })
 }

@@ -139,8 +139,8 @@ fn a_failed_store_gets_nothing_and_nothing_is_durable() {
     assert!(submitted(&mut journal).is_empty());
 }
 
-/// Queues a message whose acknowledgement waits, and returns its number.
-fn publish(journal: &mut Journal, publisher: u64, sessions: &[u64]) -> Number {
+/// Queues a message whose acknowledgement waits.
+fn publish(journal: &mut Journal, publisher: u64) {
     let message = MessageRef {
         topic: TopicRef::new("t").expect("it is valid"),
         payload: b"",
@@ -151,8 +151,8 @@ fn publish(journal: &mut Journal, publisher: u64, sessions: &[u64]) -> Number {
         received_at: START,
         publisher: PublisherId(publisher),
     };
-    let entry = |session: &u64| Queued {
-        session: Number(*session),
+    let entry = Queued {
+        session: Number(1),
         priority: 0,
         qos: Qos::AtLeastOnce,
         retain: false,
@@ -164,11 +164,10 @@ fn publish(journal: &mut Journal, publisher: u64, sessions: &[u64]) -> Number {
     journal.push(Operation::Enqueue(Box::new(Enqueue {
         number,
         message: Arc::new(message.to_message()),
-        entries: sessions.iter().map(entry).collect(),
+        entries: vec![entry],
         receipt: None,
     })));
     journal.request_sync();
-    number
 }
 
 fn remove(journal: &mut Journal, number: Number) {
@@ -184,7 +183,7 @@ fn remove(journal: &mut Journal, number: Number) {
 fn busy_journal() -> Journal {
     let mut journal = journal();
     for millis in 0..=100 {
-        publish(&mut journal, millis, &[1]);
+        publish(&mut journal, millis);
         let is_due = millis % 5 == 0;
         assert!(submitted_at(&mut journal, millis).len() == usize::from(is_due) || millis < 10);
     }
@@ -194,7 +193,7 @@ fn busy_journal() -> Journal {
 #[test]
 fn occasional_publishers_share_a_commit_only_while_the_shard_is_busy() {
     let mut journal = busy_journal();
-    publish(&mut journal, 200, &[1]);
+    publish(&mut journal, 200);
     assert!(submitted_at(&mut journal, 101).is_empty() && !journal.has_work());
     assert_eq!(
         journal.next_timeout(),
@@ -202,7 +201,7 @@ fn occasional_publishers_share_a_commit_only_while_the_shard_is_busy() {
     );
     let batch = submitted_at(&mut journal, 105).remove(0);
     assert!(batch.urgent && batch.sync_delay_us > 0);
-    publish(&mut journal, 201, &[1]);
+    publish(&mut journal, 201);
     assert_eq!(submitted_at(&mut journal, 201)[0].sync_delay_us, 0);
 }
 
@@ -210,8 +209,8 @@ fn occasional_publishers_share_a_commit_only_while_the_shard_is_busy() {
 fn a_publisher_in_lockstep_does_not_wait() {
     for (mut journal, recognized_at) in [(journal(), 101), (busy_journal(), 104)] {
         for millis in 101..130 {
-            publish(&mut journal, 200, &[1]);
-            publish(&mut journal, millis, &[1]);
+            publish(&mut journal, 200);
+            publish(&mut journal, millis);
             let batches = submitted_at(&mut journal, millis);
             assert!(millis < recognized_at || batches[0].sync_delay_us == 0);
         }
@@ -241,27 +240,4 @@ fn a_removal_waits_for_another_write_a_waiter_or_its_limits() {
         assert_eq!(submitted_at(&mut journal, at).len(), 1);
         assert_eq!(journal.next_timeout(), None);
     }
-}
-
-#[test]
-fn a_message_is_not_written_if_its_only_receiver_has_acknowledged_it() {
-    let mut journal = busy_journal();
-    let [acknowledged, shared, pending] =
-        [&[1][..], &[1, 2], &[1]].map(|it| publish(&mut journal, 200, it));
-    assert!(submitted_at(&mut journal, 101).is_empty());
-    remove(&mut journal, acknowledged);
-    remove(&mut journal, shared);
-    let batch = submitted_at(&mut journal, 105).remove(0);
-    let [
-        Operation::Enqueue(first),
-        Operation::Enqueue(second),
-        Operation::Remove(removed),
-    ] = &batch.operations[..]
-    else {
-        panic!("{batch:?}");
-    };
-    assert_eq!(
-        [first.number, second.number, removed.number],
-        [shared, pending, shared]
-    );
 }
