@@ -75,7 +75,7 @@ pub(crate) struct Shard {
     pub(crate) cluster: Option<Box<Cluster>>,
     /// The grace period for shutdown.
     pub(crate) grace: Duration,
-    /// Present if the thread may move to a free CPU.
+    /// Present if the thread may move to another CPU.
     pub(crate) cpu_placement: Option<CpuPlacement>,
     pub(crate) state: State,
 }
@@ -115,6 +115,8 @@ pub(crate) struct State {
     /// When slow clients are read.
     ticks: Ticks,
     client_rates: ClientRates,
+    /// The indices of the connections that have yet to join the batch set.
+    joining: core::ops::Range<usize>,
     /// All reads go here; most use only its first [`READ_BYTES`](crate::limits::READ_BYTES).
     buffer: Box<[u8]>,
     now: Instant,
@@ -156,6 +158,7 @@ impl State {
             ready: Vec::new(),
             serving: Vec::new(),
             ticks: Ticks::new(batch_delay_max, now),
+            joining: 0..0,
             client_rates: ClientRates::new(batch_delay_max, now),
             buffer: vec![0; LARGE_READ_BYTES].into_boxed_slice(),
             now,

@@ -5,19 +5,27 @@ use shard_uring::SocketKey;
 
 use super::Shard;
 use super::feed::Source;
-use crate::limits::UNBATCHED_CONNECTIONS;
+use crate::limits::JOINS_PER_TICK_MAX;
 use crate::read_batching::{InputKind, Pace};
 
 impl Shard {
     /// Starts or stops batching, and polls the slow clients if their tick has come.
     pub(super) fn poll_tick(&mut self) {
         let (ticks, now) = (&mut self.state.ticks, self.state.now);
+        if ticks.next_tick().is_none() {
+            self.state.joining = self.state.connections.indices();
+        }
         ticks.adapt(now);
         self.driver
             .hold_batch_set(ticks.next_tick().is_some() && self.state.stopping.is_none());
         if ticks.next_tick().is_some_and(|due| due <= now) && self.driver.poll_batch_set() {
             ticks.advance(now);
             self.mailbox.turns().count_read_batch();
+            // Fast clients leave again with their next read.
+            let indices = self.state.joining.by_ref().take(JOINS_PER_TICK_MAX);
+            for socket in indices.filter_map(|it| self.state.connections.socket_at(it)) {
+                self.driver.join_batch_set(socket);
+            }
         }
     }
 
@@ -32,7 +40,6 @@ impl Shard {
 
     /// Records a client's input before the engine sees it, and decides whether its next input may wait for a tick.
     pub(super) fn record_input(&mut self, connection: ConnectionKey, source: Source) {
-        let uses_batch_set = self.uses_batch_set();
         let state = &mut self.state;
         let io = state.connections.get_mut(connection);
         let Some(io) = io.filter(|io| io.socket != SocketKey::VOID && state.ticks.is_enabled())
@@ -62,22 +69,16 @@ impl Shard {
         }
         match pace {
             Pace::Fast => self.driver.leave_batch_set(io.socket),
-            Pace::Slow if uses_batch_set => {
+            Pace::Slow if state.ticks.next_tick().is_some() => {
                 self.driver.join_batch_set(io.socket);
             }
             Pace::Slow | Pace::Between => {}
         }
     }
 
-    /// Whether slow clients belong in the batch set. Many join it early, since a socket moves only when it is read.
-    fn uses_batch_set(&self) -> bool {
-        let (ticks, connections) = (&self.state.ticks, self.state.connections.len());
-        ticks.next_tick().is_some() || ticks.is_enabled() && connections > UNBATCHED_CONNECTIONS
-    }
-
     /// Watches a connection's socket unless it is watched. A new one is presumed to be slow.
     pub(super) fn watch(&mut self, socket: SocketKey) {
-        if self.uses_batch_set() {
+        if self.state.ticks.next_tick().is_some() {
             self.driver.watch_batched(socket);
         } else {
             self.driver.watch(socket);

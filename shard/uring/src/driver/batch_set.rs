@@ -58,12 +58,12 @@ impl Driver {
         }
     }
 
-    /// Moves a directly watched socket into the batch set, if it has ever been reported as readable.
+    /// Moves a directly watched socket into the batch set.
     pub fn join_batch_set(&mut self, socket: SocketKey) {
         let Some(slot) = self
             .slots
             .open(socket)
-            .filter(|slot| slot.watch == PollState::Submitted)
+            .filter(|slot| matches!(slot.watch, PollState::Queued | PollState::Submitted))
         else {
             return;
         };

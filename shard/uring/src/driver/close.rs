@@ -138,7 +138,7 @@ impl Driver {
             self.push_without_buffer(remove, Token::new(Operation::Cancel, index, generation));
         }
         self.slots.remove(index);
-        if watch == PollState::Queued {
+        if matches!(watch, PollState::Queued | PollState::Cancelled) {
             // The poll entry may still be queued. Submit it while this driver owns the descriptor.
             _ = self.submit();
         }
