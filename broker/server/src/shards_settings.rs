@@ -48,7 +48,7 @@ pub(crate) fn shards_settings(
             .then(|| store(config, shards)),
         cluster: None,
         cores: cores.shards,
-        free_cores: cores.free,
+        alternate_cores: cores.alternates,
         is_pinned: cores.is_pinned,
         io: match config.node.io {
             NodeIo::Auto => None,

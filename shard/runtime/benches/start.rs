@@ -237,7 +237,7 @@ fn start(folder: &Path) -> Shards {
     let cores = available_cores();
     let settings = ShardsSettings {
         cores: cores[usize::from(cores.len() > 1)..].to_vec(),
-        free_cores: Vec::new(),
+        alternate_cores: Vec::new(),
         engine: Arc::default(),
         listeners: vec![ListenerSettings::new(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).into()],
         transports: vec![TransportSettings::default()],

@@ -1,15 +1,15 @@
-//! Moves a shard's thread between its home CPU and a free CPU that receives its packets.
+//! Moves a shard's thread between its home CPU and another CPU that receives its packets.
 //!
 //! A packet received on another CPU wakes the shard with an inter-processor interrupt, and the response wakes that CPU
 //! in turn. On a virtual machine, each wakeup costs more than processing the packet. A lightly loaded shard therefore
-//! moves to the receiving CPU if no other shard runs there, and returns when that CPU is contended.
+//! moves to the receiving CPU with at most one other shard, and returns when that CPU is contended.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use shard_uring::set_affinity;
+use shard_uring::{available_cores, set_affinity};
 use tracing::debug;
 use wire_message::Instant;
 
@@ -28,16 +28,37 @@ const BUSY_PERCENT: u32 = 60;
 /// Run time plus run queue time, as a share of elapsed time, above which a shard returns home.
 const CONTENDED_PERCENT: u32 = 60;
 
+/// The same two limits for a CPU that two shards may move to. They work at the same ticks, so each also waits for the other.
+const SHARED_PERCENTS: (u32, u32) = (15, 30);
+
 /// How long a shard stays home after contention, or after the traffic moved away immediately. It doubles each time, up
 /// to [`BACKOFF_MAX`].
 const BACKOFF: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(64);
 
+/// The CPU to which a shard may move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Alternate {
+    cpu: usize,
+    is_shared: bool,
+}
+
+impl Alternate {
+    /// Gives each of `cpus` to two consecutive shards.
+    pub(crate) fn of(shard: usize, shards: usize, cpus: &[usize]) -> Option<Self> {
+        Some(Self {
+            cpu: *cpus.get(shard / 2)?,
+            is_shared: (shard ^ 1) < shards,
+        })
+    }
+}
+
 /// The placement state of one thread.
 pub(crate) struct CpuPlacement {
     policy: Policy,
-    /// The home CPU and the free CPU.
-    processors: [usize; 2],
+    /// One CPU, or all if the thread is not pinned.
+    home: Vec<usize>,
+    alternate: usize,
     times: ThreadTimes,
     /// The time of the last check, at which `used` was read.
     checked_at: Instant,
@@ -54,14 +75,15 @@ struct Samples {
 }
 
 impl CpuPlacement {
-    /// Creates the state for the calling thread, which runs on `home` and may move to `free`. Returns `None` if the
+    /// Creates the state for the calling thread, which is pinned to `home` if there is one. Returns `None` if the
     /// kernel provides no scheduler statistics.
-    pub(crate) fn new(home: usize, free: usize, now: Instant) -> Option<Self> {
+    pub(crate) fn new(home: Option<usize>, alternate: Alternate, now: Instant) -> Option<Self> {
         let times = ThreadTimes::open().ok()?;
         let used = times.read()?;
         Some(Self {
-            policy: Policy::new(now),
-            processors: [home, free],
+            policy: Policy::new(alternate.is_shared, now),
+            home: home.map_or_else(available_cores, |it| vec![it]),
+            alternate: alternate.cpu,
             times,
             checked_at: now,
             used,
@@ -76,15 +98,12 @@ impl CpuPlacement {
 
     /// Records the CPU that received a packet.
     pub(crate) fn record_sample(&mut self, processor: Option<usize>) {
-        let [mut current, mut alternate] = self.processors;
-        if self.policy.is_away {
-            core::mem::swap(&mut current, &mut alternate);
-        }
         let samples = &mut self.samples;
-        *match processor {
-            Some(at) if at == current => &mut samples.current,
-            Some(at) if at == alternate => &mut samples.alternate,
-            Some(_) | None => &mut samples.elsewhere,
+        let known = processor.filter(|at| *at == self.alternate || self.home.contains(at));
+        *match known {
+            Some(at) if (at == self.alternate) == self.policy.is_away => &mut samples.current,
+            Some(_) => &mut samples.alternate,
+            None => &mut samples.elsewhere,
         } += 1;
     }
 
@@ -110,11 +129,15 @@ impl CpuPlacement {
             self.samples = Samples::default();
         }
         if self.policy.decide_move(&span, now) {
-            let processor = self.processors[usize::from(self.policy.is_away)];
-            let moved = set_affinity(&[processor]);
+            let processors = if self.policy.is_away {
+                &[self.alternate]
+            } else {
+                &self.home[..]
+            };
+            let moved = set_affinity(processors);
             debug!(
                 code = "shard_moved",
-                processor,
+                processor = processors[0],
                 ?moved,
                 "A shard moved to another CPU"
             );
@@ -139,6 +162,7 @@ struct Span {
 /// Decides when the thread moves.
 #[derive(Debug)]
 struct Policy {
+    is_shared: bool,
     is_away: bool,
     since: Instant,
     /// The earliest time to leave the home CPU.
@@ -148,8 +172,9 @@ struct Policy {
 }
 
 impl Policy {
-    const fn new(now: Instant) -> Self {
+    const fn new(is_shared: bool, now: Instant) -> Self {
         Self {
+            is_shared,
             is_away: false,
             since: now,
             backoff_until: now,
@@ -166,15 +191,18 @@ impl Policy {
     /// Returns whether the thread must switch CPUs now, and records the move.
     fn decide_move(&mut self, span: &Span, now: Instant) -> bool {
         let exceeds = |part: Duration, percent: u32| part * 100 > span.elapsed * percent;
-        let is_contended = exceeds(span.ran + span.waited, CONTENDED_PERCENT);
+        let (busy, contended) = if self.is_shared {
+            SHARED_PERCENTS
+        } else {
+            (BUSY_PERCENT, CONTENDED_PERCENT)
+        };
+        let is_contended = exceeds(span.ran + span.waited, contended);
         // Avoid endlessly following a local client that the scheduler keeps moving away from the shard.
         let is_chase = span.arrives_on_alternate && now.since(self.since) < BACKOFF;
         let moves = if self.is_away {
             is_contended || span.arrives_on_alternate
         } else {
-            span.arrives_on_alternate
-                && now >= self.backoff_until
-                && !exceeds(span.ran, BUSY_PERCENT)
+            span.arrives_on_alternate && now >= self.backoff_until && !exceeds(span.ran, busy)
         };
         if self.is_away && (is_contended || is_chase) {
             // Reset the backoff after a long period without contention.
@@ -244,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_lightly_loaded_shard_follows_the_receiving_cpu() {
-        let mut policy = Policy::new(START);
+        let mut policy = Policy::new(false, START);
         assert!(!policy.decide_move(&span(10, 0, false), START));
         assert!(policy.decide_move(&span(10, 0, true), START));
         let later = START + BACKOFF;
@@ -255,7 +283,7 @@ mod tests {
 
     #[test]
     fn it_does_not_chase_a_client_that_moves_away_from_it() {
-        let mut policy = Policy::new(START);
+        let mut policy = Policy::new(false, START);
         let mut moves = 0;
         for tenths in 0..600 {
             let now = START + Duration::from_millis(100) * tenths;
@@ -265,15 +293,36 @@ mod tests {
     }
 
     #[test]
+    fn two_shards_share_a_cpu_only_under_a_lighter_load() {
+        let of =
+            |shard, shards| Alternate::of(shard, shards, &[4, 6]).map(|it| (it.cpu, it.is_shared));
+        assert_eq!(
+            [of(0, 3), of(1, 3), of(2, 3), of(4, 9)],
+            [Some((4, true)), Some((4, true)), Some((6, false)), None]
+        );
+        let mut policy = Policy::new(true, START);
+        let spans = [
+            span(20, 0, true),
+            span(10, 0, true),
+            span(10, 10, false),
+            span(20, 20, false),
+        ];
+        assert_eq!(
+            spans.map(|it| policy.decide_move(&it, START)),
+            [false, true, false, true]
+        );
+    }
+
+    #[test]
     fn a_busy_shard_stays_at_home() {
-        let mut policy = Policy::new(START);
+        let mut policy = Policy::new(false, START);
         assert!(!policy.decide_move(&span(70, 0, true), START));
         assert!(!policy.is_away);
     }
 
     #[test]
     fn contention_sends_a_shard_home_with_exponential_backoff() {
-        let mut policy = Policy::new(START);
+        let mut policy = Policy::new(false, START);
         let mut now = START;
         for seconds in [1, 2, 4, 8, 16, 32, 64, 64] {
             assert!(policy.decide_move(&span(10, 0, true), now));

@@ -12,7 +12,7 @@ use wire_message::ShardId;
 
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::cpu_placement::CpuPlacement;
+use crate::cpu_placement::{Alternate, CpuPlacement};
 use crate::handshakes::HandshakeWorker;
 use crate::limits::{GLOMMIO_IO_BYTES, GLOMMIO_PREEMPT, GLOMMIO_RING_DEPTH};
 use crate::listener_commands::CommandReceiver;
@@ -48,8 +48,7 @@ pub(crate) struct ShardInit {
     pub(crate) id: ShardId,
     /// The processor to pin the thread to.
     pub(crate) core: Option<usize>,
-    /// A CPU without a shard, to which the thread may move.
-    pub(crate) free_core: Option<usize>,
+    pub(crate) alternate: Option<Alternate>,
     pub(crate) engine: Engine,
     pub(crate) bound: ShardSockets,
     pub(crate) transports: Arc<[Arc<TransportSettings>]>,
@@ -155,7 +154,7 @@ fn build_shard(
     let ShardInit {
         id,
         core,
-        free_core,
+        alternate,
         mut engine,
         bound,
         transports,
@@ -205,9 +204,7 @@ fn build_shard(
         handshakes,
         cluster,
         grace,
-        cpu_placement: core
-            .zip(free_core)
-            .and_then(|(home, free)| CpuPlacement::new(home, free, now)),
+        cpu_placement: alternate.and_then(|it| CpuPlacement::new(core, it, now)),
         state: State::new(batch_delay_max, now),
     }
 }

@@ -17,6 +17,7 @@ use wire_message::{Seed, ShardId};
 
 use crate::clock::Clock;
 use crate::cluster::{ClusterPorts, ClusterPortsBuilder, ClusterSettings, enable_replication};
+use crate::cpu_placement::Alternate;
 use crate::entropy;
 use crate::handshakes::HandshakeWorker;
 use crate::limits::LOCKED_BYTES_PER_SHARD;
@@ -43,8 +44,8 @@ const FOREIGN_STORE: &str = "the store belongs to another cluster; a node must s
 pub struct ShardsSettings {
     /// The core that each shard runs on, one shard for each; at most 256. See [`available_cores`](crate::available_cores).
     pub cores: Vec<usize>,
-    /// Cores without a shard. Shard `i` may move to `free_cores[i]` under light load.
-    pub free_cores: Vec<usize>,
+    /// Shard `i` may move to `alternate_cores[i / 2]` under light load.
+    pub alternate_cores: Vec<usize>,
     /// Whether the threads are pinned to those cores. Otherwise the kernel places them.
     pub is_pinned: bool,
     /// The I/O backend, overriding that of `driver`. `None` selects `io_uring`, and falls back to epoll with a warning.
@@ -126,7 +127,7 @@ impl Shards {
             let init = ShardInit {
                 id,
                 core: settings.is_pinned.then_some(*core),
-                free_core: settings.free_cores.get(id.index()).copied(),
+                alternate: Alternate::of(id.index(), count, &settings.alternate_cores),
                 engine,
                 bound,
                 transports: Arc::clone(&transports),

@@ -43,7 +43,7 @@ pub(crate) fn settings(count: usize) -> ShardsSettings {
     let cores = available_cores();
     ShardsSettings {
         cores: cores.iter().copied().cycle().take(count).collect(),
-        free_cores: Vec::new(),
+        alternate_cores: Vec::new(),
         is_pinned: true,
         io: Some(super::BACKEND),
         engine: Arc::new(Settings::default()),
