@@ -22,8 +22,11 @@ use self::slice::Slice;
 use self::wanted::ShardCounts;
 use crate::index::group_hash;
 use crate::summary::{BucketCounts, Summary};
+use crate::topic_key::key_text;
 use crate::versions::DepthCounts;
-use crate::{DepthSet, FilterId, FilterKey, Holder, Route, RouteVersions, TopicKey, filter_key};
+use crate::{
+    Bucket, DepthSet, FilterId, FilterKey, Holder, Route, RouteVersions, TopicKey, filter_key,
+};
 
 pub use self::nodes::InterestChange;
 pub(crate) use self::prefixes::FilterRoutes;
@@ -269,10 +272,15 @@ impl Interest {
     }
 
     /// Counts a subscription that is `added`, or else removed, in its bucket's summary.
-    fn summarize(&mut self, key: FilterKey, added: Option<Summary>) {
+    fn summarize(&mut self, filter: FilterRef<'_>, key: FilterKey, added: Option<Summary>) {
         let (FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _)) = key else {
             return;
         };
+        if added.is_some() {
+            let hash = self.seed.hash(key_text(filter, key).as_bytes());
+            assert_eq!(Bucket::of(hash), bucket, "this is the text of the key");
+            self.versions.add_key(hash);
+        }
         let (count, before) = (self.subscriptions.of(bucket), self.versions.summary(bucket));
         *count = if added.is_some() {
             *count + 1
@@ -301,7 +309,7 @@ impl Interest {
             return false;
         }
         let key = filter_key(filter, self.seed);
-        self.summarize(key, added);
+        self.summarize(filter, key, added);
         if let FilterKey::Exact(_) = key {
             let hash = self.seed.hash(filter.as_str().as_bytes());
             let is_announcing = self.is_announcing();
@@ -340,7 +348,7 @@ impl Interest {
             return (false, FilterId(0));
         }
         let key = filter_key(filter, self.seed);
-        self.summarize(key, added);
+        self.summarize(filter, key, added);
         let filters = &mut self.slice(key).shared;
         let act = |set: &mut SharedSet| {
             let before = set.members(group);

@@ -7,7 +7,6 @@ use wire_message::{FilterRef, Map, Seed, ShardId, ShardSet};
 
 use crate::filters::Filters;
 use crate::query::PrefixQuery;
-use crate::summary::Summary;
 use crate::{
     Bucket, DEPTH_MAX, DepthSet, FilterId, Interest, PendingRoute, Route, RouteQuery,
     RouteVersions, TopicKey,
@@ -94,6 +93,10 @@ impl PrefixCache {
                 pending.merge_cached(owner, matches.drain(..).map(|id| filters.get(id)));
             }
         }
+        // These have only other keys in the topic's buckets.
+        for owner in awaited.iter().filter(|owner| !asked.contains(*owner)) {
+            pending.merge_cached(owner, core::iter::empty());
+        }
     }
 
     /// Counts that `query` asks `owner` about a topic, and makes it request the filters of frequent prefixes.
@@ -160,9 +163,9 @@ impl PrefixCache {
     }
 
     /// False if [`Self::answer`] certainly leaves an owner to ask.
-    pub(crate) fn may_complete(&self, key: TopicKey<'_>, interest: &Interest) -> bool {
+    pub(crate) fn may_complete(key: TopicKey<'_>, interest: &Interest) -> bool {
         let exact = owner_in_use(key.hash(), interest.versions());
-        !self.entries.is_empty() && exact.is_none_or(|owner| owner == interest.shard())
+        exact.is_none_or(|owner| owner == interest.shard())
     }
 
     fn admit(&mut self, hash: u64) -> Option<&mut Prefix> {
@@ -197,10 +200,11 @@ fn prefixes(
         .map(move |(depth, (end, _))| (depth, &topic[..end], seed.hash(&topic.as_bytes()[..end])))
 }
 
-/// The owner of a key, unless its bucket is known to be empty.
+/// The owner of a key, unless it is known that no filter has that key.
 fn owner_in_use(hash: u64, versions: &RouteVersions) -> Option<ShardId> {
-    let bucket = Bucket::of(hash);
-    (versions.summary(bucket) != Summary::Empty).then(|| bucket.owner(versions.shards()))
+    versions
+        .may_have_key(hash)
+        .then(|| Bucket::of(hash).owner(versions.shards()))
 }
 
 /// The sum of the counters that the filters of a key depend on.

@@ -43,6 +43,10 @@ impl RouteQuery {
     pub fn answer(&mut self, interest: &Interest) {
         for (number, (_, route)) in self.routes.iter_mut().enumerate() {
             interest.add_owned(self.topics.key(number), route);
+            if !route.groups.is_empty() {
+                // The requester gets a copy: each message changes the list's reference count, which two CPUs must not share.
+                route.groups.to_mut();
+            }
         }
         for query in &mut self.prefixes {
             query.filters = interest.filters_with_prefix(&query.prefix, query.bytes_max);

@@ -77,7 +77,7 @@ impl DepthSet {
 ///
 /// Depth bits are set before the depth counter is bumped, and read after it is loaded. A reader
 /// that sees the old set therefore has the old count, and fails validation. The same holds for a
-/// bucket's summary and its counter.
+/// bucket's summary and Bloom filter, and its counter.
 #[derive(Debug)]
 pub struct RouteVersions {
     counters: Box<[AtomicU32]>,
@@ -85,6 +85,8 @@ pub struct RouteVersions {
     summaries: Box<[AtomicU16]>,
     /// A bit for each bucket whose summary is not empty: few enough to stay in the CPU's cache.
     in_use: Box<[AtomicU64]>,
+    /// By bucket, a Bloom filter of its keys, which is cleared when the bucket empties. Empty like `summaries`.
+    keys: Box<[AtomicU32]>,
     depths: Box<[[AtomicU64; 2]]>,
     depth_counter: AtomicU32,
     /// The number of `$SYS` subscriptions per shard.
@@ -96,8 +98,13 @@ pub struct RouteVersions {
     in_cluster: bool,
 }
 
+/// A key's two bits in its bucket's Bloom filter. They come from other bits of the hash than the bucket does.
+const fn bloom_bits(hash: u64) -> u32 {
+    (1 << (hash >> 59)) | (1 << ((hash >> 54) & 31))
+}
+
 impl RouteVersions {
-    /// Counters for a process of `shards` shards, all zero, 392 KiB.
+    /// Counters for a process of `shards` shards, all zero, 648 KiB.
     ///
     /// # Panics
     ///
@@ -111,6 +118,9 @@ impl RouteVersions {
         Self {
             summaries: (0..if shards > 1 { BUCKETS } else { 0 })
                 .map(|_| AtomicU16::new(0))
+                .collect(),
+            keys: (0..if shards > 1 { BUCKETS } else { 0 })
+                .map(|_| AtomicU32::new(0))
                 .collect(),
             in_use: (0..BUCKETS / 64).map(|_| AtomicU64::new(0)).collect(),
             counters: (0..BUCKETS).map(|_| AtomicU32::new(0)).collect(),
@@ -137,6 +147,7 @@ impl RouteVersions {
             heard: pairs.map(|_| AtomicU64::new(0)).collect(),
             in_cluster: true,
             summaries: Box::default(),
+            keys: Box::default(),
             ..Self::new(shards)
         }
     }
@@ -187,6 +198,26 @@ impl RouteVersions {
         Summary::from_bits(bits.load(Ordering::Acquire))
     }
 
+    /// False if certainly no filter has the key with this hash.
+    #[inline]
+    pub(crate) fn may_have_key(&self, hash: u64) -> bool {
+        let (index, bits) = (Bucket::of(hash).index(), bloom_bits(hash));
+        self.keys.get(index).is_none_or(|keys| {
+            self.in_use[index / 64].load(Ordering::Acquire) >> (index % 64) & 1 == 1
+                && keys.load(Ordering::Acquire) & bits == bits
+        })
+    }
+
+    /// Adds a key to its bucket's Bloom filter. Only the owner may call this, before it bumps the counter.
+    pub(crate) fn add_key(&self, hash: u64) {
+        if let Some(keys) = self.keys.get(Bucket::of(hash).index()) {
+            keys.store(
+                keys.load(Ordering::Relaxed) | bloom_bits(hash),
+                Ordering::Release,
+            );
+        }
+    }
+
     /// Sets a summary. Only the bucket's owner may call this, before it bumps the counter.
     pub(crate) fn set_summary(&self, bucket: Bucket, summary: Summary) {
         if let Some(bits) = self.summaries.get(bucket.index()) {
@@ -197,6 +228,7 @@ impl RouteVersions {
             );
             if summary == Summary::Empty {
                 word.fetch_and(!bit, Ordering::AcqRel);
+                self.keys[bucket.index()].store(0, Ordering::Release);
             } else {
                 word.fetch_or(bit, Ordering::AcqRel);
             }

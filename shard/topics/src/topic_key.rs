@@ -87,6 +87,15 @@ pub fn filter_key(filter: FilterRef<'_>, seed: Seed) -> FilterKey {
     FilterKey::Prefix(Bucket::of(seed.hash(key.as_bytes())), depth)
 }
 
+/// The part of a filter that its `key` is the hash of.
+pub(crate) fn key_text(filter: FilterRef<'_>, key: FilterKey) -> &str {
+    match key {
+        FilterKey::Everywhere => "",
+        FilterKey::Exact(_) => filter.as_str(),
+        FilterKey::Prefix(_, depth) => levels_prefix(filter.as_str(), depth),
+    }
+}
+
 /// The first `depth` levels of `text`, or all of it if it has fewer.
 fn levels_prefix(text: &str, depth: usize) -> &str {
     let end = text

@@ -1,16 +1,22 @@
 //! The shared subscriptions on one filter.
 
+use core::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use cluster_link::interest::Members;
 use wire_message::ShardId;
 
 use super::{Mark, Presence};
+use crate::route::GroupRoutes;
 use crate::{GroupRoute, GroupShard};
 
 /// The groups of a filter, each with its members by shard.
 #[derive(Debug, Default)]
-pub(super) struct SharedSet(BTreeMap<Box<str>, SharedGroup>);
+pub(super) struct SharedSet {
+    groups: BTreeMap<Box<str>, SharedGroup>,
+    /// Built on first use after a change, so that resolving a route allocates nothing.
+    routes: OnceCell<GroupRoutes>,
+}
 
 #[derive(Debug)]
 struct SharedGroup {
@@ -22,19 +28,19 @@ struct SharedGroup {
 
 impl SharedSet {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.groups.is_empty()
     }
 
     /// The names of the groups, with their members on all shards.
     pub(super) fn groups(&self) -> impl Iterator<Item = (&str, Members)> {
-        self.0
+        self.groups
             .iter()
             .map(|(name, group)| (&**name, group.members()))
     }
 
     /// The members of a group on all shards.
     pub(super) fn members(&self, name: &str) -> Members {
-        let group = self.0.get(name);
+        let group = self.groups.get(name);
         group.map_or(Members::default(), SharedGroup::members)
     }
 
@@ -47,11 +53,15 @@ impl SharedSet {
         presence: Presence,
         mark: Mark,
     ) -> bool {
-        let group = self.0.entry(name.into()).or_insert_with(|| SharedGroup {
-            hash,
-            persistent: 0,
-            shards: Vec::new(),
-        });
+        self.routes.take();
+        let group = self
+            .groups
+            .entry(name.into())
+            .or_insert_with(|| SharedGroup {
+                hash,
+                persistent: 0,
+                shards: Vec::new(),
+            });
         group.persistent += u32::from(mark == Mark::Persistent);
         let shards = &mut group.shards;
         let is_first = shards.is_empty();
@@ -79,7 +89,8 @@ impl SharedSet {
         presence: Presence,
         mark: Mark,
     ) -> bool {
-        let group = self.0.get_mut(name);
+        self.routes.take();
+        let group = self.groups.get_mut(name);
         let group = group.expect("a member leaves the group it joined");
         group.persistent = group
             .persistent
@@ -97,14 +108,21 @@ impl SharedSet {
         }
         let is_last = shards.is_empty();
         if is_last {
-            self.0.remove(name);
+            self.groups.remove(name);
         }
         is_last
     }
 
+    /// Like [`Self::routes`], as one list for all of this shard's routes.
+    pub(super) fn cached_routes(&self, filter: &str) -> GroupRoutes {
+        self.routes
+            .get_or_init(|| self.routes(filter).collect())
+            .clone()
+    }
+
     /// The groups as routes carry them.
     pub(super) fn routes<'a>(&'a self, filter: &'a str) -> impl Iterator<Item = GroupRoute> + 'a {
-        self.0.iter().map(move |(name, group)| GroupRoute {
+        self.groups.iter().map(move |(name, group)| GroupRoute {
             group: name.clone(),
             filter: filter.into(),
             hash: group.hash,

@@ -58,9 +58,10 @@ impl Slice {
         }
         self.shared.lookup(key, &mut matches);
         for id in matches.drain(..) {
-            route
-                .groups
-                .extend(self.shared.get(id).routes(self.shared.text(id)));
+            route.merge(Route {
+                groups: self.shared.get(id).cached_routes(self.shared.text(id)),
+                ..Route::default()
+            });
         }
     }
 }

@@ -8,7 +8,7 @@ use super::{Current, RouteCache, Tables};
 use crate::buckets::for_each_bucket;
 use crate::pending::Stamp;
 use crate::summary::Summary;
-use crate::{FilterId, Index, Interest, PendingRoute, Route, RouteVersions, TopicKey};
+use crate::{FilterId, Index, Interest, PendingRoute, PrefixCache, Route, RouteVersions, TopicKey};
 
 impl RouteCache {
     /// [`Self::current`] for a topic without a valid entry.
@@ -132,7 +132,7 @@ impl RouteCache {
         } else {
             let stamp = Stamp::new(key, self.seed, versions, interest);
             let has_other_owners = stamp.owners(versions).any(|owner| owner != here);
-            if has_other_owners && !self.prefixes.may_complete(key, interest) {
+            if has_other_owners && !PrefixCache::may_complete(key, interest) {
                 return Err(stamp);
             }
             // If a bucket comes into use meanwhile, the route is as of the stamp, and stale for the next message.

@@ -465,6 +465,35 @@ fn cached_routes_share_equal_lists_of_groups() {
 }
 
 #[test]
+fn other_keys_in_a_topics_buckets_rarely_cause_a_query() {
+    let mut world = World::new(2);
+    for device in 0..8_000 {
+        world.toggle(
+            1,
+            device,
+            &format!("fleet/{device}/commands/#"),
+            Mark::Transient,
+        );
+    }
+    let Shard {
+        index,
+        interest,
+        cache,
+    } = &mut world.shards[0];
+    let mut queries = 0;
+    for device in 0..8_000 {
+        let topic = format!("fleet/{device}/state/now");
+        let found = cache.lookup(key(&topic), &world.versions, interest, index);
+        queries += usize::from(matches!(found, Lookup::Ask(_)));
+    }
+    // About 900 of these topics have a bucket that is in use on the other shard.
+    assert!(queries < 80, "{queries}");
+    for device in 0..8 {
+        world.publish(0, &format!("fleet/{device}/commands/now"), true);
+    }
+}
+
+#[test]
 fn a_change_elsewhere_costs_nothing() {
     let mut world = World::new(3);
     for number in 0..3 {
