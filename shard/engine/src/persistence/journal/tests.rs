@@ -140,6 +140,7 @@ fn a_failed_store_gets_nothing_and_nothing_is_durable() {
 }
 
 /// Queues a message whose acknowledgement waits.
+/// Real IDs are hashes, of which the pacer skips the lowest byte.
 fn publish(journal: &mut Journal, publisher: u64) {
     let message = MessageRef {
         topic: TopicRef::new("t").expect("it is valid"),
@@ -149,7 +150,7 @@ fn publish(journal: &mut Journal, publisher: u64) {
         retain: false,
         expiry: Expiry::NEVER,
         received_at: START,
-        publisher: PublisherId(publisher),
+        publisher: PublisherId(publisher << 8),
     };
     let entry = Queued {
         session: Number(1),
