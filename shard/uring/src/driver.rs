@@ -98,8 +98,8 @@ impl Driver {
             settings.send_path = SendPath::Call;
         }
         let mut driver = Self {
+            batch_set: BatchSet::new(&backend),
             backend,
-            batch_set: BatchSet::default(),
             slots: Slots::new(),
             listeners: Vec::new(),
             uses_single_shot: settings.first_reserved_descriptor <= crate::limits::ACCEPT_HEADROOM,

@@ -21,9 +21,8 @@ use crate::ring::Wait;
 use crate::slots::PollState;
 use crate::token::{Operation, Token};
 
-#[derive(Default)]
 pub(super) struct BatchSet {
-    /// Created for the first socket.
+    /// `None` if the kernel has refused it.
     poller: Option<Poller>,
     sockets: usize,
     is_held: bool,
@@ -32,6 +31,19 @@ pub(super) struct BatchSet {
 }
 
 impl BatchSet {
+    pub(super) fn new(backend: &Backend) -> Self {
+        let is_usable = |set: &Poller| match backend {
+            Backend::Epoll(poller) => poller.add(set, EpollFlags::empty(), token()).is_ok(),
+            Backend::Ring(_) => true,
+        };
+        Self {
+            poller: Poller::new().ok().filter(is_usable),
+            sockets: 0,
+            is_held: false,
+            is_armed: false,
+        }
+    }
+
     pub(super) fn remove(&mut self, descriptor: &OwnedFd) {
         if let Some(poller) = &self.poller {
             poller.delete(descriptor);
@@ -122,10 +134,7 @@ impl Driver {
     /// Adds a socket that has no poll in the ring. Returns false if the kernel refuses, for example at
     /// `fs.epoll.max_user_watches`.
     pub(super) fn add_to_batch_set(&mut self, key: SocketKey) -> bool {
-        if self.batch_set.poller.is_none() {
-            self.batch_set.poller = self.open_batch_set();
-            self.arm_batch_set();
-        }
+        self.arm_batch_set();
         let token = Token::new(Operation::Poll, key.index, key.generation);
         if let Some(poller) = &self.batch_set.poller
             && let Some(slot) = self.slots.open(key)
@@ -142,14 +151,6 @@ impl Driver {
             return true;
         }
         false
-    }
-
-    fn open_batch_set(&self) -> Option<Poller> {
-        let set = Poller::new().ok()?;
-        if let Backend::Epoll(poller) = &self.backend {
-            poller.add(&set, EpollFlags::empty(), token()).ok()?;
-        }
-        Some(set)
     }
 
     /// Handles the backend's report that the set is readable.
