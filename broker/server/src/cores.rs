@@ -19,10 +19,10 @@ const HASH_THREADS_MAX: usize = 64;
 pub(crate) struct Assignment {
     /// The processor of each shard, in the order of the shards.
     pub(crate) shards: Vec<usize>,
-    /// CPUs without a shard. Empty if `node.cpus` is set.
+    /// CPUs without a shard, to which lightly loaded shards may move. Empty if `node.cpus` is set.
     pub(crate) free: Vec<usize>,
-    /// CPUs to which lightly loaded shards may move: the free ones, or all if each has exactly one shard.
-    pub(crate) alternates: Vec<usize>,
+    /// Whether two lightly loaded shards may move to the same CPU.
+    pub(crate) may_pair: bool,
     /// Whether shards are pinned to their processors.
     pub(crate) is_pinned: bool,
     /// How many CPUs idle-priority threads can keep busy without delaying the shards.
@@ -74,11 +74,9 @@ pub(crate) fn assign(config: &Config, available: &[usize]) -> anyhow::Result<Ass
     let shards: Vec<usize> = chosen.into_iter().cycle().take(shards).collect();
     let free = available.iter().copied();
     let free = free.filter(|cpu| !is_explicit && !shards.contains(cpu));
-    let free: Vec<_> = free.collect();
-    let uses_all = !is_pinned && shards.len() == available.len();
     Ok(Assignment {
-        alternates: if uses_all { available } else { &free }.to_vec(),
-        free,
+        free: free.collect(),
+        may_pair: !is_explicit && shards.len() <= available.len(),
         shards,
         is_pinned,
         idle_cpus: available.len(),
@@ -94,7 +92,7 @@ impl Assignment {
                 self.shards.truncate(quota - reserved(quota));
             }
             self.free.clear();
-            self.alternates.clear();
+            self.may_pair = false;
             self.is_pinned = false;
         }
         // Idle-priority threads use up the quota too, and then the shards are throttled.
@@ -200,10 +198,7 @@ mod tests {
             let found = assign(&config, &available)
                 .unwrap()
                 .with_quota(quota, &config.node);
-            assert_eq!(
-                found.alternates.is_empty(),
-                quota.is_some() || cpus != "auto"
-            );
+            assert_eq!(found.may_pair, quota.is_none() && cpus == "auto");
             let found = (found.shards.len(), found.free.len(), found.is_pinned);
             assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
         }

@@ -48,7 +48,8 @@ pub(crate) fn shards_settings(
             .then(|| store(config, shards)),
         cluster: None,
         cores: cores.shards,
-        alternate_cores: cores.alternates,
+        free_cores: cores.free,
+        pairs_shards: cores.may_pair,
         is_pinned: cores.is_pinned,
         io: match config.node.io {
             NodeIo::Auto => None,

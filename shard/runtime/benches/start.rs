@@ -237,7 +237,8 @@ fn start(folder: &Path) -> Shards {
     let cores = available_cores();
     let settings = ShardsSettings {
         cores: cores[usize::from(cores.len() > 1)..].to_vec(),
-        alternate_cores: Vec::new(),
+        free_cores: Vec::new(),
+        pairs_shards: false,
         engine: Arc::default(),
         listeners: vec![ListenerSettings::new(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).into()],
         transports: vec![TransportSettings::default()],

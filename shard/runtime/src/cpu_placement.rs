@@ -1,8 +1,10 @@
-//! Moves a shard's thread between its home CPU and another CPU that receives its packets.
+//! Moves a shard's thread between its home CPU and one where its wakeups are cheaper.
 //!
 //! A packet received on another CPU wakes the shard with an inter-processor interrupt, and the response wakes that CPU
 //! in turn. On a virtual machine, each wakeup costs more than processing the packet. A lightly loaded shard therefore
-//! moves to the receiving CPU with at most one other shard, and returns when that CPU is contended.
+//! moves to the receiving CPU if no other shard runs there, and returns when that CPU is contended.
+//!
+//! Shards that batch their reads wake at the same ticks. Two of them on one CPU share its wakeup and its caches.
 
 use std::fs::File;
 use std::io;
@@ -28,8 +30,8 @@ const BUSY_PERCENT: u32 = 60;
 /// Run time plus run queue time, as a share of elapsed time, above which a shard returns home.
 const CONTENDED_PERCENT: u32 = 60;
 
-/// The same two limits for a CPU that two shards may move to. They work at the same ticks, so each also waits for the other.
-const SHARED_PERCENTS: (u32, u32) = (15, 30);
+/// The same two limits for a pair of shards, each of which also waits for the other.
+const PAIRED_PERCENTS: (u32, u32) = (15, 30);
 
 /// How long a shard stays home after contention, or after the traffic moved away immediately. It doubles each time, up
 /// to [`BACKOFF_MAX`].
@@ -38,18 +40,23 @@ const BACKOFF_MAX: Duration = Duration::from_secs(64);
 
 /// The CPU to which a shard may move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Alternate {
-    cpu: usize,
-    is_shared: bool,
+pub(crate) enum Alternate {
+    /// A CPU without a shard, while the shard's packets arrive there.
+    Free(usize),
+    /// The CPU of the first shard of a pair, while the shard batches.
+    Paired(usize),
 }
 
 impl Alternate {
-    /// Gives each of `cpus` to two consecutive shards.
-    pub(crate) fn of(shard: usize, shards: usize, cpus: &[usize]) -> Option<Self> {
-        Some(Self {
-            cpu: *cpus.get(shard / 2)?,
-            is_shared: (shard ^ 1) < shards,
-        })
+    /// The first shards get the `free` CPUs. Later ones form pairs, if `homes` has the CPU of each.
+    pub(crate) fn of(shard: usize, free: &[usize], homes: &[usize]) -> Option<Self> {
+        let Some(index) = shard.checked_sub(free.len()) else {
+            return Some(Self::Free(free[shard]));
+        };
+        let first = shard - index % 2;
+        homes
+            .get(first..first + 2)
+            .map(|pair| Self::Paired(pair[0]))
     }
 }
 
@@ -75,15 +82,19 @@ struct Samples {
 }
 
 impl CpuPlacement {
-    /// Creates the state for the calling thread, which is pinned to `home` if there is one. Returns `None` if the
-    /// kernel provides no scheduler statistics.
+    /// Creates the state for the calling thread, which is pinned to `home` if there is one. Returns `None` if it has
+    /// nowhere to go, or the kernel provides no scheduler statistics.
     pub(crate) fn new(home: Option<usize>, alternate: Alternate, now: Instant) -> Option<Self> {
+        let (Alternate::Free(cpu) | Alternate::Paired(cpu)) = alternate;
+        if home == Some(cpu) {
+            return None;
+        }
         let times = ThreadTimes::open().ok()?;
         let used = times.read()?;
         Some(Self {
-            policy: Policy::new(alternate.is_shared, now),
+            policy: Policy::new(matches!(alternate, Alternate::Paired(_)), now),
             home: home.map_or_else(available_cores, |it| vec![it]),
-            alternate: alternate.cpu,
+            alternate: cpu,
             times,
             checked_at: now,
             used,
@@ -93,24 +104,32 @@ impl CpuPlacement {
 
     /// Whether the next packet's receiving CPU should be sampled.
     pub(crate) const fn needs_sample(&self) -> bool {
-        self.samples.current + self.samples.alternate + self.samples.elsewhere < SAMPLES
+        !self.policy.is_paired
+            && self.samples.current + self.samples.alternate + self.samples.elsewhere < SAMPLES
     }
 
     /// Records the CPU that received a packet.
     pub(crate) fn record_sample(&mut self, processor: Option<usize>) {
+        let [mut current, mut alternate] = [self.home[0], self.alternate];
+        if self.policy.is_away {
+            core::mem::swap(&mut current, &mut alternate);
+        }
         let samples = &mut self.samples;
-        let known = processor.filter(|at| *at == self.alternate || self.home.contains(at));
-        *match known {
-            Some(at) if (at == self.alternate) == self.policy.is_away => &mut samples.current,
-            Some(_) => &mut samples.alternate,
-            None => &mut samples.elsewhere,
+        *match processor {
+            Some(at) if at == current => &mut samples.current,
+            Some(at) if at == alternate => &mut samples.alternate,
+            Some(_) | None => &mut samples.elsewhere,
         } += 1;
     }
 
     /// Moves the thread if a check is due and the policy calls for it.
-    pub(crate) fn rebalance(&mut self, now: Instant) {
+    pub(crate) fn rebalance(&mut self, is_batching: bool, now: Instant) {
         let elapsed = now.since(self.checked_at);
-        let has_samples = !self.needs_sample();
+        let has_samples = if self.policy.is_paired {
+            is_batching
+        } else {
+            !self.needs_sample()
+        };
         // Away from home, check even without samples: contention also delays traffic that is not sampled.
         if elapsed < CHECK_INTERVAL || !(has_samples || self.policy.is_away) {
             return;
@@ -122,7 +141,11 @@ impl CpuPlacement {
             elapsed,
             ran: used.ran.saturating_sub(self.used.ran),
             waited: used.waited.saturating_sub(self.used.waited),
-            arrives_on_alternate: has_samples && self.samples.alternate >= MAJORITY,
+            prefers_other: if self.policy.is_paired {
+                is_batching != self.policy.is_away
+            } else {
+                has_samples && self.samples.alternate >= MAJORITY
+            },
         };
         (self.checked_at, self.used) = (now, used);
         if has_samples {
@@ -155,14 +178,14 @@ struct Span {
     /// Time on the CPU. `waited` is the time in the run queue.
     ran: Duration,
     waited: Duration,
-    /// Whether most sampled packets arrived on the thread's other CPU.
-    arrives_on_alternate: bool,
+    /// Whether the thread's other CPU is better: most sampled packets arrived there, or a paired shard began or ceased to batch.
+    prefers_other: bool,
 }
 
 /// Decides when the thread moves.
 #[derive(Debug)]
 struct Policy {
-    is_shared: bool,
+    is_paired: bool,
     is_away: bool,
     since: Instant,
     /// The earliest time to leave the home CPU.
@@ -172,9 +195,9 @@ struct Policy {
 }
 
 impl Policy {
-    const fn new(is_shared: bool, now: Instant) -> Self {
+    const fn new(is_paired: bool, now: Instant) -> Self {
         Self {
-            is_shared,
+            is_paired,
             is_away: false,
             since: now,
             backoff_until: now,
@@ -191,18 +214,18 @@ impl Policy {
     /// Returns whether the thread must switch CPUs now, and records the move.
     fn decide_move(&mut self, span: &Span, now: Instant) -> bool {
         let exceeds = |part: Duration, percent: u32| part * 100 > span.elapsed * percent;
-        let (busy, contended) = if self.is_shared {
-            SHARED_PERCENTS
+        let (busy, contended) = if self.is_paired {
+            PAIRED_PERCENTS
         } else {
             (BUSY_PERCENT, CONTENDED_PERCENT)
         };
         let is_contended = exceeds(span.ran + span.waited, contended);
         // Avoid endlessly following a local client that the scheduler keeps moving away from the shard.
-        let is_chase = span.arrives_on_alternate && now.since(self.since) < BACKOFF;
+        let is_chase = span.prefers_other && now.since(self.since) < BACKOFF;
         let moves = if self.is_away {
-            is_contended || span.arrives_on_alternate
+            is_contended || span.prefers_other
         } else {
-            span.arrives_on_alternate && now >= self.backoff_until && !exceeds(span.ran, busy)
+            span.prefers_other && now >= self.backoff_until && !exceeds(span.ran, busy)
         };
         if self.is_away && (is_contended || is_chase) {
             // Reset the backoff after a long period without contention.
@@ -260,13 +283,13 @@ mod tests {
     const START: Instant = Instant::from_secs(1);
 
     /// A span of 100 ms with the given percentages of run time and wait time.
-    fn span(ran: u32, waited: u32, arrives_on_alternate: bool) -> Span {
+    fn span(ran: u32, waited: u32, prefers_other: bool) -> Span {
         let percent = |part| Duration::from_millis(1) * part;
         Span {
             elapsed: percent(100),
             ran: percent(ran),
             waited: percent(waited),
-            arrives_on_alternate,
+            prefers_other,
         }
     }
 
@@ -294,12 +317,9 @@ mod tests {
 
     #[test]
     fn two_shards_share_a_cpu_only_under_a_lighter_load() {
-        let of =
-            |shard, shards| Alternate::of(shard, shards, &[4, 6]).map(|it| (it.cpu, it.is_shared));
-        assert_eq!(
-            [of(0, 3), of(1, 3), of(2, 3), of(4, 9)],
-            [Some((4, true)), Some((4, true)), Some((6, false)), None]
-        );
+        let alternates = [0, 1, 2, 3].map(|shard| Alternate::of(shard, &[0], &[1, 2, 3, 4]));
+        let paired = Some(Alternate::Paired(2));
+        assert_eq!(alternates, [Some(Alternate::Free(0)), paired, paired, None]);
         let mut policy = Policy::new(true, START);
         let spans = [
             span(20, 0, true),

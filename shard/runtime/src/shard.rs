@@ -218,7 +218,7 @@ impl Shard {
         self.poll_control();
         self.run_timers();
         if let Some(cpu_placement) = &mut self.cpu_placement {
-            cpu_placement.rebalance(self.state.now);
+            cpu_placement.rebalance(self.state.ticks.next_tick().is_some(), self.state.now);
         }
         self.poll_shutdown();
         self.report_room();

@@ -44,8 +44,10 @@ const FOREIGN_STORE: &str = "the store belongs to another cluster; a node must s
 pub struct ShardsSettings {
     /// The core that each shard runs on, one shard for each; at most 256. See [`available_cores`](crate::available_cores).
     pub cores: Vec<usize>,
-    /// Shard `i` may move to `alternate_cores[i / 2]` under light load.
-    pub alternate_cores: Vec<usize>,
+    /// Cores without a shard. Shard `i` may move to `free_cores[i]` under light load.
+    pub free_cores: Vec<usize>,
+    /// Whether two of the other shards may share a core under light load.
+    pub pairs_shards: bool,
     /// Whether the threads are pinned to those cores. Otherwise the kernel places them.
     pub is_pinned: bool,
     /// The I/O backend, overriding that of `driver`. `None` selects `io_uring`, and falls back to epoll with a warning.
@@ -66,6 +68,17 @@ pub struct ShardsSettings {
     pub store: Option<StoreSettings>,
     /// The cluster settings. `None` runs a standalone node.
     pub cluster: Option<ClusterSettings>,
+}
+
+impl ShardsSettings {
+    fn alternate(&self, shard: ShardId) -> Option<Alternate> {
+        let homes = if self.pairs_shards {
+            &self.cores[..]
+        } else {
+            &[]
+        };
+        Alternate::of(shard.index(), &self.free_cores, homes)
+    }
 }
 
 /// Running shards.
@@ -127,7 +140,7 @@ impl Shards {
             let init = ShardInit {
                 id,
                 core: settings.is_pinned.then_some(*core),
-                alternate: Alternate::of(id.index(), count, &settings.alternate_cores),
+                alternate: settings.alternate(id),
                 engine,
                 bound,
                 transports: Arc::clone(&transports),

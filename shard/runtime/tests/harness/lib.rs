@@ -43,7 +43,8 @@ pub(crate) fn settings(count: usize) -> ShardsSettings {
     let cores = available_cores();
     ShardsSettings {
         cores: cores.iter().copied().cycle().take(count).collect(),
-        alternate_cores: Vec::new(),
+        free_cores: Vec::new(),
+        pairs_shards: false,
         is_pinned: true,
         io: Some(super::BACKEND),
         engine: Arc::new(Settings::default()),
