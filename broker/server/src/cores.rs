@@ -21,7 +21,7 @@ pub(crate) struct Assignment {
     pub(crate) shards: Vec<usize>,
     /// CPUs without a shard, to which lightly loaded shards may move. Empty if `node.cpus` is set.
     pub(crate) free: Vec<usize>,
-    /// Whether two lightly loaded shards may move to the same CPU.
+    /// Whether two lightly loaded shards may move to the same CPU. Pinned ones may not, since the CPU's own shard could not leave.
     pub(crate) may_pair: bool,
     /// Whether shards are pinned to their processors.
     pub(crate) is_pinned: bool,
@@ -76,7 +76,7 @@ pub(crate) fn assign(config: &Config, available: &[usize]) -> anyhow::Result<Ass
     let free = free.filter(|cpu| !is_explicit && !shards.contains(cpu));
     Ok(Assignment {
         free: free.collect(),
-        may_pair: !is_explicit && shards.len() <= available.len(),
+        may_pair: !is_pinned && shards.len() == available.len(),
         shards,
         is_pinned,
         idle_cpus: available.len(),
@@ -198,7 +198,7 @@ mod tests {
             let found = assign(&config, &available)
                 .unwrap()
                 .with_quota(quota, &config.node);
-            assert_eq!(found.may_pair, quota.is_none() && cpus == "auto");
+            assert_eq!(found.may_pair, shards == "64");
             let found = (found.shards.len(), found.free.len(), found.is_pinned);
             assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
         }

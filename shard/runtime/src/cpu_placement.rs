@@ -82,13 +82,11 @@ struct Samples {
 }
 
 impl CpuPlacement {
-    /// Creates the state for the calling thread, which is pinned to `home` if there is one. Returns `None` if it has
-    /// nowhere to go, or the kernel provides no scheduler statistics.
+    /// Creates the state for the calling thread, which is pinned to `home` if there is one. Returns `None` if
+    /// the kernel provides no scheduler statistics.
     pub(crate) fn new(home: Option<usize>, alternate: Alternate, now: Instant) -> Option<Self> {
         let (Alternate::Free(cpu) | Alternate::Paired(cpu)) = alternate;
-        if home == Some(cpu) {
-            return None;
-        }
+
         let times = ThreadTimes::open().ok()?;
         let used = times.read()?;
         Some(Self {
@@ -142,7 +140,9 @@ impl CpuPlacement {
             ran: used.ran.saturating_sub(self.used.ran),
             waited: used.waited.saturating_sub(self.used.waited),
             prefers_other: if self.policy.is_paired {
+                // The first span after a quiet time says nothing about the present load.
                 is_batching != self.policy.is_away
+                    && (self.policy.is_away || elapsed < CHECK_INTERVAL * 2)
             } else {
                 has_samples && self.samples.alternate >= MAJORITY
             },

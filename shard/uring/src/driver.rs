@@ -138,6 +138,17 @@ impl Driver {
         Ok(key)
     }
 
+    /// Like [`Self::attach`], but outside the batch set however many sockets the ring polls.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::attach`].
+    pub fn attach_direct(&mut self, socket: OwnedFd, tag: u64) -> Result<SocketKey, OwnedFd> {
+        let key = self.slots.insert(socket, tag)?;
+        self.watch_directly(key);
+        Ok(key)
+    }
+
     /// Like [`Self::attach`] without the poll, for a socket that probably has data already. Call
     /// [`Self::receive`] first, then [`Self::watch`]. A socket that is detached in between never
     /// touches the ring.
@@ -151,6 +162,14 @@ impl Driver {
 
     /// Starts polling the socket for readability. Idempotent.
     pub fn watch(&mut self, socket: SocketKey) {
+        if !self.backend.is_epoll() && self.direct_sockets() > self.settings.ring_polls_max {
+            self.watch_batched(socket);
+        } else {
+            self.watch_directly(socket);
+        }
+    }
+
+    fn watch_directly(&mut self, socket: SocketKey) {
         if let Some(slot) = self.slots.open(socket)
             && slot.watch == PollState::No
         {
@@ -225,9 +244,7 @@ impl Driver {
         if self.backend.is_epoll() {
             return self.register(key);
         }
-        if self.direct_sockets() > self.settings.ring_polls_max && self.add_to_batch_set(key) {
-            return;
-        }
+
         let Some(slot) = self.slots.open(key) else {
             return;
         };

@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use shard_uring::{Driver, Event, SocketKey};
+use shard_uring::{Driver, DriverSettings, Event, SocketKey};
 
 use super::harness::{driver_settings, receive_all, runs_here, turn_until};
 
@@ -82,4 +82,21 @@ fn a_socket_that_moves_back_and_forth_loses_no_input_and_still_closes() {
         assert_eq!(reported(&mut driver), b"");
         assert_eq!(far.read(&mut [0]).unwrap(), 0);
     }
+}
+
+#[test]
+fn a_direct_socket_is_reported_even_if_the_ring_has_all_its_polls() {
+    if !runs_here() {
+        return;
+    }
+    let mut driver = Driver::new(DriverSettings {
+        ring_polls_max: 0,
+        ..driver_settings()
+    })
+    .unwrap();
+    driver.hold_batch_set(true);
+    let (near, mut far) = UnixStream::pair().unwrap();
+    driver.attach_direct(near.into(), 0).unwrap();
+    far.write_all(b"a").unwrap();
+    assert_eq!(reported(&mut driver), b"a");
 }

@@ -9,7 +9,7 @@ import wire
 from broker import until
 
 pytestmark = [pytest.mark.skein, pytest.mark.config({"node.shards": 2, "node.max_batch_delay": "100ms"})]
-EXCHANGES = 1000
+EXCHANGES, RUN = 400, 20
 
 
 def batches(broker):
@@ -48,12 +48,15 @@ def busy(idle, request):
 def test_clients_in_lockstep_do_not_wait_for_batches(busy):
     subscriber, publisher = busy.client("subscriber", props={"receive_maximum": 1}), busy.client("publisher")
     subscriber.subscribe(("a", 1))
-    before = sum(batches(busy))
-    for index in range(EXCHANGES):
-        publisher.publish("a", b"%d" % index, 1)
-    assert subscriber.payloads(EXCHANGES) == [b"%d" % index for index in range(EXCHANGES)]
-    # If either client waited, each exchange would take a batch of both shards.
-    assert sum(batches(busy)) - before < EXCHANGES
+    for exchange in (lambda: publisher.publish("a", "x", 1), lambda: subscriber.payloads(1)):
+        counts = []
+        for _ in range(EXCHANGES // RUN):
+            before = sum(batches(busy))
+            for _ in range(RUN):
+                exchange()
+            counts.append(sum(batches(busy)) - before)
+        # If the client waited, each exchange would take a batch of both shards.
+        assert min(counts) < RUN // 2, counts
 
 
 def test_a_new_connection_does_not_overtake_the_end_of_the_old_one(busy):

@@ -144,7 +144,10 @@ impl Shard {
         connection: NodeConnection,
         link_id: LinkId,
     ) -> Option<SecureChannel> {
-        match self.driver.attach(connection.socket, node_tag(link_id)) {
+        match self
+            .driver
+            .attach_direct(connection.socket, node_tag(link_id))
+        {
             Ok(socket) => Some(SecureChannel::new(socket, connection.stream)),
             Err(_full) => {
                 warn!(

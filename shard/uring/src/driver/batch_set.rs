@@ -66,7 +66,7 @@ impl Driver {
             .is_some_and(|slot| slot.watch == PollState::No)
             && !self.add_to_batch_set(socket)
         {
-            self.watch(socket);
+            self.watch_directly(socket);
         }
     }
 
@@ -87,11 +87,11 @@ impl Driver {
         }
     }
 
-    /// Takes the socket out of the batch set, unless the ring has three quarters of
-    /// [its polls](crate::DriverSettings::ring_polls_max). The rest is kept for [`Self::watch`].
+    /// Takes the socket out of the batch set, unless the ring has all
+    /// [its polls](crate::DriverSettings::ring_polls_max).
     pub fn leave_batch_set(&mut self, socket: SocketKey) {
         let has_room =
-            self.backend.is_epoll() || self.direct_sockets() < self.settings.ring_polls_max / 4 * 3;
+            self.backend.is_epoll() || self.direct_sockets() < self.settings.ring_polls_max;
         if let Some(slot) = self.slots.open(socket)
             && has_room
             && slot.watch == PollState::Batched
@@ -99,7 +99,7 @@ impl Driver {
         {
             self.batch_set.remove(descriptor);
             slot.watch = PollState::No;
-            self.watch(socket);
+            self.watch_directly(socket);
         }
     }
 
