@@ -61,10 +61,10 @@ def test_clients_in_lockstep_do_not_wait_for_batches(busy):
 
 def test_a_new_connection_does_not_overtake_the_end_of_the_old_one(busy):
     watcher = busy.client("watcher")
-    watcher.subscribe(("last", 0))
+    watcher.subscribe(("last/+", 0))
     clients = [busy.client(f"returning-{index}") for index in range(20)]
     for index, client in enumerate(clients):
-        client.send(wire.publish("last", b"%d" % index) + wire.disconnect())
+        client.send(wire.publish(f"last/{index}", b"%d" % index, retain=index % 2) + wire.disconnect())
         busy.client(f"returning-{index}")
     assert sorted(map(int, watcher.payloads(20))) == list(range(20))
 

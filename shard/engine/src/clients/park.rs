@@ -1,11 +1,17 @@
 //! Parking a connection's front packet and resuming it; the rate limits and full buffers that park any packet.
 
+use core::time::Duration;
+
 use wire_message::Instant;
 
 use super::{Clients, Wait};
 use crate::admission::Cost;
 use crate::interface::{Output, Outputs};
 use crate::key::ConnectionKey;
+
+/// How long a CONNECT waits for the client's previous connection, and how often. Full: it takes over anyway.
+const TAKEOVER_WAIT: Duration = Duration::from_millis(10);
+const TAKEOVER_WAITS_MAX: u8 = 10;
 
 impl Clients {
     /// Charges a packet to the rate limits. Returns false if it must wait.
@@ -69,6 +75,29 @@ impl Clients {
             return true;
         }
         self.park(key, Wait::Sent);
+        false
+    }
+
+    /// Parks a CONNECT if a PUBLISH of the client's previous connection waits for another shard, and returns whether it did.
+    ///
+    /// A busy shard may read both in one batch. The takeover would discard that PUBLISH, and a DISCONNECT behind it.
+    pub(crate) fn park_before_takeover(
+        &mut self,
+        key: ConnectionKey,
+        client: &str,
+        now: Instant,
+    ) -> bool {
+        let previous = self.find(client).and_then(|it| self.connection_of(it));
+        let waiting = previous.and_then(|it| self.pending(it)?.waiting);
+        if matches!(waiting, Some(Wait::Route | Wait::Rules | Wait::Stored))
+            && let Some(connection) = self.connections.get_mut(key)
+            && connection.pending_mut().takeover_waits < TAKEOVER_WAITS_MAX
+        {
+            connection.pending_mut().takeover_waits += 1;
+            self.park(key, Wait::Takeover(now + TAKEOVER_WAIT));
+            self.arm_connection(key, now + TAKEOVER_WAIT);
+            return true;
+        }
         false
     }
 

@@ -69,6 +69,8 @@ pub(crate) struct PendingPacket {
     /// Whether the client took over its own user's connection. A resulting flapping ban does not
     /// apply to it, so the last connection wins.
     pub(super) is_same_user_takeover: bool,
+    /// How often the CONNECT has waited for the client's previous connection.
+    pub(super) takeover_waits: u8,
     /// The session being resumed.
     pub(crate) resumed_session: Option<SessionKey>,
     /// The re-authorization of that session's subscriptions.
@@ -129,6 +131,8 @@ pub(crate) enum Wait {
     Subscriber,
     /// The owners of filters, for a SUBSCRIBE that is consumed already.
     Subscribed,
+    /// The client's previous connection to get a reply from another shard, until this time.
+    Takeover(Instant),
     /// The will of the client's previous connection to be routed, until this time at the latest.
     Will(Instant),
 }
@@ -205,6 +209,7 @@ impl Cause {
             | Wait::Rules
             | Wait::Stored
             | Wait::Subscribed
+            | Wait::Takeover(_)
             | Wait::Will(_) => None,
         }
     }

@@ -122,7 +122,7 @@ impl Engine {
         Step::Done
     }
 
-    /// Acquires the client ID in the cluster, and a place in the client's tenant. Returns `None` if the CONNECT may go on.
+    /// Acquires the client ID on this shard and in the cluster, and a place in the client's tenant. Returns `None` if the CONNECT may go on.
     #[inline]
     fn acquire_place(
         &mut self,
@@ -132,6 +132,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Step> {
+        if self.clients.park_before_takeover(key, client.as_str(), now) {
+            return Some(Step::Parked);
+        }
         if self.cluster.is_replicated()
             && let Some(step) = self.acquire_client_id(key, client, out)
         {
