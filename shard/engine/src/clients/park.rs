@@ -89,9 +89,10 @@ impl Clients {
     ) -> bool {
         let previous = self.find(client).and_then(|it| self.connection_of(it));
         let waiting = previous.and_then(|it| self.pending(it)?.waiting);
-        if matches!(waiting, Some(Wait::Route | Wait::Rules | Wait::Stored))
+        if matches!(waiting, Some(Wait::Room | Wait::Route | Wait::Rules | Wait::Stored)) && let timeout = self.mqtt_at(key).connect_timeout
             && let Some(connection) = self.connections.get_mut(key)
-            && connection.pending_mut().takeover_waits < TAKEOVER_WAITS_MAX
+            // The wait must not run into the connect timeout.
+&& now.since(connection.accepted_at) < timeout / 2 && connection.pending_mut().takeover_waits < TAKEOVER_WAITS_MAX
         {
             connection.pending_mut().takeover_waits += 1;
             self.park(key, Wait::Takeover(now + TAKEOVER_WAIT));

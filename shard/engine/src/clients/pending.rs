@@ -144,6 +144,7 @@ impl PendingPacket {
             || self.authorized.is_some()
             || self.resume_check.is_some()
             || self.exchange.is_some()
+            || self.takeover_waits > 0
     }
 
     /// Takes the state that outlives the consumed packet, if any.

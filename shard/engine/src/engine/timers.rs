@@ -198,7 +198,7 @@ impl Engine {
         let packet = packet.filter(|_| !connection.is_waiting());
         let again = waiting.map(|due| due.max(now + PARKED_CHECK_INTERVAL));
         let rate = match connection.waiting() {
-            Some(Wait::Rate(until) | Wait::Takeover(until) | Wait::Will(until)) => Some(until),
+            Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
         };
         let store_wait = match connection.pending.as_deref() {
