@@ -249,7 +249,7 @@ impl Bench {
 
     fn until(&self, holds: impl Fn(&Report) -> bool) -> Report {
         let report = || self.bridges.report(Role::Action, "mqtt:a").unwrap();
-        let pause = |_: &Report| std::thread::park_timeout(Duration::from_millis(2));
+        let pause = |_: &Report| thread::park_timeout(Duration::from_millis(2));
         let found = core::iter::repeat_with(report)
             .take(30_000)
             .inspect(pause)
