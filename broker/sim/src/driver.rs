@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shard_engine::{
-    ConnectionKey, ControlOutput, Engine, Input, ListenerId, ListenerSettings, Outputs, RequestId,
-    RingMessage, ShardInfo,
+    ConnectionKey, ControlOutput, Engine, Input, ListenerId, ListenerSettings, LockstepDetector,
+    Outputs, RequestId, RingMessage, ShardInfo,
 };
 use shard_testkit::{ReadState, shard_id};
 use shard_topics::RouteVersions;
@@ -77,6 +77,7 @@ impl Driver {
     pub(crate) fn new(
         shard: ShardId,
         versions: Arc<RouteVersions>,
+        lockstep: Arc<LockstepDetector>,
         opened: Option<Opened>,
         context: &mut SimContext,
     ) -> Self {
@@ -88,6 +89,7 @@ impl Driver {
             shards,
             seed,
             versions,
+            lockstep,
             rng_seed: context.rng.number(),
             clock: context.process.clock(),
             store: opened.map(|opened| opened.first),

@@ -14,6 +14,7 @@ use wire_message::{Placement, Seed, ShardId};
 
 use crate::access::{Access, Open};
 use crate::admission::{OverloadSettings, TenantQuota};
+use crate::lockstep::LockstepDetector;
 use crate::rules::RuleSet;
 
 pub use self::listener::{Durability, ListenerId, ListenerSettings, Zone};
@@ -167,6 +168,8 @@ pub struct ShardInfo {
     pub seed: Seed,
     /// The process's route versions; the same on every shard.
     pub versions: Arc<RouteVersions>,
+    /// The publishers whose commits must not wait; the same on every shard.
+    pub lockstep: Arc<LockstepDetector>,
     /// The mapping from monotonic to wall time, updated by [`crate::Engine::set_clock`].
     pub clock: WallClock,
     /// The store's first sequence number, or `None` without a store. With a store, `seed` comes

@@ -210,8 +210,8 @@ impl<D: Disk> Writer<D> {
                 return gathered;
             }
             let now = Instant::now();
-            if gathered.sync_delay_us > 0 {
-                let until = self.busy_since + Duration::from_micros(gathered.sync_delay_us.into());
+            let delay = Duration::from_micros(gathered.sync_delay_us.into());
+            if let Some(until) = self.commit_delay.paced_until(self.busy_since, delay) {
                 // Unlike parking, this is not interrupted by each batch.
                 thread::sleep(until.saturating_duration_since(now));
                 self.collect(group, &mut gathered);

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use shard_engine::{
     AclTrigger, ConnectionKey, ControlInput, ControlOutput, Engine, EventSettings, ExternalAccess,
-    Input, ListenerId, Next, Output, Outputs, Permission, Received, Settings, ShardInfo,
+    Input, ListenerId, LockstepDetector, Next, Output, Outputs, Permission, Received, Settings,
+    ShardInfo,
 };
 use shard_topics::RouteVersions;
 use store_memory::MemoryStore;
@@ -148,6 +149,7 @@ impl Bench {
             ..defaults
         });
         let shards = settings.shards;
+        let lockstep = Arc::new(LockstepDetector::new(shards));
         let versions = Arc::new(RouteVersions::new(shards));
         let engine = |shard: usize| {
             let (shard, shards, versions) = if settings.is_cluster {
@@ -156,6 +158,7 @@ impl Bench {
                 (shard, shards, Arc::clone(&versions))
             };
             let info = ShardInfo {
+                lockstep: Arc::clone(&lockstep),
                 shard: shard_id(shard),
                 shards,
                 seed: SEED,

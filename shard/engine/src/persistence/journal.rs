@@ -285,6 +285,11 @@ impl Journal {
         (self.pressure, self.pressure_since) = (pressure, now);
     }
 
+    /// Sets the number of nodes that are up, this one included.
+    pub(crate) fn set_nodes(&mut self, nodes: usize) {
+        self.pacer.set_nodes(nodes);
+    }
+
     /// Whether all operations are durable.
     pub(crate) const fn is_settled(&self) -> bool {
         self.durable == self.last

@@ -1,18 +1,17 @@
 //! Decides how long a shard's batch stays open, so that the writes of many clients share one commit.
 
 use core::time::Duration;
+use std::sync::Arc;
 
 use store_model::{Batch, Operation};
 use wire_message::{Instant, Message, Qos};
 
-use crate::limits::{OPEN_BATCH_OPERATIONS_MAX, RECENT_PUBLISHERS_MAX};
+use crate::limits::OPEN_BATCH_OPERATIONS_MAX;
+use crate::lockstep::{LockstepDetector, MessageOrigin};
 use crate::settings::CommitSettings;
 
-/// A publisher's messages form a streak while they are at most this many intervals apart.
-const STREAK_INTERVALS: u32 = 8;
-
-/// From this length of a streak on, a publisher may be waiting for each acknowledgement.
-const LOCKSTEP_STREAK: u8 = 4;
+/// A publisher's messages form a streak while they are at most this many intervals apart, or more in a large cluster.
+const STREAK_INTERVALS: u16 = 8;
 
 /// The number of samples over which the time between messages is averaged.
 const SAMPLES: u32 = 8;
@@ -28,8 +27,8 @@ pub(crate) struct Pacer {
     shards: u32,
     /// How long the store waits for their batches.
     sync_delay: Duration,
-    /// A direct-mapped cache, empty until the first message.
-    publishers: Vec<Streak>,
+    lockstep: Arc<LockstepDetector>,
+    streak_intervals: u16,
     /// The moving average of the time between turns with messages of occasional publishers.
     mean_gap: Duration,
     last_message: Instant,
@@ -45,18 +44,11 @@ struct OpenBatch {
     due: Instant,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Streak {
-    publisher: u64,
-    last: Instant,
-    length: u8,
-}
-
 /// How long an operation may wait.
 enum Patience {
     None,
     /// For the interval on a busy shard, unless this publisher is in lockstep.
-    Message(u64),
+    Message(MessageOrigin),
     /// For the interval on a busy shard.
     Interval,
     /// For the removal delay.
@@ -64,7 +56,12 @@ enum Patience {
 }
 
 impl Pacer {
-    pub(crate) fn new(settings: CommitSettings, shards: usize, is_replicated: bool) -> Self {
+    pub(crate) fn new(
+        settings: CommitSettings,
+        shards: usize,
+        is_replicated: bool,
+        lockstep: Arc<LockstepDetector>,
+    ) -> Self {
         // Other nodes' entries need longer to arrive than other shards' batches.
         let (shards, sync_delay) = match (shards, is_replicated) {
             (_, true) => (2 * shards, settings.interval / 4),
@@ -75,13 +72,21 @@ impl Pacer {
         Self {
             settings,
             // So that a single publisher has a streak before it makes the shard busy.
-            shards: shards.min(2 * STREAK_INTERVALS),
+            shards: shards.min(2 * u32::from(STREAK_INTERVALS)),
             sync_delay,
-            publishers: Vec::new(),
+            lockstep,
+            streak_intervals: STREAK_INTERVALS,
             mean_gap: Duration::MAX,
             last_message: Instant::ZERO,
             open: None,
         }
+    }
+
+    /// Allows for a publisher in lockstep that waits up to two intervals on each node before it returns to this one.
+    pub(super) fn set_nodes(&mut self, nodes: usize) {
+        self.streak_intervals = u16::try_from(2 * nodes)
+            .unwrap_or(u16::MAX)
+            .max(STREAK_INTERVALS);
     }
 
     /// When the open batch must be submitted.
@@ -127,11 +132,15 @@ impl Pacer {
         });
         let (mut has_messages, mut is_paced, mut is_lockstep) = (false, false, false);
         for operation in operations.iter().skip(open.operations) {
-            match Patience::of(operation) {
+            match Patience::of(operation, now) {
                 Patience::None => return None,
-                Patience::Message(publisher) => {
+                Patience::Message(origin) => {
                     has_messages = true;
-                    is_lockstep |= self.extend_streak(publisher, now) >= LOCKSTEP_STREAK;
+                    is_lockstep |= self.lockstep.record(
+                        origin,
+                        now.as_nanos() / self.interval_ns(),
+                        self.streak_intervals,
+                    );
                 }
                 Patience::Interval => is_paced = true,
                 Patience::Removal => {}
@@ -152,27 +161,8 @@ impl Pacer {
         Some(open)
     }
 
-    /// Records a publisher's message, and returns the length of its streak in turns.
-    fn extend_streak(&mut self, publisher: u64, now: Instant) -> u8 {
-        let first = Streak {
-            publisher,
-            last: now,
-            length: 1,
-        };
-        if self.publishers.is_empty() {
-            self.publishers = vec![first; RECENT_PUBLISHERS_MAX];
-        }
-        // The lowest bit is set for all clients.
-        let [_, low, high, ..] = publisher.to_le_bytes();
-        let index = usize::from(u16::from_le_bytes([low, high])) % RECENT_PUBLISHERS_MAX;
-        let streak = &mut self.publishers[index];
-        let gap_max = self.settings.interval * STREAK_INTERVALS;
-        if streak.publisher != publisher || streak.last + gap_max < now {
-            *streak = first;
-        } else if streak.last < now {
-            (streak.last, streak.length) = (now, streak.length.saturating_add(1));
-        }
-        streak.length
+    fn interval_ns(&self) -> u64 {
+        u64::try_from(self.settings.interval.as_nanos()).unwrap_or(u64::MAX)
     }
 
     /// The mean gap below which two messages are expected to share a sync.
@@ -188,19 +178,21 @@ impl Pacer {
 
     /// The next multiple of the interval, if the shard is busy.
     fn next_commit(&self, now: Instant) -> Option<Instant> {
-        let interval = u64::try_from(self.settings.interval.as_nanos()).ok()?;
         (self.mean_gap < self.busy_gap())
-            .then(|| Instant::from_nanos(now.as_nanos().next_multiple_of(interval)))
+            .then(|| Instant::from_nanos(now.as_nanos().next_multiple_of(self.interval_ns())))
     }
 }
 
 impl Patience {
-    fn of(operation: &Operation) -> Self {
+    fn of(operation: &Operation, now: Instant) -> Self {
         match operation {
             Operation::Enqueue(enqueue) => Self::of_message(&enqueue.message),
             Operation::PutRetained(message) => Self::of_message(message),
             Operation::Append(append) | Operation::AppendAt(_, append) => {
-                Self::Message(append.order_key)
+                Self::Message(MessageOrigin {
+                    publisher: append.order_key,
+                    received_at: now,
+                })
             }
             Operation::PutSequence(_) | Operation::Release(_) => Self::Interval,
             Operation::DropFlight { .. } | Operation::Remove(_) => Self::Removal,
@@ -233,7 +225,10 @@ impl Patience {
         if message.qos() == Qos::ExactlyOnce {
             Self::None
         } else {
-            Self::Message(message.publisher().0)
+            Self::Message(MessageOrigin {
+                publisher: message.publisher().0,
+                received_at: message.received_at(),
+            })
         }
     }
 }

@@ -8,16 +8,21 @@ use wire_message::{Expiry, MessageRef, PublisherId, Qos, TopicRef};
 
 use super::*;
 use crate::limits::OPEN_BATCH_OPERATIONS_MAX;
+use crate::lockstep::LockstepDetector;
 use crate::settings::CommitSettings;
 
 const START: Instant = Instant::from_secs(10);
 
 fn pacer() -> Pacer {
+    pacer_with(LockstepDetector::new(2).into())
+}
+
+fn pacer_with(lockstep: Arc<LockstepDetector>) -> Pacer {
     let settings = CommitSettings {
         interval: Duration::from_millis(5),
         ..CommitSettings::PACED
     };
-    Pacer::new(settings, 2, false)
+    Pacer::new(settings, 2, false, lockstep)
 }
 
 fn journal() -> Journal {
@@ -141,7 +146,7 @@ fn a_failed_store_gets_nothing_and_nothing_is_durable() {
 
 /// Queues a message whose acknowledgement waits.
 /// Real IDs are hashes, of which the pacer skips the lowest byte.
-fn publish(journal: &mut Journal, publisher: u64) {
+fn publish(journal: &mut Journal, publisher: u64, millis: u64) {
     let message = MessageRef {
         topic: TopicRef::new("t").expect("it is valid"),
         payload: b"",
@@ -149,7 +154,7 @@ fn publish(journal: &mut Journal, publisher: u64) {
         qos: Qos::AtLeastOnce,
         retain: false,
         expiry: Expiry::NEVER,
-        received_at: START,
+        received_at: START + Duration::from_millis(millis),
         publisher: PublisherId(publisher << 8),
     };
     let entry = Queued {
@@ -184,7 +189,7 @@ fn remove(journal: &mut Journal, number: Number) {
 fn busy_journal() -> Journal {
     let mut journal = journal();
     for millis in 0..=100 {
-        publish(&mut journal, millis);
+        publish(&mut journal, millis, millis);
         let is_due = millis % 5 == 0;
         assert!(submitted_at(&mut journal, millis).len() == usize::from(is_due) || millis < 10);
     }
@@ -194,7 +199,7 @@ fn busy_journal() -> Journal {
 #[test]
 fn occasional_publishers_share_a_commit_only_while_the_shard_is_busy() {
     let mut journal = busy_journal();
-    publish(&mut journal, 200);
+    publish(&mut journal, 200, 101);
     assert!(submitted_at(&mut journal, 101).is_empty() && !journal.has_work());
     assert_eq!(
         journal.next_timeout(),
@@ -202,7 +207,7 @@ fn occasional_publishers_share_a_commit_only_while_the_shard_is_busy() {
     );
     let batch = submitted_at(&mut journal, 105).remove(0);
     assert!(batch.urgent && batch.sync_delay_us > 0);
-    publish(&mut journal, 201);
+    publish(&mut journal, 201, 201);
     assert_eq!(submitted_at(&mut journal, 201)[0].sync_delay_us, 0);
 }
 
@@ -210,12 +215,48 @@ fn occasional_publishers_share_a_commit_only_while_the_shard_is_busy() {
 fn a_publisher_in_lockstep_does_not_wait() {
     for (mut journal, recognized_at) in [(journal(), 101), (busy_journal(), 104)] {
         for millis in 101..130 {
-            publish(&mut journal, 200);
-            publish(&mut journal, millis);
+            publish(&mut journal, 200, millis);
+            publish(&mut journal, millis, millis);
             let batches = submitted_at(&mut journal, millis);
             assert!(millis < recognized_at || batches[0].sync_delay_us == 0);
         }
     }
+}
+
+/// How many messages of a publisher in lockstep wait for a commit, if it visits all the busy shards of a cluster in turn.
+fn delayed_in_lockstep(nodes: usize, shards: usize) -> usize {
+    let detectors: Vec<_> = (0..nodes)
+        .map(|_| Arc::new(LockstepDetector::new(shards)))
+        .collect();
+    let journal = |index: usize| {
+        let pacer = pacer_with(Arc::clone(&detectors[index % nodes]));
+        let mut journal = Journal::new(ShardId(0), Some(Number(0)), WallClock::default(), pacer);
+        journal.set_nodes(nodes);
+        journal
+    };
+    let mut journals: Vec<_> = (0..nodes * shards).map(journal).collect();
+    let (mut device, mut sent, mut delayed, mut next_at) = (1, 0, 0, 21);
+    for millis in 0..400 {
+        for journal in &mut journals {
+            device += 1;
+            publish(journal, device, millis);
+            submitted_at(journal, millis);
+        }
+        if millis == next_at {
+            let journal = &mut journals[sent % (nodes * shards)];
+            publish(journal, 1, millis);
+            let waits = submitted_at(journal, millis).is_empty();
+            (sent, delayed) = (sent + 1, delayed + usize::from(waits));
+            next_at += if waits { 5 } else { 1 };
+        }
+    }
+    delayed
+}
+
+#[test]
+fn a_publisher_in_lockstep_is_recognized_over_many_shards_and_nodes() {
+    assert_eq!(delayed_in_lockstep(1, 64), 3);
+    assert_eq!(delayed_in_lockstep(12, 32), 3 * 12);
 }
 
 #[test]
