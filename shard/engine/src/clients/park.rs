@@ -110,6 +110,16 @@ impl Clients {
         self.note_wait(key, wait);
     }
 
+    /// Like [`Self::resume`] for a packet that is consumed already. Its state would otherwise stay allocated, and keep the
+    /// client's next packet off the fast path.
+    pub(crate) fn resume_consumed(&mut self, key: ConnectionKey, wait: Wait, out: &mut Outputs) {
+        let was_waiting = self.pending(key).is_some_and(|it| it.waiting == Some(wait));
+        self.resume(key, wait, out);
+        if was_waiting && let Some(connection) = self.connections.get_mut(key) {
+            connection.consume(0);
+        }
+    }
+
     /// Has the driver feed the front packet again, if it waits for `wait`.
     pub(crate) fn resume(&mut self, key: ConnectionKey, wait: Wait, out: &mut Outputs) {
         let Some(connection) = self.connections.get_mut(key) else {

@@ -359,7 +359,7 @@ impl Engine {
             Requester::Api(id) => self.finish_api_message(id, &job.waits, out),
             Requester::Client(key, ack) => {
                 self.send_acknowledgement(key, ack, job.waits, out);
-                self.clients.resume(key, Wait::Rules, out);
+                self.clients.resume_consumed(key, Wait::Rules, out);
             }
             Requester::Control(request_id) => {
                 self.clients.answer_when_durable(request_id, job.waits, out);

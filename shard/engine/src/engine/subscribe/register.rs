@@ -238,8 +238,13 @@ impl Engine {
         for item in &progress.items {
             self.after_subscribing(progress.session, item, &properties);
         }
-        self.clients
-            .resume(progress.connection, Wait::Subscribed, out);
+        if progress.packet_id.is_some() {
+            self.clients
+                .resume_consumed(progress.connection, Wait::Subscribed, out);
+        } else {
+            self.clients
+                .resume(progress.connection, Wait::Subscribed, out);
+        }
         self.pump(progress.session, now, out);
     }
 
