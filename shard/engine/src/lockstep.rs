@@ -9,6 +9,9 @@ use crate::limits::RECENT_PUBLISHERS_MAX;
 /// From this many messages in quick succession on, a publisher counts as in lockstep.
 const STREAK: u16 = 4;
 
+/// The messages of one read arrive a nanosecond apart. Without these bits of their times, they count as one.
+const BURST_BITS: u32 = 12;
+
 /// A direct-mapped cache of the publishers of recently stored messages.
 ///
 /// All shards of a process share it, because each message of a publisher may be stored by another one. An update can be lost
@@ -54,7 +57,7 @@ impl LockstepDetector {
         let before = Streak::from_bits(slot.load(Ordering::Relaxed));
         let mut streak = Streak {
             publisher: fingerprint(origin.publisher),
-            last_message: fingerprint(origin.received_at.as_nanos()),
+            last_message: fingerprint(origin.received_at.as_nanos() >> BURST_BITS),
             last_interval: words(interval)[0],
             length: 1,
         };
@@ -132,6 +135,16 @@ mod tests {
             recognized(&[(1, 0), (2, 8), (3, 17), (4, 18), (5, 18), (6, 18)]),
             Some(5)
         );
+    }
+
+    #[test]
+    fn a_burst_counts_once() {
+        let detector = LockstepDetector::new(1);
+        let origin = |nanos| MessageOrigin {
+            publisher: 0x1234_5678_9abc,
+            received_at: Instant::from_nanos(nanos),
+        };
+        assert!((1_000_000..1_000_100).all(|nanos| !detector.record(origin(nanos), 0, 8)));
     }
 
     #[test]
