@@ -4,7 +4,7 @@
 //! in turn. On a virtual machine, each wakeup costs more than processing the packet. A lightly loaded shard therefore
 //! moves to the receiving CPU if no other shard runs there, and returns when that CPU is contended.
 //!
-//! Shards that batch their reads wake at the same ticks. Two of them on one CPU share its wakeup and its caches.
+//! If every CPU has a shard, lightly loaded ones share a CPU in pairs, and so its wakeups and its caches.
 
 use std::fs::File;
 use std::io;
@@ -18,20 +18,26 @@ use wire_message::Instant;
 /// Minimum time between placement checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Minimum busy time between placement checks, so that their system calls cost little at any load.
+const CHECK_BUSY: Duration = Duration::from_millis(4);
+
 /// Packets whose receiving CPU is sampled per check.
 const SAMPLES: u8 = 5;
 
 /// Samples that must agree for a move.
 const MAJORITY: u8 = 4;
 
-/// CPU utilization above which a shard stays on its home CPU.
-const BUSY_PERCENT: u32 = 60;
+/// The limits for a shard that has its alternate CPU to itself.
+const ALONE: Limits = Limits {
+    busy_percent: 60,
+    contended_percent: 60,
+};
 
-/// Run time plus run queue time, as a share of elapsed time, above which a shard returns home.
-const CONTENDED_PERCENT: u32 = 60;
-
-/// The same two limits for a pair of shards, each of which also waits for the other.
-const PAIRED_PERCENTS: (u32, u32) = (15, 30);
+/// The limits for a pair of shards, each of which also waits for the other.
+const PAIRED: Limits = Limits {
+    busy_percent: 15,
+    contended_percent: 30,
+};
 
 /// How long a shard stays home after contention, or after the traffic moved away immediately. It doubles each time, up
 /// to [`BACKOFF_MAX`].
@@ -43,21 +49,24 @@ const BACKOFF_MAX: Duration = Duration::from_secs(64);
 pub(crate) enum Alternate {
     /// A CPU without a shard, while the shard's packets arrive there.
     Free(usize),
-    /// The CPU of the first shard of a pair, while the shard batches.
+    /// The CPU of the first shard of a pair.
     Paired(usize),
 }
 
 impl Alternate {
-    /// The first shards get the `free` CPUs. Later ones form pairs, if `homes` has the CPU of each.
-    pub(crate) fn of(shard: usize, free: &[usize], homes: &[usize]) -> Option<Self> {
-        let Some(index) = shard.checked_sub(free.len()) else {
-            return Some(Self::Free(free[shard]));
-        };
-        let first = shard - index % 2;
-        homes
-            .get(first..first + 2)
-            .map(|pair| Self::Paired(pair[0]))
+    /// The first CPU of the pair that `shard` belongs to, given the CPU of each shard.
+    pub(crate) fn paired(shard: usize, homes: &[usize]) -> Option<Self> {
+        let [first, _] = homes.as_chunks().0.get(shard / 2)?;
+        Some(Self::Paired(*first))
     }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Limits {
+    /// CPU utilization above which a shard stays on its home CPU.
+    busy_percent: u32,
+    /// Run time plus run queue time, as a share of elapsed time, above which a shard returns home.
+    contended_percent: u32,
 }
 
 /// The placement state of one thread.
@@ -70,7 +79,10 @@ pub(crate) struct CpuPlacement {
     /// The time of the last check, at which `used` was read.
     checked_at: Instant,
     used: Times,
-    samples: Samples,
+    /// The duration of the turns since then.
+    busy: Duration,
+    /// `None` for a shard of a pair, which prefers its alternate CPU wherever its packets arrive.
+    samples: Option<Samples>,
 }
 
 /// Sampled packets since the last check, by receiving CPU.
@@ -83,27 +95,30 @@ struct Samples {
 
 impl CpuPlacement {
     /// Creates the state for the calling thread, which is pinned to `home` if there is one. Returns `None` if
-    /// the kernel provides no scheduler statistics.
+    /// the kernel provides no scheduler statistics, or if pinning has failed.
     pub(crate) fn new(home: Option<usize>, alternate: Alternate, now: Instant) -> Option<Self> {
-        let (Alternate::Free(cpu) | Alternate::Paired(cpu)) = alternate;
-
+        let (cpu, home, limits, samples) = match alternate {
+            Alternate::Free(cpu) => (cpu, vec![home?], ALONE, Some(Samples::default())),
+            Alternate::Paired(cpu) => (cpu, available_cores(), PAIRED, None),
+        };
         let times = ThreadTimes::open().ok()?;
         let used = times.read()?;
         Some(Self {
-            policy: Policy::new(matches!(alternate, Alternate::Paired(_)), now),
-            home: home.map_or_else(available_cores, |it| vec![it]),
+            policy: Policy::new(limits, now),
+            home,
             alternate: cpu,
             times,
             checked_at: now,
             used,
-            samples: Samples::default(),
+            busy: Duration::ZERO,
+            samples,
         })
     }
 
     /// Whether the next packet's receiving CPU should be sampled.
-    pub(crate) const fn needs_sample(&self) -> bool {
-        !self.policy.is_paired
-            && self.samples.current + self.samples.alternate + self.samples.elsewhere < SAMPLES
+    pub(crate) fn needs_sample(&self) -> bool {
+        self.samples
+            .is_some_and(|it| it.current + it.alternate + it.elsewhere < SAMPLES)
     }
 
     /// Records the CPU that received a packet.
@@ -112,7 +127,9 @@ impl CpuPlacement {
         if self.policy.is_away {
             core::mem::swap(&mut current, &mut alternate);
         }
-        let samples = &mut self.samples;
+        let Some(samples) = &mut self.samples else {
+            return;
+        };
         *match processor {
             Some(at) if at == current => &mut samples.current,
             Some(at) if at == alternate => &mut samples.alternate,
@@ -120,37 +137,36 @@ impl CpuPlacement {
         } += 1;
     }
 
-    /// Moves the thread if a check is due and the policy calls for it.
-    pub(crate) fn rebalance(&mut self, is_batching: bool, now: Instant) {
-        let elapsed = now.since(self.checked_at);
-        let has_samples = if self.policy.is_paired {
-            is_batching
-        } else {
-            !self.needs_sample()
-        };
+    /// Records the duration of a turn, and moves the thread if a check is due and the policy calls for it.
+    #[inline]
+    pub(crate) fn record_turn(&mut self, busy: Duration, now: Instant) {
+        self.busy += busy;
         // Away from home, check even without samples: contention also delays traffic that is not sampled.
-        if elapsed < CHECK_INTERVAL || !(has_samples || self.policy.is_away) {
-            return;
+        if self.busy >= CHECK_BUSY
+            && now >= self.checked_at + CHECK_INTERVAL
+            && (self.policy.is_away || !self.needs_sample())
+        {
+            self.rebalance(now);
         }
+    }
+
+    #[cold]
+    fn rebalance(&mut self, now: Instant) {
+        self.busy = Duration::ZERO;
         let Some(used) = self.times.read() else {
             return;
         };
+        let has_samples = !self.needs_sample();
         let span = Span {
-            elapsed,
+            elapsed: now.since(self.checked_at),
             ran: used.ran.saturating_sub(self.used.ran),
             waited: used.waited.saturating_sub(self.used.waited),
-            prefers_other: if self.policy.is_paired {
-                // The first span after a quiet time says nothing about the present load.
-                is_batching != self.policy.is_away
-                    && (self.policy.is_away || elapsed < CHECK_INTERVAL * 2)
-            } else {
-                has_samples && self.samples.alternate >= MAJORITY
+            prefers_other: match &mut self.samples {
+                Some(samples) => has_samples && core::mem::take(samples).alternate >= MAJORITY,
+                None => !self.policy.is_away,
             },
         };
         (self.checked_at, self.used) = (now, used);
-        if has_samples {
-            self.samples = Samples::default();
-        }
         if self.policy.decide_move(&span, now) {
             let processors = if self.policy.is_away {
                 &[self.alternate]
@@ -178,14 +194,14 @@ struct Span {
     /// Time on the CPU. `waited` is the time in the run queue.
     ran: Duration,
     waited: Duration,
-    /// Whether the thread's other CPU is better: most sampled packets arrived there, or a paired shard began or ceased to batch.
+    /// Whether the thread's other CPU is better: most sampled packets arrived there, or it is the pair's.
     prefers_other: bool,
 }
 
 /// Decides when the thread moves.
 #[derive(Debug)]
 struct Policy {
-    is_paired: bool,
+    limits: Limits,
     is_away: bool,
     since: Instant,
     /// The earliest time to leave the home CPU.
@@ -195,9 +211,9 @@ struct Policy {
 }
 
 impl Policy {
-    const fn new(is_paired: bool, now: Instant) -> Self {
+    const fn new(limits: Limits, now: Instant) -> Self {
         Self {
-            is_paired,
+            limits,
             is_away: false,
             since: now,
             backoff_until: now,
@@ -214,18 +230,15 @@ impl Policy {
     /// Returns whether the thread must switch CPUs now, and records the move.
     fn decide_move(&mut self, span: &Span, now: Instant) -> bool {
         let exceeds = |part: Duration, percent: u32| part * 100 > span.elapsed * percent;
-        let (busy, contended) = if self.is_paired {
-            PAIRED_PERCENTS
-        } else {
-            (BUSY_PERCENT, CONTENDED_PERCENT)
-        };
-        let is_contended = exceeds(span.ran + span.waited, contended);
+        let is_contended = exceeds(span.ran + span.waited, self.limits.contended_percent);
         // Avoid endlessly following a local client that the scheduler keeps moving away from the shard.
         let is_chase = span.prefers_other && now.since(self.since) < BACKOFF;
         let moves = if self.is_away {
             is_contended || span.prefers_other
         } else {
-            span.prefers_other && now >= self.backoff_until && !exceeds(span.ran, busy)
+            span.prefers_other
+                && now >= self.backoff_until
+                && !exceeds(span.ran, self.limits.busy_percent)
         };
         if self.is_away && (is_contended || is_chase) {
             // Reset the backoff after a long period without contention.
@@ -295,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_lightly_loaded_shard_follows_the_receiving_cpu() {
-        let mut policy = Policy::new(false, START);
+        let mut policy = Policy::new(ALONE, START);
         assert!(!policy.decide_move(&span(10, 0, false), START));
         assert!(policy.decide_move(&span(10, 0, true), START));
         let later = START + BACKOFF;
@@ -306,7 +319,7 @@ mod tests {
 
     #[test]
     fn it_does_not_chase_a_client_that_moves_away_from_it() {
-        let mut policy = Policy::new(false, START);
+        let mut policy = Policy::new(ALONE, START);
         let mut moves = 0;
         for tenths in 0..600 {
             let now = START + Duration::from_millis(100) * tenths;
@@ -317,10 +330,10 @@ mod tests {
 
     #[test]
     fn two_shards_share_a_cpu_only_under_a_lighter_load() {
-        let alternates = [0, 1, 2, 3].map(|shard| Alternate::of(shard, &[0], &[1, 2, 3, 4]));
+        let alternates = [0, 1, 2].map(|shard| Alternate::paired(shard, &[2, 3, 4]));
         let paired = Some(Alternate::Paired(2));
-        assert_eq!(alternates, [Some(Alternate::Free(0)), paired, paired, None]);
-        let mut policy = Policy::new(true, START);
+        assert_eq!(alternates, [paired, paired, None]);
+        let mut policy = Policy::new(PAIRED, START);
         let spans = [
             span(20, 0, true),
             span(10, 0, true),
@@ -335,14 +348,14 @@ mod tests {
 
     #[test]
     fn a_busy_shard_stays_at_home() {
-        let mut policy = Policy::new(false, START);
+        let mut policy = Policy::new(ALONE, START);
         assert!(!policy.decide_move(&span(70, 0, true), START));
         assert!(!policy.is_away);
     }
 
     #[test]
     fn contention_sends_a_shard_home_with_exponential_backoff() {
-        let mut policy = Policy::new(false, START);
+        let mut policy = Policy::new(ALONE, START);
         let mut now = START;
         for seconds in [1, 2, 4, 8, 16, 32, 64, 64] {
             assert!(policy.decide_move(&span(10, 0, true), now));

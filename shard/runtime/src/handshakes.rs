@@ -86,7 +86,7 @@ impl HandshakeWorker {
 
     /// Whether no result is ready.
     pub(crate) fn is_empty(&self) -> bool {
-        self.results.is_empty()
+        self.in_flight == 0 || self.results.is_empty()
     }
 }
 

@@ -35,6 +35,7 @@ mod listeners;
 mod listening;
 mod local_connector;
 mod mailbox;
+mod peers;
 mod quic;
 mod read_batching;
 mod refusal;

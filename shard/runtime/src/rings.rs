@@ -10,6 +10,7 @@ use wire_message::ShardId;
 
 use crate::growing_ring::{Consumer, Producer, growing_ring};
 use crate::limits::FEW_SHARDS;
+use crate::peers::{doorbell_bit, peer_index};
 use crate::quic::{QuicRingMessage, QuicRings};
 use crate::reply_sender::{self, Reply, ReplySender};
 use crate::sleep_flag::SleepFlag;
@@ -48,6 +49,8 @@ pub(crate) struct PeerRings {
     pub(crate) peer: ShardId,
     pub(crate) peer_id: PeerId,
     peer_sleeping: Arc<SleepFlag>,
+    /// This shard's bit in the peer's doorbell.
+    doorbell_bit: u64,
     entries_out: Producer<RingItem>,
     reply_sender: ReplySender,
     pub(crate) entries_in: Consumer<RingItem>,
@@ -95,6 +98,10 @@ impl PeerRings {
 
     /// Retries messages that found their ring full. Returns whether any remain.
     pub(crate) fn flush_pending(&mut self) -> bool {
+        if !self.reply_sender.has_pending() && !self.quic_rings.has_overflow() {
+            return false;
+        }
+        core::hint::cold_path();
         self.needs_wake |= self.reply_sender.flush_pending();
         self.needs_wake |= self.quic_rings.has_overflow();
         let has_overflow = self.quic_rings.flush_overflow();
@@ -116,9 +123,21 @@ impl PeerRings {
             && self.quic_rings.consumer.is_empty()
     }
 
+    /// Whether there is input, a wakeup to send, or room to report.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.is_empty()
+            || self.needs_wake
+            || self.lacks_room() && self.entries_out.slots() > self.reported_slots
+    }
+
+    /// Whether the engine's count of free slots is low.
+    pub(crate) const fn lacks_room(&self) -> bool {
+        self.reported_slots <= self.half
+    }
+
     /// Returns the number of free slots if the engine's count is low and out of date.
     pub(crate) fn room(&mut self) -> Option<usize> {
-        if self.reported_slots > self.half {
+        if !self.lacks_room() {
             return None;
         }
         let slots = self.entries_out.slots();
@@ -127,9 +146,13 @@ impl PeerRings {
         more.then_some(slots)
     }
 
-    /// Whether the peer must be woken.
+    /// Rings the peer's doorbell if it has new work, and returns whether it must also be woken.
     pub(crate) fn must_wake(&mut self) -> bool {
-        core::mem::take(&mut self.needs_wake) && self.peer_sleeping.take()
+        if !core::mem::take(&mut self.needs_wake) {
+            return false;
+        }
+        self.peer_sleeping.ring_doorbell(self.doorbell_bit);
+        self.peer_sleeping.take()
     }
 }
 
@@ -148,11 +171,17 @@ impl RingEnds {
         self.peer
     }
 
-    pub(crate) fn connect(self, peer_id: PeerId, peer_sleeping: Arc<SleepFlag>) -> PeerRings {
+    pub(crate) fn connect(
+        self,
+        own: ShardId,
+        peer_id: PeerId,
+        peer_sleeping: Arc<SleepFlag>,
+    ) -> PeerRings {
         PeerRings {
             peer: self.peer,
             peer_id,
             peer_sleeping,
+            doorbell_bit: doorbell_bit(peer_index(self.peer, own)),
             half: self.entries_out.capacity() / 2,
             entries_out: self.entries_out,
             reply_sender: self.reply_sender,

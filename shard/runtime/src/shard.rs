@@ -43,10 +43,9 @@ use crate::limits::{
 use crate::lingering::{LingerSet, LingeringSockets};
 use crate::listener_commands::CommandReceiver;
 use crate::mailbox::ShardMailbox;
+use crate::peers::Peers;
 use crate::quic::{QuicClient, QuicListeners};
 use crate::read_batching::{ClientRates, Ticks};
-use crate::rings::PeerRings;
-use crate::sleep_flag::SleepFlag;
 use crate::stop::Shutdown;
 use crate::store::StorePort;
 use crate::transport::{Scratch, Transports};
@@ -60,11 +59,10 @@ pub(crate) struct Shard {
     pub(crate) id: ShardId,
     pub(crate) engine: Engine,
     pub(crate) driver: Driver,
-    pub(crate) rings: Vec<PeerRings>,
+    pub(crate) rings: Peers,
     pub(crate) mailbox: ShardMailbox,
     /// The port to the store, if persistence is enabled.
     pub(crate) port: Option<StorePort>,
-    pub(crate) sleeping: Arc<SleepFlag>,
     pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) clock: Clock,
     pub(crate) listening: Listening,
@@ -115,8 +113,6 @@ pub(crate) struct State {
     /// When slow clients are read.
     ticks: Ticks,
     client_rates: ClientRates,
-    /// The indices of the connections that have yet to join the batch set.
-    joining: core::ops::Range<usize>,
     /// All reads go here; most use only its first [`READ_BYTES`](crate::limits::READ_BYTES).
     buffer: Box<[u8]>,
     now: Instant,
@@ -158,7 +154,6 @@ impl State {
             ready: Vec::new(),
             serving: Vec::new(),
             ticks: Ticks::new(batch_delay_max, now),
-            joining: 0..0,
             client_rates: ClientRates::new(batch_delay_max, now),
             buffer: vec![0; LARGE_READ_BYTES].into_boxed_slice(),
             now,
@@ -178,13 +173,14 @@ impl Shard {
     pub(crate) async fn run(mut self) {
         loop {
             self.turn();
-            if self.should_exit() {
+            if self.is_stopping() && self.should_exit() {
                 // Flush the output produced late in the last turn.
                 self.end_turn();
                 self.flush_channels();
                 self.send_datagrams();
                 self.send_gateway_datagrams();
                 self.mailbox.flush();
+                self.wake_peers();
                 _ = self.driver.submit();
                 return;
             }
@@ -200,35 +196,59 @@ impl Shard {
     }
 
     /// Runs one turn: handles all input, then flushes the output.
+    ///
+    /// After a sleep the CPU's caches are cold. A step that often has nothing to do is therefore guarded here, and not inlined.
     fn turn(&mut self) {
         self.begin_turn();
         self.check_wall_clock();
         self.poll_tick();
         self.poll_driver();
-        self.receive_quic_datagrams();
+        if !self.quic.is_empty() {
+            self.receive_quic_datagrams();
+        }
         if !self.listening.datagrams.is_empty() {
             self.receive_gateway_datagrams();
         }
         self.poll_store();
-        self.serve_ready();
-        self.poll_rings();
-        self.serve_nodes();
-        self.serve_pending();
-        self.poll_listener_commands();
-        self.poll_control();
-        self.run_timers();
-        if let Some(cpu_placement) = &mut self.cpu_placement {
-            cpu_placement.rebalance(self.state.ticks.next_tick().is_some(), self.state.now);
+        if !self.state.ready.is_empty() {
+            self.serve_ready();
         }
-        self.poll_shutdown();
+        self.poll_rings();
+        if self.cluster.is_some() {
+            self.serve_nodes();
+        }
+        if !self.state.pending_connections.is_empty() {
+            self.serve_pending();
+        }
+        if !self.commands.is_empty() {
+            self.poll_listener_commands();
+        }
+        if !self.mailbox.is_empty() {
+            self.poll_control();
+        }
+        self.run_timers();
+        if self.is_stopping() {
+            self.poll_shutdown();
+        }
         self.report_room();
         self.end_turn();
-        self.flush_nodes();
+        self.flush_turn();
+    }
+
+    /// Sends the turn's output, and then advances handshakes, so that they do not delay connected clients.
+    fn flush_turn(&mut self) {
+        if self.cluster.is_some() {
+            self.flush_nodes();
+        }
         if self.state.gateways.next_timeout().is_some() {
             self.run_gateway_timers();
         }
-        self.seal_staged();
-        self.send_datagrams();
+        if !self.state.staged.is_empty() {
+            self.seal_staged();
+        }
+        if !self.quic.is_empty() {
+            self.send_datagrams();
+        }
         self.send_gateway_datagrams();
         // Wake peers first, so that they work while the kernel processes the sends.
         let has_woken = self.wake_peers();
@@ -237,9 +257,12 @@ impl Shard {
         if (self.wake_peers() || has_woken) && self.has_queued_handshakes() {
             self.driver.submit_wakes();
         }
-        // Handshakes come last, so that they do not delay the output for connected clients.
-        self.advance_handshakes();
-        self.start_quic_handshakes();
+        if !self.handshakes.is_empty() || !self.state.hellos.is_empty() {
+            self.advance_handshakes();
+        }
+        if !self.quic.is_empty() {
+            self.start_quic_handshakes();
+        }
         self.mailbox.turns().set_sockets(self.driver.sockets());
         self.mailbox.flush();
     }
@@ -253,8 +276,7 @@ impl Shard {
         if !is_done || state.unfinished {
             return self.driver.submit();
         }
-        self.sleeping.announce();
-        let result = if self.has_pending_input() {
+        let result = if !self.rings.announce_sleep() || self.has_pending_input() {
             self.driver.submit()
         } else {
             let now = self.clock.now();
@@ -263,11 +285,11 @@ impl Shard {
             self.state.slept_at = Some(now);
             self.driver.submit_and_wait(Some(timeout))
         };
-        self.sleeping.clear();
+        self.rings.end_sleep();
         result
     }
 
-    /// Whether another thread has queued input since the turn polled for it.
+    /// Whether a thread that is not a shard has queued input since the turn polled for it.
     fn has_pending_input(&mut self) -> bool {
         !self.mailbox.is_empty()
             || !self.commands.is_empty()
@@ -275,7 +297,6 @@ impl Shard {
                 .cluster
                 .as_ref()
                 .is_some_and(|cluster| cluster.has_commands())
-            || !self.rings.iter().all(PeerRings::is_empty)
             || !self.handshakes.is_empty()
             || self.can_flush_channels()
             || !self.port.as_mut().is_none_or(StorePort::is_empty)
@@ -283,22 +304,19 @@ impl Shard {
     }
 
     fn sleep_time(&self, now: Instant) -> Duration {
-        let deadlines = [
-            self.engine.next_timeout(),
-            self.state.lingering.next_deadline(),
-            self.state.accept_again,
-            self.state.ticks.next_tick(),
-            self.state.lingering_clients.next_deadline(),
-            self.state.stalled.front().map(|(due, _)| *due),
-            self.shutdown_deadline(),
-            self.state.gateways.next_timeout(),
-        ];
-        let quic = self.quic.iter();
-        let quic = quic.filter_map(|listener| listener.endpoint.next_timeout());
-        let next = deadlines.into_iter().flatten().chain(quic).min();
-        next.map_or(HEARTBEAT, |due| due.since(now).min(HEARTBEAT))
+        let mut next = now + HEARTBEAT;
+        let mut wake_at = |due: Option<Instant>| next = next.min(due.unwrap_or(next));
+        wake_at(self.engine.next_timeout());
+        wake_at(self.state.ticks.next_tick());
+        wake_at(self.shutdown_deadline());
+        wake_at(self.state.gateways.next_timeout());
+        if self.has_socket_timers() {
+            wake_at(self.next_socket_timeout());
+        }
+        next.since(now)
     }
 
+    #[inline(never)]
     fn poll_control(&mut self) {
         for _ in 0..CONTROL_PER_TURN_MAX {
             let Some(input) = self.mailbox.receive() else {
@@ -330,6 +348,35 @@ impl Shard {
             self.engine.handle_timeout(now, &mut self.state.out);
             self.perform();
         }
+        if self.has_socket_timers() {
+            self.run_socket_timers();
+        }
+    }
+
+    /// False if [`Self::next_socket_timeout`] is certainly `None`.
+    fn has_socket_timers(&self) -> bool {
+        !self.quic.is_empty()
+            || self.state.lingering.next_deadline().is_some()
+            || self.state.accept_again.is_some()
+    }
+
+    /// The next timer of a closing socket, a listener or QUIC.
+    #[inline(never)]
+    fn next_socket_timeout(&self) -> Option<Instant> {
+        let deadlines = [
+            self.state.lingering.next_deadline(),
+            self.state.accept_again,
+            self.state.lingering_clients.next_deadline(),
+            self.state.stalled.front().map(|(due, _)| *due),
+        ];
+        let quic = self.quic.iter();
+        let quic = quic.filter_map(|listener| listener.endpoint.next_timeout());
+        deadlines.into_iter().flatten().chain(quic).min()
+    }
+
+    #[inline(never)]
+    fn run_socket_timers(&mut self) {
+        let now = self.state.now;
         for _ in 0..EXPIRED_PER_TURN_MAX {
             let Some(lingering) = self.state.lingering.expired(now) else {
                 break;
@@ -351,7 +398,7 @@ impl Shard {
 
     /// Tells the engine how many slots have become free in the rings to other shards.
     fn report_room(&mut self) {
-        for index in 0..self.rings.len() {
+        for index in self.rings.active() {
             let rings = &mut self.rings[index];
             if let Some(slots) = rings.room() {
                 let to = rings.peer;
@@ -363,7 +410,8 @@ impl Shard {
     /// Wakes each sleeping shard that has new work in its rings, with the next submission. Returns whether there was any.
     fn wake_peers(&mut self) -> bool {
         let mut any = false;
-        for rings in &mut self.rings {
+        for index in self.rings.active() {
+            let rings = &mut self.rings[index];
             if rings.must_wake() {
                 self.driver.wake_peer(rings.peer_id);
                 any = true;

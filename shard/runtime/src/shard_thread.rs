@@ -18,6 +18,7 @@ use crate::limits::{GLOMMIO_IO_BYTES, GLOMMIO_PREEMPT, GLOMMIO_RING_DEPTH};
 use crate::listener_commands::CommandReceiver;
 use crate::listening::ShardSockets;
 use crate::mailbox::ShardMailbox;
+use crate::peers::Peers;
 use crate::quic::QuicListeners;
 use crate::rings::{PeerRings, RingEnds};
 use crate::shard::{Listening, Shard, State};
@@ -184,7 +185,7 @@ fn build_shard(
     let connect = |end: RingEnds| -> PeerRings {
         let peer = end.peer().index();
         let peer_id = driver.add_peer(wakers[peer].clone());
-        end.connect(peer_id, Arc::clone(&flags[peer]))
+        end.connect(id, peer_id, Arc::clone(&flags[peer]))
     };
     let rings = rings.into_iter().map(connect).collect();
     let now = clock.now();
@@ -192,10 +193,9 @@ fn build_shard(
         id,
         engine,
         driver,
-        rings,
+        rings: Peers::new(rings, Arc::clone(&flags[id.index()])),
         mailbox,
         port,
-        sleeping: Arc::clone(&flags[id.index()]),
         shutdown,
         clock,
         listening,

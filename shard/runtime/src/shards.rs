@@ -46,7 +46,7 @@ pub struct ShardsSettings {
     pub cores: Vec<usize>,
     /// Cores without a shard. Shard `i` may move to `free_cores[i]` under light load.
     pub free_cores: Vec<usize>,
-    /// Whether two of the other shards may share a core under light load.
+    /// Whether unpinned shards share cores in pairs under light load instead.
     pub pairs_shards: bool,
     /// Whether the threads are pinned to those cores. Otherwise the kernel places them.
     pub is_pinned: bool,
@@ -72,12 +72,13 @@ pub struct ShardsSettings {
 
 impl ShardsSettings {
     fn alternate(&self, shard: ShardId) -> Option<Alternate> {
-        let homes = if self.pairs_shards {
-            &self.cores[..]
-        } else {
-            &[]
-        };
-        Alternate::of(shard.index(), &self.free_cores, homes)
+        if self.pairs_shards {
+            return Alternate::paired(shard.index(), &self.cores);
+        }
+        self.free_cores
+            .get(shard.index())
+            .copied()
+            .map(Alternate::Free)
     }
 }
 

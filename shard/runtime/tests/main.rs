@@ -38,5 +38,5 @@ mod epoll {
 
 /// Substitutes loom's atomics in `src/sleep_flag.rs`.
 mod atomic {
-    pub(crate) use loom::sync::atomic::{AtomicBool, Ordering, fence};
+    pub(crate) use loom::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 }

@@ -61,3 +61,29 @@ fn one_waker_is_not_missed() {
 fn two_wakers_are_not_missed_and_one_of_them_wakes() {
     check_no_lost_wakeup(2);
 }
+
+#[test]
+fn a_ring_that_is_not_polled_is_not_missed() {
+    for has_rung_before in [false, true] {
+        loom::model(move || {
+            let shared = Arc::new((SleepFlag::new(), Ring(AtomicUsize::new(0))));
+            let (flag, ring) = &*shared;
+            if has_rung_before {
+                flag.ring_doorbell(1);
+            }
+            let other = shared.clone();
+            let producer = loom::thread::spawn(move || {
+                let (flag, ring) = &*other;
+                ring.push();
+                flag.ring_doorbell(1);
+                flag.take()
+            });
+            let is_polled = flag.take_doorbell() != 0;
+            flag.announce();
+            let has_seen_item = is_polled && !ring.is_empty();
+            let stays_awake = flag.doorbell() != 0;
+            let is_woken = producer.join().expect("it does not panic");
+            assert!(has_seen_item || (stays_awake || is_woken) && flag.doorbell() == 1);
+        });
+    }
+}

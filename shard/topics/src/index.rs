@@ -47,6 +47,7 @@ impl SubscriptionId {
     }
 
     /// The group, if the subscription is shared.
+    #[inline]
     #[must_use]
     pub const fn group(self) -> Option<GroupId> {
         if self.0 & GROUP == 0 {
@@ -183,6 +184,7 @@ impl Index {
     }
 
     /// The shared subscription with this [`Group::hash`], if it has members on this shard.
+    #[inline]
     #[must_use]
     pub fn group_by_hash(&self, hash: u64) -> Option<GroupId> {
         self.groups_by_hash.get(&hash).copied()
@@ -261,6 +263,7 @@ impl Index {
     }
 
     /// A shared subscription, for picking a member or updating its presence.
+    #[inline]
     pub fn group_mut(&mut self, id: GroupId) -> &mut Group {
         self.groups.get_mut(id.0)
     }

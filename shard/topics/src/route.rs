@@ -36,6 +36,7 @@ impl GroupRoutes {
 impl Deref for GroupRoutes {
     type Target = [GroupRoute];
 
+    #[inline]
     fn deref(&self) -> &[GroupRoute] {
         self.0.as_deref().map_or(&[], Vec::as_slice)
     }

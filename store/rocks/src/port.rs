@@ -116,9 +116,13 @@ impl Port {
     }
 
     /// The next event, if any. Replies are not ordered relative to other events.
+    #[inline]
     pub fn poll(&mut self) -> Option<Event> {
         if let Ok(event) = self.events.pop() {
             return Some(event);
+        }
+        if self.pending_reads == 0 {
+            return None;
         }
         let (request, answer) = self.answers.pop().ok()?;
         self.pending_reads -= 1;

@@ -96,6 +96,7 @@ impl ShardSet {
     }
 
     /// Adds all members of `other`.
+    #[inline]
     pub fn union_with(&mut self, other: &Self) {
         for (word, more) in self.0.iter_mut().zip(other.0) {
             *word |= more;

@@ -97,6 +97,7 @@ pub struct Outputs {
 
 impl Outputs {
     /// Clears the buffer and keeps its capacity.
+    #[inline]
     pub fn clear(&mut self) {
         self.actions.clear();
         self.bytes.clear();

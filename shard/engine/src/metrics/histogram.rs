@@ -45,8 +45,9 @@ impl Histogram {
             return 0;
         }
         let bits = duration.as_secs_f64().to_bits();
-        let part = f64::from_bits(bits & FRACTION | 1.0_f64.to_bits());
-        let step = BOUNDS.partition_point(|bound| *bound < part);
+        // Positive numbers are ordered like their bits. Comparing those needs no table in memory.
+        let part = bits & FRACTION | 1.0_f64.to_bits();
+        let step = BOUNDS.iter().filter(|bound| bound.to_bits() < part).count();
         let exponent = usize::try_from(bits >> 52).unwrap_or(usize::MAX);
         let doublings = exponent.saturating_sub(LEAST_EXPONENT);
         (doublings.saturating_mul(Self::PER_DOUBLING) + step).clamp(1, Self::BUCKETS - 1)

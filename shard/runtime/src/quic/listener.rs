@@ -45,6 +45,11 @@ impl QuicListeners {
         self.0.len()
     }
 
+    /// Whether the shard has never had a listener.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &QuicListener> {
         self.0.iter().flatten().map(|listener| &**listener)
     }

@@ -1,8 +1,11 @@
 //! Adapts the interval between reads to the rate of slow clients' messages.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use wire_message::Instant;
+
+use crate::limits::JOINS_PER_TICK_MAX;
 
 /// The rate is measured over this many messages, or until it is known to be too low.
 const WINDOW: u32 = 128;
@@ -32,6 +35,8 @@ pub(crate) struct Ticks {
     gap_before: Option<Duration>,
     off_until: Instant,
     backoff: Duration,
+    /// The indices below this one have joined the batch set since batching began.
+    joined: usize,
 }
 
 impl Ticks {
@@ -45,6 +50,7 @@ impl Ticks {
             gap_before: None,
             off_until: now,
             backoff: BACKOFF_MIN,
+            joined: 0,
         }
     }
 
@@ -58,9 +64,26 @@ impl Ticks {
         self.interval
     }
 
+    /// Whether slow clients are read only at ticks.
+    pub(crate) const fn is_batching(&self) -> bool {
+        !self.interval.is_zero()
+    }
+
+    /// Those of the connection indices below `end` that join the batch set at this tick.
+    pub(crate) fn take_joining(&mut self, end: usize) -> Range<usize> {
+        let joining = self.joined..end.min(self.joined.saturating_add(JOINS_PER_TICK_MAX));
+        // Later connections begin in the set.
+        self.joined = if joining.end == end {
+            usize::MAX
+        } else {
+            joining.end
+        };
+        joining
+    }
+
     /// The next tick, or `None` while input is read at once.
     pub(crate) fn next_tick(&self) -> Option<Instant> {
-        (!self.interval.is_zero()).then_some(self.next)
+        self.is_batching().then_some(self.next)
     }
 
     /// Counts a message of a slow client.
@@ -79,6 +102,10 @@ impl Ticks {
         let elapsed = now.since(self.window_start);
         if self.messages < WINDOW && elapsed <= self.delay_max * WINDOW {
             return;
+        }
+        core::hint::cold_path();
+        if !self.is_batching() {
+            self.joined = 0;
         }
         let gap = elapsed / self.messages.max(1);
         (self.window_start, self.messages) = (now, 0);

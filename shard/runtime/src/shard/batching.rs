@@ -5,24 +5,20 @@ use shard_uring::SocketKey;
 
 use super::Shard;
 use super::feed::Source;
-use crate::limits::JOINS_PER_TICK_MAX;
 use crate::read_batching::{InputKind, Pace};
 
 impl Shard {
     /// Starts or stops batching, and polls the slow clients if their tick has come.
     pub(super) fn poll_tick(&mut self) {
         let (ticks, now) = (&mut self.state.ticks, self.state.now);
-        if ticks.next_tick().is_none() {
-            self.state.joining = self.state.connections.indices();
-        }
         ticks.adapt(now);
         self.driver
-            .hold_batch_set(ticks.next_tick().is_some() && self.state.stopping.is_none());
+            .hold_batch_set(ticks.is_batching() && self.state.stopping.is_none());
         if ticks.next_tick().is_some_and(|due| due <= now) && self.driver.poll_batch_set() {
             ticks.advance(now);
             self.mailbox.turns().count_read_batch();
             // Fast clients leave again with their next read.
-            let indices = self.state.joining.by_ref().take(JOINS_PER_TICK_MAX);
+            let indices = ticks.take_joining(self.state.connections.indices().end);
             for socket in indices.filter_map(|it| self.state.connections.socket_at(it)) {
                 self.driver.join_batch_set(socket);
             }
@@ -31,7 +27,7 @@ impl Shard {
 
     /// Serves the input that waits for a tick, so that a client's new connection does not overtake the end of its old one.
     pub(super) fn serve_batched(&mut self) {
-        if self.state.ticks.next_tick().is_some() {
+        if self.state.ticks.is_batching() {
             self.driver.poll_batch_set();
             self.poll_sends();
             self.serve_ready();
@@ -69,7 +65,7 @@ impl Shard {
         }
         match pace {
             Pace::Fast => self.driver.leave_batch_set(io.socket),
-            Pace::Slow if state.ticks.next_tick().is_some() => {
+            Pace::Slow if state.ticks.is_batching() => {
                 self.driver.join_batch_set(io.socket);
             }
             Pace::Slow | Pace::Between => {}
@@ -78,7 +74,7 @@ impl Shard {
 
     /// Watches a connection's socket unless it is watched. A new one is presumed to be slow.
     pub(super) fn watch(&mut self, socket: SocketKey) {
-        if self.state.ticks.next_tick().is_some() {
+        if self.state.ticks.is_batching() {
             self.driver.watch_batched(socket);
         } else {
             self.driver.watch(socket);

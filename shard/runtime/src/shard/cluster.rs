@@ -14,10 +14,8 @@ use cluster_link::{Peer, PeerSet};
 
 impl Shard {
     /// Handles cluster commands and input from other nodes, and reports link progress to the engine.
+    #[inline(never)]
     pub(super) fn serve_nodes(&mut self) {
-        if self.cluster.is_none() {
-            return;
-        }
         self.poll_cluster_commands();
         self.serve_channels();
         self.receive_from_nodes();
@@ -25,6 +23,7 @@ impl Shard {
     }
 
     /// Sends pending frames and acknowledgements, and updates the link metrics.
+    #[inline(never)]
     pub(super) fn flush_nodes(&mut self) {
         let Some(cluster) = &mut self.cluster else {
             return;
@@ -66,6 +65,7 @@ impl Shard {
     }
 
     /// Handles a readiness or failure event on a link's socket.
+    #[inline(never)]
     pub(super) fn node_readable(&mut self, link_id: LinkId, socket: SocketKey, ended: bool) {
         if let Some(cluster) = &mut self.cluster {
             cluster.mark_readable(link_id, socket, ended);

@@ -29,6 +29,7 @@ impl Shard {
     ///
     /// Signing takes up to a millisecond, so it runs on the worker thread.
     /// An overloaded shard starts none, and they wait up to their CONNECT timeout.
+    #[inline(never)]
     pub(super) fn advance_handshakes(&mut self) {
         while let Some(result) = self.handshakes.poll() {
             let (state, connection) = (&mut self.state, result.connection);
@@ -267,6 +268,7 @@ impl Shard {
     }
 
     /// Runs the layers' pending work before a read. Returns `true` if the read must be skipped.
+    #[inline(never)]
     pub(super) fn serve_layers(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
         let (Some(io), Some(transport)) = (
@@ -296,6 +298,7 @@ impl Shard {
     }
 
     /// Frames, encrypts and queues the staged output of all connections.
+    #[inline(never)]
     pub(super) fn seal_staged(&mut self) {
         let mut staged = core::mem::take(&mut self.state.staged);
         for connection in staged.drain(..) {

@@ -99,6 +99,7 @@ impl Listening {
 }
 
 impl Shard {
+    #[inline(never)]
     pub(super) fn accept(&mut self, listener: ListenerKey, socket: OwnedFd) {
         if self.state.stopping.is_some() {
             return;
@@ -207,6 +208,7 @@ impl Shard {
     }
 
     /// Applies and acknowledges all queued listener commands.
+    #[inline(never)]
     pub(super) fn poll_listener_commands(&mut self) {
         while let Some(command) = self.commands.receive() {
             self.apply_command(*command);

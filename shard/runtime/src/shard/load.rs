@@ -17,11 +17,15 @@ impl Shard {
             self.engine.paused(busy + idle, now);
         }
         self.state.unfinished = false;
+        if let Some(cpu_placement) = &mut self.cpu_placement {
+            cpu_placement.record_turn(busy, now);
+        }
         let turns = self.mailbox.turns();
         turns.count_turn(busy);
         if !self.engine.record_turn(busy, idle) {
             return;
         }
+        core::hint::cold_path();
         let (shard, is_overloaded) = (self.id.0, self.engine.is_overloaded());
         turns.set_overloaded(is_overloaded);
         if is_overloaded {

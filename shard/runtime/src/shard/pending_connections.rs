@@ -52,11 +52,9 @@ impl Shard {
     }
 
     /// Serves pending connections until the turn's budget is spent.
+    #[inline(never)]
     pub(super) fn serve_pending(&mut self) {
         let waiting = self.state.pending_connections.0.len();
-        if waiting == 0 {
-            return;
-        }
         self.serve_batched();
         // Output for connected clients does not wait for the new ones.
         self.seal_staged();

@@ -9,16 +9,23 @@ use wire_message::{Message, ShardId, append};
 
 use super::Shard;
 use crate::limits::{DIRECT_SEND_BYTES, EARLY_SEND_BYTES, LARGE_SEND_BYTES};
+use crate::peers::peer_index;
 use crate::rings::{PeerRings, RingItem, Transfer};
 use crate::unread::Unread;
 
 impl Shard {
     /// Performs all outputs in order and empties them.
+    #[inline]
     pub(super) fn perform(&mut self) {
         if self.state.out.is_empty() {
-            self.state.out.clear();
-            return;
+            self.state.out.bytes.clear();
+        } else {
+            self.perform_all();
         }
+    }
+
+    #[inline(never)]
+    fn perform_all(&mut self) {
         self.engine.divert_proxied(&mut self.state.out);
         let mut actions = core::mem::take(&mut self.state.performing);
         core::mem::swap(&mut actions, &mut self.state.out.actions);
@@ -77,11 +84,11 @@ impl Shard {
 
     /// Pushes an entry to a shard's ring or a node's outbound link.
     fn push(&mut self, to: ShardId, entry: RingMessage) {
-        assert!(to != self.id, "a shard has no ring to itself");
-        let index = self.ring_index(to);
-        match self.rings.get_mut(index) {
-            Some(rings) => rings.push(RingItem::Entry(entry)),
-            None => self.push_to_node(to, entry),
+        let index = peer_index(self.id, to);
+        if index < self.rings.len() {
+            self.rings[index].push(RingItem::Entry(entry));
+        } else {
+            self.push_to_node(to, entry);
         }
     }
 
@@ -166,6 +173,7 @@ impl Shard {
         }
     }
 
+    #[inline(never)]
     fn hand_over(&mut self, connection: ConnectionKey, to: ShardId, handover: Handover) {
         let Some(io) = self.state.connections.remove(connection) else {
             return self.rings_to(to).discard_slot();
@@ -198,6 +206,7 @@ impl Shard {
         }
     }
 
+    #[inline(never)]
     fn send_control(&mut self, output: Box<ControlOutput>) {
         if matches!(*output, ControlOutput::Stopped) {
             self.engine_stopped();
@@ -206,13 +215,7 @@ impl Shard {
     }
 
     pub(super) fn rings_to(&mut self, to: ShardId) -> &mut PeerRings {
-        assert!(to != self.id, "a shard has no ring to itself");
-        let index = self.ring_index(to);
+        let index = peer_index(self.id, to);
         &mut self.rings[index]
-    }
-
-    /// The index in `rings`, which is sorted by peer and omits this shard.
-    fn ring_index(&self, to: ShardId) -> usize {
-        to.index() - usize::from(to > self.id)
     }
 }

@@ -80,6 +80,7 @@ impl Shard {
         match event {
             Event::Accepted { listener, socket } => self.accept(listener, socket),
             Event::AcceptFailed { listener, error } => {
+                core::hint::cold_path();
                 // Log only the first of consecutive failures.
                 if !self.state.accept_fails {
                     warn!(code = "accept_failed", listener = listener.index(), %error, "A listener could not accept a connection");
@@ -179,7 +180,8 @@ impl Shard {
     }
 
     pub(super) fn poll_rings(&mut self) {
-        for index in 0..self.rings.len() {
+        self.rings.poll_doorbell();
+        for index in self.rings.active() {
             let from = self.rings[index].peer;
             // Replies first: they unblock parked work and can always be handled.
             while let Ok(reply) = self.rings[index].replies_in.pop() {
@@ -207,11 +209,14 @@ impl Shard {
                     break;
                 }
             }
-            self.poll_quic_ring(index);
+            if !self.rings[index].quic_rings.consumer.is_empty() {
+                self.poll_quic_ring(index);
+            }
             self.state.unfinished |= !self.rings[index].is_empty();
         }
     }
 
+    #[inline(never)]
     fn accept_transfer(&mut self, transfer: Transfer) {
         let Transfer {
             handover,

@@ -31,7 +31,13 @@ pub(super) struct Stopping {
 }
 
 impl Shard {
+    /// Whether a shutdown has been requested.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.shutdown.command() != Command::Run
+    }
+
     /// Starts or advances the shutdown.
+    #[inline(never)]
     pub(super) fn poll_shutdown(&mut self) {
         if self.should_begin_shutdown() {
             let deadline = self.state.now + self.grace;
@@ -95,7 +101,7 @@ impl Shard {
     }
 
     fn wake_all(&mut self) {
-        for rings in &self.rings {
+        for rings in self.rings.iter() {
             self.driver.wake_peer(rings.peer_id);
         }
     }
@@ -138,6 +144,7 @@ impl Shard {
 
     /// Whether the event loop should end. A drained shard keeps running until all shards are drained: they may still
     /// publish wills to its sessions, or have clients whose datagrams arrive on its socket.
+    #[inline(never)]
     pub(super) fn should_exit(&mut self) -> bool {
         if self.shutdown.command() == Command::Halt {
             warn!(

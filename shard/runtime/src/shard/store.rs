@@ -14,6 +14,7 @@ impl Shard {
         if self.state.now < due {
             return;
         }
+        core::hint::cold_path();
         let update = self.clock.wall_update(known);
         self.state.wall = (update.or(known), self.state.now + WALL_CLOCK_CHECK_INTERVAL);
         if let Some(clock) = update {
@@ -39,8 +40,8 @@ impl Shard {
     pub(super) fn end_turn(&mut self) {
         self.engine.end_turn(self.state.now, &mut self.state.out);
         self.perform();
-        for rings in &mut self.rings {
-            self.state.unfinished |= rings.flush_pending();
+        for index in self.rings.active() {
+            self.state.unfinished |= self.rings[index].flush_pending();
         }
     }
 

@@ -105,9 +105,11 @@ impl Driver {
 
     /// Holds or releases the batch set. A held set wakes the thread at most once more, and then reports its sockets only after
     /// [`Self::poll_batch_set`].
+    #[inline]
     pub fn hold_batch_set(&mut self, is_held: bool) {
-        self.batch_set.is_held = is_held;
-        self.arm_batch_set();
+        if core::mem::replace(&mut self.batch_set.is_held, is_held) != is_held {
+            self.arm_batch_set();
+        }
     }
 
     /// Collects the readiness of the batch set for the next [`Self::reap`] or [`Self::take_events`]; one system call. Returns

@@ -255,6 +255,7 @@ impl Driver {
         }
     }
 
+    #[inline(never)]
     pub(super) fn datagrams_received(&mut self, index: u32, completion: &Completion) {
         let socket = &mut self.datagrams.sockets[index as usize];
         if !completion.more {
@@ -280,6 +281,7 @@ impl Driver {
         }
     }
 
+    #[inline(never)]
     pub(super) fn datagrams_sent(&mut self, index: u32, result: i32) {
         self.in_flight -= 1;
         let outgoing = &mut self.datagrams.sends[index as usize];

@@ -209,6 +209,7 @@ impl Driver {
         unsafe { self.backend.push(&entry.user_data(token.encode())) };
     }
 
+    #[inline(never)]
     pub(super) fn send_completed(&mut self, index: u32, generation: u32, result: i32) {
         let Some(slot) = self.slots.current(index, generation) else {
             return;

@@ -158,6 +158,9 @@ impl Engine {
 
     /// When [`Self::scan_interest`] has something to do.
     pub(crate) fn interest_scan_due(&self) -> Option<Instant> {
+        if self.cluster.scans.is_empty() {
+            return None;
+        }
         self.cluster.scans.next_timeout()
     }
 

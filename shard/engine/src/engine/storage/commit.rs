@@ -35,10 +35,13 @@ impl Engine {
         if !self.clients.store.journal().is_submitted() {
             self.submit_batches(out);
         }
-        self.clients.issue_reads(out);
+        if self.clients.has_reads() {
+            self.clients.issue_reads(out);
+        }
         self.clients.store.report_durable(out);
     }
 
+    #[inline(never)]
     fn submit_batches(&mut self, out: &mut Outputs) {
         let clients = &mut self.clients;
         // A read sees only submitted writes.

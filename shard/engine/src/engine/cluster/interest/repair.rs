@@ -67,6 +67,11 @@ enum Step {
 }
 
 impl InterestScans {
+    /// Whether there is no other node, as on a standalone broker.
+    pub(super) fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.requests.is_empty() && self.scans.is_empty()
+    }
+
     /// Starts announcing to a node from scratch.
     pub(super) fn add_node(&mut self, peer: Peer, shards: usize) {
         let node = Announced {
