@@ -37,7 +37,7 @@ build_from_source() (
     cd "$ROOT" || exit
     target=$(realpath --canonicalize-missing "$CARGO_TARGET_DIR")
     toolchain=$(rustc --print sysroot)
-    cd / && env CARGO_TARGET_DIR="$target" RUSTUP_TOOLCHAIN="$toolchain" \
+    cd / && env CARGO_TARGET_DIR="$target" RUSTUP_TOOLCHAIN="$toolchain" RUSTC_WORKSPACE_WRAPPER="$ROOT/scripts/rustc-wrapper" \
         cargo build --locked --manifest-path "$ROOT/Cargo.toml" "$@"
 )
 
