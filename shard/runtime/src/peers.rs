@@ -45,6 +45,11 @@ impl Peers {
         self.active |= self.own_flag.doorbell();
     }
 
+    /// Activates all peers, so that a shard that hangs before it rings the doorbell keeps nothing in a ring for long.
+    pub(crate) const fn activate_all(&mut self) {
+        self.active = u64::MAX;
+    }
+
     /// The indices of the active peers, in ascending order.
     pub(crate) fn active(&self) -> Indices {
         Indices {
@@ -173,6 +178,14 @@ mod tests {
         assert!(producer[0].push_quic(forget()) && producer[0].must_wake());
         consumer.poll_doorbell();
         assert!(consumer.active().eq([0]));
+        assert!(!consumer.announce_sleep());
+    }
+
+    #[test]
+    fn a_message_without_a_doorbell_is_found_when_all_peers_are_visited() {
+        let [mut producer, mut consumer] = sleeping_pair();
+        assert!(producer[0].push_quic(forget()) && consumer.announce_sleep());
+        consumer.activate_all();
         assert!(!consumer.announce_sleep());
     }
 

@@ -8,13 +8,14 @@ use crate::limits::STORE_EVENTS_PER_TURN_MAX;
 use crate::store::StorePort;
 
 impl Shard {
-    /// Notifies the engine and the store if the wall clock has jumped.
+    /// Notifies the engine and the store if the wall clock has jumped. At the same interval, all rings are polled.
     pub(super) fn check_wall_clock(&mut self) {
         let (known, due) = self.state.wall;
         if self.state.now < due {
             return;
         }
         core::hint::cold_path();
+        self.rings.activate_all();
         let update = self.clock.wall_update(known);
         self.state.wall = (update.or(known), self.state.now + WALL_CLOCK_CHECK_INTERVAL);
         if let Some(clock) = update {
