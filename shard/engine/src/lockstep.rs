@@ -9,7 +9,7 @@ use crate::limits::RECENT_PUBLISHERS_MAX;
 /// From this many messages in quick succession on, a publisher counts as in lockstep.
 const STREAK: u16 = 4;
 
-/// The messages of one read arrive a nanosecond apart. Without these bits of their times, they count as one.
+/// The messages of one read arrive a nanosecond apart. Without these bits of their times, they usually count as one.
 const BURST_BITS: u32 = 12;
 
 /// A direct-mapped cache of the publishers of recently stored messages.

@@ -4,7 +4,7 @@
 //! sleeper                         waker
 //! 1 flag := true                  1 push to the ring
 //! 2 fence                         2 fence
-//! 3 poll all the rings            3 flag? -> flag := false, wake
+//! 3 poll the rings                3 flag? -> flag := false, wake
 //! 4 nothing: sleep
 //! ```
 //!
