@@ -66,7 +66,11 @@ impl LockstepDetector {
             .last_interval
             .wrapping_sub(before.last_interval)
             .cast_signed();
-        if streak.publisher == before.publisher && gap.unsigned_abs() <= gap_max {
+        if before.length > 0 && gap.unsigned_abs() <= gap_max {
+            // The slot is kept until its streak ends, or a busy fleet would keep restarting the count.
+            if streak.publisher != before.publisher {
+                return false;
+            }
             let is_new = streak.last_message != before.last_message;
             streak.length = before.length.saturating_add(is_new.into());
         }
@@ -135,6 +139,24 @@ mod tests {
             recognized(&[(1, 0), (2, 8), (3, 17), (4, 18), (5, 18), (6, 18)]),
             Some(5)
         );
+    }
+
+    #[test]
+    fn another_publisher_gets_a_slot_only_when_its_streak_has_ended() {
+        let detector = LockstepDetector::new(1);
+        // Only bits 8 to 31 select the slot.
+        let record = |publisher: u64, interval| {
+            let origin = MessageOrigin {
+                publisher: publisher << 32,
+                received_at: Instant::from_millis(interval),
+            };
+            detector.record(origin, interval, 8)
+        };
+        for interval in 0..20 {
+            assert_eq!(record(1, interval), interval >= 3);
+            assert!(!record(2, interval));
+        }
+        assert_eq!((20..40).find(|it| record(2, *it)), Some(31));
     }
 
     #[test]
