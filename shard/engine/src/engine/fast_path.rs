@@ -251,6 +251,9 @@ impl Engine {
         input: &[u8],
         out: &mut Outputs,
     ) -> Option<u32> {
+        if !self.clients.fast {
+            return None;
+        }
         let connection = self.clients.connections.get_mut(key)?;
         if let Some(pending) = connection.pending.take_if(|it| it.waiting.is_none()) {
             let size = pending.retained.forwardable().and_then(|(bytes, waits)| {
