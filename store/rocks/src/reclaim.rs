@@ -21,8 +21,11 @@ const TICK: Duration = Duration::from_secs(1);
 /// The time between rounds otherwise.
 const INTERVAL: Duration = Duration::from_secs(15);
 
-/// The garbage that is worth a flush.
+/// The garbage that is worth a flush and a pass, unless the budget is small.
 const GARBAGE_BYTES_MIN: u64 = 16 << 20;
+
+/// With a small budget, one part in this many of it is worth them.
+const BUDGET_PARTS: u64 = 16;
 
 /// The garbage that is worth a flush and a pass under disk pressure.
 const URGENT_BYTES_MIN: u64 = 1 << 20;
@@ -79,9 +82,9 @@ impl Reclaimer {
             if !is_busy {
                 thread::park_timeout(TICK);
             }
-            let (health, space) = {
+            let (health, space, budget_bytes) = {
                 let stats = stats.lock().unwrap_or_else(PoisonError::into_inner);
-                (stats.state, stats.space)
+                (stats.state, stats.space, stats.budget_bytes)
             };
             if stop.load(Ordering::Acquire) || health == StoreState::Failed {
                 return;
@@ -89,7 +92,7 @@ impl Reclaimer {
             let is_urgent = health == StoreState::Full || space.pressure > DiskPressure::Normal;
             let is_short = is_urgent || space.room_bytes < HEADROOM_BYTES_MAX;
             if last_round.elapsed() >= if is_short { TICK } else { INTERVAL } {
-                self.begin_passes(is_urgent);
+                self.begin_passes(is_urgent, budget_bytes);
                 last_round = Instant::now();
             }
             for (family, progress) in Family::ALL.into_iter().zip(&mut self.families) {
@@ -98,7 +101,12 @@ impl Reclaimer {
         }
     }
 
-    fn begin_passes(&mut self, is_urgent: bool) {
+    /// `budget_bytes` is 0 if there is no budget.
+    fn begin_passes(&mut self, is_urgent: bool, budget_bytes: u64) {
+        let garbage_min = match budget_bytes {
+            0 => GARBAGE_BYTES_MIN,
+            _ => (budget_bytes / BUDGET_PARTS).clamp(URGENT_BYTES_MIN, GARBAGE_BYTES_MIN),
+        };
         let database = &*self.database;
         let (mut files, mut needs_flush) = (database.table_files(), false);
         for (family, progress) in Family::ALL.into_iter().zip(&mut self.families) {
@@ -107,7 +115,7 @@ impl Reclaimer {
             let (flush_min, pass_min, pause_factor) = if is_urgent {
                 (URGENT_BYTES_MIN, URGENT_BYTES_MIN, 4)
             } else {
-                (GARBAGE_BYTES_MIN, GARBAGE_BYTES_MIN.max(bytes / 4), 20)
+                (garbage_min, garbage_min.max(bytes / 4), 20)
             };
             let deletes = database.property(family, NUM_DELETES_ACTIVE_MEM_TABLE);
             // Once flushed, dense tombstones make `RocksDB` compact their own range, however large the family is.
@@ -274,7 +282,11 @@ mod tests {
     }
 
     /// The mebibytes that one round leaves of 24 records of that size, after `delete`.
-    fn left_after(is_urgent: bool, delete: impl FnOnce(&Database, &mut Group<'_>)) -> u64 {
+    fn left_after(
+        is_urgent: bool,
+        budget_bytes: u64,
+        delete: impl FnOnce(&Database, &mut Group<'_>),
+    ) -> u64 {
         let folder = tempfile::tempdir().expect("the disk is writable");
         let opened = Database::open(folder.path(), Options::default(), Seed(5));
         let database = Arc::new(opened.expect("the folder is new").0);
@@ -293,7 +305,7 @@ mod tests {
         }
         database.write_unsynced(&group).expect("there is room");
         let mut reclaimer = Reclaimer::new(Arc::clone(&database));
-        reclaimer.begin_passes(is_urgent);
+        reclaimer.begin_passes(is_urgent, budget_bytes);
         reclaimer.families[usize::from(Family::Streams.tag())].step(&database, Family::Streams);
         database.tables_bytes() >> 20
     }
@@ -301,7 +313,7 @@ mod tests {
     #[test]
     fn much_garbage_is_compacted_and_little_only_under_pressure() {
         for (is_urgent, deleted, left) in [(false, 20, 4), (false, 2, 24), (true, 2, 22)] {
-            let found = left_after(is_urgent, |_, group| {
+            let found = left_after(is_urgent, 0, |_, group| {
                 (0..deleted).for_each(|number| group.delete(Family::Streams, &key(number)));
             });
             assert_eq!(found, left);
@@ -309,8 +321,18 @@ mod tests {
     }
 
     #[test]
+    fn a_small_budget_tolerates_less_garbage() {
+        for (budget_bytes, left) in [(32 << 20, 14), (1 << 30, 24), (0, 24)] {
+            let found = left_after(false, budget_bytes, |_, group| {
+                (0..10).for_each(|number| group.delete(Family::Streams, &key(number)));
+            });
+            assert_eq!(found, left, "with a budget of {budget_bytes}");
+        }
+    }
+
+    #[test]
     fn a_cleared_partition_is_compacted() {
-        let left = left_after(false, |database, group| {
+        let left = left_after(false, 0, |database, group| {
             database.note_cleared(3);
             group.delete_range(Family::Streams, &key(0), &key(24));
         });

@@ -112,7 +112,7 @@ def test_a_full_store_answers_a_returning_session(small_disk, start):
     assert broker.client("s", **kept(wire.V5)).payloads(1) == [b"x"]
 
 
-@pytest.mark.parametrize("way_out", ["consume", "end the session", "purge"])
+@pytest.mark.parametrize("way_out", ["consume", "consume in two parts", "end the session", "purge"])
 def test_space_returns_at_the_limit_of_the_budget(start, way_out):
     broker = start({"store.max_bytes": "32MB", "store.memory_bytes": "8MB", "store.reserve_bytes": 0, "store.wait_max": WAIT_MAX})
     broker.expect_log("store_budget_exhausted|store_full|store_nearly_full")
@@ -129,6 +129,12 @@ def test_space_returns_at_the_limit_of_the_budget(start, way_out):
     assert code == 0x97 and count >= 100
     if way_out == "consume":
         assert broker.client("s", **kept(wire.V5)).payloads(count).count(payload) == count
+    elif way_out == "consume in two parts":
+        # The first part ends the disk pressure, and the second is less than a large store would compact.
+        client = broker.client("s", clean=False, props={"session_expiry": 300, "receive_maximum": 4})
+        client.payloads(count - 48)
+        until(lambda: broker.metrics()["skein_store_tables_bytes"] < 18 << 20, "the first part returns", 50)
+        assert client.payloads(48).count(payload) == 48
     else:
         ok(broker, "DELETE", "/queue/s/messages" if way_out == "purge" else "/clients/s")
     until(lambda: broker.metrics()["skein_store_tables_bytes"] < 8 << 20, "the space returns", 50)
