@@ -1,10 +1,12 @@
 //! How a shared subscription picks the member that gets a message.
 
+mod balances;
 mod cursors;
 mod member;
 
 use wire_message::ShardId;
 
+pub(crate) use self::balances::Balances;
 pub use self::cursors::Cursors;
 
 /// Which member of a shared subscription gets a message.
@@ -23,7 +25,7 @@ pub enum Strategy {
     Local,
     /// A random member.
     Random,
-    /// Each member in turn.
+    /// Each member in turn. With several publishers, a member on the publisher's shard may get a message early.
     #[default]
     RoundRobin,
     /// The same member for all publishes from a shard, until it leaves or disconnects.

@@ -48,6 +48,16 @@ def test_round_robin_is_even(broker):
     assert [len(each) for each in drain(clients, 300)] == [100, 100, 100]
 
 
+@pytest.mark.config({"node.shards": 2})
+def test_round_robin_is_even_for_a_fleet(broker):
+    clients, devices = members(broker, 6), [broker.client(f"d{number}") for number in range(30)]
+    for number in range(900):
+        devices[number % 30].publish("s/x", str(number), 1)
+    got = drain(clients, 900)
+    assert sorted(int(payload) for each in got for payload in each) == list(range(900))
+    assert all(148 <= len(each) <= 152 for each in got), [len(each) for each in got]
+
+
 def test_groups_are_apart(broker):
     one, two, plain = broker.client("one"), broker.client("two"), broker.client("plain")
     one.subscribe(("$share/g1/s", 1))

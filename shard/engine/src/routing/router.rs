@@ -44,7 +44,7 @@ impl Router {
             index: Index::new(info.seed),
             interest: Interest::new(info.shard, info.seed, Arc::clone(&info.versions)),
             routes: RouteCache::new(info.seed, limits),
-            cursors: Cursors::new(info.seed),
+            cursors: Cursors::new(info.seed, Arc::clone(&info.versions)),
             matches: Vec::new(),
             counts: SubscriptionCounts::default(),
         }

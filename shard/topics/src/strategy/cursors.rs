@@ -1,10 +1,12 @@
 //! The first stage: the publisher's shard picks a shard.
 
+use std::sync::Arc;
+
 use wire_message::{Map, Seed, ShardId};
 
 use super::{Pick, Strategy, scale};
 use crate::bits::high_32;
-use crate::{GroupRoute, GroupShard};
+use crate::{GroupRoute, GroupShard, RouteVersions};
 
 /// The round-robin position of each shared subscription that this shard publishes to.
 ///
@@ -12,6 +14,7 @@ use crate::{GroupRoute, GroupShard};
 #[derive(Debug)]
 pub struct Cursors {
     by_group: Map<u64, Cursor>,
+    versions: Arc<RouteVersions>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,17 +23,26 @@ struct Cursor {
     /// The member count at the last pick, and its cached [`stride`].
     stride: (usize, usize),
     sticky: Option<ShardId>,
+    /// Half of the hash of the last publisher.
+    publisher: u32,
+    /// Counts changes of the publisher, and is halved when one repeats.
+    changes: u8,
 }
 
-/// The maximum number of cursors, 32 bytes each. Full: all are reset.
+/// The maximum number of cursors, 40 bytes each. Full: all are reset.
 const CURSORS_MAX: usize = 1 << 16;
+
+/// From this many changes of the publisher on, turns are exchanged. A single publisher thus sees strict round robin, and its
+/// bursts write no shared memory.
+const CHANGES_MIN: u8 = 16;
 
 impl Cursors {
     /// Creates an empty set of cursors.
     #[must_use]
-    pub fn new(seed: Seed) -> Self {
+    pub fn new(seed: Seed, versions: Arc<RouteVersions>) -> Self {
         Self {
             by_group: Map::with_hasher(seed),
+            versions,
         }
     }
 
@@ -52,7 +64,7 @@ impl Cursors {
             return None;
         }
         if let Some(number) = pick.number(group.hash) {
-            return at(&group.shards, weight, scale(high_32(number), total));
+            return at(&group.shards, weight, scale(high_32(number), total)).map(|it| it.shard);
         }
         let wanted = |shard: ShardId| {
             group
@@ -72,8 +84,20 @@ impl Cursors {
         }
         let position = cursor.next as usize % total * cursor.stride.1 % total;
         cursor.next = cursor.next.wrapping_add(1);
-        cursor.sticky = at(&group.shards, weight, position);
-        cursor.sticky
+        let next = at(&group.shards, weight, position)?;
+        cursor.sticky = Some(next.shard);
+        let stays = cursor.record_publisher(pick.client)
+            && pick.strategy == Strategy::RoundRobin
+            && next.shard != pick.local
+            && self.take_turn(group, next, pick.local);
+        Some(if stays { pick.local } else { next.shard })
+    }
+
+    /// Tries to give the turn of another shard to the connected members on this one.
+    fn take_turn(&self, group: &GroupRoute, from: GroupShard, local: ShardId) -> bool {
+        let mut shards = group.shards.iter();
+        let here = shards.find(|it| it.shard == local && it.online > 0);
+        here.is_some_and(|to| self.versions.balances.transfer(group.hash, from, *to))
     }
 
     fn cursor(&mut self, group: u64) -> &mut Cursor {
@@ -84,16 +108,29 @@ impl Cursors {
     }
 }
 
+impl Cursor {
+    /// Returns whether the messages of several publishers are interleaved.
+    fn record_publisher(&mut self, client: u64) -> bool {
+        let publisher = high_32(client);
+        if core::mem::replace(&mut self.publisher, publisher) == publisher {
+            self.changes /= 2;
+            return false;
+        }
+        self.changes = self.changes.saturating_add(1);
+        self.changes >= CHANGES_MIN
+    }
+}
+
 /// The shard of the member number `position`, where members are counted shard by shard.
 fn at(
     shards: &[GroupShard],
     weight: impl Fn(&GroupShard) -> u32,
     mut position: usize,
-) -> Option<ShardId> {
+) -> Option<GroupShard> {
     for shard in shards {
         match position.checked_sub(weight(shard) as usize) {
             Some(rest) => position = rest,
-            None => return Some(shard.shard),
+            None => return Some(*shard),
         }
     }
     None

@@ -1,20 +1,22 @@
 //! Tests of shard and member selection together.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use proptest::prelude::*;
 use wire_message::{FilterTarget, Seed, ShardId};
 
 use super::{Cursors, Pick, Strategy};
-use crate::{GroupId, GroupRoute, GroupShard, Index, SessionIndex, Subscription};
+use crate::{GroupId, GroupRoute, GroupShard, Index, RouteVersions, SessionIndex, Subscription};
 
 const SEED: Seed = Seed(3);
+const SHARDS: usize = 8;
 
 /// A shared subscription over several shards.
 struct World {
     shards: Vec<(Index, GroupId)>,
     route: GroupRoute,
-    cursors: Cursors,
+    cursors: [Cursors; SHARDS],
     local: ShardId,
 }
 
@@ -52,10 +54,11 @@ impl World {
             has_persistent: false,
             shards: counts.into(),
         };
+        let versions = Arc::new(RouteVersions::new(SHARDS));
         Self {
             shards,
             route,
-            cursors: Cursors::new(SEED),
+            cursors: core::array::from_fn(|_| Cursors::new(SEED, Arc::clone(&versions))),
             local: ShardId(0),
         }
     }
@@ -69,7 +72,7 @@ impl World {
             topic: hash,
             random: hash,
         };
-        let shard = self.cursors.pick_shard(&self.route, &pick)?;
+        let shard = self.cursors[self.local.index()].pick_shard(&self.route, &pick)?;
         let place = self
             .route
             .shards
@@ -98,7 +101,7 @@ fn members() -> impl proptest::strategy::Strategy<Value = Vec<(u32, u32)>> {
 }
 
 proptest! {
-    /// In turn, every online member gets exactly one message of each cycle, whatever its shard.
+    /// In turn, every online member gets exactly one message of each cycle of a publisher, whatever its shard.
     #[test]
     fn round_robin_is_fair_across_both_stages(members in members(), cycles in 1..4_u64) {
         let mut world = World::new(&members);
@@ -106,12 +109,32 @@ proptest! {
         let offline: u32 = members.iter().map(|(_, offline)| offline).sum();
         let eligible = if online > 0 { online } else { offline };
         let mut received = BTreeMap::new();
-        for number in 0..cycles * u64::from(eligible) {
-            let session = world.publish(Strategy::RoundRobin, number).expect("there are members");
+        for _ in 0..cycles * u64::from(eligible) {
+            let session = world.publish(Strategy::RoundRobin, 0).expect("there are members");
             *received.entry(session).or_insert(0_u64) += 1;
         }
         prop_assert_eq!(received.len(), eligible as usize);
         prop_assert!(received.values().all(|count| *count == cycles), "{:?}", received);
+    }
+
+    /// However the publishers are spread, exchanged turns leave each member within two messages of its share.
+    #[test]
+    fn round_robin_is_fair_to_a_fleet(members in members(), origins in prop::collection::vec(0..6_u8, 1..60)) {
+        let mut world = World::new(&members);
+        let online: u32 = members.iter().map(|(online, _)| online).sum();
+        let mut received = BTreeMap::new();
+        for (number, origin) in (0..).zip(origins.repeat(online as usize)) {
+            world.local = ShardId(origin);
+            let session = world.publish(Strategy::RoundRobin, number).expect("there are members");
+            *received.entry(session.0).or_insert(0) += 1;
+        }
+        for (shard, (online, offline)) in (0..).zip(members) {
+            for member in 0..online + offline {
+                let count = received.get(&(shard * 1_000 + member)).copied().unwrap_or(0);
+                let is_fair = if member < online { origins.len().abs_diff(count) <= 2 } else { count == 0 };
+                prop_assert!(is_fair, "{:?}", received);
+            }
+        }
     }
 
     /// Every strategy prefers online members, and picks one from any non-empty group.
@@ -199,11 +222,33 @@ fn least_inflight_compares_what_members_owe() {
 }
 
 #[test]
-fn a_shards_turns_do_not_come_in_a_row() {
+fn a_publishers_turns_for_one_shard_do_not_come_in_a_row() {
     let mut world = World::new(&[(100, 0), (100, 0)]);
     let shards: Vec<u32> = (0..200)
-        .map(|n| world.publish(Strategy::RoundRobin, n).expect("members").0 / 1_000)
+        .map(|_| world.publish(Strategy::RoundRobin, 0).expect("members").0 / 1_000)
         .collect();
     let longest = shards.chunk_by(|a, b| a == b).map(<[u32]>::len).max();
     assert!(longest.expect("not empty") <= 2, "{shards:?}");
+}
+
+#[test]
+fn most_messages_of_a_fleet_stay_on_their_shard() {
+    // Strict round robin sends 50, 50 and 75 percent to another shard.
+    for (members, percent_max) in [
+        (&[(3, 0); 2][..], 8),
+        (&[(4, 0), (2, 0)], 22),
+        (&[(2, 0); 4], 25),
+    ] {
+        let (mut world, mut crossed) = (World::new(members), 0);
+        for number in 0..10_000_u64 {
+            let origin =
+                SEED.hash(&SEED.hash(&number.to_be_bytes()).to_le_bytes()) % members.len() as u64;
+            world.local = ShardId(u8::try_from(origin).expect("few"));
+            let session = world
+                .publish(Strategy::RoundRobin, number)
+                .expect("members");
+            crossed += u32::from(u64::from(session.0) / 1_000 != origin);
+        }
+        assert!(crossed <= percent_max * 100, "{members:?}: {crossed}");
+    }
 }
