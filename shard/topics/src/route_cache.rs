@@ -52,7 +52,7 @@ pub struct Current<'a> {
     pub hash: u64,
     /// Where the messages go.
     pub route: &'a Route,
-    /// Matches in this shard's index. They may be left out if the route does not lead to this shard.
+    /// Matches in this shard's index. They may be missing or stale unless [`Route::shards`] has this shard.
     pub local: &'a [FilterId],
     /// Whether the route is speculative. It then names the only other shard that can have a
     /// subscriber, but may have none.
@@ -146,6 +146,9 @@ impl RouteCache {
             }
             found => {
                 match self.refresh(key, (found, Admission::Eager), (versions, interest, index)) {
+                    Ok(Some(position)) if !self.entries.get(position).is_local_valid(index) => {
+                        Some(self.update(key, Some(position), Some(index), |_| {}))
+                    }
                     Ok(position) => position,
                     Err(stamp) => {
                         return Lookup::Ask(PendingRoute::begin(key, stamp, versions, interest));
@@ -166,16 +169,12 @@ impl RouteCache {
     pub fn current<'a>(
         &'a mut self,
         topic: &'a [u8],
-        tables @ (versions, interest, index): Tables<'_>,
+        tables: Tables<'_>,
         (qos, is_allowed): (Qos, impl FnOnce(TopicRef<'_>) -> bool),
     ) -> Option<Current<'a>> {
         let hash = self.seed.hash(topic);
         let found = self.entries.find_bytes(hash, topic);
-        let is_valid = |position: &usize| {
-            self.entries
-                .get(*position)
-                .is_valid(versions, interest, index)
-        };
+        let is_valid = |position: &usize| self.entries.get(*position).is_routable(tables);
         let Some(position) = found.filter(is_valid) else {
             let key = checked(topic, hash).filter(|key| is_allowed(key.topic()))?;
             return self.refresh_current(key, (found, qos), tables);
@@ -243,7 +242,7 @@ impl RouteCache {
         let previous = core::mem::replace(&mut self.prefetch, prefetch);
         for (key, pending) in previous.unused() {
             let found = self.entries.find(key);
-            self.update(key, found, index, |it| it.set_route(pending.clone()));
+            self.update(key, found, Some(index), |it| it.set_route(pending.clone()));
         }
     }
 
@@ -272,7 +271,7 @@ impl RouteCache {
             "a route is stored when every owner has answered"
         );
         let found = self.entries.find(key);
-        let position = self.update(key, found, index, |it| it.set_route(pending));
+        let position = self.update(key, found, Some(index), |it| it.set_route(pending));
         self.entries.get(position).known()
     }
 

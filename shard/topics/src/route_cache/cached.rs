@@ -2,6 +2,7 @@
 
 use wire_message::{Seed, ShardId, TopicName, TopicRef};
 
+use super::Tables;
 use super::interner::GroupInterner;
 use crate::buckets::Buckets;
 use crate::pending::Stamp;
@@ -9,7 +10,7 @@ use crate::{
     FilterId, GroupRoute, GroupShard, Index, Interest, PendingRoute, Route, RouteVersions, TopicKey,
 };
 
-/// A topic, its route if resolved, and its local matches.
+/// A topic, its route if resolved, and its local matches if they were needed.
 #[derive(Debug)]
 pub(super) struct Cached {
     topic: TopicName,
@@ -30,7 +31,8 @@ impl Cached {
                 len: 0,
                 buckets: [key.bucket(); _],
             },
-            local_sum: 0,
+            // No versions have this sum.
+            local_sum: u64::MAX,
         }
     }
 
@@ -69,6 +71,21 @@ impl Cached {
             None => false,
         };
         route && self.is_local_valid(index)
+    }
+
+    /// Like [`Self::is_valid`], but ignores the local matches if this shard has no non-shared subscriber.
+    #[inline]
+    pub(super) fn is_routable(&self, (versions, interest, index): Tables<'_>) -> bool {
+        let needs_local = match &self.route {
+            Some((_, None)) => true,
+            Some((route, Some(stamp)))
+                if stamp.is_valid(versions, interest.everywhere_version()) =>
+            {
+                route.shards.contains(interest.shard())
+            }
+            _ => return false,
+        };
+        !needs_local || self.is_local_valid(index)
     }
 
     /// The matches in the shard's own index.

@@ -102,7 +102,7 @@ impl RouteCache {
 
     /// Refreshes the topic's entry and returns its index. A topic that is not admitted goes into
     /// `uncached` instead, with its matches only if this is the sole shard. Fails if other shards
-    /// must be queried.
+    /// must be queried. An entry's matches are left as they are if its new route does not need them.
     #[inline(never)]
     pub(super) fn refresh(
         &mut self,
@@ -114,7 +114,7 @@ impl RouteCache {
         if versions.is_alone() {
             if found.is_some() || self.entries.admits(key.hash(), admission) {
                 let set_route = |it: &mut Cached| it.set_route_from(index, here);
-                return Ok(Some(self.update(key, found, index, set_route)));
+                return Ok(Some(self.update(key, found, Some(index), set_route)));
             }
             self.route_uncached(key, index, here);
             return Ok(None);
@@ -123,7 +123,7 @@ impl RouteCache {
         if found
             .is_some_and(|position| self.entries.get(position).is_route_valid(versions, version))
         {
-            return Ok(Some(self.update(key, found, index, |_| {})));
+            return Ok(Some(self.update(key, found, Some(index), |_| {})));
         }
         let mut own;
         let prefetched = self.prefetch.route(key);
@@ -147,6 +147,7 @@ impl RouteCache {
         };
         if found.is_some() || self.entries.admits(key.hash(), admission) {
             let pending = pending.clone();
+            let index = pending.route().shards.contains(here).then_some(index);
             return Ok(Some(
                 self.update(key, found, index, |it| it.set_route(pending)),
             ));
@@ -164,27 +165,27 @@ impl RouteCache {
         index: &Index,
     ) -> &[FilterId] {
         if found.is_some() || self.entries.admits(key.hash(), admission) {
-            let position = self.update(key, found, index, |_| {});
+            let position = self.update(key, found, Some(index), |_| {});
             return self.entries.get(position).local();
         }
         self.match_uncached(key, index);
         &self.uncached.1
     }
 
-    /// Creates the entry unless it was `found`, refreshes stale local matches, and applies
+    /// Creates the entry unless it was `found`, refreshes stale local matches if given an `index`, and applies
     /// `change`. Returns the entry's index.
     #[inline(never)]
     pub(super) fn update(
         &mut self,
         key: TopicKey<'_>,
         found: Option<usize>,
-        index: &Index,
+        index: Option<&Index>,
         change: impl FnOnce(&mut Cached),
     ) -> usize {
         let seed = self.seed;
         if let Some(position) = found {
             self.entries.change(position, |cached| {
-                if !cached.is_local_valid(index) {
+                if let Some(index) = index.filter(|it| !cached.is_local_valid(it)) {
                     cached.set_local(key, index, seed);
                 }
                 change(cached);
@@ -193,7 +194,9 @@ impl RouteCache {
             return position;
         }
         let mut cached = Box::new(Cached::new(key));
-        cached.set_local(key, index, seed);
+        if let Some(index) = index {
+            cached.set_local(key, index, seed);
+        }
         change(&mut cached);
         cached.intern_groups(&mut self.interner);
         let is_tapped = self.is_tapped(key.topic());

@@ -214,6 +214,10 @@ impl World {
             return;
         };
         let (route, is_speculative) = (current.route.clone(), current.is_speculative);
+        if route.shards.contains(interest.shard()) {
+            let local = current.local.to_vec();
+            self.check_local(shard, topic, &local);
+        }
         let (shards, _, groups) = self.expected(topic);
         if is_speculative {
             assert!(
