@@ -52,7 +52,7 @@ pub struct Current<'a> {
     pub hash: u64,
     /// Where the messages go.
     pub route: &'a Route,
-    /// Matches in this shard's index. They may be missing or stale unless [`Route::shards`] has this shard.
+    /// Matches in this shard's index. They may be missing or stale unless [`Route::shards`] has this shard, or it is [alone](RouteVersions::is_alone).
     pub local: &'a [FilterId],
     /// Whether the route is speculative. It then names the only other shard that can have a
     /// subscriber, but may have none.

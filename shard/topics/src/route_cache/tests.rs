@@ -214,7 +214,7 @@ impl World {
             return;
         };
         let (route, is_speculative) = (current.route.clone(), current.is_speculative);
-        if route.shards.contains(interest.shard()) {
+        if route.shards.contains(interest.shard()) || self.versions.is_alone() {
             let local = current.local.to_vec();
             self.check_local(shard, topic, &local);
         }

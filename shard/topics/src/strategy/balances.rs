@@ -34,7 +34,7 @@ impl Balances {
         }
     }
 
-    /// Moves one turn of a group between two shards, unless one is at its limit or stands for another node.
+    /// Moves one turn of a group to a shard of this process, unless either is at its limit, or `from` stands for another node.
     pub(super) fn transfer(&self, group: u64, from: GroupShard, to: GroupShard) -> bool {
         let limit = |members: GroupShard| members.online.saturating_mul(SKEW_MAX).min(BALANCE_MAX);
         // The shard with fewer members has the lower limit, so trying it first saves most rollbacks.
