@@ -24,14 +24,32 @@ fn store(folder: &Path, groups: u64) {
 }
 
 pub(crate) fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to.join("records")).expect("the disk is writable");
-    for file in fs::read_dir(from.join("records")).expect("it is a folder") {
-        let path = file.expect("it can be listed").path();
-        let name = path.file_name().expect("a file has a name");
-        let copied = fs::copy(&path, to.join("records").join(name));
-        // An open database deletes obsolete files in the background.
-        assert!(copied.is_ok() || !path.exists(), "{copied:?}");
+    let (from, to) = (from.join("records"), to.join("records"));
+    // An open database flushes and compacts in the background. A copy that overlaps that may lack a table of its manifest.
+    loop {
+        fs::create_dir_all(&to).expect("the disk is writable");
+        let before = files_with_sizes(&from);
+        for (path, _) in &before {
+            let name = path.file_name().expect("a file has a name");
+            let copied = fs::copy(path, to.join(name));
+            assert!(copied.is_ok() || !path.exists(), "{copied:?}");
+        }
+        if files_with_sizes(&from) == before {
+            return;
+        }
+        fs::remove_dir_all(&to).expect("the disk is writable");
     }
+}
+
+/// Ordered by name. A file that was just deleted has no size.
+fn files_with_sizes(folder: &Path) -> Vec<(PathBuf, Option<u64>)> {
+    let files = fs::read_dir(folder).expect("it is a folder");
+    let mut files: Vec<_> = files
+        .map(|file| file.expect("it can be listed"))
+        .map(|file| (file.path(), file.metadata().ok().map(|it| it.len())))
+        .collect();
+    files.sort_unstable();
+    files
 }
 
 fn logs(folder: &Path) -> impl Iterator<Item = PathBuf> {
