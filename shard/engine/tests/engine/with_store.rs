@@ -25,6 +25,7 @@ mod fast_path;
 mod flapping;
 mod grants;
 mod group_backlog;
+mod group_crashes;
 mod harness;
 mod latency;
 mod limits;

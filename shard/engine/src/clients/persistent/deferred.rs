@@ -60,7 +60,10 @@ impl Clients {
     }
 
     fn write_all(&mut self, operations: Vec<Operation>) {
-        self.store.journal_mut().begin();
+        // A single removal continues the transaction that has stored the new copy.
+        if operations.len() > 1 {
+            self.store.journal_mut().begin();
+        }
         for operation in operations {
             if let Operation::Remove(place) = &operation {
                 self.finish_entry_move(place);

@@ -46,6 +46,13 @@ impl Writing {
     }
 }
 
+/// A delivery that is to replace an entry of another shard's session.
+pub(crate) struct Replacement {
+    place: EntryPlace,
+    /// The count of stored messages before the delivery.
+    persisted: u64,
+}
+
 impl Clients {
     /// Begins delivering a message to `receivers` distinct sessions. [`Self::end_message`] must
     /// follow.
@@ -269,6 +276,20 @@ impl Clients {
                 .push(Operation::DropFlight { session, packet_id });
         }
         vec![Operation::Remove(place(session, record))]
+    }
+
+    /// Begins the transaction in which a delivery replaces the entry at `place`.
+    pub(crate) fn begin_replacement(&mut self, place: EntryPlace) -> Replacement {
+        self.store.journal_mut().begin();
+        let persisted = self.counters.messages_persisted;
+        Replacement { place, persisted }
+    }
+
+    /// Removes the old entry if the delivery has stored a new one. Its own shard removes it later in any case.
+    pub(crate) fn end_replacement(&mut self, replacement: &Replacement) {
+        if self.counters.messages_persisted != replacement.persisted {
+            self.store.push(Operation::Remove(replacement.place));
+        }
     }
 
     /// Takes an in-flight delivery from a client that is still offline. Returns the operations to

@@ -234,14 +234,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let subscriber = Subscriber {
-            session: member.session,
-            subscription: Subscription {
-                no_local: false,
-                ..member.subscription
-            },
-        };
-        let Some((session, options)) = self.clients.options_for(&subscriber, envelope.message())
+        let Some((session, options)) = self.clients.member_options(&member, envelope.message())
         else {
             return false;
         };
@@ -398,6 +391,23 @@ impl Clients {
             group_hash: 0,
         };
         Some((key, options))
+    }
+
+    /// The same for a member of a shared subscription, to which No Local does not apply.
+    #[inline]
+    pub(super) fn member_options(
+        &mut self,
+        member: &Member,
+        message: &MessageRef<'_>,
+    ) -> Option<(SessionKey, DeliveryOptions<'static>)> {
+        let subscriber = Subscriber {
+            session: member.session,
+            subscription: Subscription {
+                no_local: false,
+                ..member.subscription
+            },
+        };
+        self.options_for(&subscriber, message)
     }
 
     fn is_v3(&self, key: SessionKey) -> bool {

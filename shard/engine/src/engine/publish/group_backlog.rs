@@ -6,6 +6,7 @@
 
 mod ended;
 mod holders;
+mod in_transit;
 mod pulls;
 mod stored;
 

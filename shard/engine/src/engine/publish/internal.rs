@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use shard_table::Slab;
-use store_model::{DelayedKey, Operation};
+use store_model::{DelayedKey, EntryPlace, Operation};
 use wire_message::{Message, ShardId};
 
 use super::api::ApiRequests;
@@ -44,6 +44,8 @@ struct InternalPublish {
     dedup: Option<InternalDedup>,
     /// Set while the delivery still belongs to a disconnected group member.
     redispatch: Option<Box<Redispatch>>,
+    /// The queue entry that the receiving shard is to remove.
+    moved_from: Option<EntryPlace>,
     /// The shard or node that has asked for this message of a shared subscription.
     destination: Option<ShardId>,
     /// What counts if that shared subscription has no member left.
@@ -257,6 +259,20 @@ impl InternalPublishes {
         })
     }
 
+    /// The same for a publish that replaces a queue entry atomically. The caller must call [`Self::make_ready`].
+    pub(super) fn insert_move(
+        &mut self,
+        message: Arc<Message>,
+        group: u64,
+        from: EntryPlace,
+    ) -> InternalKey {
+        self.items.insert(InternalPublish {
+            stored: true,
+            moved_from: Some(from),
+            ..InternalPublish::new(message, Scope::Group(group), vec![Operation::Remove(from)])
+        })
+    }
+
     /// Queues a redispatch. The delivery stays with its session if the group has no other member.
     pub(super) fn push_redispatch(&mut self, message: Arc<Message>, group: u64, of: Redispatch) {
         self.push_ready(InternalPublish {
@@ -314,6 +330,7 @@ impl InternalPublish {
             route: None,
             dedup: None,
             redispatch: None,
+            moved_from: None,
             destination: None,
             discard_reason: Discard::SessionEnded,
             will: None,

@@ -374,7 +374,7 @@ impl Engine {
             }
             Some(messages) => {
                 let items = messages.into_iter().map(|(message, removal)| {
-                    self.redispatch(message, request.group, vec![removal])
+                    self.redispatch_entry(message, request.group, vec![removal])
                 });
                 let items: Vec<_> = items.collect();
                 self.direct_page(request, &items);

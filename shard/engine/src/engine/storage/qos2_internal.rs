@@ -62,8 +62,8 @@ impl StoredPublisher<'_> {
     }
 
     /// Defers a publish until its record is durable. Otherwise another shard or node could store it
-    /// first, and recovery would not know its number.
-    fn publish_when_durable(&mut self, key: InternalKey) {
+    /// first, and recovery would not know its number. Another shard could also remove the record before it is written.
+    pub(crate) fn publish_when_durable(&mut self, key: InternalKey) {
         let written = self.clients.waits_written();
         match self.clients.store.unmet(&written) {
             Some(unmet) if !self.clients.store.journal().has_failed() => {

@@ -265,7 +265,11 @@ impl Engine {
                 .clients
                 .begin_entry_move(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
-            items.push(self.redispatch(message, hash, removal));
+            items.push(match id {
+                // It was sent at QoS 1, and must not wait while its session is deleted.
+                Some(_) => self.redispatch(message, hash, removal),
+                None => self.redispatch_entry(message, hash, removal),
+            });
         }
         items
     }

@@ -184,11 +184,14 @@ impl Engine {
 
     /// Redispatches a message whose picked member has left. Returns whether it is stored meanwhile.
     pub(crate) fn redispatch_stored(&mut self, message: Arc<Message>, group: u64) -> bool {
-        if message.qos() != Qos::AtMostOnce
-            && self.cluster.is_replicated()
-            && self.clients.store.journal().can_write()
-        {
-            return self.redispatch_replicated(message, group);
+        if message.qos() != Qos::AtMostOnce && self.clients.store.journal().can_write() {
+            if self.cluster.is_replicated() {
+                return self.redispatch_replicated(message, group);
+            }
+            if let Some(removal) = self.backlog_handler().store_in_transit(&message, group) {
+                self.redispatch_entry(message, group, removal);
+                return true;
+            }
         }
         self.redispatch(message, group, Vec::new());
         false

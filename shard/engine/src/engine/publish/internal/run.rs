@@ -67,7 +67,7 @@ impl Engine {
         let Some(item) = self.internal.items.get_mut(key) else {
             return;
         };
-        let message = Arc::clone(&item.message);
+        let (message, moved_from) = (Arc::clone(&item.message), item.moved_from);
         let (scope, route, record) = (item.scope, item.route.take(), item.outbox_record);
         let is_urgent = item.job.as_deref().is_some_and(Job::is_urgent);
         let adds_data = item.job.as_deref().is_some_and(Job::is_new);
@@ -89,7 +89,7 @@ impl Engine {
         }
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
-        envelope.is_new = adds_data;
+        (envelope.is_new, envelope.moved_from) = (adds_data, moved_from);
         let dedup = self.internal.dedup(key).cloned();
         envelope.dedup = dedup
             .as_ref()
