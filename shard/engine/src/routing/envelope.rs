@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_link::link::DeliveryTag;
 use shard_session::Delivery;
-use store_model::{EntryPlace, Number, StoredReceipt};
+use store_model::{Number, StoredReceipt};
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef};
 use wire_mqtt::forward::Form;
 use wire_mqtt::{PacketId, Version, forward};
@@ -29,8 +29,6 @@ pub(crate) struct Envelope<'a> {
     pub(crate) tag: Option<DeliveryTag>,
     /// The outbox record that is being forwarded.
     pub(crate) outbox_record: Option<Number>,
-    /// The queue entry that the delivery replaces.
-    pub(crate) moved_from: Option<EntryPlace>,
     /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
     /// Whether the broker has yet to accept the message, so that the disk budget applies.
@@ -102,7 +100,6 @@ impl<'a> Envelope<'a> {
             dedup: None,
             tag: None,
             outbox_record: None,
-            moved_from: None,
             is_urgent: false,
             is_new: false,
             packet: None,

@@ -7,7 +7,7 @@ use shard_engine::{Input, Settings};
 use shard_testkit::shard_id;
 use store_memory::{Disk, Rng};
 use wire_message::Qos;
-use wire_mqtt::{Packet, Version};
+use wire_mqtt::{Connect, Packet, Version};
 
 use super::clients::{persistent, publish_packet};
 use super::harness::{Broker, Client};
@@ -31,16 +31,15 @@ fn step(broker: &mut Broker, rng: &mut Rng) {
     }
 }
 
-/// Publishes a message whose payload is its packet ID, and runs nothing else.
-fn publish(broker: &mut Broker, source: Client, qos: Qos, id: u16) {
-    let (payload, mut bytes, now) = (id.to_string(), Vec::new(), broker.now);
-    let packet = Packet::Publish(publish_packet("jobs", payload.as_bytes(), qos, id));
+/// Sends a packet, and runs nothing else.
+fn send(broker: &mut Broker, client: Client, packet: &Packet<'_>) {
+    let (mut bytes, now) = (Vec::new(), broker.now);
     packet.encode(Version::V5, &mut bytes).expect("it is valid");
-    (**broker).send(source, &bytes, now);
+    (**broker).send(client, &bytes, now);
 }
 
-/// A slow member disconnects among the publishes, and the power fails soon after. No member acknowledges anything.
-/// Returns how often the group gets each acknowledged message after the restart.
+/// A slow member disconnects among the publishes, and may resume or discard its session. The power fails soon after.
+/// No member acknowledges anything. Returns how often the group gets each acknowledged message after the restart.
 fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
     let rng = &mut Rng::new(seed);
     let mut broker = Broker::stored(Settings::default(), SHARDS, Disk::new());
@@ -53,14 +52,37 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
         client
     });
     let source = broker.connect(&persistent(Version::V5, &names[2]));
+    let home = broker.home(&names[0]);
+    let again = broker.open(home);
     let leaves_after = 1 + rng.below(MESSAGES.into());
     for id in 1..=MESSAGES {
-        publish(&mut broker, source, qos, id);
+        let payload = id.to_string();
+        let publish = publish_packet("jobs", payload.as_bytes(), qos, id);
+        send(&mut broker, source, &Packet::Publish(publish));
         if usize::from(id) == leaves_after {
             let now = broker.now;
             broker.close(slow, now);
         }
         (0..rng.below(24)).for_each(|_| step(&mut broker, rng));
+    }
+    match rng.below(3) {
+        0 => send(
+            &mut broker,
+            again,
+            &Packet::Connect(persistent(Version::V5, &names[0])),
+        ),
+        // A QoS 2 message that was sent ends with its session.
+        1 if qos == Qos::AtLeastOnce => {
+            // A shard cannot store what reaches it after the session of its last member has ended.
+            let now = broker.now;
+            while broker.deliver(now, |_, _| true) {}
+            send(
+                &mut broker,
+                again,
+                &Packet::Connect(Connect::new(Version::V5, &names[0])),
+            );
+        }
+        _ => {}
     }
     (0..rng.below(200)).for_each(|_| step(&mut broker, rng));
     let mut acknowledged = Vec::new();
@@ -81,7 +103,7 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
 
 fn assert_copies(qos: Qos, is_allowed: fn(&usize) -> bool) {
     let mut checked = 0;
-    for seed in 0..1_000 {
+    for seed in 0..2_000 {
         let copies = copies_after_a_crash(qos, seed);
         assert!(copies.iter().all(is_allowed), "seed {seed}: {copies:?}");
         checked += copies.len();

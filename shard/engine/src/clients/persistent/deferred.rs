@@ -60,10 +60,7 @@ impl Clients {
     }
 
     fn write_all(&mut self, operations: Vec<Operation>) {
-        // A single removal continues the transaction that has stored the new copy.
-        if operations.len() > 1 {
-            self.store.journal_mut().begin();
-        }
+        self.store.journal_mut().begin();
         for operation in operations {
             if let Operation::Remove(place) = &operation {
                 self.finish_entry_move(place);

@@ -30,6 +30,8 @@ pub(crate) struct Writing {
     pub(crate) earlier_records: Vec<StoredReceipt>,
     /// Entries being redispatched, which their own session must skip when reading, unless it has ended.
     pub(crate) moving: BTreeMap<(Number, u64), Option<SessionKey>>,
+    /// The entry of another group member that the message being delivered replaces.
+    pub(crate) moved_from: Option<EntryPlace>,
 }
 
 impl Writing {
@@ -44,13 +46,6 @@ impl Writing {
     pub(crate) const fn is_open(&self) -> bool {
         self.is_open
     }
-}
-
-/// A delivery that is to replace an entry of another shard's session.
-pub(crate) struct Replacement {
-    place: EntryPlace,
-    /// The count of stored messages before the delivery.
-    persisted: u64,
 }
 
 impl Clients {
@@ -154,10 +149,22 @@ impl Clients {
                 receipt: None,
             };
             self.counters.messages_persisted += 1;
+            if self.writing.moved_from.is_some() && options.group_hash != 0 {
+                self.remove_moved_entry();
+            }
             self.store.push(Operation::Enqueue(Box::new(enqueue)));
         }
         if let Some(packet_id) = id.filter(|_| record.has_flight) {
             self.write_flight(session, record, packet_id, number);
+        }
+    }
+
+    /// Removes the previous member's entry in one batch with the next operation. Its own shard removes it again later.
+    #[cold]
+    fn remove_moved_entry(&mut self) {
+        if let Some(place) = self.writing.moved_from.take() {
+            self.store.journal_mut().begin();
+            self.store.push(Operation::Remove(place));
         }
     }
 
@@ -276,20 +283,6 @@ impl Clients {
                 .push(Operation::DropFlight { session, packet_id });
         }
         vec![Operation::Remove(place(session, record))]
-    }
-
-    /// Begins the transaction in which a delivery replaces the entry at `place`.
-    pub(crate) fn begin_replacement(&mut self, place: EntryPlace) -> Replacement {
-        self.store.journal_mut().begin();
-        let persisted = self.counters.messages_persisted;
-        Replacement { place, persisted }
-    }
-
-    /// Removes the old entry if the delivery has stored a new one. Its own shard removes it later in any case.
-    pub(crate) fn end_replacement(&mut self, replacement: &Replacement) {
-        if self.counters.messages_persisted != replacement.persisted {
-            self.store.push(Operation::Remove(replacement.place));
-        }
     }
 
     /// Takes an in-flight delivery from a client that is still offline. Returns the operations to

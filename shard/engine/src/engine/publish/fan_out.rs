@@ -234,7 +234,14 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let Some((session, options)) = self.clients.member_options(&member, envelope.message())
+        let subscriber = Subscriber {
+            session: member.session,
+            subscription: Subscription {
+                no_local: false,
+                ..member.subscription
+            },
+        };
+        let Some((session, options)) = self.clients.options_for(&subscriber, envelope.message())
         else {
             return false;
         };
@@ -345,12 +352,7 @@ impl Clients {
         subscriber: &Subscriber,
         message: &MessageRef<'_>,
     ) -> Option<(SessionKey, DeliveryOptions<'static>)> {
-        let Subscription {
-            qos,
-            no_local,
-            retain_as_published,
-            ..
-        } = subscriber.subscription;
+        let no_local = subscriber.subscription.no_local;
         let Some((key, session)) = self.sessions.at_mut(subscriber.session.0) else {
             self.append_to_stream(subscriber.session, message);
             return None;
@@ -376,38 +378,29 @@ impl Clients {
             self.raise_delivery_dropped(key, message, Dropped::NO_LOCAL);
             return None;
         }
+        Some((key, self.options_of(subscriber.subscription, message)))
+    }
+
+    /// The QoS and RETAIN flag with which a subscription gets a message.
+    #[inline]
+    pub(super) fn options_of(
+        &self,
+        subscription: Subscription,
+        message: &MessageRef<'_>,
+    ) -> DeliveryOptions<'static> {
         let qos = if self.settings.mqtt.upgrade_qos {
-            qos
+            subscription.qos
         } else {
-            qos.min(message.qos)
+            subscription.qos.min(message.qos)
         };
-        // [v5 3.3.1-12], [v5 3.3.1-13], [v311 3.3.1-9].
-        let retain = retain_as_published && message.retain;
-        let options = DeliveryOptions {
+        DeliveryOptions {
             qos,
-            retain,
+            // [v5 3.3.1-12], [v5 3.3.1-13], [v311 3.3.1-9].
+            retain: subscription.retain_as_published && message.retain,
             ids: &[],
             group: None,
             group_hash: 0,
-        };
-        Some((key, options))
-    }
-
-    /// The same for a member of a shared subscription, to which No Local does not apply.
-    #[inline]
-    pub(super) fn member_options(
-        &mut self,
-        member: &Member,
-        message: &MessageRef<'_>,
-    ) -> Option<(SessionKey, DeliveryOptions<'static>)> {
-        let subscriber = Subscriber {
-            session: member.session,
-            subscription: Subscription {
-                no_local: false,
-                ..member.subscription
-            },
-        };
-        self.options_for(&subscriber, message)
+        }
     }
 
     fn is_v3(&self, key: SessionKey) -> bool {

@@ -22,7 +22,7 @@ use self::ended::EndedSession;
 use self::holders::Holders;
 use self::pulls::Pulls;
 use self::stored::BacklogReads;
-use crate::clients::{Clients, Session, TimerId};
+use crate::clients::{Clients, TimerId};
 use crate::engine::cluster::Cluster;
 use crate::interface::Address;
 use crate::key::{InternalKey, SessionKey};
@@ -194,7 +194,7 @@ impl BacklogHandler<'_> {
 
     /// Records what a member that has disconnected may hold.
     pub(crate) fn hold_offline(&mut self, key: SessionKey, id: GroupId) {
-        if self.clients.sessions.get(key).is_some_and(may_hold) {
+        if may_hold(self.clients, key) {
             self.hold(key, id);
             let group = self.router.index().group(id).hash();
             self.check_at(group, self.clients.now + START_DELAY);
@@ -284,7 +284,7 @@ impl BacklogHandler<'_> {
     /// Forgets a group's holders up to the first that still may hold something.
     fn release_drained(&mut self, group: u64) {
         while let Some(holder @ Holder::Session(key)) = self.group_backlog.holders.first(group)
-            && !self.clients.sessions.get(key).is_some_and(may_hold)
+            && !may_hold(self.clients, key)
         {
             self.release(group, holder);
         }
@@ -299,7 +299,7 @@ impl BacklogHandler<'_> {
         loop {
             let holder = self.group_backlog.holders.next(request.group)?;
             match holder {
-                Holder::Session(key) if !self.clients.sessions.get(key).is_some_and(may_hold) => {
+                Holder::Session(key) if !may_hold(self.clients, key) => {
                     self.release(request.group, holder);
                 }
                 Holder::Ended(_) | Holder::Session(_) => return Some(holder),
@@ -384,9 +384,14 @@ impl BacklogHandler<'_> {
     }
 }
 
-/// Whether a session has messages that could go to another member, if they are of a group.
-fn may_hold(session: &Session) -> bool {
+/// Whether a session has messages that could go to another member, if they are of a group. Those that are moving count
+/// too: only a holder's queue outlives its session, and it has their only stored copy.
+fn may_hold(clients: &Clients, key: SessionKey) -> bool {
+    let Some(session) = clients.sessions.get(key) else {
+        return false;
+    };
     !session.is_drained()
+        || clients.writing.is_moving_from(session.number)
         || session.connection.is_none() && (session.never_loaded || !session.outbound.is_empty())
 }
 

@@ -255,7 +255,7 @@ impl Engine {
         let dedup = envelope.dedup.clone();
         let publish = Publish {
             message: Arc::clone(envelope.owned()),
-            picks: Picks::boxed(picked, envelope.tag, envelope.moved_from),
+            picks: Picks::boxed(picked, envelope.tag, self.clients.writing.moved_from),
             dedup: dedup.filter(|it| stored || !it.earlier_records.is_empty()),
             plain,
             stored,
@@ -362,14 +362,11 @@ impl Engine {
         let mut envelope = Envelope::shared(&message, now);
         envelope.dedup = dedup;
         envelope.tag = picks.as_ref().and_then(|picks| picks.tag);
-        let moved_from = picks.as_ref().and_then(|picks| picks.moved_from);
-        let replacement = moved_from.map(|place| self.clients.begin_replacement(place));
+        self.clients.writing.moved_from = picks.as_ref().and_then(|picks| picks.moved_from);
         let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
         let mode = DeliveryMode { plain, stored };
         self.deliver_forwarded(&mut envelope, mode, picks, now, out);
-        if let Some(replacement) = replacement {
-            self.clients.end_replacement(&replacement);
-        }
+        self.clients.writing.moved_from = None;
     }
 
     /// Delivers a message from another shard to plain subscriptions and to one member of each
@@ -421,11 +418,15 @@ impl Engine {
         // An outbox is atomic already, and a reference to a shared body must not be removed twice.
         if let [Operation::Remove(place)] = removal[..]
             && message.qos() == Qos::ExactlyOnce
-            && !(self.info.versions.is_alone() || self.cluster.is_replicated() || place.is_shared)
+            && !(self.cluster.is_replicated() || place.is_shared)
         {
             self.clients.counters.delivery_redispatched += 1;
             let key = self.internal.insert_move(message, group, place);
-            self.stored_publisher().publish_when_durable(key);
+            if self.info.versions.is_alone() {
+                self.internal.make_ready(key);
+            } else {
+                self.stored_publisher().publish_when_durable(key);
+            }
             return key;
         }
         self.redispatch(message, group, removal)

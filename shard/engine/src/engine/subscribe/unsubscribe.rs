@@ -265,11 +265,12 @@ impl Engine {
                 .clients
                 .begin_entry_move(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
-            items.push(match id {
-                // It was sent at QoS 1, and must not wait while its session is deleted.
-                Some(_) => self.redispatch(message, hash, removal),
-                None => self.redispatch_entry(message, hash, removal),
-            });
+            items.push(self.redispatch_entry(message, hash, removal));
+            if self.clients.writing.is_moving_from(number)
+                && let Some(group) = self.router.index().group_by_hash(hash)
+            {
+                self.backlog_handler().hold(key, group);
+            }
         }
         items
     }

@@ -20,22 +20,24 @@ impl BacklogHandler<'_> {
         group_hash: u64,
     ) -> Option<Vec<Operation>> {
         let (index, clients) = (self.router.index(), &mut *self.clients);
-        let group = index.group(index.group_by_hash(group_hash)?);
-        group.members().iter().take(STEPS_MAX).find_map(|member| {
-            let (key, options) = clients.member_options(member, &(**message).as_ref())?;
-            let session = clients.stored(key)?;
-            if options.qos == Qos::AtMostOnce || clients.is_filtered_out(key, message.topic()) {
-                return None;
-            }
-            let ids = member.subscription.identifier.map(Into::into);
-            let options = DeliveryOptions {
-                ids: ids.as_slice(),
-                group_hash,
-                ..options
-            };
-            let record = clients.next_record(message.topic());
-            clients.write_entry(session, record, &options, None, message);
-            Some(clients.begin_entry_move(key, session, Some(record), None))
-        })
+        let id = index.group_by_hash(group_hash)?;
+        let mut members = index.group(id).members().iter().take(STEPS_MAX);
+        let (key, session, subscription) = members.find_map(|member| {
+            let (key, _) = clients.sessions.at(member.session.0)?;
+            let may_receive = member.subscription.qos != Qos::AtMostOnce
+                && !clients.is_filtered_out(key, message.topic());
+            may_receive.then_some((key, clients.stored(key)?, member.subscription))
+        })?;
+        let ids = subscription.identifier.map(Into::into);
+        let options = DeliveryOptions {
+            ids: ids.as_slice(),
+            group_hash,
+            ..clients.options_of(subscription, &(**message).as_ref())
+        };
+        let record = clients.next_record(message.topic());
+        clients.write_entry(session, record, &options, None, message);
+        let removal = clients.begin_entry_move(key, session, Some(record), None);
+        self.hold(key, id);
+        Some(removal)
     }
 }

@@ -89,14 +89,17 @@ impl Engine {
         }
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
-        (envelope.is_new, envelope.moved_from) = (adds_data, moved_from);
+        envelope.is_new = adds_data;
         let dedup = self.internal.dedup(key).cloned();
         envelope.dedup = dedup
             .as_ref()
             .map(|dedup| Box::new(dedup.tag(&self.clients.store, now)));
         // The removal of the old copy must be in the same batch as the new one.
         self.clients.store.journal_mut().begin();
-        match self.route_item(key, &mut envelope, route.as_deref(), scope, now, out) {
+        self.clients.writing.moved_from = moved_from;
+        let routed = self.route_item(key, &mut envelope, route.as_deref(), scope, now, out);
+        self.clients.writing.moved_from = None;
+        match routed {
             Routed::Sent(any, mut waits) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match dedup {
