@@ -26,7 +26,8 @@ fn store(folder: &Path, groups: u64) {
 pub(crate) fn copy(from: &Path, to: &Path) {
     let (from, to) = (from.join("records"), to.join("records"));
     // An open database flushes and compacts in the background. A copy that overlaps that may lack a table of its manifest.
-    loop {
+    for attempt in 0.. {
+        assert!(attempt < 1_000, "the database keeps changing");
         fs::create_dir_all(&to).expect("the disk is writable");
         let before = files_with_sizes(&from);
         for (path, _) in &before {
