@@ -65,14 +65,14 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
         }
         (0..rng.below(24)).for_each(|_| step(&mut broker, rng));
     }
-    match rng.below(3) {
+    let sequel = rng.below(3);
+    match sequel {
         0 => send(
             &mut broker,
             again,
             &Packet::Connect(persistent(Version::V5, &names[0])),
         ),
-        // A QoS 2 message that was sent ends with its session.
-        1 if qos == Qos::AtLeastOnce => {
+        1 => {
             // A shard cannot store what reaches it after the session of its last member has ended.
             let now = broker.now;
             while broker.deliver(now, |_, _| true) {}
@@ -98,7 +98,14 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
     broker.advance(Duration::from_secs(1));
     let received = members.map(|it| broker.payloads(it)).concat();
     let copies = |id| received.iter().filter(|it| *it == id).count();
-    acknowledged.iter().map(copies).collect()
+    let mut copies: Vec<_> = acknowledged.iter().map(copies).collect();
+    // The one QoS 2 message in the slow member's window ends with its session, [v5 4.8.2-5].
+    if (sequel, qos) == (1, Qos::ExactlyOnce)
+        && let Some(sent) = copies.iter().position(|it| *it == 0)
+    {
+        copies.remove(sent);
+    }
+    copies
 }
 
 fn assert_copies(qos: Qos, is_allowed: fn(&usize) -> bool) {

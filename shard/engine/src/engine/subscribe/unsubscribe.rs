@@ -266,11 +266,6 @@ impl Engine {
                 .begin_entry_move(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
             items.push(self.redispatch_entry(message, hash, removal));
-            if self.clients.writing.is_moving_from(number)
-                && let Some(group) = self.router.index().group_by_hash(hash)
-            {
-                self.backlog_handler().hold(key, group);
-            }
         }
         items
     }
