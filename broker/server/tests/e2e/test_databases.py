@@ -151,6 +151,8 @@ def test_no_name_is_more_than_a_name(start, server):
 
 
 SECURE = pytest.mark.parametrize("kind,tls", [("postgresql", True), ("mysql", True), ("redis", True), ("mongodb", True), ("ldap", True), ("ldap", "starttls")])
+# MongoDB's first TLS login takes a quarter of a second of CPU time at low priority. On a saturated machine, that exceeds the default timeout.
+LONG_TIMEOUT = {"questions": {"timeout": "8s"}}
 
 
 @SECURE
@@ -162,7 +164,7 @@ def test_a_server_has_to_prove_who_it_is(start, running, kind, tls):
     # Nobody whom the machine trusts has certified it.
     del stranger["ldap" if kind == "ldap" else "database"]["cacertfile"]
     assert "localhost" in section.get("server", section.get("url"))
-    assert code(start({"authentication": [known]}), "alice") == 0
+    assert code(start({"authentication": [known | LONG_TIMEOUT]}), "alice") == 0
     broker = start({"authentication": [stranger]})
     # Its circuit breaker opens if it runs for long enough.
     broker.expect_log("A backend does not answer")
@@ -180,7 +182,7 @@ def strict(kind):
 @SECURE
 def test_a_server_can_want_to_know_who_asks(strict, start, tls):
     own = {name: str(transports.certificates() / file) for name, file in (("certfile", "client.pem"), ("keyfile", "client.key"))}
-    assert code(start({"authentication": [strict.authenticator(tls, **own)]}), "alice") == 0
+    assert code(start({"authentication": [strict.authenticator(tls, **own) | LONG_TIMEOUT]}), "alice") == 0
     without_certificate = start({"authentication": [strict.authenticator(tls)]})
     # Its circuit breaker opens if it runs for long enough.
     without_certificate.expect_log("A backend does not answer")
