@@ -67,7 +67,7 @@ impl Engine {
         let Some(item) = self.internal.items.get_mut(key) else {
             return;
         };
-        let (message, moved_from) = (Arc::clone(&item.message), item.moved_from);
+        let message = Arc::clone(&item.message);
         let (scope, route, record) = (item.scope, item.route.take(), item.outbox_record);
         let is_urgent = item.job.as_deref().is_some_and(Job::is_urgent);
         let adds_data = item.job.as_deref().is_some_and(Job::is_new);
@@ -96,10 +96,7 @@ impl Engine {
             .map(|dedup| Box::new(dedup.tag(&self.clients.store, now)));
         // The removal of the old copy must be in the same batch as the new one.
         self.clients.store.journal_mut().begin();
-        self.clients.writing.moved_from = moved_from;
-        let routed = self.route_item(key, &mut envelope, route.as_deref(), scope, now, out);
-        self.clients.writing.moved_from = None;
-        match routed {
+        match self.route_item(key, &mut envelope, route.as_deref(), scope, now, out) {
             Routed::Sent(any, mut waits) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match dedup {
@@ -148,18 +145,22 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
-        if let (Scope::Group(group), Some(pinned)) = (scope, pinned)
-            && let Some(to) = self.internal.items.get(key).and_then(|it| it.destination)
-            && let Some(route) = self.cluster.route_towards(pinned, group, to)
-        {
-            return self.send_on_route(envelope, &route, &[], scope, now, out);
-        }
         let topic = envelope.message().topic.as_str();
         if pinned.is_none() && self.rings.requests_mut().resolving_mut(topic).is_some() {
             // Filters that were cached meanwhile would let it overtake the publishes that wait for this query.
             return Routed::Unknown;
         }
-        let routed = self.route(envelope, pinned, scope, now, out);
+        let item = self.internal.items.get(key);
+        self.clients.writing.moved_from = item.and_then(|it| it.moved_from);
+        let routed = if let (Scope::Group(group), Some(pinned)) = (scope, pinned)
+            && let Some(to) = item.and_then(|it| it.destination)
+            && let Some(route) = self.cluster.route_towards(pinned, group, to)
+        {
+            self.send_on_route(envelope, &route, &[], scope, now, out)
+        } else {
+            self.route(envelope, pinned, scope, now, out)
+        };
+        self.clients.writing.moved_from = None;
         let message = envelope.message();
         if scope != Scope::All
             && message.qos != Qos::AtMostOnce
