@@ -52,6 +52,12 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
         client
     });
     let source = broker.connect(&persistent(Version::V5, &names[2]));
+    let sequel = rng.below(3);
+    if (sequel, qos) == (1, Qos::ExactlyOnce) {
+        // A QoS 2 message in flight must end with its session, [v5 4.8.2-5], so another message fills the window.
+        broker.subscribe(slow, "own", Qos::AtLeastOnce);
+        broker.publish(slow, "own", "private", Qos::AtLeastOnce);
+    }
     let home = broker.home(&names[0]);
     let again = broker.open(home);
     let leaves_after = 1 + rng.below(MESSAGES.into());
@@ -65,7 +71,6 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
         }
         (0..rng.below(24)).for_each(|_| step(&mut broker, rng));
     }
-    let sequel = rng.below(3);
     match sequel {
         0 => send(
             &mut broker,
@@ -98,14 +103,7 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
     broker.advance(Duration::from_secs(1));
     let received = members.map(|it| broker.payloads(it)).concat();
     let copies = |id| received.iter().filter(|it| *it == id).count();
-    let mut copies: Vec<_> = acknowledged.iter().map(copies).collect();
-    // The one QoS 2 message in the slow member's window ends with its session, [v5 4.8.2-5].
-    if (sequel, qos) == (1, Qos::ExactlyOnce)
-        && let Some(sent) = copies.iter().position(|it| *it == 0)
-    {
-        copies.remove(sent);
-    }
-    copies
+    acknowledged.iter().map(copies).collect()
 }
 
 fn assert_copies(qos: Qos, is_allowed: fn(&usize) -> bool) {
