@@ -10,7 +10,7 @@ use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Version};
 
 use super::clients::{persistent, publish_packet};
-use super::harness::{Broker, Client};
+use super::harness::Broker;
 
 const SHARDS: usize = 3;
 const MESSAGES: u16 = 8;
@@ -29,13 +29,6 @@ fn step(broker: &mut Broker, rng: &mut Rng) {
             }
         }
     }
-}
-
-/// Sends a packet, and runs nothing else.
-fn send(broker: &mut Broker, client: Client, packet: &Packet<'_>) {
-    let (mut bytes, now) = (Vec::new(), broker.now);
-    packet.encode(Version::V5, &mut bytes).expect("it is valid");
-    (**broker).send(client, &bytes, now);
 }
 
 /// A slow member disconnects among the publishes, and may resume or discard its session. The power fails soon after.
@@ -64,7 +57,7 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
     for id in 1..=MESSAGES {
         let payload = id.to_string();
         let publish = publish_packet("jobs", payload.as_bytes(), qos, id);
-        send(&mut broker, source, &Packet::Publish(publish));
+        broker.send_unsettled(source, &Packet::Publish(publish));
         if usize::from(id) == leaves_after {
             let now = broker.now;
             broker.close(slow, now);
@@ -72,17 +65,12 @@ fn copies_after_a_crash(qos: Qos, seed: u64) -> Vec<usize> {
         (0..rng.below(24)).for_each(|_| step(&mut broker, rng));
     }
     match sequel {
-        0 => send(
-            &mut broker,
-            again,
-            &Packet::Connect(persistent(Version::V5, &names[0])),
-        ),
+        0 => broker.send_unsettled(again, &Packet::Connect(persistent(Version::V5, &names[0]))),
         1 => {
             // A shard cannot store what reaches it after the session of its last member has ended.
             let now = broker.now;
             while broker.deliver(now, |_, _| true) {}
-            send(
-                &mut broker,
+            broker.send_unsettled(
                 again,
                 &Packet::Connect(Connect::new(Version::V5, &names[0])),
             );

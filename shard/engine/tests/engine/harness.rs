@@ -183,12 +183,17 @@ impl Broker {
     /// Sends all packets before any ring entry is delivered.
     pub(crate) fn send_at_once(&mut self, packets: &[(Client, &Packet<'_>)]) {
         for (client, packet) in packets {
-            let mut bytes = Vec::new();
-            let encoded = packet.encode(self.versions[client.0], &mut bytes);
-            encoded.expect("the test's packet is valid");
-            self.node.send(*client, &bytes, self.now);
+            self.send_unsettled(*client, packet);
         }
         self.settle();
+    }
+
+    /// Sends a packet, and runs neither the rings nor the store.
+    pub(crate) fn send_unsettled(&mut self, client: Client, packet: &Packet<'_>) {
+        let mut bytes = Vec::new();
+        let encoded = packet.encode(self.versions[client.0], &mut bytes);
+        encoded.expect("the test's packet is valid");
+        self.node.send(client, &bytes, self.now);
     }
 
     /// Sends bytes in one read, and settles.

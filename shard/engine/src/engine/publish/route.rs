@@ -422,11 +422,7 @@ impl Engine {
         {
             self.clients.counters.delivery_redispatched += 1;
             let key = self.internal.insert_move(message, group, place);
-            if self.info.versions.is_alone() {
-                self.internal.make_ready(key);
-            } else {
-                self.stored_publisher().publish_when_durable(key);
-            }
+            self.stored_publisher().publish_when_durable(key);
             return key;
         }
         self.redispatch(message, group, removal)

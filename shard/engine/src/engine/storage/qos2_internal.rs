@@ -52,11 +52,8 @@ impl StoredPublisher<'_> {
         let key = self.internal.push_deduplicated(message, dedup, cleanup);
         if self.info.store.is_some_and(|first| number < first) {
             self.read_dedup_records(key);
-        } else if !self.info.versions.is_alone() {
-            self.publish_when_durable(key);
         } else {
-            // On a single shard, the deliveries cannot become durable before the message.
-            self.internal.make_ready(key);
+            self.publish_when_durable(key);
         }
         key
     }
@@ -64,6 +61,10 @@ impl StoredPublisher<'_> {
     /// Defers a publish until its record is durable. Otherwise another shard or node could store it
     /// first, and recovery would not know its number. Another shard could also remove the record before it is written.
     pub(crate) fn publish_when_durable(&mut self, key: InternalKey) {
+        if self.info.versions.is_alone() {
+            // On a single shard, the deliveries cannot become durable before the message.
+            return self.internal.make_ready(key);
+        }
         let written = self.clients.waits_written();
         match self.clients.store.unmet(&written) {
             Some(unmet) if !self.clients.store.journal().has_failed() => {
