@@ -18,7 +18,7 @@ pub fn open_tunnel(name: &str) -> io::Result<File> {
         return Err(io::ErrorKind::InvalidInput.into());
     }
     for (slot, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
-        *slot = byte.cast_signed();
+        *slot = libc::c_char::from_ne_bytes([byte]);
     }
     #[allow(clippy::cast_possible_truncation, reason = "the flags have 13 bits")]
     let flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
