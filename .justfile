@@ -6,14 +6,13 @@ default:
 
 # Everything that only reads: format, lints, layers and names, conformance, documentation
 check:
-    scripts/test format scripts tidy lint docs
+    scripts/test format scripts tidy generated dashboard_lint lint docs
 
-# Write what can be written: format, suggestions of clippy, the pages on conformance and on the log's events
+# Write what can be written: format, suggestions of clippy, generated files
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
-    cargo xtask spec --write
-    cargo xtask events --write
+    scripts/generate
 
 # Unit, property and replay tests
 test:

@@ -15,7 +15,7 @@ format() {
 }
 
 scripts() {
-    shellcheck --external-sources scripts/*.sh scripts/{setup,run,test,test-cluster,tune-host,dev-certs,package} \
+    shellcheck --external-sources scripts/*.sh scripts/{setup,run,generate,test,test-cluster,tune-host,dev-certs,package} \
         scripts/{unity-cxx,rustc-wrapper,previous-release,guest/build} broker/server/package/debian/{postinst,prerm,postrm} \
         perf/brokers/install perf/order-functions .ci/run
     "$PYTHON" -m ruff check --no-cache
@@ -45,6 +45,55 @@ tidy() {
     run_program scripts-xtask spec
     diff <(features_of "${FEATURES[@]}") <(features_of --workspace) ||
         fail "scripts/features/Cargo.toml lacks the dependencies or features marked > above"
+}
+
+# Adapts the lock files to the manifests, without upgrading a dependency. The arguments go to cargo.
+update_lock_files() {
+    local manifest
+    for manifest in Cargo.toml {*,*/*}/fuzz/Cargo.toml; do
+        cargo update --quiet --workspace --manifest-path "$manifest" "$@" || return
+    done
+}
+
+# Changes to a fresh copy of the dashboard's sources, so that the checkout gets no packages and no output.
+enter_dashboard_copy() {
+    local copy=$CARGO_TARGET_DIR/dashboard
+    rm -rf "$copy"
+    mkdir -p "$copy/api" "$copy/dashboard"
+    cp broker/api/openapi.json "$copy/api"
+    tar --directory broker/dashboard --exclude node_modules --create web | tar --directory "$copy/dashboard" --extract
+    cd "$copy/dashboard/web" || exit
+    ln --symbolic "$TOOLS/dashboard/node_modules" node_modules
+    export PATH=$TOOLS/python/bin:$PATH
+}
+
+# Builds such a copy into ../dist.
+build_dashboard() {
+    enter_dashboard_copy
+    npm run --silent build -- --logLevel warn
+}
+
+# The generated files that need no Rust compiler are up to date. `tidy` and `references` check the others.
+generated() {
+    update_lock_files --locked || fail "if a lock file is out of date, run: scripts/generate locks"
+    build_dashboard
+    diff --recursive --brief ../dist "$ROOT/broker/dashboard/dist" ||
+        fail "broker/dashboard/dist is out of date; run: scripts/generate dashboard"
+}
+
+# The files that the broker's code generates are up to date. With SKEIN_WRITE_REFERENCE, these tests write them.
+references() {
+    local tests=(--package broker-api --package broker-config --package broker-formats "${FEATURES[@]}" --test integration)
+    local name
+    for name in document::the_committed_document_matches_the_code reference::the_reference_page_is_up_to_date; do
+        filtered_test "${tests[@]}" -- --exact "$name" || fail "if a file is out of date, run: scripts/generate references"
+    done
+}
+
+# The dashboard's formatting, types, lints and unit tests.
+dashboard_lint() {
+    enter_dashboard_copy
+    SKEIN_SOURCES=$ROOT/broker npm run --silent check
 }
 
 lint() {
@@ -103,7 +152,11 @@ simulation() {
         return
     fi
     case $tier in
-    default) cargo_test "${package[@]}" ;;
+    default)
+        # The seeds of the next tier include these.
+        [ "$last_tier" = default ] || package+=(-- --skip _part_)
+        cargo_test "${package[@]}"
+        ;;
     ci) SIM_SEED_COUNT=200 filtered_test "${package[@]}" -- _part_ ;;
     all)
         SIM_SEED_COUNT=1000 filtered_test "${package[@]}" -- _part_
@@ -199,22 +252,10 @@ packages() {
     pytest -m packages "$E2E"
 }
 
-# The dashboard's sources, that `dist` is built from them, and the pages in a browser. Runs in a copy, so that the
-# checkout gets no packages and no output.
+# The dashboard's pages in a browser.
 dashboard() {
     tier=default build_programs
-    local copy=$CARGO_TARGET_DIR/dashboard
-    rm -rf "$copy"
-    mkdir -p "$copy/api" "$copy/dashboard"
-    cp broker/api/openapi.json "$copy/api"
-    tar --directory broker/dashboard --exclude node_modules --create web | tar --directory "$copy/dashboard" --extract
-    cd "$copy/dashboard/web" || exit
-    ln --symbolic "$TOOLS/dashboard/node_modules" node_modules
-    export PATH=$TOOLS/python/bin:$PATH
-    SKEIN_SOURCES=$ROOT/broker npm run --silent check
-    npm run --silent build -- --logLevel warn
-    diff --recursive --brief ../dist "$ROOT/broker/dashboard/dist" ||
-        fail "broker/dashboard/dist is out of date: run 'npm ci && npm run build' in broker/dashboard/web"
+    enter_dashboard_copy
     npm run --silent browser
 }
 

@@ -17,6 +17,8 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
         with:
           persist-credentials: false
+          # The upgrade test builds the previous release.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare
       - uses: ./.github/actions/cache
       # Ends before the job does, to leave time for saving the cache.

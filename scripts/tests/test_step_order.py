@@ -1,0 +1,147 @@
+"""Which steps `scripts/test` and `.ci/run` run, and when they stop. The steps and the set-up are stand-ins."""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+CHECKS = [
+    f"ci:{step}" for step in ["format", "scripts", "tidy", "generated", "dashboard_lint", "lint", "build", "references"]
+]
+TESTS = [
+    *(f"default:{step}" for step in ["unit", "simulation", "end_to_end"]),
+    *(f"ci:{step}" for step in ["simulation", "programs", "end_to_end", "dashboard", "crash", "cluster", "gates"]),
+]
+# Only for a hang.
+TIMEOUT_S = 120
+
+STAND_IN = """
+stand_in() {
+    echo "ran $tier:$1"
+    [ "$1" != format ] || eval "${DURING_FORMAT:-}"
+    [ "$tier:$1" != "${FAILING:-}" ]
+    case $1 in
+    unit) echo 'test rolling ... ignored, needs the previous release' ;;
+    upgrade) echo 'test rolling ... ok' ;;
+    esac
+}
+SECONDS=$((${MINUTES:-0} * 60))
+"""
+
+
+class Checkout:
+    """A repository with the real scripts, whose first commit is the previous release."""
+
+    def __init__(self, folder):
+        self.root, self.cache = folder / "checkout", folder / "cache"
+        self.environment = {"PATH": os.environ["PATH"], "HOME": str(folder), "XDG_CACHE_HOME": str(self.cache)}
+        for name in (".ci/run", "scripts/test", "scripts/environment.sh", "scripts/summary.py"):
+            self.write(name, (ROOT / name).read_text())
+        steps = re.findall(r"(?m)^(\w+)\(\) \{", (ROOT / "scripts/test-steps.sh").read_text())
+        self.write("scripts/test-steps.sh", STAND_IN + "".join(f"{step}() {{ stand_in {step}; }}\n" for step in steps))
+        self.write("scripts/setup", '#!/bin/bash\n[ "$*" != "test --ci" ] || eval "${SERVER_SETUP:-}"\n')
+        self.git("init", "--quiet")
+        release = f"VERSION=old\nCOMMIT={self.commit()}"
+        script = (ROOT / "scripts/previous-release").read_text()
+        self.write("scripts/previous-release", re.sub(r"VERSION=.*\nCOMMIT=.*", release, script))
+        self.commit()
+
+    def write(self, name, text):
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        path.chmod(0o755)
+
+    def git(self, *arguments):
+        command = ["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments]
+        return subprocess.check_output(command, cwd=self.root, env=self.environment, text=True).strip()
+
+    def commit(self):
+        self.git("add", ".")
+        self.git("commit", "--message", "test")
+        return self.git("rev-parse", "HEAD")
+
+    def run(self, command, **variables):
+        """The exit code, and the steps that ran."""
+        environment = self.environment | variables
+        done = subprocess.run(
+            command.split(),
+            cwd=self.root,
+            env=environment,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=TIMEOUT_S,
+        )
+        self.output = done.stdout + done.stderr
+        print(self.output)
+        return done.returncode, re.findall(r"(?m)^ran (\S+)$", done.stdout)
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    return Checkout(tmp_path)
+
+
+def test_the_default_tier_runs_no_linter(checkout):
+    steps = [f"default:{step}" for step in ["build", "unit", "simulation", "end_to_end", "crash"]]
+    assert checkout.run("scripts/test") == (0, steps)
+
+
+def test_named_steps_run_alone_at_any_time(checkout):
+    assert checkout.run("scripts/test --ci lint upgrade", MINUTES="80") == (0, ["ci:lint", "ci:upgrade"])
+
+
+@pytest.mark.parametrize(("tier", "check"), [*(("--ci", check) for check in CHECKS), ("--all", "ci:lint")])
+def test_a_failed_check_stops_the_run(checkout, tier, check):
+    assert checkout.run(f"scripts/test {tier}", FAILING=check) == (1, CHECKS[: CHECKS.index(check) + 1])
+
+
+@pytest.mark.parametrize("step", ["default:unit", "ci:upgrade"])
+def test_a_failed_test_fails_the_run_at_its_end(checkout, step):
+    assert checkout.run("scripts/test --ci", FAILING=step) == (1, [*CHECKS, *TESTS, "ci:upgrade"])
+
+
+def test_a_failed_download_is_reported_before_the_tests(checkout):
+    assert checkout.run("scripts/test --ci", SERVER_SETUP="echo no server; exit 1") == (1, CHECKS)
+    assert "no server" in checkout.output
+
+
+def test_a_failed_check_ends_the_downloads_beside_it(checkout):
+    os.mkfifo(checkout.root / "started")
+    download = "flock lock sh -c 'echo >started; sleep 300'"
+    outcome = checkout.run("scripts/test --ci", SERVER_SETUP=download, DURING_FORMAT="read <started; false")
+    assert outcome == (1, ["ci:format"])
+    subprocess.run(["flock", checkout.root / "lock", "true"], check=True, timeout=TIMEOUT_S)
+
+
+@pytest.mark.parametrize(
+    ("minutes", "is_built", "fits"), [(58, False, True), (67, False, False), (67, True, True), (73, True, False)]
+)
+def test_the_upgrade_runs_if_it_fits(checkout, minutes, is_built, fits):
+    if is_built:
+        checkout.write(checkout.cache / "skein/tools/releases/old/skein", "")
+    assert checkout.run("scripts/test --ci", MINUTES=str(minutes)) == (0, CHECKS + TESTS + ["ci:upgrade"] * fits)
+    assert ("upgrade left out: it takes about" in checkout.output) != fits
+
+
+def test_the_upgrade_is_left_out_without_the_history(checkout):
+    shutil.rmtree(checkout.root / ".git")
+    assert checkout.run("scripts/test --ci") == (0, CHECKS + TESTS)
+    assert "upgrade left out: the previous release is not in" in checkout.output
+
+
+def test_the_last_tier_always_upgrades_once(checkout):
+    code, steps = checkout.run("scripts/test --all", MINUTES="200")
+    assert (code, steps[: len(CHECKS + TESTS)]) == (0, CHECKS + TESTS)
+    assert [step for step in steps if step.endswith("upgrade")] == ["all:upgrade"]
+
+
+def test_the_persistent_checkout_gets_the_previous_release(checkout):
+    checkout.git("clone", "--depth", "1", checkout.root.as_uri(), checkout.cache / "skein/ci-checkout")
+    assert checkout.run(".ci/run") == (0, [*CHECKS, *TESTS, "ci:upgrade"])
+    assert "ci-checkout" in checkout.output
