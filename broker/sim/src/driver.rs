@@ -269,6 +269,7 @@ impl Driver {
     /// Ends the engine's turn, then flushes output and completes pending closes.
     fn end_turn(&mut self, context: &mut SimContext) -> Checked {
         self.engine.end_turn(context.time(), &mut self.outputs);
+        self.engine.check_invariants();
         self.perform(context)?;
         let now = context.now;
         for index in 0..context.plan.shards {

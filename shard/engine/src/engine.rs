@@ -318,4 +318,21 @@ impl Engine {
     pub const fn counters(&self) -> &Counters {
         &self.clients.counters
     }
+
+    /// Checks persistence, stored queues, groups and streams after a turn. It visits every session, so only tests and
+    /// simulators call it.
+    ///
+    /// # Panics
+    ///
+    /// If an invariant is broken.
+    pub fn check_invariants(&self) {
+        let (clients, router) = (&self.clients, &self.router);
+        clients.store.check_invariants();
+        clients.check_invariants();
+        self.group_backlog.check_invariants(clients, router);
+        clients.streams.check_invariants(|key, id| {
+            let session = clients.sessions.get(key);
+            session.is_some_and(|it| it.subscriptions.contains(id.to_bits()))
+        });
+    }
 }

@@ -44,8 +44,5 @@ pub(crate) use self::stream::{Fetch, Poll, StreamBody};
 pub use self::stream::{
     StreamCommand, StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats,
 };
-pub(crate) use self::stream_metadata::{Epoch, Retention};
-pub use self::stream_metadata::{
-    STREAM_GRACE_PERIOD, StoredStream, StreamIdentity, StreamMetadata, StreamMismatch,
-};
+pub use self::stream_metadata::{STREAM_GRACE_PERIOD, StoredStream, StreamMismatch};
 pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget, TracedPublish};

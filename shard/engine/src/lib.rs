@@ -50,9 +50,9 @@ pub use interface::{
     PageRequest, PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, Received,
     RefusalView, RequestId, RetainedChunk, RetainedPage, RetainedQuery, RetainedView, Retaining,
     RingMessage, RingReply, RpcEnvelope, STREAM_GRACE_PERIOD, SampledDrop, SlowState, SlowView,
-    StoredStream, StreamCommand, StreamIdentity, StreamMetadata, StreamMismatch, StreamPage,
-    StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter, SubscriptionView,
-    TopicCounts, TraceEvent, TraceTarget, TracedPublish,
+    StoredStream, StreamCommand, StreamMismatch, StreamPage, StreamQuery, StreamReply, StreamRpc,
+    StreamStats, SubscriptionFilter, SubscriptionView, TopicCounts, TraceEvent, TraceTarget,
+    TracedPublish,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use lockstep::LockstepDetector;
@@ -65,8 +65,9 @@ pub use rules::{
 };
 pub use settings::{
     AutoSubscription, CommitSettings, DelayedSettings, Durability, EventSettings, ListenerId,
-    ListenerSettings, MessageKey, MqttSettings, Overlap, QueueDefinition, RetainedSettings,
-    RewriteAction, RewriteRule, Settings, ShardInfo, SharedSettings, SlowKind, SlowSettings,
-    StreamDefinition, Zone, dead_letter_name, dead_letter_owner,
+    ListenerSettings, MqttSettings, Overlap, QueueDefinition, RetainedSettings, RewriteAction,
+    RewriteRule, Settings, ShardInfo, SharedSettings, SlowKind, SlowSettings, StreamDefinition,
+    Zone, dead_letter_name, dead_letter_owner,
 };
+pub use store_model::{MessageKey, StreamIdentity, StreamMetadata};
 pub use store_model::{StreamRecord, StreamStart};

@@ -262,4 +262,16 @@ impl Persistence {
             .filter(|shard| shard.index() < self.rings.len());
         shards.map(|shard| self.home_of(shard)).collect()
     }
+
+    /// Asserts what holds between turns.
+    pub(crate) fn check_invariants(&self) {
+        self.journal.check_invariants();
+        self.reads.check_invariants();
+        self.waiters.check_invariants();
+        let pending = self.journal.durable_through() + 1..=self.journal.written().0;
+        assert!(
+            self.endings.values().all(|it| pending.contains(it)),
+            "the end of a session is remembered until it is durable"
+        );
+    }
 }

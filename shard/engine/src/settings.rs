@@ -19,9 +19,7 @@ use crate::rules::RuleSet;
 
 pub use self::listener::{Durability, ListenerId, ListenerSettings, Zone};
 pub use self::mqtt::{MqttSettings, Overlap};
-pub use self::stream::{
-    MessageKey, QueueDefinition, StreamDefinition, dead_letter_name, dead_letter_owner,
-};
+pub use self::stream::{QueueDefinition, StreamDefinition, dead_letter_name, dead_letter_owner};
 pub use self::topics::{
     AutoSubscription, DelayedSettings, EventSettings, RetainedSettings, RewriteAction, RewriteRule,
     SharedSettings,

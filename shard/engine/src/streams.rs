@@ -19,10 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shard_replication::Endpoint;
-use shard_topics::SessionIndex;
+use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::{Instant, ShardId};
 
 use crate::interface::{ControlRequestId, StreamBody, StreamMismatch, StreamRpc};
+use crate::key::SessionKey;
 use crate::metrics::Counters;
 
 pub(crate) use self::catalog::{Catalog, is_stream_group, named_group};
@@ -76,6 +77,24 @@ pub(crate) struct Requester {
 
 /// Replies to send, each with the sequence number of its request.
 pub(crate) type Replies = Vec<(Requester, u64, StreamBody)>;
+
+impl Streams {
+    /// Asserts what holds between turns.
+    pub(crate) fn check_invariants(
+        &self,
+        is_subscribed: impl Fn(SessionKey, SubscriptionId) -> bool,
+    ) {
+        for (index, leader) in &self.leaders.by_index {
+            assert_eq!(
+                self.leaders.find(&leader.name),
+                Some(*index),
+                "a name has one stream"
+            );
+            leader.check_invariants();
+        }
+        self.readers.check_invariants(is_subscribed);
+    }
+}
 
 impl Leaders {
     pub(crate) fn insert(&mut self, make: impl FnOnce(SessionIndex) -> Leader) -> SessionIndex {

@@ -29,8 +29,8 @@ use shard_runtime::{Shards, ShardsSettings, StoreSettings, TransportSettings, av
 use shard_uring::{DriverSettings, ListenerSettings};
 use store_model::limits::BATCH_OPERATIONS_MAX;
 use store_model::{
-    Batch, Event, Family, Number, Numbers, Operation, PutSession, PutSubscription, Sequence,
-    StoreState, Subscription, UnixMillis, WallClock,
+    Batch, ClientSession, Event, Family, Number, Numbers, Operation, PutSession, PutSubscription,
+    Sequence, SessionKind, StoreState, Subscription, UnixMillis, WallClock,
 };
 use store_rocks::{Database, Options, Port, Settings, Store, Wake};
 use wire_message::{ClientId, Qos, Seed, ShardId};
@@ -191,14 +191,11 @@ fn session(index: u64, number: Number) -> [Operation; 2] {
     let session = PutSession {
         session: number,
         client,
-        username: None,
-        mount: "".into(),
-        expiry_s: u32::MAX,
-        detached_at: Some(DETACHED_AT),
-        epoch: 0,
-        is_arriving: false,
-        zone: Box::default(),
-        lane: None,
+        kind: SessionKind::Client(ClientSession {
+            expiry_s: u32::MAX,
+            detached_at: Some(DETACHED_AT),
+            ..ClientSession::default()
+        }),
     };
     let subscription = PutSubscription {
         session: number,

@@ -68,7 +68,7 @@ impl Group {
         }
     }
 
-    /// Adds or updates a subscriber. Returns its previous options.
+    /// Adds a member, or replaces its options and returns the previous ones. That leaves its presence as it is.
     pub(crate) fn insert(&mut self, member: Member) -> Option<Subscription> {
         let session = member.session;
         self.persistent += u32::from(member.subscription.persistent);
@@ -77,7 +77,6 @@ impl Group {
                 &mut self.members[position].subscription,
                 member.subscription,
             );
-            self.set_online(session, member.online);
             self.persistent -= u32::from(old.persistent);
             return Some(old);
         }

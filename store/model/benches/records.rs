@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Instant as Clock;
 
 use store_model::{
-    Enqueue, EntryPlace, Family, Number, Operation, PutSession, PutSubscription, Queued, Refcount,
-    Sink, Stored, Subscription, WallClock, Writer,
+    ClientSession, Enqueue, EntryPlace, Family, Number, Operation, PutSession, PutSubscription,
+    Queued, Refcount, SessionKind, Sink, Stored, Subscription, WallClock, Writer,
 };
 use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
@@ -113,14 +113,10 @@ fn sizes() {
     let put = Operation::PutSession(Box::new(PutSession {
         session,
         client: ClientId::new("meter-00012345"),
-        username: None,
-        mount: "".into(),
-        expiry_s: 3600,
-        detached_at: None,
-        epoch: 0,
-        is_arriving: false,
-        zone: Box::default(),
-        lane: None,
+        kind: SessionKind::Client(ClientSession {
+            expiry_s: 3600,
+            ..ClientSession::default()
+        }),
     }));
     let subscribe = Operation::PutSubscription(Box::new(PutSubscription {
         session,

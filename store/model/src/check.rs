@@ -21,6 +21,8 @@ pub struct Check {
     pub findings: Vec<Finding>,
     /// Total number of problems.
     pub wrong: u64,
+    /// The first [`FINDINGS_MAX`] quarantined records, each under its former family and key. They are not among the problems.
+    pub quarantined: Vec<Finding>,
 }
 
 /// A problem found by a check.
@@ -70,6 +72,12 @@ pub enum Wrong {
     /// The record's number would be allocated again.
     #[error("its number is not below the next one")]
     NumberTooHigh,
+    /// The record is intact, but needs one that is not.
+    #[error("its session record or message body is damaged or missing")]
+    Orphaned,
+    /// The record of a buffer entry is intact, but its reader could not decode the content.
+    #[error("the rule output in it can't be decoded")]
+    OutputMalformed,
     /// The family can't be read to its end.
     #[error("can't be read: {0}")]
     Unreadable(String),
@@ -100,7 +108,7 @@ impl Check {
 
 /// Decodes every record and verifies references to bodies, entries and sessions, and all numbers. Read-only.
 ///
-/// Records of ended sessions, dedup records of unknown sessions and quarantined records are not reported, nor are
+/// Records of ended or quarantined sessions and dedup records of unknown sessions are not reported, nor are
 /// the references in an unfinished snapshot. Memory is bounded by [`crate::limits::CHECK_BODIES_MAX`].
 #[must_use]
 pub fn check<S: Source>(source: &S) -> Check
@@ -115,6 +123,7 @@ where
     walk.refcounts();
     walk.flights();
     walk.others();
+    walk.quarantine();
     walk.logs();
     walk.check
 }

@@ -7,7 +7,7 @@ use wire_message::{ClientId, Message};
 use crate::record::{Flight, Receipt, Subscription};
 use crate::{
     DelayedKey, EntryKey, EntryPlace, FlightKey, LwwTimestamp, Number, PutSession, Queued,
-    ReceiptKey, StreamHead, UnixMillis,
+    ReceiptKey, SessionKind, StreamHead,
 };
 
 /// A page of a session's queue.
@@ -83,27 +83,15 @@ pub struct StoredSession {
     pub number: Number,
     /// The client ID.
     pub client: ClientId,
-    /// User name of the last connection.
-    pub username: Option<Box<str>>,
-    /// The mount point that prefixes the client's topics; empty if none.
-    pub mount: Box<str>,
-    /// Session Expiry Interval, seconds; [`u32::MAX`] is never.
-    pub expiry_s: u32,
-    /// The time of disconnection; `None` if the client was connected when the broker stopped.
-    pub detached_at: Option<UnixMillis>,
-    /// The claim epoch in a cluster of version 0.1 or 0.2; otherwise 0.
-    pub epoch: u64,
-    /// Whether the session is only partly written. Startup does not restore it.
-    pub is_arriving: bool,
-    /// The zone whose limits apply; empty if none.
-    pub zone: Box<str>,
-    /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
-    pub lane: Option<u8>,
+    /// What the record stands for.
+    pub kind: SessionKind,
     /// Its will, unless that was published or withdrawn.
     pub will: Option<StoredWill>,
-    /// In the order of the filters' bytes.
+    /// Each subscription once, under its [canonical filter](crate::canonical_filter).
     pub subscriptions: Vec<StoredSubscription>,
-    /// Present if the record stands for a [stream](crate::stream_client).
+    /// The filters of records that spell one of those differently. See [`Self::repairs`].
+    pub other_spellings: Vec<Box<str>>,
+    /// The state of a [`SessionKind::Stream`].
     pub stream: Option<Box<StreamHead>>,
 }
 
@@ -114,14 +102,7 @@ impl StoredSession {
         PutSession {
             session: self.number,
             client: self.client.clone(),
-            username: self.username.clone(),
-            mount: self.mount.clone(),
-            expiry_s: self.expiry_s,
-            detached_at: self.detached_at,
-            epoch: self.epoch,
-            is_arriving: self.is_arriving,
-            zone: self.zone.clone(),
-            lane: self.lane,
+            kind: self.kind.clone(),
         }
     }
 }

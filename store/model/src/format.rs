@@ -4,8 +4,8 @@ use thiserror::Error;
 
 /// The format that this program writes.
 ///
-/// Raised when keys or families change their form. Records carry versions of their own, so that a
-/// new field in one kind of record does not raise it.
+/// Raise it with anything that the previous release would misread, delete or quarantine: a new family, form of key,
+/// record version, [`crate::SessionKind`] or [`crate::Due`]. That release then refuses the store.
 pub const FORMAT: u32 = 3;
 
 /// The oldest format that this program can bring up to [`FORMAT`].

@@ -1,7 +1,6 @@
 //! Garbage collection of ended sessions and unreferenced bodies, and quarantine of damaged records.
 
 use core::ops::{Bound, ControlFlow};
-use std::collections::BTreeSet;
 
 use crate::limits::{DAMAGED_MAX, SWEEP_CHUNK};
 use crate::log::writes::Writes;
@@ -142,14 +141,9 @@ impl Gc {
                     damaged.push((*family, key.clone()));
                 }
             }
-            let orphaned = orphaned(&damaged, source)?;
+            // The messages of a quarantined session or stream stay where they are. Nothing refers to them any more.
             quarantine(still_damaged(&damaged, source)?, writer, sink);
             self.damaged.clear();
-            for session in orphaned {
-                // The client ID is unknown, so purge the session as if it had ended.
-                writer.apply(&Operation::DropSession { session }, sink);
-                self.dropped = true;
-            }
             return Ok(());
         }
         if let Some(sweep) = self.pool_sweep {
@@ -326,6 +320,8 @@ fn is_intact<S: Source>(
         Ok(Stored::Subscription(session, ..) | Stored::Will(session, _)) => {
             has_session_record(session, source)
         }
+        // Only its reader can decode the output, and entries are never overwritten.
+        Ok(Stored::Buffered(..)) => Ok(false),
         decoded => Ok(decoded.is_ok()),
     }
 }
@@ -336,20 +332,6 @@ fn has_session_record<S: Source>(session: Number, source: &S) -> Result<bool, S:
     SessionKey { session, part }.write_to(&mut key);
     let head = source.value(Family::Sessions, &key)?;
     Ok(head.is_some_and(|head| Stored::decode(Family::Sessions, &key, &head).is_ok()))
-}
-
-/// The sessions among `keys` without an intact session record.
-fn orphaned<S: Source>(keys: &[RecordKey], source: &S) -> Result<BTreeSet<Number>, S::Error> {
-    let mut orphaned = BTreeSet::new();
-    for (family, key) in keys {
-        let session = key.first_chunk().filter(|_| *family == Family::Sessions);
-        if let Some(session) = session.map(|session| Number(u64::from_be_bytes(*session)))
-            && !has_session_record(session, source)?
-        {
-            orphaned.insert(session);
-        }
-    }
-    Ok(orphaned)
 }
 
 /// The location of a damaged record, if it is a queue entry.

@@ -9,9 +9,9 @@ use wire_message::{ClientId, Message};
 use wire_mqtt::PacketId;
 
 use crate::{
-    Append, Enqueue, Flight, FlightStage, Home, Number, Numbers, Operation, Origin, PutSession,
-    PutSubscription, PutWill, Queued, Receipt, StoredEntry, StoredSession, StreamHead,
-    StreamRecord, StreamUpdate, StreamWrite, UnixMillis,
+    Append, Due, Enqueue, Flight, FlightStage, Home, Number, Numbers, Operation, Origin,
+    PutSession, PutWill, Queued, Receipt, StoredEntry, StoredSession, StreamHead, StreamRecord,
+    StreamUpdate, StreamWrite, UnixMillis,
 };
 
 /// A record with its identity. A partition ignores it unless `sequence` exceeds the last one of `producer`.
@@ -34,8 +34,8 @@ pub enum ImportRecord {
     Entry(ClientId, StoredEntry),
     /// A message for one member of the shared subscription with this hash.
     Group(u64, Arc<Message>),
-    /// A delayed message or an outbox record, with the due time in its key.
-    Outbox(UnixMillis, Arc<Message>),
+    /// A delayed message or an outbox record.
+    Outbox(Due, Arc<Message>),
     /// A session or a stream, without its messages.
     Session(Box<ImportedSession>),
     /// A message whose payload is a link frame that version 0.1 or 0.2 queued on disk for another node.
@@ -99,13 +99,7 @@ impl ImportedSession {
             part: Home::ALL,
             receipt: Receipt::only(now),
         }));
-        all.extend(self.session.subscriptions.iter().map(|one| {
-            Operation::PutSubscription(Box::new(PutSubscription {
-                session,
-                filter: one.filter.clone(),
-                subscription: one.subscription,
-            }))
-        }));
+        all.extend(self.session.subscriptions.iter().map(|it| it.put(session)));
         all
     }
 }

@@ -6,7 +6,7 @@ use thiserror::Error;
 use wire_mqtt::PacketId;
 
 pub use self::text::{MetaKey, QuarantineKey, RetainedKey, SessionKey, SessionPart};
-use crate::{Home, Number, UnixMillis};
+use crate::{Due, Home, Number};
 
 /// Why a key cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -213,7 +213,7 @@ impl ReceiptKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DelayedKey {
     /// When the message is to be published.
-    pub due: UnixMillis,
+    pub due: Due,
     /// The message's number.
     pub number: Number,
 }
@@ -222,18 +222,21 @@ impl DelayedKey {
     /// Appends the key for [`crate::Family::Outbox`].
     pub(crate) fn write_outbox(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.number.0.to_be_bytes());
-        out.extend_from_slice(&self.due.0.to_be_bytes());
+        out.extend_from_slice(&self.due.to_outbox().to_be_bytes());
     }
 
     pub(crate) fn decode_outbox(bytes: &[u8]) -> Result<Self, KeyError> {
-        let mut whole: [u8; 16] = exactly(bytes)?;
-        whole.rotate_left(8);
-        Self::decode(&whole)
+        let whole: [u8; 16] = exactly(bytes)?;
+        let (first, due) = take(&whole).ok_or(KeyError::Length { length: 16 })?;
+        Ok(Self {
+            due: Due::from_outbox(u64::from_be_bytes(exactly(due)?)),
+            number: number(first),
+        })
     }
 
     /// Appends the key.
     pub fn write_to(self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.due.0.to_be_bytes());
+        out.extend_from_slice(&self.due.to_delayed().to_be_bytes());
         out.extend_from_slice(&self.number.0.to_be_bytes());
     }
 
@@ -246,7 +249,7 @@ impl DelayedKey {
         let whole: [u8; 16] = exactly(bytes)?;
         let (due, rest) = take(&whole).ok_or(KeyError::Length { length: 16 })?;
         Ok(Self {
-            due: UnixMillis(u64::from_be_bytes(due)),
+            due: Due::from_delayed(u64::from_be_bytes(due)),
             number: number(exactly(rest)?),
         })
     }

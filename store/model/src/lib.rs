@@ -16,6 +16,7 @@ mod buffer;
 mod check;
 mod chunk;
 mod dedup;
+mod due;
 mod event;
 mod family;
 mod format;
@@ -32,11 +33,14 @@ mod pool;
 mod reader;
 mod recent_refcounts;
 mod record;
+mod session_kind;
 mod snapshot;
 mod source;
+mod spelling;
 mod stamp;
 mod stored;
 mod stream;
+mod stream_metadata;
 mod topic_index;
 mod unix_millis;
 mod watermark_map;
@@ -51,6 +55,7 @@ pub use chunk::{
     StoredFlight, StoredReceipt, StoredRetained, StoredSession, StoredSubscription, StoredWill,
 };
 pub use dedup::{has_message, is_fully_stored};
+pub use due::{Due, Forward};
 pub use event::{Answer, DiskPressure, DiskSpace, Event, Read, RequestId, StoreState};
 pub use family::Family;
 pub use format::{FORMAT, FormatError, check_format, format_bytes};
@@ -75,14 +80,17 @@ pub use record::{
     Body, Entry, Flight, FlightStage, Receipt, RecordError, Refcount, Session, Subscription,
     Ticket, Will,
 };
+pub use session_kind::{ClientSession, LegacyOwnership, SessionKind, StreamDeclaration};
 pub use snapshot::{OpenSnapshots, SnapshotChunk};
 pub use source::{Source, Visit, prefix_end};
+pub use spelling::canonical_filter;
 pub use stamp::LwwTimestamp;
 pub use stored::{Damage, DamageError, Stored};
 pub use stream::{
     StreamChunk, StreamPosition, StreamRead, StreamRecord, StreamScan, StreamStart, StreamSummary,
     StreamUpdate, StreamWrite, stream_client, stream_name,
 };
+pub use stream_metadata::{MessageKey, Retention, StreamEpoch, StreamIdentity, StreamMetadata};
 pub use topic_index::{IndexBucket, IndexUpdate, SEGMENT_OFFSETS};
 pub use unix_millis::{UnixMillis, WallClock};
 pub use watermark_map::WatermarkMap;

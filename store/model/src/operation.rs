@@ -9,8 +9,8 @@ use wire_mqtt::PacketId;
 
 use crate::record::{Flight, Receipt, Subscription};
 use crate::{
-    Append, EntryKey, Home, LwwTimestamp, Number, PooledBody, Release, StreamWrite, UnixMillis,
-    WriteLog,
+    Append, Due, EntryKey, Home, LwwTimestamp, Number, PooledBody, Release, SessionKind,
+    StreamWrite, WriteLog,
 };
 
 /// A batch's sequence number: consecutive per shard, starting at 1 in each run of the process.
@@ -63,19 +63,19 @@ pub enum Operation {
         /// The partition.
         partition: u16,
     },
-    /// Store a message to be published at `due`. If its number has a partition, it goes into that partition's outbox.
+    /// Store a message to be published later. If its number has a partition, it goes into that partition's outbox.
     Delay {
         /// Its number, from [`crate::Numbers::take`].
         number: Number,
         /// When it is to be published.
-        due: UnixMillis,
+        due: Due,
         /// The message.
         message: Arc<Message>,
     },
     /// Delete a delayed message that was published or cancelled.
     DropDelayed {
-        /// The time that it was stored under.
-        due: UnixMillis,
+        /// When it was to be published.
+        due: Due,
         /// The number that it was stored under.
         number: Number,
     },
@@ -267,22 +267,8 @@ pub struct PutSession {
     pub session: Number,
     /// The client ID.
     pub client: ClientId,
-    /// User name.
-    pub username: Option<Box<str>>,
-    /// The mount point that prefixes the client's topics; empty if none.
-    pub mount: Box<str>,
-    /// Session Expiry Interval, seconds; [`u32::MAX`] is never.
-    pub expiry_s: u32,
-    /// When the connection was lost; `None` while there is one.
-    pub detached_at: Option<UnixMillis>,
-    /// The claim epoch in a cluster of version 0.1 or 0.2; otherwise 0.
-    pub epoch: u64,
-    /// Whether the session is only partly written. Startup does not restore it.
-    pub is_arriving: bool,
-    /// The zone whose limits apply; empty if none.
-    pub zone: Box<str>,
-    /// The packet ID range in a cluster of version 0.1 or 0.2. Unused.
-    pub lane: Option<u8>,
+    /// What the record stands for.
+    pub kind: SessionKind,
 }
 
 /// A subscription.
@@ -290,7 +276,7 @@ pub struct PutSession {
 pub struct PutSubscription {
     /// The session.
     pub session: Number,
-    /// The filter, including any `$share/<group>/` prefix.
+    /// The [canonical filter](crate::canonical_filter), including any `$share/<group>/` prefix.
     pub filter: Box<str>,
     /// The subscription options.
     pub subscription: Subscription,

@@ -112,7 +112,11 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
         Family::Buffers | Family::PartitionBuffers => {
             Stored::Buffered(BufferKey::decode(key)?, BufferEntry::read(key, value)?)
         }
-        Family::Delayed => Stored::Delayed(DelayedKey::decode(key)?, Body::read(key, value)?),
+        Family::Delayed => {
+            let decoded = DelayedKey::decode(key)?;
+            check_plain(decoded.number)?;
+            Stored::Delayed(decoded, Body::read(key, value)?)
+        }
         Family::Dropped => {
             let session = BodyKey::decode(key)?.0;
             if read_number(key, value)? != session.0 {
@@ -127,7 +131,11 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
         Family::Outbox => Stored::Delayed(DelayedKey::decode_outbox(key)?, Body::read(key, value)?),
         Family::Producers => Stored::Sequence(ProducerKey::decode(key)?, read_number(key, value)?),
         Family::Quarantine => Stored::Quarantine(QuarantineKey::decode(key)?, value),
-        Family::Queue => Stored::Entry(EntryKey::decode(key)?, Entry::read(key, value)?),
+        Family::Queue => {
+            let decoded = EntryKey::decode(key)?;
+            check_plain(decoded.number)?;
+            Stored::Entry(decoded, Entry::read(key, value)?)
+        }
         Family::Receipts => Stored::Receipt(ReceiptKey::decode(key)?, Receipt::read(key, value)?),
         Family::Retained => {
             let topic = RetainedKey::decode(key)?.0;
@@ -146,6 +154,15 @@ fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'
             Stored::Stream(stream, item)
         }
     })
+}
+
+/// Rejects a number from the range of partitions or links, where only an allocated one belongs.
+fn check_plain(number: Number) -> Result<(), KeyError> {
+    if number < Number::FIRST_REPLICATED {
+        Ok(())
+    } else {
+        Err(KeyError::Unknown { what: "number" })
+    }
 }
 
 fn log<'a>(key: &[u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
@@ -175,11 +192,24 @@ fn meta<'a>(key: &[u8], value: &[u8]) -> Result<Stored<'a>, DamageError> {
 fn session<'a>(key: &'a [u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
     let SessionKey { session, part } = SessionKey::decode(key)?;
     Ok(match part {
-        SessionPart::Head => Stored::Session(session, Session::read(key, value)?),
+        SessionPart::Head => {
+            let record = Session::read(key, value)?;
+            record.stream_declaration()?;
+            Stored::Session(session, record)
+        }
         SessionPart::Will => Stored::Will(session, Will::read(key, value)?),
         SessionPart::Subscription(text) => {
-            FilterTarget::parse(text).map_err(|_| KeyError::Unknown { what: "filter" })?;
-            Stored::Subscription(session, text, Subscription::read(key, value)?)
+            let target =
+                FilterTarget::parse(text).map_err(|_| KeyError::Unknown { what: "filter" })?;
+            let subscription = Subscription::read(key, value)?;
+            let is_shared = matches!(target, FilterTarget::Shared(..));
+            if subscription.exclusive && (is_shared || target.filter().is_wildcard()) {
+                return Err(RecordError::Meaning {
+                    what: "exclusive filter",
+                }
+                .into());
+            }
+            Stored::Subscription(session, text, subscription)
         }
     })
 }

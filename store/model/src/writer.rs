@@ -19,10 +19,8 @@ use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Operation, Origin, PutSequence, PutSession, PutSubscription, PutWill};
 use crate::pool::PoolWriter;
 use crate::recent_refcounts::RecentRefcounts;
-use crate::record::{Body, Flight, Receipt, Refcount, Session, Will, write_number};
-use crate::{
-    Append, BufferKey, Family, Home, LwwTimestamp, Number, Release, UnixMillis, WallClock,
-};
+use crate::record::{Body, Flight, Receipt, Refcount, Will, write_number};
+use crate::{Append, BufferKey, Due, Family, Home, LwwTimestamp, Number, Release, WallClock};
 
 /// A write batch of the database or the simulator.
 ///
@@ -203,7 +201,7 @@ impl Writer {
 
     fn put_delayed(
         &mut self,
-        due: UnixMillis,
+        due: Due,
         number: Number,
         message: &Arc<Message>,
         sink: &mut impl Sink,
@@ -213,7 +211,7 @@ impl Writer {
         self.put_message(family, message, sink);
     }
 
-    fn drop_delayed(&mut self, due: UnixMillis, number: Number, sink: &mut impl Sink) {
+    fn drop_delayed(&mut self, due: Due, number: Number, sink: &mut impl Sink) {
         let family = self.set_delayed_key(DelayedKey { due, number });
         sink.delete(family, &self.key);
     }
@@ -265,19 +263,8 @@ impl Writer {
     fn put_session(&mut self, put: &PutSession, sink: &mut impl Sink) {
         self.mark_used(put.session);
         self.set_session_key(put.session, SessionPart::Head);
-        let session = Session {
-            client: put.client.as_str(),
-            username: put.username.as_deref(),
-            mount: &put.mount,
-            expiry_s: put.expiry_s,
-            detached_at: put.detached_at,
-            epoch: put.epoch,
-            is_arriving: put.is_arriving,
-            zone: &put.zone,
-            lane: put.lane,
-            stays: &[],
-        };
-        session.write(&self.key, &mut self.value);
+        put.kind
+            .write(put.client.as_str(), &self.key, &mut self.value);
         sink.put(Family::Sessions, &self.key, &self.value);
     }
 

@@ -20,16 +20,21 @@ pub(super) fn data_check(folder: &DataFolder, out: &mut dyn Write) -> Result<Out
     } else {
         write_lines(&checked, out)?;
         let folder = store.display();
-        match checked.check.wrong + checked.damaged_blocks + checked.damaged_files.len() as u64 {
+        match finding_count(&checked) {
             0 => writeln!(out, "{folder}: sound")?,
             count => writeln!(out, "{folder}: {count} findings")?,
         }
     }
-    Ok(if checked.is_sound() {
+    Ok(if finding_count(&checked) == 0 {
         Outcome::Done
     } else {
         Outcome::Refused
     })
+}
+
+fn finding_count(checked: &Checked) -> u64 {
+    let records = checked.check.wrong + checked.check.records_of(Family::Quarantine);
+    records + checked.damaged_blocks + checked.damaged_files.len() as u64
 }
 
 fn checked_json(checked: &Checked) -> serde_json::Value {
@@ -39,13 +44,14 @@ fn checked_json(checked: &Checked) -> serde_json::Value {
         json!({ "family": family, "key": key, "wrong": one.wrong.to_string() })
     };
     json!({
-        "sound": checked.is_sound(),
+        "sound": finding_count(checked) == 0,
         "sessions": check.sessions,
         "records": records_json(|family| check.records_of(family)),
         "wrong": check.wrong,
         "damaged_blocks": checked.damaged_blocks,
         "damaged_files": checked.damaged_files,
         "findings": check.findings.iter().map(finding).collect::<Vec<_>>(),
+        "quarantined": check.quarantined.iter().map(finding).collect::<Vec<_>>(),
     })
 }
 
@@ -53,13 +59,19 @@ fn write_lines(checked: &Checked, out: &mut dyn Write) -> Result<(), CliError> {
     let check = &checked.check;
     write_records(|family| check.records_of(family), Family::ALL, out)?;
     writeln!(out, "{} live sessions", check.sessions)?;
-    for one in &check.findings {
-        let (family, key) = (one.family.name(), hex::encode(&one.key));
-        writeln!(out, "{family} {key}: {}", one.wrong)?;
-    }
-    let more = check.wrong - check.findings.len() as u64;
-    if more > 0 {
-        writeln!(out, "and {more} more")?;
+    let quarantined = check.records_of(Family::Quarantine);
+    for (findings, total, state) in [
+        (&check.findings, check.wrong, ""),
+        (&check.quarantined, quarantined, " (quarantined)"),
+    ] {
+        for one in findings {
+            let (family, key) = (one.family.name(), hex::encode(&one.key));
+            writeln!(out, "{family} {key}{state}: {}", one.wrong)?;
+        }
+        let more = total - findings.len() as u64;
+        if more > 0 {
+            writeln!(out, "and {more} more")?;
+        }
     }
     if checked.damaged_blocks > 0 {
         let count = checked.damaged_blocks;
@@ -68,7 +80,7 @@ fn write_lines(checked: &Checked, out: &mut dyn Write) -> Result<(), CliError> {
     for damage in &checked.damaged_files {
         writeln!(out, "{damage}")?;
     }
-    if !checked.is_sound() {
+    if finding_count(checked) > 0 {
         writeln!(out, "{REPAIR}")?;
     }
     Ok(())

@@ -180,6 +180,29 @@ def test_a_damaged_log_is_found_salvaged_and_raises_an_alarm(broker, start):
     assert "writes are lost" in broker.cli(*alarms).stdout
 
 
+def test_a_damaged_session_is_set_aside_with_its_queue_and_raises_an_alarm(idle):
+    broker = idle.start()
+    fill(broker)
+    victim = broker.client("victim", **kept(wire.V5))
+    victim.subscribe(("v", 1))
+    victim.disconnect()
+    assert broker.client("p").publish("v", "kept", 1).code == 0
+    again(broker, False)
+    end(broker, False)
+    for table in (broker.folder / "data/store/records").glob("*.sst"):
+        table.write_bytes(table.read_bytes().replace(b"victim", b"VICTIM"))
+    broker.expect_log("record_damaged|records_quarantined|block_damaged|store_damaged")
+    broker.start()
+    until(lambda: "store_damaged/records" in str(ok(broker, "GET", "/alarms")), "there is an alarm", 30, 0.2)
+    end(broker, False)
+    report = data(broker, 1, "check", "--data-dir", "data")
+    assert report["quarantined"][0]["wrong"] == "damaged: checksum does not match"
+    assert (report["findings"], report["records"]["queue"]) == ([], len(MESSAGES) + 1)
+    broker.cli("data", "repair", "--data-dir", "data", "--to", "repaired")
+    assert data(broker, 0, "check", "--data-dir", "repaired")["records"]["queue"] == len(MESSAGES)
+    assert_queue(broker.start(), MESSAGES)
+
+
 def test_a_missing_table_is_repaired(idle):
     broker = idle.start()
     fill(broker)

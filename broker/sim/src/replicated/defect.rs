@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use shard_engine::{Output, RingMessage, Settings};
 use shard_replication::{Health, Stalls};
-use store_model::{Answer, Operation, StoredSession, UnixMillis, stream_name};
+use store_model::{Answer, Due, Operation, StoredSession, UnixMillis, stream_name};
 
 use super::context::Context;
 use super::permanent::PermanentFault;
 
-/// An outbox record with an earlier time is not a delayed message.
-const FIRST_DUE: UnixMillis = UnixMillis(1_000_000);
+/// A time before the start of the simulation.
+const PAST: UnixMillis = UnixMillis(1_000_000);
 
 /// An injected defect that the cluster's oracle must detect. It takes effect at every opportunity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,17 +153,14 @@ impl ReplicatedDefect {
     pub(super) fn corrupt_answer(self, answer: &mut Answer) {
         match (self, answer) {
             (Self::DelayedEarly, Answer::Delayed(page)) => {
-                // The latest possible time marks the copy of a will.
-                for message in page
-                    .messages
-                    .iter_mut()
-                    .filter(|it| it.key.due.0 < u64::MAX)
-                {
-                    message.key.due = message.key.due.min(FIRST_DUE);
+                for message in &mut page.messages {
+                    if let Due::At(time) = &mut message.key.due {
+                        *time = PAST;
+                    }
                 }
             }
             (Self::DelayedLost, Answer::Delayed(page)) => {
-                page.messages.retain(|it| it.key.due < FIRST_DUE);
+                page.messages.retain(|it| matches!(it.key.due, Due::Now(_)));
             }
             (Self::GroupEntriesLost, Answer::Queue(page)) => {
                 page.entries.retain(|it| it.queued.group.is_none());

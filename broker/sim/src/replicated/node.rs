@@ -316,6 +316,7 @@ impl Node {
             });
         }
         self.machine.end_turn(id, now);
+        self.machine.engines[id.index()].check_invariants();
         self.shards[id.index()].wake_at = self.machine.engines[id.index()].next_timeout();
         self.push_to_links(now);
         self.flush(id, network, context);

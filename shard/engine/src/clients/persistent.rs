@@ -4,6 +4,7 @@ mod ack_queue;
 mod deferred;
 mod deliver;
 mod entries;
+mod invariants;
 mod load;
 mod overflow;
 mod paging;

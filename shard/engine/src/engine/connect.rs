@@ -41,7 +41,7 @@ pub(crate) use self::disconnect::Detach;
 pub(crate) use self::first_bytes::guess_protocol;
 pub(crate) use self::resume::ResumeHandler;
 pub use self::streams::StreamInfo;
-pub(crate) use self::will::{PendingWills, RECORD_DUE, WillHandler};
+pub(crate) use self::will::{PendingWills, WillHandler};
 
 impl Engine {
     pub(super) fn handle_connect(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use shard_rules::{Client, Event, EventKind};
 use shard_session::Negotiated;
 use shard_topics::{Subscription, SubscriptionId};
-use store_model::StoredSession;
+use store_model::{ClientSession, StoredSession};
 use wire_message::{
     Expiry, FilterRef, FilterTarget, Message, MessageRef, PublisherId, Qos, TopicRef,
 };
@@ -113,7 +113,12 @@ impl EventHandler<'_> {
     }
 
     /// Raises the disconnect event that a failed leader could not. Only what is stored is known of the connection.
-    pub(super) fn notify_failed_over(&mut self, key: SessionKey, stored: &StoredSession) {
+    pub(super) fn notify_failed_over(
+        &mut self,
+        key: SessionKey,
+        stored: &StoredSession,
+        record: &ClientSession,
+    ) {
         let is_enabled = self.clients.settings.events.disconnected;
         let Some((to_rules, to_system)) = self.event_targets(EventKind::Disconnected, is_enabled)
         else {
@@ -122,7 +127,7 @@ impl EventHandler<'_> {
         let (now_s, clients) = (self.unix_s(), &mut *self.clients);
         let client = Client {
             id: stored.client.as_str(),
-            username: stored.username.as_deref(),
+            username: record.username.as_deref(),
             ..Client::default()
         };
         let connection = &shard_rules::Connection {
@@ -132,7 +137,7 @@ impl EventHandler<'_> {
             protocol_version: 0,
             keep_alive_s: 0,
             clean_start: false,
-            session_expiry_s: stored.expiry_s,
+            session_expiry_s: record.expiry_s,
             receive_maximum: u16::MAX,
             is_bridge: false,
             mountpoint: None,

@@ -37,7 +37,7 @@ use crate::settings::RewriteAction;
 pub(crate) use self::backpressure::{BackpressureHandler, Shedding};
 pub(crate) use self::broadcast::{BroadcastHandler, Broadcasts};
 pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler};
-pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog, is_ended_member};
+pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog};
 pub(crate) use self::internal::{InternalPublishes, RetainHandler};
 pub(crate) use self::route::{DeliveryMode, LocalScope, RoutePlan, Routed, Scope};
 

@@ -385,6 +385,40 @@ impl Journal {
             self.size -= size.expect("every pending batch has a size");
         }
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(self.atomic_depth, 0, "an atomic section ends in its turn");
+        assert!(
+            self.durable <= self.submitted && self.submitted <= self.last,
+            "a batch is begun, then submitted, then durable"
+        );
+        assert!(
+            self.submitted - self.durable <= SUBMITTED_MAX,
+            "the store's ring has room for all submitted batches"
+        );
+        assert_eq!(
+            self.size,
+            self.batch_sizes.iter().sum::<u64>(),
+            "the journal's size is that of its batches"
+        );
+        if !self.has_failed() {
+            let sequences = self.batches.iter().map(|it| it.sequence.0);
+            assert!(
+                sequences.eq(self.submitted + 1..=self.last),
+                "unsubmitted batches are consecutive"
+            );
+            assert_eq!(
+                self.batch_sizes.len() as u64,
+                self.last - self.durable,
+                "every pending batch has a size"
+            );
+            assert!(
+                !self.is_open || !self.batches.is_empty(),
+                "an open batch is unsubmitted"
+            );
+        }
+    }
 }
 
 fn size_bytes(operation: &Operation) -> u64 {

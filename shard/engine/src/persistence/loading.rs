@@ -91,6 +91,7 @@ pub(crate) fn split(
 ) -> (Vec<Inflight>, Vec<StoredEntry>) {
     let mut in_flight = Vec::new();
     let mut by_number = BTreeMap::new();
+    let mut used: BTreeSet<_> = flights.iter().map(|it| it.key.packet_id).collect();
     for one in flights {
         let (rank, id) = (one.flight.rank, one.key.packet_id);
         match one.flight.stage {
@@ -107,8 +108,9 @@ pub(crate) fn split(
     let mut waiting = Vec::new();
     for entry in entries {
         let flight = by_number.remove(&entry.number);
-        let own = entry.queued.packet_id.map(|id| (entry.number, id));
-        match flight.or(own) {
+        // After lost writes, two records can name one packet ID. The second message is then sent under a new one.
+        let mut own = || entry.queued.packet_id.filter(|id| used.insert(*id));
+        match flight.or_else(|| Some((entry.number, own()?))) {
             Some((rank, id)) => in_flight.push(Inflight {
                 rank,
                 id,

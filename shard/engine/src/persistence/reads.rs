@@ -129,4 +129,22 @@ impl PendingReads {
     pub(crate) const fn len(&self) -> usize {
         self.pending.len()
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(
+            self.pending.len(),
+            self.open + self.waiting.len() + self.background.len(),
+            "a read is queued or outstanding"
+        );
+        assert!(
+            self.open <= PENDING_READS_MAX && self.open_background <= self.open.min(COUNTS_MAX),
+            "outstanding reads are bounded"
+        );
+    }
+
+    /// What the queued and outstanding reads are for.
+    pub(crate) fn readers(&self) -> impl Iterator<Item = Reader> {
+        self.pending.iter().map(|(_, (reader, _))| *reader)
+    }
 }

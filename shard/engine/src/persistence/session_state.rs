@@ -213,6 +213,20 @@ impl StoredState {
     pub(crate) fn is_empty(&self) -> bool {
         !self.more && !self.is_reading_page && self.exchanges.is_empty()
     }
+
+    /// Asserts what holds between turns.
+    pub(crate) fn check_invariants(&self) {
+        assert!(
+            self.entries == 0 || self.more || self.is_reading_page,
+            "entries on the disk will be read"
+        );
+        if let Some(reading) = &self.reading {
+            assert!(
+                self.is_reading_page || reading.late.is_empty() && reading.loading.is_none(),
+                "late entries and a load belong to an outstanding read"
+            );
+        }
+    }
 }
 
 /// Which entries of an offline session are dropped next.

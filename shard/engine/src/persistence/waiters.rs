@@ -190,6 +190,21 @@ impl DurableWaiters {
     pub(super) fn is_empty(&self) -> bool {
         self.shards.iter().all(|shard| shard.queue.is_empty())
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        for Progress { reached, queue } in self.shards.iter().filter(|it| !it.queue.is_empty()) {
+            assert!(
+                queue.iter().is_sorted_by_key(|(mark, _)| mark),
+                "waiters are in the order of their watermarks"
+            );
+            assert!(
+                queue[0].0 > *reached,
+                "{:?} waits for what is durable already",
+                queue[0].1
+            );
+        }
+    }
 }
 
 #[cfg(test)]

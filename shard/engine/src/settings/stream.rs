@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use store_model::MessageKey;
 use wire_message::{TopicFilter, TopicName};
 
 /// No declared name has a slash, and no subscription can name one that has.
@@ -111,17 +112,4 @@ pub fn dead_letter_name(queue: &str) -> Arc<str> {
 #[must_use]
 pub fn dead_letter_owner(name: &str) -> Option<&str> {
     name.strip_suffix(DEAD_LETTER_SUFFIX)
-}
-
-/// The part of a message that is its key. A missing part counts as empty, but replaces no last value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MessageKey {
-    /// The publisher's client ID.
-    ClientId,
-    /// The topic.
-    Topic,
-    /// One level of the topic, counted from 0.
-    TopicLevel(usize),
-    /// The first user property with this name.
-    UserProperty(Box<str>),
 }

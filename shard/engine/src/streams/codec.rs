@@ -1,12 +1,13 @@
 //! The encoding of requests and replies between nodes: 64-bit big-endian integers, and lists with their length in front.
 
 use bytes::{Buf as _, BufMut as _};
-use store_model::{StreamEntry, StreamPosition, StreamRecord, UnixMillis, WallClock};
+use store_model::{
+    StreamEntry, StreamMetadata, StreamPosition, StreamRecord, UnixMillis, WallClock,
+};
 use wire_message::{ShardId, TopicFilter};
 
 use crate::interface::{
-    Fetch, Poll, StoredStream, StreamBody, StreamCommand, StreamMetadata, StreamPage, StreamRpc,
-    StreamStats,
+    Fetch, Poll, StoredStream, StreamBody, StreamCommand, StreamPage, StreamRpc, StreamStats,
 };
 
 const FETCH: u64 = 0;

@@ -539,4 +539,10 @@ impl Leader {
             dropped: head.dropped,
         }
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        self.log.check_invariants();
+        self.queue.check_invariants();
+    }
 }

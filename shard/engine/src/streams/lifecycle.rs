@@ -4,14 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use store_model::{
-    Number, Operation, PutSession, StoredSession, StreamHead, UnixMillis, stream_client,
+    Number, Operation, PutSession, SessionKind, StreamDeclaration, StreamEpoch, StreamHead,
+    StreamIdentity, StreamMetadata, UnixMillis, stream_client,
 };
 
 use super::limits::EPOCHS_MAX;
-use crate::interface::{
-    Epoch, Retention, STREAM_GRACE_PERIOD, StoredStream, StreamIdentity, StreamMetadata,
-    StreamMismatch,
-};
+use crate::interface::{STREAM_GRACE_PERIOD, StoredStream, StreamMismatch};
 use crate::settings::StreamDefinition;
 
 /// The ID in a reader's position is the stream's ID plus the number of an epoch, which is below this.
@@ -40,10 +38,10 @@ pub(super) enum Resume {
 }
 
 impl Lifecycle {
-    pub(crate) fn load(stored: &StoredSession, head: &StreamHead, now: UnixMillis) -> Self {
+    pub(crate) fn load(stored: &StreamDeclaration, head: &StreamHead, now: UnixMillis) -> Self {
         let mut loaded = Self {
-            metadata: stored.username.as_deref().and_then(StreamMetadata::decode),
-            undeclared_at: stored.detached_at,
+            metadata: stored.metadata.clone(),
+            undeclared_at: stored.undeclared_at,
             ..Self::default()
         };
         loaded.begin_epoch(head.next, now);
@@ -57,12 +55,12 @@ impl Lifecycle {
             if epochs.len() >= EPOCHS_MAX {
                 epochs.remove(0);
             }
-            epochs.push(Epoch { number, first });
+            epochs.push(StreamEpoch { number, first });
             self.is_dirty = true;
         }
     }
 
-    fn epochs(&self) -> &[Epoch] {
+    fn epochs(&self) -> &[StreamEpoch] {
         self.metadata
             .as_ref()
             .map(|it| it.epochs.as_slice())
@@ -107,10 +105,10 @@ impl Lifecycle {
         now: UnixMillis,
     ) {
         self.is_dirty |= self.undeclared_at.take().is_some();
-        let retention = Retention::of(declared);
+        let retention = declared.retention();
         if self.metadata.is_none() {
             self.metadata = Some(StreamMetadata {
-                identity: StreamIdentity::of(declared),
+                identity: declared.identity(),
                 retention,
                 lowered: None,
                 has_tenant_keys: false,
@@ -128,10 +126,10 @@ impl Lifecycle {
         let Some(stored) = &mut self.metadata else {
             return;
         };
-        self.conflict = stored.identity.conflict(declared);
+        self.conflict = declared.conflict(&stored.identity);
         if head.messages == 0 && (self.conflict.is_some() || stored.has_tenant_keys != has_tenants)
         {
-            (stored.identity, stored.has_tenant_keys) = (StreamIdentity::of(declared), has_tenants);
+            (stored.identity, stored.has_tenant_keys) = (declared.identity(), has_tenants);
             (self.conflict, self.is_dirty) = (None, true);
         }
         let since = stored
@@ -164,9 +162,9 @@ impl Lifecycle {
 
     /// A declaration with the stored immutable fields and the limits in force.
     pub(crate) fn effective(&self, declared: &Arc<StreamDefinition>) -> Arc<StreamDefinition> {
-        let own = Retention::of(declared);
+        let own = declared.retention();
         let differs =
-            |it: &&StreamMetadata| it.retention != own || it.identity.conflict(declared).is_some();
+            |it: &&StreamMetadata| it.retention != own || declared.conflict(&it.identity).is_some();
         let Some(StreamMetadata {
             identity,
             retention,
@@ -234,14 +232,10 @@ impl Lifecycle {
         Operation::PutSession(Box::new(PutSession {
             session,
             client: stream_client(name),
-            username: self.metadata.as_ref().map(|it| it.encode().into()),
-            mount: Box::default(),
-            expiry_s: u32::MAX,
-            detached_at: self.undeclared_at,
-            epoch: 0,
-            is_arriving: false,
-            zone: Box::default(),
-            lane: None,
+            kind: SessionKind::Stream(Box::new(StreamDeclaration {
+                metadata: self.metadata.clone(),
+                undeclared_at: self.undeclared_at,
+            })),
         }))
     }
 }

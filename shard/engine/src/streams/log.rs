@@ -285,4 +285,32 @@ impl Log {
             StreamWrite::Update(Box::new(update)),
         ));
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        let head = &self.head;
+        let commits = self
+            .committed
+            .into_iter()
+            .chain(self.uncommitted.iter().map(|(_, next)| *next));
+        assert!(head.first <= head.next, "a log begins before its end");
+        assert!(
+            commits.chain([head.next]).is_sorted(),
+            "messages are committed in order, after they are appended"
+        );
+        let offsets = self.tail.iter().map(|it| it.offset);
+        assert!(
+            offsets
+                .chain([head.next])
+                .is_sorted_by(|one, next| self.tail_first <= *one && one < next),
+            "the cache holds the newest messages, in order"
+        );
+        let bytes = self.tail.iter().map(|it| it.message.cost_bytes());
+        assert_eq!(
+            self.tail_bytes,
+            bytes.sum::<usize>(),
+            "the cache's size is that of its messages"
+        );
+        assert!(self.tail_bytes <= TAIL_BYTES_MAX, "the cache is bounded");
+    }
 }

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use store_model::StreamRecord;
+use store_model::{MessageKey, StreamRecord};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, Seed, TopicRef};
-
-use crate::settings::MessageKey;
 
 const PAYLOAD_FORMAT: u8 = 0x01;
 const USER_PROPERTY: u8 = 0x26;

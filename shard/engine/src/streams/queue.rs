@@ -488,6 +488,38 @@ impl Queue {
         self.last = last;
         pages
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        self.backlog.check_invariants();
+        let mut taken = BTreeSet::new();
+        let delivered = self.leases.keys().chain(self.failed.keys());
+        for offset in delivered.chain(&self.settled).chain(&self.exhausted) {
+            assert!(
+                taken.insert(*offset) && self.retries.avoided(*offset).is_none(),
+                "message {offset} is in two states"
+            );
+        }
+        let reserved = self.backlog.reserved();
+        assert!(
+            taken.is_subset(reserved),
+            "a message has one consumer at a time"
+        );
+        assert!(
+            reserved
+                .difference(&taken)
+                .all(|it| self.retries.avoided(*it).is_some()),
+            "a reserved message will be settled or released"
+        );
+        for (offset, to) in &self.leases {
+            assert!(
+                self.consumers
+                    .get(to)
+                    .is_some_and(|it| it.held.contains(offset)),
+                "a lease ends with its consumer"
+            );
+        }
+    }
 }
 
 /// The part of a load's range that can hold messages.

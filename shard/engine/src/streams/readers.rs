@@ -243,6 +243,36 @@ impl Readers {
     pub(crate) fn put_back(&mut self, id: u64, reader: Box<StreamReader>) {
         self.active.insert(id, reader);
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(
+        &self,
+        is_subscribed: impl Fn(SessionKey, SubscriptionId) -> bool,
+    ) {
+        let subscribed = self
+            .sources
+            .iter()
+            .filter_map(|((session, _), it)| Some((*session, it.reader?)));
+        let mut count = 0;
+        for (session, id) in subscribed.chain(self.draining.iter().copied()) {
+            assert!(
+                self.active.get(&id).is_some_and(|it| it.session == session),
+                "a subscription's reader is active"
+            );
+            count += 1;
+        }
+        assert_eq!(
+            self.active.len(),
+            count,
+            "an active reader has a subscription, or is draining"
+        );
+        assert!(
+            self.sources
+                .keys()
+                .all(|(session, id)| is_subscribed(*session, *id)),
+            "a reader ends with its subscription"
+        );
+    }
 }
 
 const fn keys_of(session: SessionKey) -> RangeInclusive<Key> {

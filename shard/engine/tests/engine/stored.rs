@@ -341,7 +341,10 @@ fn stored_times_use_the_current_wall_clock() {
     let Ok(Answer::Sessions(chunk)) = sessions else {
         unreachable!("sessions were asked for");
     };
-    let left = chunk.sessions.iter().find_map(|one| one.detached_at);
+    let left = chunk
+        .sessions
+        .iter()
+        .find_map(|one| one.kind.as_client()?.detached_at);
     assert_eq!(left, Some(clock.at(broker.now)));
     let due_s = clock.at(broker.now).0 / 1_000 + 60;
     broker.publish(client, &format!("$delayed/{due_s}/d"), "x", Qos::AtMostOnce);

@@ -25,7 +25,7 @@ const DELETE: StreamQuery = StreamQuery::Command(StreamCommand::Delete);
 /// A broker with two shards, in which the stream `s` may be declared.
 struct Fixture(Broker);
 
-fn plain() -> StreamDefinition {
+pub(crate) fn plain() -> StreamDefinition {
     StreamDefinition {
         name: "s".into(),
         filter: "t/#".try_into().expect("the filter is valid"),

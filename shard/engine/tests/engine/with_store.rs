@@ -47,6 +47,7 @@ mod sessions;
 mod stored;
 mod stored_queue;
 mod stored_quota;
+mod stored_records;
 mod streams;
 mod subscribing;
 mod tenant_quotas;

@@ -34,7 +34,7 @@ impl RestoreCounts {
             warn!(
                 code = "records_quarantined",
                 records = damaged,
-                "Damaged records in the store are quarantined; their data is lost"
+                "Damaged records in the store are quarantined; their data is not delivered"
             );
         }
     }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use store_archive::{ArchiveError, Decoder, HEADER_BYTES, Header, Item, export};
 use store_memory::Image;
 use store_model::{
-    Enqueue, Family, Flight, FlightStage, Home, MetaKey, Number, Operation, Origin, PutSession,
-    PutSubscription, PutWill, Queued, Receipt, Sink, Subscription, UnixMillis, WallClock, Writer,
+    ClientSession, Due, Enqueue, Family, Flight, FlightStage, Home, MetaKey, Number, Operation,
+    Origin, PutSession, PutSubscription, PutWill, Queued, Receipt, SessionKind, Sink, Subscription,
+    UnixMillis, WallClock, Writer,
 };
 use wire_message::{
     ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef,
@@ -65,14 +66,13 @@ fn session(session: u64) -> Operation {
     Operation::PutSession(Box::new(PutSession {
         session: Number(session),
         client: ClientId::new(&format!("c{session}")),
-        username: Some("user".into()),
-        mount: "m/".into(),
-        expiry_s: 60,
-        detached_at: Some(UnixMillis(77)),
-        epoch: 0,
-        is_arriving: false,
-        zone: "".into(),
-        lane: None,
+        kind: SessionKind::Client(ClientSession {
+            username: Some("user".into()),
+            mount: "m/".into(),
+            expiry_s: 60,
+            detached_at: Some(UnixMillis(77)),
+            ..ClientSession::default()
+        }),
     }))
 }
 
@@ -125,7 +125,7 @@ fn operations() -> Vec<Operation> {
         Operation::PutRetained(message("kept")),
         Operation::Delay {
             number: Number(14),
-            due: UnixMillis(1_000),
+            due: Due::At(UnixMillis(1_000)),
             message: message("later"),
         },
     ]

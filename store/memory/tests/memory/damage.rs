@@ -1,34 +1,17 @@
 //! Damaged records are quarantined and counted without affecting others.
 
 use store_memory::Disk;
-use store_model::{
-    Answer, Family, Gc, Number, Operation, PutSession, Read, WallClock, Writer, check,
-};
-use wire_message::ClientId;
+use store_model::{Answer, Family, Gc, Number, Operation, Read, WallClock, Writer, check};
 
-use crate::operations::enqueue;
+use crate::operations::{enqueue, put_session};
 use crate::rig::{ask, open, submit};
 
 /// A disk with two sessions, of which the second shares one message with the first.
 fn disk() -> Disk {
     let mut store = open(Disk::new(), WallClock::default());
-    let put = |session| {
-        Operation::PutSession(Box::new(PutSession {
-            session: Number(session),
-            client: ClientId::new(&format!("c{session}")),
-            username: None,
-            mount: "".into(),
-            expiry_s: 60,
-            detached_at: None,
-            epoch: 0,
-            is_arriving: false,
-            zone: "".into(),
-            lane: None,
-        }))
-    };
     let operations = vec![
-        put(1),
-        put(2),
+        put_session(1),
+        put_session(2),
         enqueue(11, &[1], 0),
         enqueue(12, &[1, 2], 0),
         enqueue(13, &[1], 0),
@@ -118,7 +101,7 @@ fn a_damaged_entry_releases_its_body() {
 }
 
 #[test]
-fn a_session_without_its_head_is_lost_and_others_are_not() {
+fn a_session_with_a_damaged_head_is_set_aside_with_its_queue_and_others_load() {
     let mut store = open(
         damaged(Family::Sessions, &1_u64.to_be_bytes()),
         WallClock::default(),
@@ -138,12 +121,20 @@ fn a_session_without_its_head_is_lost_and_others_are_not() {
         .map(|one| one.client.as_str())
         .collect();
     assert_eq!((clients, chunk.damaged > 0), (vec!["c2"], true));
-    // Its queue is purged too, leaving a consistent store.
     while store.step() {}
     let session = 1_u64.to_be_bytes();
     let left = store.image().prefixed(Family::Queue, &session);
-    assert_eq!(left.count(), 0);
+    assert_eq!(left.count(), 3);
     let found = check(store.image());
+    let listed: Vec<_> = found
+        .quarantined
+        .iter()
+        .map(|it| (it.family, it.to_string()))
+        .collect();
+    assert_eq!(
+        listed,
+        [(Family::Sessions, "damaged: checksum does not match".into())]
+    );
     assert!(found.findings.is_empty(), "{found:?}");
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use store_model::{Enqueue, Number, Operation, PutSession, Queued};
+use store_model::{ClientSession, Enqueue, Number, Operation, PutSession, Queued, SessionKind};
 use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
 pub(crate) fn message(topic: &str, payload: &[u8]) -> Arc<Message> {
@@ -42,13 +42,9 @@ pub(crate) fn put_session(session: u64) -> Operation {
     Operation::PutSession(Box::new(PutSession {
         session: Number(session),
         client: ClientId::new(&format!("c{session}")),
-        username: None,
-        mount: "".into(),
-        expiry_s: 60,
-        detached_at: None,
-        epoch: 0,
-        is_arriving: false,
-        zone: "".into(),
-        lane: None,
+        kind: SessionKind::Client(ClientSession {
+            expiry_s: 60,
+            ..ClientSession::default()
+        }),
     }))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use store_memory::Image;
 use store_model::{
-    Enqueue, EntryKey, Flight, FlightKey, Home, Number, Operation, Origin, ReceiptKey, Stored,
+    Due, Enqueue, EntryKey, Flight, FlightKey, Home, Number, Operation, Origin, ReceiptKey, Stored,
     Subscription, UnixMillis,
 };
 
@@ -19,7 +19,7 @@ pub(crate) struct Oracle {
     flights: BTreeMap<FlightKey, Flight>,
     receipts: BTreeSet<ReceiptKey>,
     retained: BTreeMap<String, Vec<u8>>,
-    delayed: BTreeMap<(UnixMillis, Number), Vec<u8>>,
+    delayed: BTreeMap<(Due, Number), Vec<u8>>,
 }
 
 impl Oracle {
@@ -80,7 +80,8 @@ impl Oracle {
             }
             Operation::PutSession(put) => {
                 let client = put.client.as_str().to_owned();
-                let head = (client, put.expiry_s, put.detached_at);
+                let record = put.kind.as_client().expect("scripts store clients");
+                let head = (client, record.expiry_s, record.detached_at);
                 self.sessions.insert(put.session, head);
             }
             Operation::PutSubscription(put) => {

@@ -2,7 +2,7 @@
 
 use store_model::limits::CHUNK_BYTES_MAX;
 use store_model::{
-    Answer, BodyLink, LogEncoder, LogEntry, LogState, Number, Operation, PutSequence, Read,
+    Answer, BodyLink, Due, LogEncoder, LogEntry, LogState, Number, Operation, PutSequence, Read,
     SnapshotChunk, UnixMillis, WallClock, WriteLog,
 };
 
@@ -91,7 +91,7 @@ pub(crate) fn state(epochs: &[(u64, u64)], applied: u64, unapplied: &[LogEntry])
 pub(crate) fn put_outbox(partition: u16, number: u64) -> Operation {
     Operation::Delay {
         number: Number(number).in_partition(partition),
-        due: UnixMillis(NEXT.0 - number),
+        due: Due::At(UnixMillis(NEXT.0 - number)),
         message: message("a", b"out"),
     }
 }
@@ -216,7 +216,7 @@ fn messages_of_different_leaders_may_have_the_same_number() {
 fn an_outbox_is_paged_by_number_within_its_partition() {
     let mut rig = Rig::new();
     let mut operations: Vec<_> = (1..=300).map(|number| put_outbox(3, number)).collect();
-    let (number, due) = (Number(session(3, 1)), UnixMillis(NEXT.0 - 1));
+    let (number, due) = (Number(session(3, 1)), Due::At(UnixMillis(NEXT.0 - 1)));
     operations.extend([
         put_outbox(2, 1),
         put_outbox(4, 1),

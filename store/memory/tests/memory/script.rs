@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use store_model::{
-    Batch, Enqueue, EntryPlace, Flight, FlightStage, Home, Number, Numbers, Operation, Origin,
+    Batch, Due, Enqueue, EntryPlace, Flight, FlightStage, Home, Number, Numbers, Operation, Origin,
     PutSubscription, PutWill, Queued, Receipt, Sequence, Subscription, UnixMillis,
 };
 use wire_message::{Message, Qos, ShardId, TopicName, TopicRef};
@@ -34,7 +34,7 @@ pub(crate) struct Actor {
     numbers: Numbers,
     sessions: Vec<Number>,
     entries: Vec<EntryPlace>,
-    delayed: Vec<(UnixMillis, Number)>,
+    delayed: Vec<(Due, Number)>,
     sequence: u64,
     payload: u32,
 }
@@ -122,7 +122,13 @@ impl Actor {
             out.push(Operation::DropDelayed { due, number });
             return;
         }
-        let (number, due) = (self.numbers.take(), UnixMillis(rng.below(100) as u64));
+        let (number, due) = (
+            self.numbers.take(),
+            match rng.below(100) {
+                0 => Due::OnRestart,
+                time => Due::At(UnixMillis(time as u64)),
+            },
+        );
         self.delayed.push((due, number));
         out.push(Operation::Delay {
             number,

@@ -4,12 +4,12 @@ use core::fmt::Display;
 use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeMap;
 
-use super::{Check, Wrong};
-use crate::limits::CHECK_BODIES_MAX;
+use super::{Check, Finding, Wrong};
+use crate::limits::{CHECK_BODIES_MAX, FINDINGS_MAX};
 use crate::snapshot::is_incomplete;
 use crate::{
     BodyKey, DelayedKey, Entry, EntryKey, Family, FlightStage, LogKey, MetaKey, Number, PoolRecord,
-    SessionKey, SessionPart, Source, Stored,
+    QuarantineKey, SessionKey, SessionPart, Source, Stored,
 };
 
 /// The state of the session that owns a record.
@@ -20,6 +20,8 @@ enum Owner {
     Live,
     /// There is neither a session record nor a tombstone.
     Missing,
+    /// The session is quarantined, and its messages are kept.
+    Quarantined,
 }
 
 /// A body's stored and actual reference counts.
@@ -206,7 +208,6 @@ where
             Family::Retained,
             Family::Delayed,
             Family::Dropped,
-            Family::Quarantine,
             Family::Buffers,
             Family::Outbox,
             Family::Producers,
@@ -222,6 +223,24 @@ where
                 Ok(())
             });
         }
+    }
+
+    /// Lists the quarantined records with their causes.
+    pub(super) fn quarantine(&mut self) {
+        self.for_each_record(Family::Quarantine, |walk, _, stored| {
+            if let Stored::Quarantine(QuarantineKey { family, key }, value) = stored
+                && walk.check.quarantined.len() < FINDINGS_MAX
+            {
+                let wrong = match Stored::decode(family, key, value) {
+                    Ok(Stored::Buffered(..)) => Wrong::OutputMalformed,
+                    Ok(_) => Wrong::Orphaned,
+                    Err(damage) => Wrong::Damaged(damage.error),
+                };
+                let key = key.to_vec();
+                walk.check.quarantined.push(Finding { family, key, wrong });
+            }
+            Ok(())
+        });
     }
 
     /// Passes each intact record of a family to the callback and reports the damaged ones.
@@ -293,8 +312,21 @@ where
         }
         key.clear();
         BodyKey(session).write_to(&mut key);
-        let dropped = self.source.value(Family::Dropped, &key)?;
-        Ok(dropped.map_or(Owner::Missing, |_| Owner::Ended))
+        if self.source.value(Family::Dropped, &key)?.is_some() {
+            return Ok(Owner::Ended);
+        }
+        let (family, mut prefix, mut owner) = (Family::Sessions, Vec::new(), Owner::Missing);
+        QuarantineKey { family, key: &key }.write_to(&mut prefix);
+        self.source.walk(
+            Family::Quarantine,
+            &prefix,
+            Bound::Unbounded,
+            &mut |_, _| {
+                owner = Owner::Quarantined;
+                ControlFlow::Break(())
+            },
+        )?;
+        Ok(owner)
     }
 
     /// Counts the references to these bodies and reports mismatches.

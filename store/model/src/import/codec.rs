@@ -12,8 +12,8 @@ use wire_mqtt::PacketId;
 
 use super::{ImportItem, ImportRecord, ImportedSession};
 use crate::{
-    Append, Body, BufferEntry, Entry, EntryKey, Number, Queued, StoredEntry, StoredSession,
-    StreamItem, UnixMillis, WallClock,
+    Append, Body, BufferEntry, Due, Entry, EntryKey, Number, Queued, StoredEntry, StoredSession,
+    StreamItem, WallClock,
 };
 
 const BUFFERED: u8 = 0;
@@ -43,7 +43,7 @@ impl ImportItem {
                 (ENTRY, 0, vec![client.as_str().into(), key, value])
             }
             ImportRecord::Group(group, message) => (GROUP, *group, body(message)),
-            ImportRecord::Outbox(due, message) => (OUTBOX, due.0, body(message)),
+            ImportRecord::Outbox(due, message) => (OUTBOX, due.to_outbox(), body(message)),
             ImportRecord::Session(imported) => {
                 if let Some(head) = &imported.session.stream {
                     StreamItem::Head(**head).write(Number(0), &mut key, &mut value);
@@ -104,7 +104,7 @@ impl ImportItem {
                 ImportRecord::Entry(client(id)?, entry(key, value, clock)?)
             }
             (GROUP, [value]) => ImportRecord::Group(argument, message(value)?),
-            (OUTBOX, [value]) => ImportRecord::Outbox(UnixMillis(argument), message(value)?),
+            (OUTBOX, [value]) => ImportRecord::Outbox(Due::from_outbox(argument), message(value)?),
             (SESSION, fields) => ImportRecord::Session(Box::new(session(fields, clock)?)),
             (SPOOLED, [value]) => ImportRecord::Spooled(message(value)?),
             (STREAM, [id, key, value]) => {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::record::{Body, Entry, Session, Will};
+use crate::record::{Body, Entry, Will};
 use crate::{SessionKey, SessionPart, StoredEntry, StoredSession, WallClock};
 
 /// A key and its value, which [`crate::Stored::decode`] decodes given the family.
@@ -19,19 +19,9 @@ impl StoredSession {
             write(&key, &mut value);
             (key, value)
         };
-        let head = Session {
-            client: self.client.as_str(),
-            username: self.username.as_deref(),
-            mount: &self.mount,
-            expiry_s: self.expiry_s,
-            detached_at: self.detached_at,
-            epoch: self.epoch,
-            is_arriving: self.is_arriving,
-            zone: &self.zone,
-            lane: self.lane,
-            stays: &[],
-        };
-        let head = record(SessionPart::Head, &|key, value| head.write(key, value));
+        let head = record(SessionPart::Head, &|key, value| {
+            self.kind.write(self.client.as_str(), key, value);
+        });
         let will = self.will.as_ref().map(|will| {
             let will = Will {
                 body: Body::of(&will.message.as_ref(), clock),
@@ -82,7 +72,10 @@ mod tests {
     use wire_message::{ClientId, Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
 
     use super::*;
-    use crate::{Family, Number, Queued, Stored, StoredSubscription, StoredWill, UnixMillis};
+    use crate::{
+        ClientSession, Family, LegacyOwnership, Number, Queued, SessionKind, Stored,
+        StoredSubscription, StoredWill, UnixMillis,
+    };
 
     const CLOCK: WallClock = WallClock::new(UnixMillis(1_700_000_000_000));
 
@@ -106,14 +99,18 @@ mod tests {
             stream: None,
             number: Number(5),
             client: ClientId::new("c"),
-            username: Some("u".into()),
-            mount: "m/".into(),
-            expiry_s: 60,
-            detached_at: Some(UnixMillis(9)),
-            epoch: 11,
-            is_arriving: true,
-            zone: "field".into(),
-            lane: Some(3),
+            other_spellings: Vec::new(),
+            kind: SessionKind::Partial(ClientSession {
+                username: Some("u".into()),
+                mount: "m/".into(),
+                expiry_s: 60,
+                detached_at: Some(UnixMillis(9)),
+                zone: "field".into(),
+                legacy: LegacyOwnership {
+                    epoch: 11,
+                    lane: Some(3),
+                },
+            }),
             will: Some(StoredWill {
                 message: message(),
                 expiry_s: None,

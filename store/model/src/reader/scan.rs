@@ -9,8 +9,8 @@ use super::{Reader, continue_if, key_bytes};
 use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{
     DelayedChunk, DelayedKey, Family, LwwTimestamp, Number, ProducerKey, RetainedChunk,
-    SessionsChunk, Source, Stored, StoredDelayed, StoredRetained, StoredSession,
-    StoredSubscription, StoredWill, WallClock, stream_name,
+    SessionKind, SessionsChunk, Source, Stored, StoredDelayed, StoredRetained, StoredSession,
+    StoredSubscription, StoredWill, WallClock,
 };
 
 impl<S: Source> Reader<'_, S> {
@@ -158,7 +158,7 @@ impl<S: Source> Reader<'_, S> {
         for (number, parts) in parts {
             match parts.into_session() {
                 Some(mut session) => {
-                    if stream_name(session.client.as_str()).is_some() {
+                    if matches!(session.kind, SessionKind::Stream(_)) {
                         session.stream = Some(Box::new(self.stream_head(number)?));
                     }
                     chunk.sessions.push(session);
@@ -220,30 +220,26 @@ impl StoredSession {
 
 impl Parts {
     fn into_session(self) -> Option<StoredSession> {
-        self.head.map(|head| StoredSession {
+        let mut session = StoredSession {
             will: self.will,
             subscriptions: self.subscriptions,
-            ..head
-        })
+            ..self.head?
+        };
+        session.merge_spellings();
+        Some(session)
     }
 
     /// Decodes and adds one record; false if it is damaged.
     fn add_record(&mut self, key: &[u8], value: &[u8], clock: WallClock) -> bool {
         match Stored::decode(Family::Sessions, key, value) {
             Ok(Stored::Session(number, session)) => {
-                self.head = Some(StoredSession {
+                self.head = session.kind().ok().map(|kind| StoredSession {
                     number,
                     client: ClientId::new(session.client),
-                    username: session.username.map(Into::into),
-                    mount: session.mount.into(),
-                    expiry_s: session.expiry_s,
-                    detached_at: session.detached_at,
-                    epoch: session.epoch,
-                    is_arriving: session.is_arriving,
-                    zone: session.zone.into(),
-                    lane: session.lane,
+                    kind,
                     will: None,
                     subscriptions: Vec::new(),
+                    other_spellings: Vec::new(),
                     stream: None,
                 });
             }

@@ -16,17 +16,16 @@ impl<S: Source> Reader<'_, S> {
     /// head is rebuilt by scanning all messages.
     pub(super) fn stream_head(&mut self, stream: Number) -> Result<StreamHead, S::Error> {
         let key = key_of(stream, HEAD, 0);
-        let value = self
-            .source
-            .value(Family::Streams, &key)?
-            .unwrap_or_default();
-        let mut head = match StreamItem::read(&key, &value) {
-            Ok((_, StreamItem::Head(head))) => head,
-            _ => StreamHead {
-                id: stream.0,
-                ..StreamHead::default()
-            },
+        let mut head = StreamHead {
+            id: stream.0,
+            ..StreamHead::default()
         };
+        if let Some(value) = self.source.value(Family::Streams, &key)? {
+            match StreamItem::read(&key, &value) {
+                Ok((_, StreamItem::Head(stored))) => head = stored,
+                _ => self.quarantine(Family::Streams, &key),
+            }
+        }
         self.walk_stream(stream, head.next, |entry| {
             head.append(entry.summary(), entry.time);
             true

@@ -10,8 +10,8 @@ use super::body::BodyV1;
 use super::{Body, RecordError, archive, open};
 use crate::{StreamPosition, UnixMillis};
 
-/// The session record (head), in [`crate::Family::Sessions`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The fields of a session record (head), in [`crate::Family::Sessions`]. [`Self::kind`] interprets them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Session<'a> {
     /// The client ID.
     pub client: &'a str,

@@ -27,6 +27,9 @@ const INDEX: u8 = 3;
 
 const SEGMENT_BITS: u32 = 56;
 
+/// Offsets, sizes, times and counters are below this, so that adding to them cannot overflow.
+const COUNT_END: u64 = 1 << 62;
+
 /// A record of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamItem<'a> {
@@ -213,7 +216,7 @@ impl<'a> StreamItem<'a> {
         let (stream, rest) = key.split_first_chunk::<8>().ok_or(length)?;
         let [kind, suffix @ ..] = <[u8; 9]>::try_from(rest).map_err(|_| length)?;
         let item = match (kind, u64::from_be_bytes(suffix)) {
-            (ENTRY, offset) => Self::Entry(StreamEntry::read(offset, key, value)?),
+            (ENTRY, offset @ ..COUNT_END) => Self::Entry(StreamEntry::read(offset, key, value)?),
             (LATEST, hash) => {
                 let mut latest = StreamSummary {
                     offset: 0,
@@ -227,6 +230,13 @@ impl<'a> StreamItem<'a> {
             (HEAD, 0) => {
                 let mut head = StreamHead::default();
                 read_words(key, value, head.words())?;
+                let [_id, counts @ ..] = head.words().map(|it| *it);
+                if head.first > head.next || counts.iter().any(|it| *it >= COUNT_END) {
+                    return Err(RecordError::Meaning {
+                        what: "offset or count",
+                    }
+                    .into());
+                }
                 Self::Head(head)
             }
             _ => return Err(KeyError::Unknown { what: "part" }.into()),

@@ -7,9 +7,9 @@ use std::fmt::Write;
 use std::num::{NonZeroU32, NonZeroU64};
 
 use store_model::{
-    Body, DelayedKey, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home, LwwTimestamp,
-    Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stored, Subscription,
-    UnixMillis, Will,
+    Body, DelayedKey, Due, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home,
+    LwwTimestamp, Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stored,
+    Subscription, UnixMillis, Will,
 };
 use wire_message::{PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::PacketId;
@@ -146,7 +146,7 @@ fn all() -> Vec<Stored<'static>> {
         Stored::Retained(body()),
         Stored::Delayed(
             DelayedKey {
-                due: UnixMillis(1_700_000_060_000),
+                due: Due::At(UnixMillis(1_700_000_060_000)),
                 number: Number(515),
             },
             body(),

@@ -2,6 +2,7 @@
 
 mod golden;
 mod keys;
+mod kinds;
 mod records;
 mod replicated;
 mod strategies;

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use proptest::prelude::*;
 use store_model::limits::SHARED_ENTRY_BYTES_MAX;
 use store_model::{
-    DamageError, Entry, EntryKey, Family, Flight, Receipt, RecordError, Stored, Subscription,
+    DamageError, Entry, EntryKey, Family, Flight, Number, Receipt, RecordError, Stored,
+    Subscription,
 };
 
 use crate::strategies::{
@@ -29,8 +30,11 @@ proptest! {
         let entry = Entry { body, share_bytes, ..entry };
         let (key, mut value) = (key(place), Vec::new());
         entry.write(&key, &mut value);
+        prop_assert_eq!(Entry::read(&key, &value), Ok(entry.clone()));
+        // No shard allocates a number from the range of partitions or links.
+        let is_valid = place.number < Number::FIRST_REPLICATED;
         prop_assert_eq!(
-            Stored::decode(Family::Queue, &key, &value), Ok(Stored::Entry(place, entry))
+            Stored::decode(Family::Queue, &key, &value).ok(), is_valid.then_some(Stored::Entry(place, entry))
         );
     }
 

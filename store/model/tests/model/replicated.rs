@@ -1,19 +1,19 @@
 //! Golden samples of the log entries and import items that nodes exchange, and mutations of them.
 
 #[path = "../../fuzz/replicated.rs"]
-mod fuzz;
+pub(crate) mod fuzz;
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use scripts_golden::{Samples, assert_every_variant, check_decoder};
 use store_model::{
-    Append, Body, BufferKey, DelayedKey, Enqueue, EntryPlace, Family, Flight, FlightStage, Home,
-    ImportItem, ImportRecord, ImportedSession, IndexUpdate, LogEncoder, LogEntry, Number,
-    Operation, Origin, ProducerKey, PutSequence, PutSubscription, PutWill, Queued, Receipt,
-    Release, Stored, StoredEntry, StoredSession, StoredSubscription, StoredWill, StreamHead,
-    StreamItem, StreamPosition, StreamRecord, StreamSummary, StreamUpdate, StreamWrite,
-    Subscription, Ticket, UnixMillis,
+    Append, Body, BufferKey, ClientSession, DelayedKey, Due, Enqueue, EntryPlace, Family, Flight,
+    FlightStage, Home, ImportItem, ImportRecord, ImportedSession, IndexUpdate, LegacyOwnership,
+    LogEncoder, LogEntry, Number, Operation, Origin, ProducerKey, PutSequence, PutSubscription,
+    PutWill, Queued, Receipt, Release, SessionKind, Stored, StoredEntry, StoredSession,
+    StoredSubscription, StoredWill, StreamHead, StreamItem, StreamPosition, StreamRecord,
+    StreamSummary, StreamUpdate, StreamWrite, Subscription, Ticket, UnixMillis,
 };
 use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 use wire_mqtt::PacketId;
@@ -48,7 +48,7 @@ const HEAD: StreamHead = StreamHead {
     dead_letters: 12,
 };
 
-fn message() -> Arc<Message> {
+pub(crate) fn message() -> Arc<Message> {
     let message = MessageRef {
         topic: TopicRef::new("site/7").expect("valid"),
         payload: b"on",
@@ -111,14 +111,18 @@ fn session() -> StoredSession {
     StoredSession {
         number: SESSION,
         client: ClientId::new("meter-7"),
-        username: Some("acme".into()),
-        mount: "t1/".into(),
-        expiry_s: 3600,
-        detached_at: Some(TIME),
-        epoch: 4,
-        is_arriving: false,
-        zone: "field".into(),
-        lane: Some(5),
+        other_spellings: Vec::new(),
+        kind: SessionKind::Client(ClientSession {
+            username: Some("acme".into()),
+            mount: "t1/".into(),
+            expiry_s: 3600,
+            detached_at: Some(TIME),
+            zone: "field".into(),
+            legacy: LegacyOwnership {
+                epoch: 4,
+                lane: Some(5),
+            },
+        }),
         will: Some(StoredWill {
             message: Arc::unwrap_or_clone(message()),
             expiry_s: Some(60),
@@ -228,7 +232,7 @@ fn queue_operations() -> Vec<(&'static str, Operation)> {
 }
 
 fn partition_operations() -> Vec<(&'static str, Operation)> {
-    let (number, due) = (NUMBER, TIME);
+    let (number, due) = (NUMBER, Due::At(TIME));
     let sequence = PutSequence {
         producer: 1,
         sequence: 2,
@@ -348,7 +352,7 @@ fn log_entries_match_their_samples() {
         ),
         Stored::Delayed(
             DelayedKey {
-                due: TIME,
+                due: Due::At(TIME),
                 number: NUMBER,
             },
             body,
@@ -387,7 +391,7 @@ fn import_items_match_their_samples() {
         ("buffered", ImportRecord::Buffered(Box::new(append()))),
         ("entry", ImportRecord::Entry(client.clone(), entry)),
         ("group", ImportRecord::Group(3, message())),
-        ("outbox", ImportRecord::Outbox(TIME, message())),
+        ("outbox", ImportRecord::Outbox(Due::At(TIME), message())),
         ("session", ImportRecord::Session(Box::new(session))),
         ("spooled", ImportRecord::Spooled(message())),
         ("stream", ImportRecord::Stream(client, 3, record())),

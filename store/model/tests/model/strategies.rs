@@ -5,7 +5,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 
 use proptest::prelude::*;
 use store_model::{
-    Body, BodyKey, DelayedKey, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home,
+    Body, BodyKey, DelayedKey, Due, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home,
     LwwTimestamp, MetaKey, Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart,
     Subscription, UnixMillis, Will,
 };
@@ -171,7 +171,11 @@ pub(crate) fn receipt_key() -> impl Strategy<Value = ReceiptKey> {
 
 pub(crate) fn delayed_key() -> impl Strategy<Value = DelayedKey> {
     (any::<u64>(), number()).prop_map(|(due, number)| DelayedKey {
-        due: UnixMillis(due),
+        due: if due == 0 {
+            Due::OnRestart
+        } else {
+            Due::At(UnixMillis(due))
+        },
         number,
     })
 }
@@ -200,7 +204,8 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
             parts.body().write(key, out);
         })
     });
-    let delayed = (delayed_key(), parts()).prop_map(|(delayed, parts)| {
+    let delayed = (delayed_key(), parts()).prop_map(|(mut delayed, parts)| {
+        delayed.number.0 %= Number::FIRST_REPLICATED.0;
         let key = key(|out| delayed.write_to(out));
         record(Family::Delayed, key, |key, out| {
             parts.body().write(key, out);
@@ -214,7 +219,8 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
         })
     });
     let queue =
-        (entry_key(), entry(), prop::option::of(parts())).prop_map(|(place, entry, parts)| {
+        (entry_key(), entry(), prop::option::of(parts())).prop_map(|(mut place, entry, parts)| {
+            place.number.0 %= Number::FIRST_REPLICATED.0;
             let key = key(|out| place.write_to(out));
             let body = parts.as_ref().map(Parts::body);
             record(Family::Queue, key, |key, out| {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use store_model::{
-    Enqueue, EntryPlace, Family, Number, Operation, Queued, Refcount, Sink, Stored, WallClock,
-    Writer,
+    ClientSession, Enqueue, EntryPlace, Family, Number, Operation, Queued, Refcount, SessionKind,
+    Sink, Stored, WallClock, Writer,
 };
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
@@ -163,14 +163,10 @@ fn an_ended_session_leaves_its_entries_to_be_purged_and_nothing_else() {
     let put = store_model::PutSession {
         session: Number(1),
         client: wire_message::ClientId::new("c"),
-        username: None,
-        mount: "".into(),
-        expiry_s: 60,
-        detached_at: None,
-        epoch: 0,
-        is_arriving: false,
-        zone: "".into(),
-        lane: None,
+        kind: SessionKind::Client(ClientSession {
+            expiry_s: 60,
+            ..ClientSession::default()
+        }),
     };
     writer.apply(&Operation::PutSession(Box::new(put)), &mut records);
     writer.apply(&enqueue(5, [1, 2]), &mut records);

@@ -5,8 +5,8 @@ use std::ops::{Bound, ControlFlow};
 
 use store_archive::renumber;
 use store_model::{
-    Body, BodyKey, DelayedKey, Family, Number, Receipt, ReceiptKey, Refcount, SessionKey,
-    SessionPart, Sink, Source, Stored, StoredReceipt, UnixMillis, is_fully_stored, stream_name,
+    Body, BodyKey, DelayedKey, Due, Family, Number, Receipt, ReceiptKey, Refcount, SessionKey,
+    SessionPart, Sink, Source, Stored, StoredReceipt, is_fully_stored, stream_name,
 };
 
 use super::discards::ReplacedQueues;
@@ -24,7 +24,7 @@ pub(super) struct Merge<'a> {
     /// Existing sessions by client ID.
     clients: BTreeMap<Box<str>, Number>,
     /// The current due time, and a count of each existing delayed message due then.
-    delayed: (Option<UnixMillis>, BTreeMap<Vec<u8>, usize>),
+    delayed: (Option<Due>, BTreeMap<Vec<u8>, usize>),
     /// Whether the archive has another seed, so that the home shards in its dedup records do not apply.
     has_other_seed: bool,
     /// Dedup records of the current message, until it is known whether they are complete.
@@ -181,7 +181,7 @@ impl<'a> Merge<'a> {
         // An archive has them in the order in which they are due.
         if *due != Some(record_key.due) {
             (*due, *counts) = (Some(record_key.due), BTreeMap::new());
-            let prefix = record_key.due.0.to_be_bytes();
+            let prefix = record_key.due.to_delayed().to_be_bytes();
             let (family, from) = (Family::Delayed, Bound::Unbounded);
             self.view.walk(family, &prefix, from, &mut |key, value| {
                 if let Ok(Stored::Delayed(_, body)) = Stored::decode(family, key, value) {

@@ -5,7 +5,8 @@ use std::io;
 use std::path::Path;
 
 use store_model::{
-    ImportRecord, Number, Numbers, Operation, StreamWrite, UnixMillis, WallClock, Writer,
+    Due, Forward, ImportRecord, Number, Numbers, Operation, StreamWrite, UnixMillis, WallClock,
+    Writer,
 };
 use tracing::warn;
 use wire_message::ShardId;
@@ -14,12 +15,6 @@ use super::{ImportPhase, ImportSource};
 use crate::import::streams::merge_streams;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Database, Opened};
-
-/// The due time that marks an outbox record for one shared subscription, which only a cluster can route.
-const FOR_GROUP: UnixMillis = UnixMillis(2);
-
-/// The due time that marks the copy of a clean session's will. No import keeps it: the client may be connected to its old cluster.
-const WILL_COPY: UnixMillis = UnixMillis(u64::MAX);
 
 impl Database {
     /// Moves the sources of `data_dir` into this store, unpartitioned. Of two sessions of one client, loading keeps the
@@ -91,12 +86,13 @@ fn operations(
     match record {
         ImportRecord::Buffered(append) => vec![Operation::Append(append)],
         ImportRecord::Entry(_, entry) => entry.into_operations(*session, number).collect(),
+        // Only a cluster can route to one group. The client of a copied will may be connected to its old cluster.
         ImportRecord::Group(..)
-        | ImportRecord::Outbox(FOR_GROUP | WILL_COPY, _)
+        | ImportRecord::Outbox(Due::Now(Forward::Group) | Due::OnNodeLoss, _)
         | ImportRecord::Spooled(_) => Vec::new(),
         ImportRecord::Outbox(due, message) => vec![Operation::Delay {
             number,
-            due: due.max(now),
+            due: due.max(Due::At(now)),
             message,
         }],
         ImportRecord::Session(imported) => {

@@ -7,16 +7,13 @@ use std::collections::BTreeMap;
 use std::io;
 
 use store_model::{
-    Answer, Family, FlightStage, ImportItem, ImportRecord, ImportedSession, Number, Read, Reader,
-    Stored, StoredEntry, StoredSession, StreamHead, StreamItem, WallClock, is_fully_stored,
+    Answer, Family, FlightStage, ImportItem, ImportRecord, ImportedSession, LegacyOwnership,
+    Number, Read, Reader, SessionKind, Stored, StoredEntry, StoredSession, StreamHead, StreamItem,
+    WallClock, is_fully_stored,
 };
 use wire_message::Seed;
 
 use super::{ImportSource, scan};
-
-/// The start of the client ID of a spool (frames queued on disk for another node), in stores of versions 0.1
-/// and 0.2.
-const SPOOL: &str = "\0node/";
 
 /// A part of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +58,7 @@ impl ImportSource {
         let mut after = None;
         while let Answer::Sessions(page) = walk.read(&Read::Sessions { after, until: None })? {
             for session in page.sessions {
-                let is_internal = session.is_arriving || session.client.as_str().starts_with('\0');
+                let is_internal = session.kind.as_client().is_none();
                 match (phase, session.stream.as_deref().copied()) {
                     (ImportPhase::Sessions, Some(head)) => walk.stream(session, head)?,
                     (ImportPhase::Sessions, None) if !is_internal => walk.session(session)?,
@@ -122,7 +119,9 @@ impl Walk<'_, '_> {
     }
 
     fn session(&mut self, mut stored: StoredSession) -> io::Result<()> {
-        (stored.epoch, stored.lane) = (0, None);
+        if let SessionKind::Client(session) = &mut stored.kind {
+            session.legacy = LegacyOwnership::default();
+        }
         let (session, client) = (stored.number, stored.client.clone());
         let (mut released, mut received, mut sent) = (Vec::new(), Vec::new(), BTreeMap::new());
         if let Answer::Flights(flights) = self.read(&Read::Flights { session })? {
@@ -166,7 +165,7 @@ impl Walk<'_, '_> {
     /// those for shared subscriptions, because the rest have a copy elsewhere.
     fn internal_queue(&mut self, stored: &StoredSession) -> io::Result<()> {
         self.queue(stored.number, |entry| {
-            if stored.client.as_str().starts_with(SPOOL) {
+            if stored.kind == SessionKind::Spool {
                 return Some(ImportRecord::Spooled(entry.message));
             }
             Some(ImportRecord::Group(

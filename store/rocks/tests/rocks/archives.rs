@@ -5,7 +5,7 @@ use std::path::Path;
 use store_archive::ArchiveError;
 use store_memory::Image;
 use store_model::{
-    Family, Flight, FlightStage, Home, MetaKey, Number, Operation, Origin, Receipt, Stored,
+    Due, Family, Flight, FlightStage, Home, MetaKey, Number, Operation, Origin, Receipt, Stored,
     UnixMillis,
 };
 use store_rocks::{Database, Existing, ImportError, Imported, OpenError, Settings, check, import};
@@ -324,7 +324,7 @@ fn export_skips_damaged_records() {
 #[test]
 fn delayed_messages_that_are_there_already_do_not_come_twice() {
     let folder = crate::file_locks::tempdir().expect("the disk is writable");
-    let due = UnixMillis(9_000_000);
+    let due = Due::At(UnixMillis(9_000_000));
     let delay = |number, payload| Operation::Delay {
         number: Number(number),
         due,

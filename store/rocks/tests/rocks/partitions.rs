@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use store_archive::ExportError;
 use store_model::{
-    Family, ImportItem, ImportRecord, Number, Operation, Read, UnixMillis, WallClock,
+    Due, Family, ImportItem, ImportRecord, Number, Operation, Read, UnixMillis, WallClock,
 };
 use store_rocks::{Existing, ImportPhase, ImportSource, Settings, repair, restore};
 use tempfile::TempDir;
@@ -177,7 +177,7 @@ fn a_standalone_broker_absorbs_delayed_messages_but_no_copies_of_wills() {
     let (store, mut ports) = start(replica.path(), 1, Settings::default());
     let mut will_copy = put_outbox(3, 6);
     if let Operation::Delay { due, .. } = &mut will_copy {
-        *due = UnixMillis(u64::MAX);
+        *due = Due::OnNodeLoss;
     }
     write(
         &mut ports[0],

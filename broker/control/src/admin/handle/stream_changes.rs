@@ -8,8 +8,8 @@ use broker_config::{key_expression, stream_key};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use shard_engine::{
-    AdminQuery, AdminReply, STREAM_GRACE_PERIOD, StreamCommand, StreamDefinition, StreamIdentity,
-    StreamMismatch, StreamQuery, StreamReply, dead_letter_owner,
+    AdminQuery, AdminReply, STREAM_GRACE_PERIOD, StreamCommand, StreamDefinition, StreamMismatch,
+    StreamQuery, StreamReply, dead_letter_owner,
 };
 use store_model::UnixMillis;
 use tokio::time::sleep;
@@ -96,12 +96,12 @@ impl Change {
             return Ok(());
         };
         let identity = match (reply, &self.old) {
-            (_, Some(old)) if StreamIdentity::of(old).conflict(new).is_none() => return Ok(()),
+            (_, Some(old)) if new.conflict(&old.identity()).is_none() => return Ok(()),
             (StreamReply::Stored(Some(it)), _) if it.messages > 0 => it.metadata.identity.clone(),
-            (_, Some(old)) => StreamIdentity::of(old),
+            (_, Some(old)) => old.identity(),
             (_, None) => return Ok(()),
         };
-        identity.conflict(new).map_or(Ok(()), |field| {
+        new.conflict(&identity).map_or(Ok(()), |field| {
             let key = stream_key(&new.name, identity.is_queue);
             Err(format!(
                 "the `{field}` of the stored `{key}` can't be changed. To keep its messages, declare it with \

@@ -232,6 +232,12 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
         );
         let condition = Condition::new("store_nearly_full", state, message);
         conditions.push(condition.with("free_bytes", space.free_bytes));
+        let count = space.quarantined;
+        let message = format!(
+            "damaged records are in quarantine: {count}. With the broker stopped, `skein data check` lists them, and `skein data repair` makes a store without them"
+        );
+        let condition = Condition::new("store_damaged/records", State::of(count > 0), message);
+        conditions.push(condition.with("incidents", count));
     }
     conditions
 }

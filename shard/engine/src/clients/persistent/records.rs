@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use store_model::{
-    DelayedKey, Number, Operation, PutSession, PutSubscription, PutWill, Subscription,
+    ClientSession, DelayedKey, Due, LegacyOwnership, Number, Operation, PutSession,
+    PutSubscription, PutWill, SessionKind, Subscription, canonical_filter,
 };
 use wire_message::{ClientId, Instant, Message, Qos};
 
@@ -20,12 +21,15 @@ impl Clients {
 
     /// Writes the record of a stored session.
     pub(crate) fn write_session(&mut self, key: SessionKey) {
-        self.write_session_as(key, false);
+        self.write_session_as(key, SessionKind::Client);
     }
 
-    /// Writes the record of a stored session. `is_arriving` marks a promotion, which is invalid until
-    /// complete.
-    pub(crate) fn write_session_as(&mut self, key: SessionKey, is_arriving: bool) {
+    /// Writes the record of a stored session as this kind.
+    pub(crate) fn write_session_as(
+        &mut self,
+        key: SessionKey,
+        kind: fn(ClientSession) -> SessionKind,
+    ) {
         let Some(session) = self.sessions.get(key).filter(|session| session.is_stored()) else {
             return;
         };
@@ -34,14 +38,14 @@ impl Clients {
         let head = PutSession {
             session: session.number,
             client: session.client.clone(),
-            username: session.username().map(Into::into),
-            mount: session.mount().into(),
-            expiry_s: session.expiry.interval_s(),
-            detached_at: detached_at.then(|| clock.at(session.detached_at)),
-            epoch: 0,
-            is_arriving,
-            zone: self.listeners.stored_zone_name(session.zone).into(),
-            lane: None,
+            kind: kind(ClientSession {
+                username: session.username().map(Into::into),
+                mount: session.mount().into(),
+                expiry_s: session.expiry.interval_s(),
+                detached_at: detached_at.then(|| clock.at(session.detached_at)),
+                zone: self.listeners.stored_zone_name(session.zone).into(),
+                legacy: LegacyOwnership::default(),
+            }),
         };
         self.store.push(Operation::PutSession(Box::new(head)));
     }
@@ -84,7 +88,7 @@ impl Clients {
         if !self.store.journal().is_on() {
             return None;
         }
-        let due = self.store.clock().at(due);
+        let due = Due::At(self.store.clock().at(due));
         let number = self.store.journal_mut().take_number();
         self.store.push(Operation::Delay {
             number,
@@ -98,7 +102,7 @@ impl Clients {
     pub(crate) fn write_subscription(
         &mut self,
         key: SessionKey,
-        filter: Box<str>,
+        filter: &str,
         subscription: &shard_topics::Subscription,
         owes_retained: bool,
     ) {
@@ -107,7 +111,7 @@ impl Clients {
         };
         let put = PutSubscription {
             session,
-            filter,
+            filter: canonical_filter(filter).into(),
             subscription: Subscription {
                 owes_retained,
                 ..to_record(subscription)

@@ -2,14 +2,14 @@
 //! client's next connection sends.
 //!
 //! The will of a stored session is part of that session. Any other will that must survive a crash
-//! is written as a delayed message that is already due, so the next start publishes it.
+//! is written with [`Due::OnRestart`], so the next start publishes it.
 
 use core::num::NonZeroU64;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shard_session::Will;
-use store_model::{DelayedKey, Number, Operation, UnixMillis};
+use store_model::{DelayedKey, Due, Number, Operation};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
 use wire_mqtt::Connect;
 
@@ -18,9 +18,6 @@ use crate::engine::publish::InternalPublishes;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::{RewriteAction, ShardInfo};
-
-/// The due time that marks a delayed record as the will of a live connection.
-pub(crate) const RECORD_DUE: UnixMillis = UnixMillis(0);
 
 /// Wills that are due and not routed yet, by client. At most one entry per queued will.
 #[derive(Debug, Default)]
@@ -133,7 +130,7 @@ impl WillHandler<'_> {
         let number = self.clients.store.journal_mut().take_number();
         self.clients.store.push(Operation::Delay {
             number,
-            due: RECORD_DUE,
+            due: Due::OnRestart,
             message,
         });
         let session = self.clients.sessions.get_mut(key);
@@ -227,7 +224,7 @@ impl Clients {
 
 fn record_of(will: &Will) -> Option<DelayedKey> {
     will.record().map(|number| DelayedKey {
-        due: RECORD_DUE,
+        due: Due::OnRestart,
         number: Number(number.get()),
     })
 }

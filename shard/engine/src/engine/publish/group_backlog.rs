@@ -7,6 +7,7 @@
 mod ended;
 mod holders;
 mod in_transit;
+mod invariants;
 mod pulls;
 mod stored;
 
@@ -29,7 +30,6 @@ use crate::key::{InternalKey, SessionKey};
 use crate::routing::{PinnedRoute, Router};
 use crate::settings::ShardInfo;
 
-pub(crate) use self::ended::is_ended_member;
 pub(super) use self::holders::Holder;
 pub(super) use self::pulls::PullStep;
 

@@ -3,7 +3,9 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use store_model::{Answer, EntryKey, FlightStage, Number, QueueChunk, RequestId, StoredEntry};
+use store_model::{
+    Answer, EntryKey, FlightStage, Number, QueueChunk, RequestId, SessionKind, StoredEntry,
+};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
 
@@ -231,7 +233,7 @@ impl Engine {
         session.disk_mut().is_loaded = true;
         // Mark it as incomplete, so that recovery drops a partial write. The client then gets no
         // session and subscribes again.
-        self.clients.write_session_as(key, true);
+        self.clients.write_session_as(key, SessionKind::Partial);
         self.clients.write_will(key, now);
         self.clients.write_inflight(&self.router, key, number, now);
         self.clients.write_queued(&self.router, key, number);

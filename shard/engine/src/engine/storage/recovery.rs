@@ -3,14 +3,13 @@
 use shard_session::{Inbound, Outbound, Queue, SessionExpiry, Subscriptions, Will};
 use shard_topics::{Mark, Presence, SessionIndex};
 use store_model::{
-    Operation, PutSession, StoredDelayed, StoredRetained, StoredSession, StoredSubscription,
+    ClientSession, Due, Operation, PutSession, SessionKind, StoredDelayed, StoredRetained,
+    StoredSession, StoredSubscription,
 };
 use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
 
 use crate::clients::{Session, UNARMED, from_record};
 use crate::engine::Engine;
-use crate::engine::connect::RECORD_DUE;
-use crate::engine::publish::is_ended_member;
 use crate::engine::subscribe::counts_as_wildcard;
 use crate::interface::{Interested, Outputs, Retaining, RingMessage};
 use crate::key::SessionKey;
@@ -37,53 +36,79 @@ impl Engine {
         stored: &StoredSession,
         now: Instant,
     ) -> Vec<(ShardId, Restored)> {
+        // No output is lost: before the first turn, ring messages stay in the outbox.
+        self.restore_record(stored, now, &mut Outputs::default())
+    }
+
+    /// Like [`Self::restore_session`], at any time.
+    pub(crate) fn restore_record(
+        &mut self,
+        stored: &StoredSession,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Vec<(ShardId, Restored)> {
         self.clients.now = now;
-        if let Some(updates) = self.restore_stream(stored) {
-            return updates;
+        match &stored.kind {
+            SessionKind::Client(record) => return self.restore_client(stored, record, now, out),
+            SessionKind::Stream(declaration) => {
+                return self
+                    .restore_stream(stored, declaration, out)
+                    .unwrap_or_default();
+            }
+            SessionKind::Ended(_) => self
+                .backlog_handler()
+                .restore_ended(stored, Discard::SessionEnded),
+            SessionKind::Partial(_) => {
+                let session = stored.number;
+                self.clients.store.push(Operation::DropSession { session });
+            }
+            SessionKind::LegacyQueue | SessionKind::Spool => {}
         }
-        if stored.client.as_str().starts_with('\0') {
-            // An internal queue of a cluster node with store format 1 or 2. Only an import reads it.
-            return Vec::new();
-        }
-        if is_ended_member(stored) {
-            self.backlog_handler()
-                .restore_ended(stored, Discard::SessionEnded);
-            return Vec::new();
-        }
-        if stored.is_arriving {
-            let session = stored.number;
-            self.clients.store.push(Operation::DropSession { session });
-            return Vec::new();
-        }
+        Vec::new()
+    }
+
+    fn restore_client(
+        &mut self,
+        stored: &StoredSession,
+        record: &ClientSession,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Vec<(ShardId, Restored)> {
         if let Some(earlier) = self.clients.find(stored.client.as_str()) {
-            // No output is lost: ring messages stay in the outbox until there is room.
-            let mut out = Outputs::default();
-            self.end_session(earlier, now, &mut out);
+            self.end_session(earlier, now, out);
         }
         let clock = self.clients.store.clock();
-        let expiry = SessionExpiry::of(stored.expiry_s);
-        let detached_at = stored.detached_at.map_or(now, |at| clock.instant(at));
+        let expiry = SessionExpiry::of(record.expiry_s);
+        let detached_at = record.detached_at.map_or(now, |at| clock.instant(at));
         if expiry.ends_at(detached_at).is_some_and(|end| end <= now) {
             self.end_restored(stored, now);
             return Vec::new();
         }
-        if stored.detached_at.is_none() {
+        if record.detached_at.is_none() {
             // The time of the disconnect is unknown, so the expiry interval starts now.
             let head = PutSession {
-                detached_at: Some(clock.at(now)),
-                ..stored.head()
+                session: stored.number,
+                client: stored.client.clone(),
+                kind: SessionKind::Client(ClientSession {
+                    detached_at: Some(clock.at(now)),
+                    ..record.clone()
+                }),
             };
             let head = Operation::PutSession(Box::new(head));
             self.clients.store.push(head);
         }
+        for operation in stored.repairs() {
+            self.clients.store.push(operation);
+        }
         self.clients.store.set_unmeasured(Some(0));
-        self.insert_restored_session(stored, now)
+        self.insert_restored_session(stored, record, now)
     }
 
     /// Creates an offline session from its record, and returns the updates for its filters' owners.
     fn insert_restored_session(
         &mut self,
         stored: &StoredSession,
+        record: &ClientSession,
         now: Instant,
     ) -> Vec<(ShardId, Restored)> {
         let clock = self.clients.store.clock();
@@ -101,10 +126,10 @@ impl Engine {
             number: stored.number,
             armed: UNARMED,
             created_at: now,
-            detached_at: stored.detached_at.map_or(now, |at| clock.instant(at)),
-            expiry: SessionExpiry::of(stored.expiry_s),
+            detached_at: record.detached_at.map_or(now, |at| clock.instant(at)),
+            expiry: SessionExpiry::of(record.expiry_s),
             mark: Mark::Persistent,
-            zone: self.clients.listeners.zone_named(&stored.zone),
+            zone: self.clients.listeners.zone_named(&record.zone),
             never_loaded: true,
         };
         if let Some(will) = will_of(stored) {
@@ -248,13 +273,12 @@ impl Engine {
         }
     }
 
-    /// Restores a delayed message. Call it on any one shard.
+    /// Restores a delayed message, or the will of a clean session. Call it on any one shard.
     pub fn restore_delayed(&mut self, stored: StoredDelayed, now: Instant) {
-        if stored.key.due == RECORD_DUE {
-            self.recover_will(&stored, now);
-            return;
-        }
-        let due = self.clients.store.clock().instant(stored.key.due);
+        let Due::At(due) = stored.key.due else {
+            return self.recover_will(&stored, now);
+        };
+        let due = self.clients.store.clock().instant(due);
         self.delayed_handler()
             .schedule(due.max(now), stored.message, Some(stored.key));
     }

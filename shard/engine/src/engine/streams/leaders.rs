@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use shard_topics::{Mark, Presence, SessionIndex, Subscription};
 use store_model::{
-    Answer, Number, Operation, PutSubscription, StoredSession, StreamHead, stream_name,
+    Answer, Number, Operation, PutSubscription, StoredSession, StreamDeclaration, StreamHead,
+    stream_name,
 };
 use wire_message::{FilterTarget, Instant, Message, Qos, ShardId, TopicFilter};
 
@@ -17,17 +18,23 @@ use crate::streams::limits::LEASE_RECOVERY;
 use crate::streams::{Leader, Lifecycle, Log, Requester};
 
 impl Engine {
-    /// Loads a session record if it stands for a stream, and returns the updates for other shards.
+    /// Loads a stream, and returns the updates for other shards.
     pub(crate) fn restore_stream(
         &mut self,
         stored: &StoredSession,
+        declaration: &StreamDeclaration,
+        out: &mut Outputs,
     ) -> Option<Vec<(ShardId, Restored)>> {
         let (name, head) = (
             stream_name(stored.client.as_str())?,
             **stored.stream.as_ref()?,
         );
+        if let Some(earlier) = self.clients.streams.leaders.find(name) {
+            // Another replica has quarantined that one, and created the stream again. Its messages stay in the store.
+            self.unload_stream(earlier, out);
+        }
         let wall = self.clients.store.clock().at(self.clients.now);
-        let lifecycle = Lifecycle::load(stored, &head, wall);
+        let lifecycle = Lifecycle::load(declaration, &head, wall);
         let index = self.insert_stream(name.into(), stored.number, head, lifecycle);
         let filter = stored
             .subscriptions

@@ -39,14 +39,8 @@ impl RecordHandler<'_> {
             persistent: true,
             ..subscription
         };
-        let is_online = self.router.is_online_member(id, key);
         let filters = self.router.index_mut();
         filters.subscribe(target(&put.filter), index, subscription);
-        if let Some(group) = id.group() {
-            let group = self.router.index_mut().group_mut(group);
-            group.set_online(index, is_online);
-        }
-
         let put = Operation::PutSubscription(Box::new(put));
         self.clients.store.push(put);
     }

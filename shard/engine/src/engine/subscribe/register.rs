@@ -101,7 +101,7 @@ impl Engine {
         self.clients.store.journal_mut().begin();
         let owes = wants_retained && is_session_state(&subscription);
         self.clients
-            .write_subscription(session_key, (*text).into(), &subscription, owes);
+            .write_subscription(session_key, &text, &subscription, owes);
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             return;
         };
@@ -114,6 +114,9 @@ impl Engine {
         if let Some(former) = subscribed.replaced {
             self.change_kind(session_key, target, (&former, &subscription), out);
         } else {
+            if let Some(group) = subscribed.id.group().filter(|_| !online) {
+                filters.group_mut(group).set_online(index, false);
+            }
             let interested = Interested::new(target, mark, super::presence(online));
             self.announce_item((key, position), subscribed.id, &interested, out);
             self.count_subscription(target, subscribed.id);

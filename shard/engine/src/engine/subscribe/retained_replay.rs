@@ -89,7 +89,7 @@ impl ReplayHandler<'_> {
         if let Some(replay) = replay.filter(|replay| replay.is_marked_pending) {
             let text = text_as_indexed(self.router.index().target(replay.id), &replay.subscription);
             self.clients
-                .write_subscription(key, text.into(), &replay.subscription, false);
+                .write_subscription(key, &text, &replay.subscription, false);
         }
     }
 

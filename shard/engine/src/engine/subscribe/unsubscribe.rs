@@ -98,11 +98,6 @@ impl Engine {
         // With or without `$exclusive/`, a filter names the same subscription. Its record has the spelling of the SUBSCRIBE.
         if let Some(subscription) = self.router.subscription(id, key) {
             let text = text_as_indexed(self.router.index().target(id), &subscription);
-            if text.starts_with("$queue/") {
-                // It may have been stored in its long form.
-                self.clients
-                    .write_unsubscription(key, format!("$share/{text}").into());
-            }
             self.clients.write_unsubscription(key, text.into());
         }
         if let Some(bits) = id.group().map(GroupId::to_bits)

@@ -230,6 +230,28 @@ impl Backlog {
             *cursor = first.map_or(*cursor, |(offset, _)| *offset);
         }
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        let bytes = self.cache.values().map(StreamRecord::size_bytes);
+        assert_eq!(
+            self.cache_bytes,
+            bytes.sum::<u64>(),
+            "the cache's size is that of its messages"
+        );
+        assert!(
+            self.ready.iter().all(|it| self.cache.contains_key(it)),
+            "a ready message is cached"
+        );
+        assert!(
+            self.reserved.is_disjoint(&self.ready) && self.reserved.is_disjoint(&self.wanted),
+            "a reserved message is not available"
+        );
+    }
+
+    pub(super) const fn reserved(&self) -> &BTreeSet<u64> {
+        &self.reserved
+    }
 }
 
 impl Load {

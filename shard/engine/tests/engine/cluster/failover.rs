@@ -8,8 +8,11 @@ use shard_engine::{
     DelayedId,
 };
 use shard_testkit::Start;
-use store_model::{ImportItem, ImportRecord};
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use store_model::{
+    ClientSession, Due, ImportItem, ImportRecord, ImportedSession, Number, SessionKind,
+    StoredSession, StoredSubscription, Subscription,
+};
+use wire_message::{ClientId, Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
 use wire_mqtt::{Connect, Version};
 
 use super::nodes::Nodes;
@@ -30,10 +33,15 @@ fn import(nodes: &mut Nodes, node: usize, sequence: u64) {
         publisher: PublisherId(1),
     };
     let due = Start::CLOCK.at(Instant::from_secs(100_000));
+    let record = ImportRecord::Outbox(Due::At(due), Arc::new(message.to_message()));
+    offer(nodes, node, sequence, record);
+}
+
+fn offer(nodes: &mut Nodes, node: usize, sequence: u64, record: ImportRecord) {
     let item = ImportItem {
         producer: u64::MAX,
         sequence,
-        record: ImportRecord::Outbox(due, Arc::new(message.to_message())),
+        record,
     };
     let mut chunk = Vec::new();
     item.encode(Start::CLOCK, &mut chunk);
@@ -356,4 +364,51 @@ fn a_message_in_the_open_batch_of_a_deposed_leader_reaches_the_next() {
     assert!(nodes.brokers[0].take(waiting)[0].starts_with("Puback"));
     let (subscriber, _) = nodes.resume(1, &name);
     assert_eq!(nodes.receive(1, subscriber), sent);
+}
+
+#[test]
+fn importing_a_later_copy_of_a_session_keeps_its_shared_and_exclusive_subscriptions() {
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    for (sequence, shared) in [(1, "$queue/t"), (2, "$share/$queue/t")] {
+        let subscriptions = ["$exclusive/e", shared].map(|filter| StoredSubscription {
+            filter: filter.into(),
+            subscription: Subscription {
+                qos: Qos::AtLeastOnce,
+                no_local: false,
+                retain_as_published: false,
+                retain_handling: 0,
+                exclusive: filter != shared,
+                identifier: None,
+                owes_retained: false,
+                position: None,
+            },
+        });
+        let session = StoredSession {
+            number: Number(1),
+            client: ClientId::new("worker"),
+            kind: SessionKind::Client(ClientSession {
+                expiry_s: u32::MAX,
+                detached_at: Some(Start::CLOCK.at(Instant::from_secs(sequence))),
+                ..ClientSession::default()
+            }),
+            will: None,
+            subscriptions: subscriptions.into(),
+            other_spellings: Vec::new(),
+            stream: None,
+        };
+        let imported = ImportedSession {
+            session,
+            released: Vec::new(),
+            received: Vec::new(),
+        };
+        offer(
+            &mut nodes,
+            0,
+            sequence,
+            ImportRecord::Session(Box::new(imported)),
+        );
+        assert_eq!(outcome(&mut nodes, 0), Some(true));
+        nodes.brokers[0].engines[0].check_invariants();
+        assert_eq!(nodes.brokers[0].gauge(|it| it.subscriptions), 2);
+    }
 }

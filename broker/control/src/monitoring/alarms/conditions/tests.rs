@@ -183,6 +183,9 @@ fn each_condition_changes_at_its_threshold() {
         ("store_slow", Neutral, |now| {
             store(now).latency = took(Duration::from_millis(600));
         }),
+        ("store_damaged/records", Bad, |now| {
+            store(now).space.as_mut().expect("it is known").quarantined = 1;
+        }),
         ("store_nearly_full", Bad, |now| {
             store(now).space.as_mut().expect("it is known").free_bytes = (2 << 30) - 1;
         }),

@@ -7,12 +7,12 @@ use cluster_link::link::{
     DeliveryTag, MessageIdentity, Picked, Purpose, QueuePosition, Rpc, Target,
 };
 use shard_replication::PartitionId;
-use store_model::{Append, DelayedKey, Operation, StoredDelayed, UnixMillis};
+use store_model::{Append, DelayedKey, Due, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Instant, Message, Qos, ShardId};
 
 use super::assignment::{Assignment, split_header};
 use super::buffers::encode_entry;
-use super::forwarding::{FIRST_DUE, OutboxRecord};
+use super::forwarding::OutboxRecord;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
 use crate::engine::publish::DelayError;
@@ -383,7 +383,7 @@ impl Engine {
         message: Arc<Message>,
         now: Instant,
     ) {
-        let (journal, due) = (self.clients.store.journal_mut(), due.max(FIRST_DUE));
+        let (journal, due) = (self.clients.store.journal_mut(), Due::At(due));
         let number = journal.take_number().in_partition(partition.0);
         journal.push(Operation::Delay {
             number,

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use cluster_link::link::{MessageIdentity, ProducerId, ProducerNumber};
 use shard_replication::PartitionId;
 use store_model::{
-    DelayedKey, Home, Number, Operation, Origin, Receipt, Sequence, StoredDelayed, UnixMillis,
+    DelayedKey, Due, Forward, Home, Number, Operation, Origin, Receipt, Sequence, StoredDelayed,
 };
 use wire_message::{Message, MessageRef, Qos};
 use wire_mqtt::PacketId;
 
 use super::Replicated;
 use super::assignment::split_header;
-use super::wills::COPY_DUE;
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
 use crate::engine::publish::{InternalPublishes, Scope};
@@ -21,21 +20,6 @@ use crate::interface::Retaining;
 use crate::key::{InternalKey, SessionKey};
 use crate::persistence::{InboundQos2, Watermarks};
 use crate::routing::Envelope;
-
-/// The due time that marks a client's message, which has been retained and has passed the rules already.
-pub(super) const PUBLISH_DUE: UnixMillis = UnixMillis(0);
-
-/// The due time that marks a will.
-pub(super) const WILL_DUE: UnixMillis = UnixMillis(1);
-
-/// The due time that marks a message for one shared subscription, which its header names.
-pub(super) const GROUP_DUE: UnixMillis = UnixMillis(2);
-
-/// The due time that marks a delayed message whose time has come.
-const DELAYED_DUE: UnixMillis = UnixMillis(3);
-
-/// From this due time on, a record is a delayed message that still waits.
-pub(super) const FIRST_DUE: UnixMillis = UnixMillis(4);
 
 /// The record that an internal publish forwards.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +32,7 @@ pub(crate) struct OutboxRecord {
 impl OutboxRecord {
     /// Whether its message has yet to be retained and to pass the rules.
     pub(crate) fn is_new(&self) -> bool {
-        self.key.due == WILL_DUE || self.key.due == DELAYED_DUE
+        matches!(self.key.due, Due::Now(Forward::Will | Forward::Delayed))
     }
 }
 
@@ -108,7 +92,7 @@ impl OutboxWriter<'_> {
         };
         self.write_outbox(
             number.partition()?,
-            PUBLISH_DUE,
+            Forward::Publish,
             envelope.owned(),
             Some(receipt),
         );
@@ -135,7 +119,7 @@ impl OutboxWriter<'_> {
     ) -> Option<InternalKey> {
         Some(self.write_outbox(
             session.partition()?,
-            WILL_DUE,
+            Forward::Will,
             will,
             Some(Operation::DropWill { session }),
         ))
@@ -148,24 +132,32 @@ impl OutboxWriter<'_> {
         message: &Arc<Message>,
     ) -> InternalKey {
         let removal = Operation::DropDelayed { due, number };
-        self.write_outbox(partition_of(number).0, DELAYED_DUE, message, Some(removal))
+        self.write_outbox(
+            partition_of(number).0,
+            Forward::Delayed,
+            message,
+            Some(removal),
+        )
     }
 
     /// Forwards the dead letter of a queue like a delayed message that is due.
     pub(crate) fn dead_letter_to_outbox(&mut self, partition: u16, message: &Arc<Message>) {
-        self.write_outbox(partition, DELAYED_DUE, message, None);
+        self.write_outbox(partition, Forward::Delayed, message, None);
     }
 
     /// Writes a record, atomically with another operation.
     pub(super) fn write_outbox(
         &mut self,
         partition: u16,
-        due: UnixMillis,
+        kind: Forward,
         message: &Arc<Message>,
         other: Option<Operation>,
     ) -> InternalKey {
         let journal = self.clients.store.journal_mut();
-        let number = journal.take_number().in_partition(partition);
+        let (due, number) = (
+            Due::Now(kind),
+            journal.take_number().in_partition(partition),
+        );
         journal.begin();
         if let Some(other) = other {
             journal.push(other);
@@ -181,16 +173,15 @@ impl OutboxWriter<'_> {
 
     pub(super) fn load_outbox(&mut self, records: &[StoredDelayed]) {
         for record in records {
-            if record.key.due < FIRST_DUE {
-                self.queue_record(record.key, &record.message, None);
-            } else if record.key.due == COPY_DUE {
-                let state = self.cluster.replication();
-                state.will_copies.insert(record.clone(), &state.claims);
-            } else {
-                self.cluster
-                    .replication()
+            let state = self.cluster.replication();
+            match record.key.due {
+                Due::At(_) => state
                     .delayed
-                    .load(partition_of(record.key.number), record.clone());
+                    .load(partition_of(record.key.number), record.clone()),
+                Due::OnNodeLoss => state.will_copies.insert(record.clone(), &state.claims),
+                Due::Now(_) | Due::OnRestart => {
+                    _ = self.queue_record(record.key, &record.message, None)
+                }
             }
         }
     }
@@ -208,7 +199,7 @@ impl OutboxWriter<'_> {
         batch: Option<Sequence>,
     ) -> InternalKey {
         let (mut scope, mut target, mut sent) = (Scope::All, None, Arc::clone(message));
-        if key.due == GROUP_DUE {
+        if key.due == Due::Now(Forward::Group) {
             // A malformed header leaves a message for no group.
             scope = Scope::Group(0);
             if let Some((assignments, original)) = split_header(message)
@@ -223,7 +214,7 @@ impl OutboxWriter<'_> {
         let item = self
             .internal
             .insert_record(sent, OutboxRecord { key, target }, scope);
-        if key.due == WILL_DUE {
+        if key.due == Due::Now(Forward::Will) {
             // Not as a recovered will, which anything supersedes that its client has retained since this node started.
             self.internal.mark_will(item, Retaining::Internal);
         }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use cluster_link::link::{Picked, PickedMember};
 use shard_replication::{PartitionId, PartitionMap};
 use shard_topics::{GroupId, GroupRoute, GroupShard, Index, Member, Route};
-use store_model::{Number, Operation};
+use store_model::{Forward, Number, Operation};
 use wire_message::Message;
 
 use super::Replicated;
 use super::assignment::{Assignment, add_header};
-use super::forwarding::{GROUP_DUE, OutboxWriter};
+use super::forwarding::OutboxWriter;
 use super::placeholders::is_placeholder;
 use super::readiness::Stage;
 use crate::clients::Clients;
@@ -109,7 +109,7 @@ impl OutboxWriter<'_> {
         message: &Message,
     ) -> InternalKey {
         let message = add_header(&[Assignment { group, member }], message);
-        self.write_outbox(partition, GROUP_DUE, &message, None)
+        self.write_outbox(partition, Forward::Group, &message, None)
     }
 
     /// Moves the queue entry that `removal` deletes to its partition's outbox. Returns `None` if it is not replicated.

@@ -10,18 +10,16 @@ use shard_replication::PartitionId;
 use shard_session::SessionExpiry;
 use shard_topics::SubscriptionId;
 use store_model::{
-    ImportItem, ImportRecord, ImportedSession, Number, Operation, PutSequence, PutSession,
-    PutSubscription, Sequence, StoredSession, stream_name,
+    ClientSession, Due, Forward, ImportItem, ImportRecord, ImportedSession, Number, Operation,
+    PutSequence, PutSession, Sequence, SessionKind, StoredSession, stream_name,
 };
 use wire_message::{FilterTarget, Instant, PublisherId};
 use wire_mqtt::UserProperties;
 
 use super::assignment::split_header;
-use super::forwarding::{FIRST_DUE, GROUP_DUE, PUBLISH_DUE};
 use super::limits::IMPORT_CHUNKS_MAX;
-use super::wills::COPY_DUE;
 use crate::engine::Engine;
-use crate::engine::events::text_of;
+use crate::engine::events::text_as_indexed;
 use crate::interface::{AdminReply, ControlOutput, ControlRequestId, Outputs};
 use crate::key::SessionKey;
 
@@ -170,7 +168,7 @@ impl Engine {
                 self.outbox_writer()
                     .write_for_group(partition.0, group, None, &message);
             }
-            ImportRecord::Outbox(GROUP_DUE, message) => {
+            ImportRecord::Outbox(Due::Now(Forward::Group), message) => {
                 // Its member was picked under another map.
                 if let Some((assignments, message)) = split_header(&message) {
                     for one in assignments {
@@ -183,14 +181,16 @@ impl Engine {
                     }
                 }
             }
-            ImportRecord::Outbox(due, message) if due < FIRST_DUE => {
+            ImportRecord::Outbox(Due::Now(kind), message) => {
                 _ = self
                     .outbox_writer()
-                    .write_outbox(partition.0, due, &message, None);
+                    .write_outbox(partition.0, kind, &message, None);
             }
             // Its connection may have ended since, without the source map learning of it.
-            ImportRecord::Outbox(due, _) if due == COPY_DUE => {}
-            ImportRecord::Outbox(due, message) => self.store_delayed(partition, due, message, now),
+            ImportRecord::Outbox(Due::OnNodeLoss | Due::OnRestart, _) => {}
+            ImportRecord::Outbox(Due::At(due), message) => {
+                self.store_delayed(partition, due, message, now)
+            }
             ImportRecord::Session(imported) => {
                 *created = self.import_session(partition, *imported, now, out);
             }
@@ -208,7 +208,7 @@ impl Engine {
                         None => {
                             _ = self.outbox_writer().write_outbox(
                                 partition.0,
-                                PUBLISH_DUE,
+                                Forward::Publish,
                                 &message,
                                 None,
                             );
@@ -289,7 +289,7 @@ impl Engine {
                 key,
                 number,
                 &StoredSession {
-                    detached_at: None,
+                    kind: SessionKind::Client(ClientSession::default()),
                     ..other.clone()
                 },
                 now,
@@ -308,20 +308,32 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let detached_at = other.detached_at.map(|at| self.info.clock.instant(at));
+        let Some(record) = other.kind.as_client() else {
+            return;
+        };
+        let detached_at = record.detached_at.map(|at| self.info.clock.instant(at));
         let session = self.clients.sessions.get_mut(key);
         let Some(session) = session.filter(|it| {
             it.connection.is_none() && detached_at.is_none_or(|at| at > it.detached_at)
         }) else {
             return;
         };
-        let (index, ids) = (self.router.index(), session.subscriptions.as_slice());
-        let mut obsolete: BTreeSet<_> = ids
-            .iter()
-            .map(|id| text_of(index.target(SubscriptionId::from_bits(*id))))
-            .collect();
+        let mut obsolete = BTreeSet::new();
         if let Some(at) = detached_at {
-            (session.detached_at, session.expiry) = (at, SessionExpiry::of(other.expiry_s));
+            (session.detached_at, session.expiry) = (at, SessionExpiry::of(record.expiry_s));
+            for id in session
+                .subscriptions
+                .as_slice()
+                .iter()
+                .copied()
+                .map(SubscriptionId::from_bits)
+            {
+                let (target, own) = (
+                    self.router.index().target(id),
+                    self.router.subscription(id, key),
+                );
+                obsolete.extend(own.map(|it| text_as_indexed(target, &it)));
+            }
             self.clients
                 .store
                 .push(Operation::PutSession(Box::new(PutSession {
@@ -330,25 +342,25 @@ impl Engine {
                 })));
             self.clients.arm_session(key, now);
         }
+        for one in &other.subscriptions {
+            obsolete.remove(&*one.filter);
+        }
+        // These go first, because a filter may return with or without `$exclusive/`.
+        for target in obsolete.iter().flat_map(|it| FilterTarget::parse(it)) {
+            self.unsubscribe(key, target, UserProperties::default(), out);
+        }
         let mut updates = Vec::new();
         for one in &other.subscriptions {
-            if !obsolete.remove(&*one.filter) || detached_at.is_some() {
-                let put = PutSubscription {
-                    session: number,
-                    filter: one.filter.clone(),
-                    subscription: one.subscription,
-                };
-                self.clients
-                    .store
-                    .push(Operation::PutSubscription(Box::new(put)));
+            let id = FilterTarget::parse(&one.filter)
+                .ok()
+                .and_then(|it| self.router.index().find(it));
+            if detached_at.is_some()
+                || id.is_none_or(|id| self.router.subscription(id, key).is_none())
+            {
+                self.clients.store.push(one.put(number));
                 self.restore_subscription(key, one, &mut updates);
             }
         }
         self.notify_owners(updates, out);
-        for filter in obsolete.iter().filter(|_| detached_at.is_some()) {
-            if let Ok(target) = FilterTarget::parse(filter) {
-                self.unsubscribe(key, target, UserProperties::default(), out);
-            }
-        }
     }
 }

@@ -15,7 +15,6 @@ use super::limits::ISOLATED_SESSIONS_PER_TICK_MAX;
 use super::readiness::Stage;
 use super::view::View;
 use crate::engine::Engine;
-use crate::engine::publish::is_ended_member;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
 use crate::routing::Request;
@@ -198,16 +197,16 @@ impl Engine {
     }
 
     pub(super) fn load_session(&mut self, stored: &StoredSession, now: Instant, out: &mut Outputs) {
-        if is_ended_member(stored) {
-            self.restore_session(stored, now);
-            return;
-        }
+        let Some(record) = stored.kind.as_client() else {
+            let updates = self.restore_record(stored, now, out);
+            return self.notify_owners(updates, out);
+        };
         // A clean connection that was admitted without its claim is disconnected.
         self.take_over(stored.client.as_str(), true, now, out);
-        let updates = self.restore_session(stored, now);
+        let updates = self.restore_record(stored, now, out);
         self.clients.counters.session_moved_in += 1;
         self.notify_owners(updates, out);
-        if stored.detached_at.is_none()
+        if record.detached_at.is_none()
             && let Some(key) = self.clients.find(stored.client.as_str())
         {
             self.replicated_wills().begin_grace(key);
@@ -217,7 +216,7 @@ impl Engine {
                 .handed_over
                 .contains(&state.partition_of(stored.client.as_str()))
             {
-                self.event_handler().notify_failed_over(key, stored);
+                self.event_handler().notify_failed_over(key, stored, record);
             }
         }
         // A waiting CONNECT would discard a due will before its timer fires.

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use cluster_link::FeatureLevel;
 use cluster_link::link::{Purpose, Target};
 use shard_replication::{Member, PartitionId};
-use store_model::{DelayedKey, Operation, StoredDelayed, UnixMillis};
+use store_model::{DelayedKey, Due, Forward, Operation, StoredDelayed};
 use wire_message::{Instant, Message, PublisherId};
 
 use self::copies::{Presence, WillRecord};
 use super::Replicated;
-use super::forwarding::{OutboxWriter, WILL_DUE};
+use super::forwarding::OutboxWriter;
 use super::limits::{WILL_COPIES_PER_RETRY_MAX, WILL_SCAN_PER_TICK_MAX};
 use super::readiness::Stage;
 use crate::clients::{Clients, Session};
@@ -29,9 +29,6 @@ use crate::rules::Publisher;
 pub(super) use self::copies::WillCopies;
 pub(super) use self::delegated::DelegatedWills;
 pub(super) use self::update::{WillId, WillUpdate};
-
-/// The due time that marks an outbox record as the copy of a clean session's will.
-pub(super) const COPY_DUE: UnixMillis = UnixMillis(u64::MAX);
 
 impl Replicated {
     /// Level 1 only: 0.3.0 knows neither updates of wills nor the proxy's frames about them.
@@ -315,7 +312,10 @@ impl ReplicatedWills<'_> {
 
     fn store_record(&mut self, partition: PartitionId, message: &Arc<Message>) {
         let journal = self.clients.store.journal_mut();
-        let (due, number) = (COPY_DUE, journal.take_number().in_partition(partition.0));
+        let (due, number) = (
+            Due::OnNodeLoss,
+            journal.take_number().in_partition(partition.0),
+        );
         journal.push(Operation::Delay {
             number,
             due,
@@ -364,7 +364,7 @@ impl ReplicatedWills<'_> {
             clients: self.clients,
             internal: self.internal,
         };
-        let item = outbox.write_outbox(partition, WILL_DUE, &message, Some(removal(key)));
+        let item = outbox.write_outbox(partition, Forward::Will, &message, Some(removal(key)));
         self.clients.store.journal_mut().end_atomic();
         let author = shard_rules::Client {
             id: client.as_str(),

@@ -1,33 +1,24 @@
 //! The stored queue of a member outlives its session, until the messages of its groups have moved. So does a queue
 //! of unknown length, until it is counted.
 //!
-//! The session's record is overwritten with one that no client can resume. It counts as partly written, so an import
-//! skips it and 0.3.0 deletes it.
+//! The session's record is overwritten with a [`SessionKind::Ended`], which no client can resume.
 
 use std::collections::BTreeSet;
 
 use shard_replication::PartitionId;
 use shard_topics::group_hash;
-use store_model::{Answer, Number, Operation, PutSession, StoredSession};
+use store_model::{Answer, Number, Operation, PutSession, SessionKind, StoredSession};
 use wire_message::{ClientId, FilterTarget, TopicName};
 
 use super::{BacklogHandler, GroupBacklog, Holder, START_DELAY};
 use crate::key::SessionKey;
 use crate::metrics::Discard;
 
-/// The zone that marks the record of an ended session. No real zone has this name.
-const ENDED_ZONE: &str = "\0ended";
-
 /// What is needed to report the messages that do not move.
 #[derive(Debug)]
 pub(super) struct EndedSession {
     client: ClientId,
     reason: Discard,
-}
-
-/// Whether a record only keeps the queue of an ended session.
-pub(crate) fn is_ended_member(stored: &StoredSession) -> bool {
-    stored.is_arriving && &*stored.zone == ENDED_ZONE
 }
 
 impl GroupBacklog {
@@ -132,14 +123,7 @@ impl BacklogHandler<'_> {
         let record = Operation::PutSession(Box::new(PutSession {
             session,
             client: client.clone(),
-            username: None,
-            mount: Box::default(),
-            expiry_s: 0,
-            detached_at: Some(self.clients.store.clock().at(self.clients.now)),
-            epoch: 0,
-            is_arriving: true,
-            zone: ENDED_ZONE.into(),
-            lane: None,
+            kind: SessionKind::Ended(Some(self.clients.store.clock().at(self.clients.now))),
         }));
         self.clients.store.end_session(client.clone(), record);
         let ended = EndedSession { client, reason };

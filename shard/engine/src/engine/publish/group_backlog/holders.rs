@@ -163,4 +163,34 @@ impl Holders {
         self.schedule.insert((again, group));
         Some((group, held.topic.clone()))
     }
+
+    /// Asserts what holds between turns.
+    pub(super) fn check_invariants(&self) {
+        let mut scans = 0;
+        for (group, held) in &self.groups {
+            assert!(!held.holders.is_empty(), "a held group has a holder");
+            assert!(
+                held.holders
+                    .iter()
+                    .all(|it| self.scans.contains_key(&(*it, *group))),
+                "every holder has a scan"
+            );
+            assert!(
+                held.due
+                    .is_some_and(|due| self.schedule.contains(&(due, *group))),
+                "the messages of a held group will be offered"
+            );
+            scans += held.holders.len();
+        }
+        assert_eq!(
+            (self.scans.len(), self.schedule.len()),
+            (scans, self.groups.len()),
+            "scans and timers belong to held groups"
+        );
+    }
+
+    /// Each holder, once for each of its groups.
+    pub(super) fn all(&self) -> impl Iterator<Item = Holder> {
+        self.scans.keys().map(|(holder, _)| *holder)
+    }
 }

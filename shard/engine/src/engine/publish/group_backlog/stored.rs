@@ -31,6 +31,12 @@ impl BacklogReads {
         self.remainders.retain(|_, session| !is_lost(*session));
         self.postponed.retain(|session| !is_lost(*session));
     }
+
+    /// Whether the rest of an ended session is being counted, or will be.
+    pub(super) fn counts(&self, session: Number) -> bool {
+        let mut all = self.remainders.values().chain(&self.postponed);
+        all.any(|it| *it == session)
+    }
 }
 
 /// A page that is being read: first what is in flight, then the queue.

@@ -7,7 +7,7 @@ use cluster_link::link::PickedMember;
 use scripts_golden::{Samples, assert_every_variant, check_decoder};
 use shard_replication::{PartitionId, PartitionMap, Registration};
 use shard_session::{BlockedLimits, StreamReport};
-use store_model::{Append, StreamPosition, StreamRecord, StreamStart};
+use store_model::{Append, StreamMetadata, StreamPosition, StreamRecord, StreamStart};
 use wire_mqtt::{PacketId, Version};
 
 use super::super::assignment::Assignment;
@@ -16,7 +16,7 @@ use super::*;
 use crate::access::{Certificate, PeerProcess, TlsSuite, TransportInfo};
 use crate::engine::StreamInfo;
 use crate::interface::{
-    Fetch, Poll, StoredStream, StreamBody, StreamCommand, StreamMetadata, StreamPage, StreamStats,
+    Fetch, Poll, StoredStream, StreamBody, StreamCommand, StreamPage, StreamStats,
 };
 use crate::rules::BufferLevel;
 

@@ -177,10 +177,9 @@ mod tests {
     use cluster_link::NodeId;
     use shard_replication::{ClaimNumber, Endpoint, Incarnation};
     use shard_session::Will;
-    use store_model::Number;
+    use store_model::{Due, Number};
     use wire_message::{ClientId, ShardId};
 
-    use super::super::COPY_DUE;
     use super::*;
 
     const CLIENT: u64 = 7;
@@ -208,7 +207,7 @@ mod tests {
             let message =
                 WillUpdate::Copy(id, owner, ClientId::new("c"), will).encode(Instant::ZERO);
             let key = DelayedKey {
-                due: COPY_DUE,
+                due: Due::OnNodeLoss,
                 number: Number(id.number),
             };
             copies.insert(StoredDelayed { key, message }, claims);

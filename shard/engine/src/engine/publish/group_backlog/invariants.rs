@@ -1,0 +1,64 @@
+//! What holds for the shared subscriptions of a shard between turns.
+
+use shard_topics::SubscriptionId;
+
+use super::{GroupBacklog, Holder};
+use crate::clients::Clients;
+use crate::key::SessionKey;
+use crate::routing::Router;
+
+impl GroupBacklog {
+    /// Asserts that members agree with their sessions, and that every held message has an owner that will pass it on.
+    pub(crate) fn check_invariants(&self, clients: &Clients, router: &Router) {
+        check_members(clients, router);
+        self.holders.check_invariants();
+        for holder in self.holders.all() {
+            let exists = match holder {
+                Holder::Ended(session) => self.keeps(session),
+                Holder::Session(key) => clients.sessions.contains(key),
+            };
+            assert!(exists, "{holder:?} holds messages, but has no queue");
+        }
+        for session in self.ended.keys() {
+            assert!(
+                self.reads.counts(*session)
+                    || !self.holders.groups_of(Holder::Ended(*session)).is_empty(),
+                "the queue of an ended session is moved or deleted"
+            );
+        }
+    }
+}
+
+fn check_members(clients: &Clients, router: &Router) {
+    for id in router.index().group_ids() {
+        let group = router.index().group(id);
+        for (position, member) in group.members().iter().enumerate() {
+            let session = clients.sessions.at(member.session.0);
+            let (key, session) = session.expect("a member has a session");
+            assert!(
+                session
+                    .subscriptions
+                    .contains(SubscriptionId::from(id).to_bits()),
+                "a member's session lists its subscription"
+            );
+            assert_eq!(
+                member.online,
+                position < group.online(),
+                "online members come first"
+            );
+            assert!(
+                !member.online || session.connection.is_some() || is_being_resumed(clients, key),
+                "{} is an online member without a connection",
+                session.client
+            );
+        }
+    }
+}
+
+/// During a takeover, a member stays online until the new connection is accepted or closed.
+fn is_being_resumed(clients: &Clients, key: SessionKey) -> bool {
+    let connections = clients.connections.iter();
+    connections
+        .filter_map(|(_, it)| it.pending.as_ref())
+        .any(|it| it.resumed_session == Some(key))
+}
