@@ -118,6 +118,11 @@ impl Ring {
         let mut flags = EnterFlags::GETEVENTS;
         let (pointer, size) = args.map_or((core::ptr::null(), 0), |args| {
             flags |= EnterFlags::EXT_ARG;
+            // Otherwise, the kernel accounts for waiting on sockets as waiting on a disk.
+            flags.set(
+                EnterFlags::NO_IOWAIT,
+                self.uring.params().is_feature_no_iowait(),
+            );
             (
                 core::ptr::from_ref(args).cast::<libc::c_void>(),
                 size_of::<SubmitArgs<'_, '_>>(),
