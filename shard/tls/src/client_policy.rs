@@ -4,17 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use rustls::DistinguishedName;
 use rustls::pki_types::CertificateDer;
-use webpki::{KeyUsage, anchor_from_trusted_cert};
+use webpki::KeyUsage;
 
 use crate::client_verifier::ClientVerifier;
 use crate::crl_source::MissingCrls;
 use crate::files::CERTIFICATE;
 use crate::provider::digest::{Context, SHA256};
 use crate::revocation::Revocation;
+use crate::trust_store::TrustStore;
 use crate::version1::Version1Verifier;
-use crate::x509::Fields;
 use crate::{
     ClientAuthorities, ClientCertificates, TlsSettings, TlsSettingsError, crl_source, files,
 };
@@ -43,28 +42,27 @@ impl ClientPolicy {
         let mut hash = Context::new(&SHA256);
         let is_fetched = u8::from(settings.crl_cache.is_some());
         hash.update(&[u8::from(required), authorities.chain_depth_max, is_fetched]);
-        let (mut certificates, mut roots) = (Vec::new(), Vec::new());
+        let (mut certificates, mut trusted) = (Vec::new(), TrustStore::default());
         for path in &authorities.roots {
             let bytes = read(&mut hash, 1, path)?;
             for root in files::sections::<CertificateDer<'static>>(path, &bytes, CERTIFICATE)? {
-                let anchor = anchor_from_trusted_cert(&root)
+                let is_device = trusted
+                    .add(&root)
                     .map_err(|error| files::unusable(path, CERTIFICATE, &error))?;
-                roots.push(anchor.to_owned());
-                certificates.push(root);
+                if is_device {
+                    // No ticket is shared with a release that trusts this certificate as a CA.
+                    hash.update(&[0]);
+                } else {
+                    certificates.push(root);
+                }
             }
         }
         let revocation = revocation(settings, authorities, &mut hash, now)?;
         let valid_until = revocation.valid_until();
-        if roots.is_empty() {
+        if authorities.roots.is_empty() {
             return Err(TlsSettingsError::NoAuthority);
         }
-        let subjects = roots
-            .iter()
-            .map(|root| DistinguishedName::in_sequence(&root.subject));
         let version1 = (!is_for_peers).then(|| Version1Verifier::new(&certificates));
-        let self_signed = certificates.iter().filter(|certificate| {
-            !is_for_peers && Fields::of(certificate).is_ok_and(|it| it.subject == it.issuer)
-        });
         let verifier = ClientVerifier {
             listener: (!is_for_peers).then(|| settings.listener.clone()),
             required,
@@ -73,12 +71,8 @@ impl ClientPolicy {
             } else {
                 KeyUsage::client_auth()
             },
-            subjects: subjects.collect(),
-            roots,
-            self_signed: self_signed.map(|it| it.to_vec()).collect(),
-            version1: version1
-                .transpose()
-                .map_err(|error| TlsSettingsError::Library(error.to_string()))?,
+            trusted,
+            version1,
             revocation,
             chain_depth_max: usize::from(authorities.chain_depth_max),
         };

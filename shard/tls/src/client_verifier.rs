@@ -1,6 +1,6 @@
 //! Verification of client certificates.
 
-use std::collections::BTreeSet;
+use std::slice;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
@@ -10,7 +10,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
 use tracing::info;
-use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_cert::Certificate;
 use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::{Decode, Encode};
@@ -21,6 +21,7 @@ use crate::limits::LOGGED_NAME_CHARS_MAX;
 use crate::provider::ALGORITHMS;
 use crate::revocation::{Chain, Revocation};
 use crate::signatures;
+use crate::trust_store::TrustStore;
 use crate::version1::Version1Verifier;
 use crate::x509::Fields;
 
@@ -35,13 +36,9 @@ pub(crate) struct ClientVerifier {
     pub(crate) required: bool,
     /// The required extended key usage.
     pub(crate) usage: KeyUsage,
-    pub(crate) roots: Vec<TrustAnchor<'static>>,
+    pub(crate) trusted: TrustStore,
     /// `None` between nodes: version 1 has no key usage that tells a node from a device.
     pub(crate) version1: Option<Version1Verifier>,
-    /// The self-signed certificates in the CA bundles, which devices may present. Empty between nodes.
-    pub(crate) self_signed: BTreeSet<Vec<u8>>,
-    /// Names of the roots, from which a client with several certificates chooses.
-    pub(crate) subjects: Vec<DistinguishedName>,
     pub(crate) revocation: Revocation,
     pub(crate) chain_depth_max: usize,
 }
@@ -113,32 +110,44 @@ impl ClientVerifier {
             }
             self.revocation.check(chain, now)
         };
-        let verified = match (EndEntityCert::try_from(certificate), &self.version1) {
-            (Ok(certificate), _) => certificate
+        let verify = |anchors: &[TrustAnchor<'_>],
+                      intermediates: &[CertificateDer<'_>]|
+         -> Result<(), webpki::Error> {
+            EndEntityCert::try_from(certificate)?
                 .verify_for_usage(
                     ALGORITHMS.all,
-                    &self.roots,
+                    anchors,
                     intermediates,
                     now,
                     self.usage,
                     None,
                     Some(&|path: &VerifiedPath<'_>| check(&Chain::of(path))),
                 )
-                .map(drop),
-            (Err(webpki::Error::UnsupportedCertVersion), Some(version1)) => {
+                .map(drop)
+        };
+        // A listed certificate is its own and only anchor: many devices may have the same subject.
+        let is_listed = self.trusted.has_self_signed(certificate);
+        let verified = if is_listed {
+            anchor_from_trusted_cert(certificate).and_then(|own| verify(&[own], &[]))
+        } else {
+            verify(self.trusted.anchors(), intermediates)
+        };
+        let verified = match (verified, &self.version1) {
+            (
+                Err(webpki::Error::CaUsedAsEndEntity | webpki::Error::UnsupportedCertVersion),
+                Some(_),
+            ) if is_listed => {
+                let own = Version1Verifier::new(slice::from_ref(certificate));
+                check(&own.verify(certificate, &[])?)
+            }
+            // The same error stands for a version 1 intermediate, which stays refused.
+            (Err(webpki::Error::UnsupportedCertVersion), Some(version1))
+                if EndEntityCert::try_from(certificate).is_err() =>
+            {
                 check(&version1.verify(certificate, intermediates)?)
             }
-            (Err(error), _) => Err(error),
+            (verified, _) => verified,
         };
-        // `openssl req -x509` marks a self-signed certificate as a CA.
-        if matches!(verified, Err(webpki::Error::CaUsedAsEndEntity))
-            && self.self_signed.contains(certificate.as_ref())
-        {
-            // A store of its own, because many devices may have the same subject.
-            let own = Version1Verifier::new(std::slice::from_ref(certificate));
-            let own = own.map_err(|_| CertificateError::BadEncoding)?;
-            return check(&own.verify(certificate, &[])?).map_err(certificate_error);
-        }
         verified.map_err(certificate_error)
     }
 
@@ -155,7 +164,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.subjects
+        self.trusted.hints()
     }
 
     fn verify_client_cert(
@@ -242,7 +251,6 @@ mod tests {
     use std::time::Duration;
 
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
-    use webpki::anchor_from_trusted_cert;
 
     use super::*;
 
@@ -265,14 +273,14 @@ mod tests {
         let intermediate = params(2100, true).signed_by(&key, &issuer).unwrap();
         let issuer = Issuer::new(params(2100, true), key);
         let leaf = params(2150, false).signed_by(&leaf_key, &issuer).unwrap();
+        let mut trusted = TrustStore::default();
+        trusted.add(root.der()).unwrap();
         let verifier = ClientVerifier {
             listener: None,
             version1: None,
-            self_signed: BTreeSet::new(),
             required: true,
             usage: KeyUsage::client_auth(),
-            roots: vec![anchor_from_trusted_cert(root.der()).unwrap().to_owned()],
-            subjects: Vec::new(),
+            trusted,
             revocation: Revocation::default(),
             chain_depth_max: 1,
         };

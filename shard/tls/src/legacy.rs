@@ -154,7 +154,7 @@ fn context(
     }
     if let Some(verifier) = &shared.verifier {
         let mut names = Stack::new()?;
-        for subject in &verifier.subjects {
+        for subject in verifier.trusted.hints() {
             names.push(X509Name::from_der(subject.as_ref())?)?;
         }
         context.set_client_ca_list(names);

@@ -53,6 +53,7 @@ mod suites;
 mod summary;
 mod tickets;
 mod traffic;
+mod trust_store;
 mod version1;
 mod x509;
 

@@ -32,6 +32,14 @@ pub(crate) const MISSING_CRLS_MAX: usize = 100;
 /// costly. Full: further ones are ignored.
 pub(crate) const VERSION1_INTERMEDIATES_MAX: usize = 16;
 
+/// Trusted certificates that have the name of an issuer in the chain of a version 1 client certificate. Full: the client
+/// is refused.
+pub(crate) const VERSION1_TRUSTED_MAX: usize = 16;
+
+/// Bytes of the CA names in a certificate request, enough for about 30. Full: no CA is named, which lets a client present
+/// any certificate.
+pub(crate) const CA_NAMES_BYTES_MAX: usize = 4096;
+
 /// Characters of a refused certificate's subject, issuer or serial number in the log. Full: the rest is cut.
 pub(crate) const LOGGED_NAME_CHARS_MAX: usize = 256;
 

@@ -84,9 +84,9 @@ impl SmListener {
             protocols: settings.protocols.clone(),
             verifier: rfc8998.verifier.clone().map(SmVerifier),
             // GmSSL rejects a request that names no CA, and ECDHE needs the client's certificates.
-            authorities: match &rfc8998.verifier {
-                Some(verifier) => verifier.subjects.clone(),
-                None => chain.last().and_then(|it| issuer(it)).into_iter().collect(),
+            authorities: match rfc8998.verifier.as_ref().map(|it| it.trusted.ca_names()) {
+                Some([]) | None => chain.last().and_then(|it| issuer(it)).into_iter().collect(),
+                Some(names) => names.to_vec(),
             },
             log: policy.log.clone(),
         });

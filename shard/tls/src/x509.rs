@@ -3,10 +3,15 @@
 //! webpki reads version 3 only, and `x509-cert` rejects serial numbers and names that webpki
 //! accepts. This view interprets nothing, so it reads every certificate that either verifier passes.
 
-use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
-use der::{Decode, DecodeOwned, Encode, Sequence};
+use der::asn1::{Any, AnyRef, BitString, BitStringRef, ObjectIdentifier};
+use der::oid::AssociatedOid;
+use der::{Decode, DecodeOwned, Encode, Sequence, Tag, Tagged};
 use rustls::pki_types::SubjectPublicKeyInfoDer;
 use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
+
+/// The position of `keyCertSign` in the key usage (RFC 5280 section 4.2.1.3).
+const KEY_CERT_SIGN: usize = 5;
 
 /// The envelope of a certificate or a CRL.
 #[derive(Sequence)]
@@ -27,6 +32,10 @@ pub(crate) struct Fields<'a> {
     validity: AnyRef<'a>,
     pub(crate) subject: AnyRef<'a>,
     key: AnyRef<'a>,
+    #[asn1(context_specific = "1", optional = "true", tag_mode = "IMPLICIT")]
+    issuer_id: Option<BitString>,
+    #[asn1(context_specific = "2", optional = "true", tag_mode = "IMPLICIT")]
+    subject_id: Option<BitString>,
     #[asn1(context_specific = "3", optional = "true", tag_mode = "EXPLICIT")]
     extensions: Option<AnyRef<'a>>,
 }
@@ -40,13 +49,36 @@ impl<'a> Fields<'a> {
         self.key.to_der().map(Into::into)
     }
 
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    /// Whether it may issue certificates, by OpenSSL's rules for a trusted certificate.
+    pub(crate) fn is_ca(&self) -> der::Result<bool> {
+        let usage = self.extension::<BitString>(KeyUsage::OID)?;
+        let may_sign = usage.map(|usage| usage.bits().nth(KEY_CERT_SIGN) == Some(true));
+        // The type in `x509-cert` rejects a path length above 255, which Java's `keytool` writes.
+        let Some(constraints) = self.extension::<Vec<Any>>(BasicConstraints::OID)? else {
+            let is_version1_root = matches!(self.version, None | Some(0)) && self.is_self_issued();
+            return Ok(may_sign.unwrap_or(is_version1_root));
+        };
+        let is_true = |flag: &Any| flag.tag() == Tag::Boolean && flag.value() != [0];
+        Ok(constraints.first().is_some_and(is_true) && may_sign != Some(false))
+    }
+
     /// The extension with this identifier, if the certificate has it.
     pub(crate) fn extension<T>(&self, id: ObjectIdentifier) -> der::Result<Option<T>>
     where
         T: DecodeOwned<Error = der::Error>,
     {
-        let all = self.extensions.map(AnyRef::decode_as::<Vec<Extension>>);
-        extension(&all.transpose()?.unwrap_or_default(), id)
+        // Each has an identifier, an optional flag and a value. The others need not be readable.
+        let all = self.extensions.map(AnyRef::decode_as::<Vec<Vec<Any>>>);
+        let all = all.transpose()?.unwrap_or_default();
+        let value = all.iter().find_map(|parts| match parts.as_slice() {
+            [own, .., value] if own.value() == id.as_bytes() => Some(value.value()),
+            _ => None,
+        });
+        value.map(T::from_der).transpose()
     }
 }
 

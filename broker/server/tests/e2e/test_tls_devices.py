@@ -10,11 +10,14 @@ from pathlib import Path
 
 import pytest
 
+import quic
 import transports
 import wire
 from bridges import ok
 from broker import HOST, free_port
-from raw import DEADLINE, RawClient
+from raw import DEADLINE, Closed, RawClient
+from test_gateway_datagrams import Dtls, connect, serve
+from test_quic import Listening
 from test_tls import ACCEPTED, KEY, Tls, psk
 from transports import certificates
 
@@ -38,6 +41,7 @@ LEGACY = [
 ECDHE_GCM, ECDHE_CBC, RSA_CBC = 0xC02F, 0xC027, 0x002F
 MODEM = ["-tls1_2", "-cipher", "AES128-SHA:@SECLEVEL=0"]
 EC = ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+LEAF = ["-addext", "basicConstraints=critical,CA:FALSE"]
 HANDSHAKE = 22
 # The IV, MAC and padding of a CBC record.
 OVERHEAD_MAX = 64
@@ -234,3 +238,107 @@ def test_only_listed_self_signed_certificates_are_accepted(start, tmp_path, rsa)
         for files in (first, second, leaf, stranger, expired, server, child):
             said, text = tls.s_client(*version, *shown(files))
             assert (ACCEPTED in said) == (files in (first, second, leaf)), (files, text)
+
+
+def copies(files, count):
+    """Certificates like that of `meter-00000` with other names, for devices that never connect."""
+    der = ssl.PEM_cert_to_DER_cert(Path(files["certfile"]).read_text())
+    return "".join(ssl.DER_cert_to_PEM_cert(der.replace(b"meter-00000", b"meter-%05d" % n)) for n in range(count))
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    """Options that trust a CA and 10,000 devices, and certificates with whether they are accepted."""
+    folder = tmp_path_factory.mktemp("fleet")
+    device, stranger, expired, version1 = (certificate(folder / name, "meter-00000", *LEAF) for name in "abcd")
+    issuer = ["-CA", device["certfile"], "-CAkey", device["keyfile"]]
+    issued = certificate(folder / "issued", "meter-00001", *issuer, *LEAF)
+    openssl("req", "-new", "-key", version1["keyfile"], "-subj", "/CN=meter-00001", "-out", folder / "csr")
+    openssl("x509", "-req", "-in", folder / "csr", *issuer, "-set_serial", 1, "-out", version1["certfile"])
+    openssl("x509", "-in", expired["certfile"], "-key", expired["keyfile"], "-days", -1, "-out", folder / "old")
+    old = (folder / "old").replace(expired["certfile"]).read_text()
+    (folder / "listed").write_text(copies(device, 10_000) + old + (certificates() / "ca.pem").read_text())
+    of_ca = {"certfile": str(certificates() / "client.pem"), "keyfile": str(certificates() / "client.key")}
+    cases = [(device, True), (of_ca, True), *((files, False) for files in (issued, version1, stranger, expired))]
+    return {"verify": "verify_peer", "cacertfile": str(folder / "listed")}, cases
+
+
+def test_listed_devices_vouch_only_for_themselves_and_are_not_named(start, rsa, fleet):
+    options, cases = fleet
+    tls = Tls(start, rsa | options | {"ciphers": ",".join(MODERN + LEGACY)})
+    for version in (["-tls1_3"], ["-tls1_2"], MODEM):
+        for files, is_accepted in cases:
+            said, text = tls.s_client(*version, *shown(files))
+            assert (ACCEPTED in said) == is_accepted and "No client certificate CA names" in text, (files, text)
+
+
+@pytest.mark.parametrize("kind", ["wss", "quic", "dtls"])
+def test_listed_devices_vouch_only_for_themselves_on_every_transport(start, rsa, fleet, kind):
+    (options, cases), port = fleet, free_port()
+    keys = {f"listeners.{kind}.default.ssl_options.{key}": value for key, value in options.items()}
+    if kind == "dtls":
+        _, port = serve(start, kind, {f"dtls_options.{key}": value for key, value in (rsa | options).items()})
+    elif kind == "quic":
+        listening = Listening(start, keys)
+    else:
+        start(transports.settings(kind, port) | keys)
+
+    def connects(files):
+        if kind == "dtls":
+            with Dtls(port, *shown(files)) as device:
+                return device.ask(connect("c")) != b""
+        context = quic.configuration() if kind == "quic" else transports.tls()
+        context.load_cert_chain(**files)
+        with suppress(ssl.SSLError, ConnectionError, Closed):
+            if kind == "quic":
+                listening.client("c", settings=context)
+            else:
+                with RawClient((HOST, port), kind=kind, context=context) as client:
+                    client.connect("c")
+            return True
+        return False
+
+    assert [(files, connects(files)) for files, _ in cases] == cases
+
+
+@pytest.mark.parametrize("count, named", [(3, 3), (10_000, 0)])
+def test_the_ca_names_in_a_handshake_are_bounded(start, tmp_path, rsa, count, named):
+    device, listed = certificate(tmp_path / "device", "meter-00000"), tmp_path / "listed"
+    listed.write_text(copies(device, count))
+    tls = Tls(start, rsa | {"verify": "verify_peer", "cacertfile": str(listed), "ciphers": ",".join(MODERN + LEGACY)})
+    for version in (["-tls1_3"], ["-tls1_2"], MODEM):
+        said, text = tls.s_client(*version, *shown(device))
+        assert ACCEPTED in said and text.count("meter-") == named, text
+
+
+def test_a_listed_device_needs_a_crl_that_does_not_revoke_it(start, tmp_path, rsa):
+    good, revoked, uncovered = (certificate(tmp_path / str(n), n, *LEAF, "-set_serial", n) for n in (1, 2, 3))
+    index, config, listed = (tmp_path / name for name in ("index", "ca.conf", "listed"))
+    index.write_text("R\t21000101000000Z\t240101000000Z\t02\tunknown\t/CN=2\n")
+    config.write_text(f"[ca]\ndefault_ca=own\n[own]\ndatabase={index}\ndefault_md=sha256\ndefault_crl_days=99\n")
+    crls = {f"{files['certfile']}.crl": files for files in (good, revoked)}
+    for crl, files in crls.items():
+        openssl(
+            "ca", "-config", config, "-cert", files["certfile"], "-keyfile", files["keyfile"], "-gencrl", "-out", crl
+        )
+    listed.write_text("".join(Path(it["certfile"]).read_text() for it in (good, revoked, uncovered)))
+    tls = Tls(start, rsa | {"verify": "verify_peer", "cacertfile": str(listed), "crlfiles": ",".join(crls)})
+    assert [ACCEPTED in tls.s_client(*shown(it))[0] for it in (good, revoked, uncovered)] == [True, False, False]
+
+
+def test_a_version_1_certificate_is_verified_through_a_listed_or_a_sent_intermediate(start, tmp_path, rsa):
+    root, device = certificate(tmp_path / "root", "meter-00000"), certificate(tmp_path / "device", "device")
+    issuer = ["-CA", root["certfile"], "-CAkey", root["keyfile"]]
+    listed, sent = (certificate(tmp_path / name, name, *issuer) for name in ("listed", "sent"))
+    (tmp_path / "bundle").write_text(copies(root, 100) + Path(listed["certfile"]).read_text())
+    tls = Tls(start, rsa | {"verify": "verify_peer", "cacertfile": str(tmp_path / "bundle")})
+    openssl("req", "-new", "-key", device["keyfile"], "-subj", "/CN=device", "-out", tmp_path / "csr")
+    for ca, chain, is_accepted in [
+        (listed, [], True),
+        (sent, ["-cert_chain", sent["certfile"]], True),
+        (sent, [], False),
+    ]:
+        issuer = ["-CA", ca["certfile"], "-CAkey", ca["keyfile"], "-set_serial", 1]
+        openssl("x509", "-req", "-in", tmp_path / "csr", *issuer, "-out", device["certfile"])
+        said, text = tls.s_client(*shown(device), *chain)
+        assert (ACCEPTED in said) == is_accepted, text

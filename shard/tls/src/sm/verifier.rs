@@ -48,7 +48,7 @@ impl ClientCertVerifier for SmVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.0.subjects
+        self.0.trusted.hints()
     }
 
     fn verify_client_cert(

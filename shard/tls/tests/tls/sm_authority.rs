@@ -64,6 +64,22 @@ impl SmAuthority {
         }
     }
 
+    /// A self-signed certificate with `CA:FALSE`, as an issuer and as a client.
+    pub(crate) fn device(name: &str) -> (Self, SmIdentity) {
+        let (key, mut params) = (Key::generate(DEFAULT_SIGNER_ID), named(name));
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        let private = key.private.clone();
+        let issuer = Self {
+            folder: TempDir::new().unwrap(),
+            der: to_sm2(params.self_signed(&key).unwrap().der()),
+            issuer: Issuer::new(params, key),
+            serial: Cell::new(1),
+        };
+        let identity = issuer.identity(issuer.der.clone(), private, 0);
+        (issuer, identity)
+    }
+
     pub(crate) fn trust(&self) -> ClientAuthorities {
         ClientAuthorities {
             roots: vec![self.write("CERTIFICATE", &self.der)],
@@ -121,18 +137,22 @@ impl SmAuthority {
             params.key_usages = vec![usage];
             change(&mut params);
             let der = to_sm2(params.signed_by(&key, &self.issuer).unwrap().der());
-            let files = CertificateFiles {
-                chain: self.write("CERTIFICATE", &der),
-                key: self.write("PRIVATE KEY", &pkcs8::encode(&key.private)),
-                staple: Staple::None,
-            };
-            SmIdentity {
-                der,
-                key: key.private,
-                files,
-                serial,
-            }
+            self.identity(der, key.private, serial)
         })
+    }
+
+    fn identity(&self, der: Vec<u8>, key: Sm2PrivateKey, serial: u64) -> SmIdentity {
+        let files = CertificateFiles {
+            chain: self.write("CERTIFICATE", &der),
+            key: self.write("PRIVATE KEY", &pkcs8::encode(&key)),
+            staple: Staple::None,
+        };
+        SmIdentity {
+            der,
+            key,
+            files,
+            serial,
+        }
     }
 
     /// A CRL that revokes `serials`.

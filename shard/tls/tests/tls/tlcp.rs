@@ -146,6 +146,26 @@ fn a_listener_that_verifies_nothing_asks_for_certificates_of_its_own_ca() {
 }
 
 #[test]
+fn a_listed_device_vouches_only_for_itself_and_is_not_named() {
+    let (authority, (issuer, device)) = (SmAuthority::new(), SmAuthority::device("meter"));
+    let mut settings = authority.settings();
+    settings.client_certificates = ClientCertificates::Required(issuer.trust());
+    let acceptor = acceptor(&settings);
+    let client = Tlcp::open(&acceptor, ECC_GCM, &[device]);
+    assert!(client.server.peer().unwrap().certificate.is_some());
+    let (_, error) = refusal(
+        Tlcp::new(&acceptor, ECC_GCM, &issuer.pair("other")),
+        0,
+        |_| {},
+    );
+    assert!(matches!(error, TlsError::ClientCertificate(_)), "{error}");
+    let mut client = Tlcp::new(&acceptor, ECC_GCM, &[]);
+    let hello = client.hello(&|_, _| {});
+    client.deliver(&hello).unwrap();
+    assert!(!client.wire.windows(5).any(|it| it == b"meter"));
+}
+
+#[test]
 fn the_server_name_and_alpn_are_read_from_the_hello() {
     let (acceptor, _) = listener();
     let extensions = |protocol: &[u8]| {
