@@ -50,10 +50,11 @@ pub fn config(
         }),
         ConfigCommand::Rollback {
             to,
+            include_accounts,
             dry_run,
             broker,
         } => Broker::of(broker, environment)
-            .and_then(|api| rollback(&api, (*to, *dry_run), broker.json, out)),
+            .and_then(|api| rollback(&api, (*to, *include_accounts, *dry_run), broker.json, out)),
         ConfigCommand::Reset {
             name,
             dry_run,

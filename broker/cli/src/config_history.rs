@@ -43,11 +43,15 @@ pub(crate) fn history(broker: &Broker, json: bool, out: &mut dyn Write) -> Resul
 
 pub(crate) fn rollback(
     broker: &Broker,
-    (version, is_dry_run): (u64, bool),
+    (version, includes_accounts, is_dry_run): (u64, bool, bool),
     json: bool,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let body = json!({"version": version, "dry_run": is_dry_run});
+    let mut body = json!({"version": version, "dry_run": is_dry_run});
+    // Only if set, because a broker of an older release refuses unknown fields.
+    if includes_accounts {
+        body["include_accounts"] = true.into();
+    }
     let response = broker.request("POST", "/api/v5/config/rollback", &body.to_string())?;
     Ok(report(&response, json, out)?)
 }

@@ -5,19 +5,23 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::check::segment;
 use crate::document::parse_value;
 use crate::documents::{collections, is_document};
 use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
-use crate::{FileSnapshot, Finding, KEYS_MAX, Key, Origin, limits};
+use crate::{FileSnapshot, Finding, KEYS_MAX, Key, Origin, json_of, limits};
 
 pub(crate) static COLLECTIONS: LazyLock<Vec<Key>> = LazyLock::new(collections);
 
 /// The file in `node.data_dir` that stores run-time changes.
 pub const CHANGES_FILE: &str = "changes.json";
+
+/// The sections and fields that decide who may use the API.
+const CREDENTIALS: [(&str, &str); 3] =
+    [("api", "key_file"), ("api", "keys"), ("dashboard", "users")];
 
 /// A value that was set at run time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,6 +157,38 @@ impl Changes {
             merged.set(key.clone(), winner.clone());
         }
         merged
+    }
+
+    /// Takes the dashboard users, the API keys and `api.key_file` from `present`, also where they were set with their whole
+    /// section.
+    pub fn keep_credentials(&mut self, present: &Self) {
+        for (section, field) in CREDENTIALS {
+            let key = format!("{section}.{field}");
+            self.reset(&key);
+            let kept = present.0.iter().filter(|it| is_at_or_below(it.0, &key));
+            self.0.extend(kept.map(|it| (it.0.clone(), it.1.clone())));
+
+            let (mut fields, kept) = (self.fields(section), present.fields(section).remove(field));
+            if fields.remove(field) == kept {
+                continue;
+            }
+            fields.extend(kept.map(|kept| (field.to_owned(), kept)));
+            let change = self.0.remove(section);
+            let change = change.or_else(|| present.0.get(section).cloned());
+            if let Some(change) = change.filter(|_| !fields.is_empty()) {
+                let value = Value::Object(fields).to_string();
+                self.0
+                    .insert(section.to_owned(), Change { value, ..change });
+            }
+        }
+    }
+
+    /// The fields of the object that is set at exactly `key`.
+    fn fields(&self, key: &str) -> Map<String, Value> {
+        match self.0.get(key).map(|change| json_of(&change.value)) {
+            Some(Ok(Value::Object(fields))) => fields,
+            Some(_) | None => Map::new(),
+        }
     }
 
     /// The keys to which `other` gives another value, or none.

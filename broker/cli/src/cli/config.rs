@@ -61,6 +61,9 @@ pub enum ConfigCommand {
         /// A version that `skein config history` lists, or the one before its oldest
         #[arg(value_name = "VERSION")]
         to: u64,
+        /// Also restore dashboard users and API keys, so that revoked keys and passwords work again
+        #[arg(long)]
+        include_accounts: bool,
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,

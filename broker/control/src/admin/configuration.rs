@@ -295,10 +295,8 @@ async fn plan(
     base: &Applied,
     change: &ConfigChange,
 ) -> Result<(String, Values), String> {
-    let values = change.restores.map_or_else(
-        || Ok(base.state.values.clone()),
-        |version| base.state.values_at(version),
-    )?;
+    let restored = change.restored_values(&base.state)?;
+    let values = restored.unwrap_or_else(|| base.state.values.clone());
     let (planned, values_planned) = oneshot::channel();
     let config = SharedConfig {
         lineage: base.state.scope(base.lineage),

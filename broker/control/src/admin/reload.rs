@@ -49,6 +49,8 @@ pub struct ConfigChange {
     pub is_node_only: bool,
     /// The version whose values are to be restored, instead of `values`.
     pub restores: Option<u64>,
+    /// With `restores`: also restore dashboard users and API keys, even revoked ones.
+    pub restores_accounts: bool,
 }
 
 impl ConfigChange {

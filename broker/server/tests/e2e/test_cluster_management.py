@@ -12,7 +12,8 @@ import wire
 from bridges import call, ok, republish, rule
 from broker import HOST, free_port, until
 from replicated import collect, join, suspend
-from test_api import run
+from test_accounts import PASSWORD, add_user, login
+from test_api import api, run
 from test_cluster import form, kept, reach
 
 pytestmark = pytest.mark.skein
@@ -179,6 +180,40 @@ def test_a_cluster_has_a_history_and_rolls_back(nodes):
 
 def test_a_single_broker_has_a_history_and_rolls_back(broker):
     check_history(broker, [broker])
+
+
+@pytest.mark.parametrize("is_cluster", [False, True], ids=["single", "cluster"])
+def test_a_rollback_revives_no_account_unless_asked_to(request, tmp_path, is_cluster):
+    nodes = request.getfixturevalue("nodes") if is_cluster else [request.getfixturevalue("broker")]
+    first, last = nodes[0], nodes[-1]
+    (tmp_path / "keys").write_text("listed:secret\n")
+    section = {"token_expired_time": "1h", "users": {"eve": {"password_hash": f"$plain${PASSWORD}", "role": "viewer"}}}
+    ok(first, "PUT", "/configs", {"dashboard": section, "api.key_file": str(tmp_path / "keys")})
+    keys = ["listed:secret", "leaked:" + ok(first, "POST", "/api_key", {"name": "leaked"})["api_secret"]]
+    for name in ("ada", "gone", "demoted"):
+        add_user(first, name)
+    version = str(ok(first, "GET", "/config/history")[0]["version"])
+
+    def valid(node):
+        roles = {user["username"]: user["role"] for user in ok(node, "GET", "/users")}
+        found = [api(node, "GET", "/rules", key=key)[0] == 200 for key in keys]
+        found += [isinstance(login(node, name), str) for name in ("ada", "gone", "eve")]
+        return [*found, roles["demoted"] == "administrator"]
+
+    ok(first, "PUT", "/configs", {"dashboard": {"token_expired_time": "2h"}, "api.key_file": None})
+    ok(first, "DELETE", "/api_key/leaked")
+    ok(first, "DELETE", "/users/gone")
+    ok(first, "PUT", "/users/demoted", {"role": "viewer"})
+    ok(first, "POST", "/users/ada/change_pwd", {"old_pwd": PASSWORD, "new_pwd": PASSWORD * 2})
+    assert "not rolled back" in run(last, "config", "rollback", version)
+    for node in nodes:
+        assert (valid(node), value(node, "dashboard.token_expired_time")) == ([False] * 6, "1h")
+        assert isinstance(login(node, "ada", PASSWORD * 2), str)
+    assert "rolled back too" in run(last, "config", "rollback", version, "--include-accounts")
+    # A rollback deletes no account either.
+    ok(first, "POST", "/config/rollback", {"version": 0})
+    for node in nodes:
+        assert (valid(node), value(node, "dashboard.token_expired_time")) == ([True] * 6, "12h")
 
 
 def test_a_change_that_a_node_cannot_apply_is_named_or_undone(nodes):

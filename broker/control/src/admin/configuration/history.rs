@@ -42,6 +42,24 @@ impl NodeHistory {
     }
 }
 
+impl ConfigChange {
+    /// The values that follow `state` if this change is a rollback.
+    ///
+    /// # Errors
+    ///
+    /// If its version is not in the history.
+    pub fn restored_values(&self, state: &State) -> Result<Option<Values>, String> {
+        let Some(version) = self.restores else {
+            return Ok(None);
+        };
+        let mut restored = changes_of(state.values_at(version)?, Scope::default());
+        if !self.restores_accounts {
+            restored.keep_credentials(&changes_of(state.values.clone(), Scope::default()));
+        }
+        Ok(Some(values_of(&restored)))
+    }
+}
+
 /// Converts run-time changes to replicated values, dropping whether each is for a node or a
 /// cluster.
 #[must_use]

@@ -62,13 +62,16 @@ pub(crate) struct Rollback {
     /// Validate and report the result without changing anything
     #[serde(default)]
     dry_run: bool,
+    /// Also restore dashboard users, API keys and `api.key_file`, so that revoked keys and passwords work again
+    #[serde(default)]
+    include_accounts: bool,
 }
 
 impl Audited for Rollback {}
 
 /// Restore the values of an earlier version, as a new version
 ///
-/// This includes administrators and API keys, so a key with scopes may not do it.
+/// Dashboard users and API keys stay as they are, unless `include_accounts` is set. A key with scopes may not roll back.
 #[utoipa::path(post, path = "/config/rollback", tag = "Configuration", request_body = Rollback, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn roll_back_config(
     context: Context,
@@ -80,10 +83,17 @@ pub(crate) async fn roll_back_config(
     }
     let change = ConfigChange {
         restores: Some(rollback.version),
+        restores_accounts: rollback.include_accounts,
         is_dry_run: rollback.dry_run,
         ..ConfigChange::default()
     };
-    commit(&context, change).await
+    let mut report = commit(&context, change).await?;
+    report.message.push_str(if rollback.include_accounts {
+        "\nwarning: dashboard users and API keys are rolled back too, including revoked ones"
+    } else {
+        "\ndashboard users, API keys and `api.key_file` are not rolled back"
+    });
+    Ok(report)
 }
 
 /// Restore a majority for the configuration after core nodes are lost for good

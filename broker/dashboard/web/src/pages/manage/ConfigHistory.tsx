@@ -9,6 +9,9 @@ import { Banner, Card, Mono, Page } from "../../ui/layout";
 import { approve, perform } from "../../ui/overlays";
 import { QueryTable } from "../../ui/Table";
 
+/** The keys that a rollback leaves as they are. */
+const ACCOUNTS = /^(api\.key_file|api\.keys|dashboard\.users)(\.|$)/;
+
 export function ConfigHistory() {
   const [node] = useParam("node");
   const params = { query: { node: node || undefined } };
@@ -23,11 +26,11 @@ export function ConfigHistory() {
       t("Roll back"),
       <>
         {t("Return these settings to version {version}?", { version })}
-        <Mono>{[...keys].join(", ")}</Mono>
+        <Mono>{[...keys].filter((key) => !ACCOUNTS.test(key)).join(", ")}</Mono>
         <div className="banner muted">{preview?.message}</div>
         <Banner tone="warn">
           {t(
-            "Administrators and API keys are rolled back too. A stream, queue or action that is removed loses its messages.",
+            "Administrators and API keys are not rolled back. A stream, queue or action that is removed loses its messages.",
           )}
         </Banner>
       </>,
