@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::check::segment;
 use crate::files::{is_misplaced_content, takes_pem};
 use crate::node::{Content, Node};
-use crate::secrets::{is_private_key, is_quotable};
+use crate::secrets::{is_quotable, masked_content};
 use crate::suggest::{TYPO_EDITS, nearest, same_name_elsewhere};
 use crate::value::{Value, literal};
 use crate::warnings::missing_unit;
@@ -62,7 +62,7 @@ impl Decoder {
 
     /// Records the effective value at the current path.
     pub(crate) fn accept(&mut self, value: &impl Value, origin: &Origin) {
-        let (path, mut text) = (self.path(), value.to_string());
+        let (path, text) = (self.path(), value.to_string());
         let name = self.name();
         let problem = if text == REDACTED && takes_pem(name) {
             Some("`******` stands for hidden PEM text; give the text itself")
@@ -70,9 +70,7 @@ impl Decoder {
             is_misplaced_content(&path, &text)
                 .then_some("expected a path, not the content of a file")
         };
-        if is_private_key(name, &text) {
-            REDACTED.clone_into(&mut text);
-        }
+        let text = masked_content(name, &text).unwrap_or(text);
         let finding = |problem| Finding::new(origin, format!("`{path}`: {problem}"));
         self.findings.extend(problem.map(finding));
         self.accept_text(literal(&text), origin);

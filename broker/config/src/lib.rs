@@ -60,7 +60,7 @@ pub use origin::Origin;
 pub use overrides::Override;
 pub use read::{open_regular, read_regular_text, read_text, text_of};
 pub use reference::reference_page;
-pub use secrets::{REDACTED, for_viewer, redacted, restore_secrets, scrubbed};
+pub use secrets::{REDACTED, for_viewer, is_masked, redacted, restore_secrets, scrubbed};
 pub use section::*;
 pub use snapshot::FileSnapshot;
 pub use streams::{check_stream_name, key_expression, stream_key};

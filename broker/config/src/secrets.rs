@@ -1,17 +1,20 @@
 //! Hiding the secrets in a document, and putting them back into one that was edited.
 
 mod shown;
+mod url;
 
 use serde_json::Value;
 use wire_text::is_inline_pem;
 
 pub use self::shown::{for_viewer, scrubbed};
+use self::url::masked_url;
 use crate::files::is_private_key_field;
 
 pub use broker_values::REDACTED;
 
 /// A field holds a secret if its name contains one of these, in any case and with `-` for `_`.
-const SECRET_NAMES: [&str; 10] = [
+const SECRET_NAMES: [&str; 11] = [
+    "passwd",
     "password",
     "passphrase",
     "secret",
@@ -22,6 +25,18 @@ const SECRET_NAMES: [&str; 10] = [
     "apikey",
     "credential",
     "private_key",
+];
+
+/// A header, a field of a body or a query parameter is also a secret if a word of its name ends with one of these.
+const SECRET_WORDS: [&str; 8] = [
+    "auth",
+    "authentication",
+    "jwt",
+    "key",
+    "pass",
+    "pwd",
+    "sig",
+    "signature",
 ];
 
 /// Fields whose values are sent to a server, and can be credentials whatever they are called.
@@ -42,44 +57,77 @@ pub(crate) fn is_quotable(name: &str, text: &str) -> bool {
     !REQUEST_FIELDS.contains(&name) && !is_inline_pem(text)
 }
 
-/// Whether the text at a field must not be shown.
-pub(crate) fn is_secret(name: &str, text: &str) -> bool {
+/// Whether `text` is a secret as the header, body field or query parameter `name`.
+fn is_secret_parameter(name: &str, text: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let authority = text
-        .split_once("://")
-        .and_then(|(_, rest)| rest.split('/').next());
-    let has_userinfo = ["url", "uri", "server"]
-        .iter()
-        .any(|part| name.contains(part))
-        && authority.is_some_and(|authority| authority.contains('@'));
+    let mut words = name.split(['-', '_', '.']);
+    let is_named = has_secret_name(&name)
+        || words.any(|word| SECRET_WORDS.iter().any(|it| word.ends_with(it)));
+    let is_placeholder = text.starts_with("${") && text.find('}') == Some(text.len() - 1);
+    is_named && !is_placeholder
+}
+
+/// What is shown in place of text that is a secret in any field: a private key, or a URL with credentials.
+pub(crate) fn masked_content(name: &str, text: &str) -> Option<String> {
+    if is_private_key(name, text) {
+        return Some(REDACTED.to_owned());
+    }
+    masked_url(text)
+}
+
+/// What is shown in place of the text at a field, if it has a secret. `in_request` is true inside headers or a body.
+pub(crate) fn masked(name: &str, text: &str, in_request: bool) -> Option<String> {
+    let is_named = if in_request {
+        is_secret_parameter(name, text)
+    } else {
+        has_secret_name(name)
+    };
     let is_reference = text.is_empty() || text.starts_with("file://");
-    (has_secret_name(&name) && !is_reference) || has_userinfo || is_private_key(&name, text)
+    if is_named && !is_reference {
+        return Some(REDACTED.to_owned());
+    }
+    masked_content(&name.to_ascii_lowercase(), text)
+}
+
+/// Whether `text` is [`REDACTED`], or a URL with that in place of a credential.
+#[must_use]
+pub fn is_masked(text: &str) -> bool {
+    text == REDACTED || text.contains(REDACTED) && masked_url(text).is_some()
 }
 
 /// `value` with [`REDACTED`] in place of its secrets.
 #[must_use]
 pub fn redacted(value: &Value) -> Value {
-    redact("", value)
+    redact("", value, false)
 }
 
-fn redact(name: &str, value: &Value) -> Value {
+fn redact(name: &str, value: &Value, in_request: bool) -> Value {
+    let shown =
+        |text: &str| masked(name, text, in_request).map_or_else(|| value.clone(), Value::String);
     match value {
         Value::Object(fields) => {
             // Everything nested in a secret field is secret.
             let outer = has_secret_name(name).then_some(name);
+            let in_request = in_request || REQUEST_FIELDS.contains(&name);
             let field = |(name, value): (&String, &Value)| {
-                (name.clone(), redact(outer.unwrap_or(name), value))
+                (
+                    name.clone(),
+                    redact(outer.unwrap_or(name), value, in_request),
+                )
             };
             Value::Object(fields.iter().map(field).collect())
         }
-        Value::Array(items) => items.iter().map(|item| redact(name, item)).collect(),
-        Value::String(text) if is_secret(name, text) => REDACTED.into(),
-        Value::Number(number) if is_secret(name, &number.to_string()) => REDACTED.into(),
-        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => value.clone(),
+        Value::Array(items) => items
+            .iter()
+            .map(|it| redact(name, it, in_request))
+            .collect(),
+        Value::String(text) => shown(text),
+        Value::Number(number) => shown(&number.to_string()),
+        Value::Bool(_) | Value::Null => value.clone(),
     }
 }
 
-/// Replaces each [`REDACTED`] in `edited` by what `former` has at the same place.
+/// Replaces each [`REDACTED`] in `edited` by what `former` has at the same place. A masked URL must be otherwise unchanged.
 pub fn restore_secrets(edited: &mut Value, former: &Value) {
     match edited {
         Value::Object(fields) => {
@@ -93,6 +141,11 @@ pub fn restore_secrets(edited: &mut Value, former: &Value) {
             }
         }
         Value::String(text) if text == REDACTED && !former.is_null() => *edited = former.clone(),
+        Value::String(text)
+            if former.as_str().and_then(masked_url).as_deref() == Some(text.as_str()) =>
+        {
+            *edited = former.clone()
+        }
         Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => {}
     }
 }
@@ -107,34 +160,4 @@ pub(crate) fn has_redacted(value: &Value) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn secrets_are_hidden_and_restored() {
-        let document = json!({
-            "password": 1234,
-            "url": "http://ada:pw@db/x",
-            "server": "db:5432",
-            "headers": {"X-Api-Key": "k", "Authorization": "Bearer b", "accept": "a@b"},
-            "secret_access_key": "file:///run/key",
-            "ssl": {"keyfile": "Bag Attributes\n-----BEGIN PRIVATE KEY-----"},
-            "credentials": {"id": "k"},
-        });
-        let mut shown = redacted(&document);
-        let expected = json!({
-            "password": REDACTED,
-            "url": REDACTED,
-            "server": "db:5432",
-            "headers": {"X-Api-Key": REDACTED, "Authorization": REDACTED, "accept": "a@b"},
-            "secret_access_key": "file:///run/key",
-            "ssl": {"keyfile": REDACTED},
-            "credentials": {"id": REDACTED},
-        });
-        assert_eq!(shown, expected);
-        restore_secrets(&mut shown, &document);
-        assert_eq!(shown, document);
-    }
-}
+mod tests;

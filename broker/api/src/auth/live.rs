@@ -1,9 +1,11 @@
 //! The parts of the configuration that the API needs with their secrets.
 
+use std::fmt;
 use std::sync::{Arc, RwLock};
 
-use broker_config::AccessLists;
+use broker_config::{AccessLists, OpentelemetryConfig};
 use broker_control::{read_locked, write_locked};
+use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::accounts::{Accounts, SetupLinks};
@@ -13,12 +15,20 @@ use crate::request::time;
 #[derive(Clone, Debug, Default)]
 pub struct LiveConfig(Arc<Shared>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Shared {
     accounts: RwLock<Arc<Accounts>>,
     access_lists: RwLock<Arc<AccessLists>>,
+    collector: RwLock<Value>,
     setup_links: SetupLinks,
     editing: Mutex<()>,
+}
+
+/// Without the secrets.
+impl fmt::Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shared").finish_non_exhaustive()
+    }
 }
 
 impl LiveConfig {
@@ -30,6 +40,15 @@ impl LiveConfig {
     /// Replaces the settings of the authenticators and ACL sources.
     pub fn set_access_lists(&self, lists: AccessLists) {
         *write_locked(&self.0.access_lists) = Arc::new(lists);
+    }
+
+    /// Replaces the address and the credentials of the `OpenTelemetry` collector.
+    pub fn set_collector(&self, config: &OpentelemetryConfig) {
+        *write_locked(&self.0.collector) = json!({
+            "cacertfile": config.cacertfile,
+            "endpoint": config.endpoint,
+            "headers": config.headers.0,
+        });
     }
 
     /// The path of a new one-time link that creates an administrator; `None` if there is one already.
@@ -47,6 +66,10 @@ impl LiveConfig {
 
     pub(crate) fn access_lists(&self) -> Arc<AccessLists> {
         Arc::clone(&read_locked(&self.0.access_lists))
+    }
+
+    pub(crate) fn collector(&self) -> Value {
+        read_locked(&self.0.collector).clone()
     }
 
     pub(crate) fn setup_links(&self) -> &SetupLinks {

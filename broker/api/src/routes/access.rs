@@ -212,10 +212,11 @@ fn masked(name: &str, value: Value, role: Role) -> Value {
             fields.into_iter().map(field).collect()
         }
         (_, value) if role != Role::Administrator => for_viewer(name, &value),
-        ("headers" | "ssl", value) => redacted(&value),
-        (_, value) if takes_pem(name) || name == "public_key" => {
+        (_, value) if takes_pem(name) || ["body", "headers", "ssl"].contains(&name) => {
             redacted(&json!({ name: value }))[name].take()
         }
+        // Only by content: names such as `password_file` stand for no secret.
+        (_, value @ Value::String(_)) => redacted(&value),
         (_, value) => value,
     }
 }

@@ -19,12 +19,12 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Hides what the caller's role must not see. Secrets must be masked already.
-    pub(crate) fn visible(&self, settings: Value) -> Value {
+    /// Masks the secrets of a document, and what else the caller's role must not see.
+    pub(crate) fn visible(&self, settings: &Value) -> Value {
         if self.caller.role == Role::Administrator {
-            settings
+            broker_config::redacted(settings)
         } else {
-            broker_config::for_viewer("", &settings)
+            broker_config::for_viewer("", settings)
         }
     }
 }

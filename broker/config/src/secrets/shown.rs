@@ -9,7 +9,7 @@ use crate::files::takes_pem;
 use crate::value::literal;
 
 /// Replaces a part of a URL, or a whole section.
-const HIDDEN: &str = "***";
+pub(super) const HIDDEN: &str = "***";
 
 /// A field holds a URL, or a part of one, if its name ends with one of these.
 const URL_NAMES: [&str; 5] = ["endpoint", "path", "server", "uri", "url"];
@@ -94,7 +94,7 @@ fn hide_in_urls(text: &str, ends: &[char]) -> String {
 }
 
 /// What follows the scheme of a URL, with its user information and its query hidden.
-fn without_credentials(url: &str) -> String {
+pub(super) fn without_credentials(url: &str) -> String {
     let authority = &url[..url.find(['/', '?']).unwrap_or(url.len())];
     // An unescaped `/` or `?` in a password ends the authority early, at what is then no valid port.
     let is_cut_short = authority

@@ -8,7 +8,7 @@ use crate::decoder::Decoder;
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Node, Scalar};
-use crate::secrets::is_private_key;
+use crate::secrets::{is_private_key, masked_content};
 
 /// Values in the order in which they were written: a list, or one text with commas between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,8 @@ impl<T: Value> Field for List<T> {
             };
             let list = Self(values);
             let mut text = list.to_string();
-            if is_private_key(decoder.name(), &text) {
+            let is_secret = |item: &T| masked_content("", &item.to_string()).is_some();
+            if is_private_key(decoder.name(), &text) || list.0.iter().any(is_secret) {
                 text = literal(crate::REDACTED);
             }
             decoder.accept_text(text, &node.origin);

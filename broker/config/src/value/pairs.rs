@@ -9,7 +9,7 @@ use crate::decoder::Decoder;
 use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
-use crate::secrets::is_secret;
+use crate::secrets::{masked, masked_content};
 use crate::{Key, REDACTED};
 
 /// A map from names to strings.
@@ -47,10 +47,15 @@ impl Field for Pairs {
                 return Self::default();
             };
             let (path, mut shown) = (decoder.path(), pairs.clone());
-            let is_headers = path.ends_with(".http.headers");
             for (name, text) in &mut shown {
-                if is_headers && is_secret(name, text) {
-                    REDACTED.clone_into(text);
+                let mask = match declaration.name {
+                    // Collectors take their keys under any name, such as `x-honeycomb-team`.
+                    _ if path == "opentelemetry.headers" => Some(REDACTED.to_owned()),
+                    "body" | "headers" => masked(name, text, true),
+                    _ => masked_content(name, text),
+                };
+                if let Some(mask) = mask {
+                    *text = mask;
                 }
             }
             decoder.accept_text(Self(shown).to_string(), &node.origin);

@@ -17,7 +17,7 @@ from bridges import alarms, call, ok
 from broker import HOST, free_port, until
 from test_accounts import PASSWORD, login, request
 from test_accounts import call as call_with_token
-from test_api import api
+from test_api import api, run
 from test_cluster import form
 from test_cluster_management import settle
 from transports import certificates
@@ -26,6 +26,8 @@ pytestmark = pytest.mark.skein
 
 # Shown to nobody, and shown only to administrators.
 SECRET, SENT = "hush-secret", "hush-sent"
+QUERY = f"?k={SENT}&api_key={SECRET}"
+HEADERS = {"authorization": SECRET, "x-functions-key": SECRET, "x-site": SENT}
 
 
 def pem(name):
@@ -65,7 +67,7 @@ def connectors_with_secrets(address):
     influx = {"influxdb_type": "influxdb_api_v2", "org": "o", "bucket": "b", "token": SECRET}
     return {
         "clickhouse": {"url": f"http://{address}", "database": "d"} | login,
-        "http": {"url": f"http://{address}/?k={SENT}", "headers": {"authorization": SECRET, "x-key": SENT}},
+        "http": {"url": f"http://{address}/{QUERY}", "headers": HEADERS},
         "influxdb": {"server": address, "parameters": influx},
         "kafka_producer": {"bootstrap_hosts": address, "authentication": {"mechanism": "plain"} | login},
         "mongodb": {"parameters": {"server": address}, "database": "d"} | login,
@@ -80,7 +82,7 @@ def connectors_with_secrets(address):
 def settings_with_secrets(address):
     own = {"certfile": pem("client.pem"), "keyfile": pem("client.key")}
     tls = {"certfile": pem("server.pem"), "keyfile": pem("server.key")}
-    sent = {"url": f"http://{address}/?k={SENT}", "headers": {"x-key": SENT}, "body": {"k": SENT}}
+    sent = {"url": f"http://{address}/{QUERY}", "headers": HEADERS, "body": {"k": SENT, "token": SECRET}}
     database = {"server": address, "password": SECRET} | own
     sentinel = {"redis_type": "sentinel", "sentinel": "m", "sentinel_password": SECRET}
     backends = {
@@ -91,7 +93,8 @@ def settings_with_secrets(address):
     }
     chain = [{"backend": name} | more for name, more in backends.items()]
     chain.append({"mechanism": "jwt", "secret": SECRET * 4, "verify_claims": {"aud": "a"}})
-    parameters = {"path": f"/?k={SENT}", "headers": {"x-token": SECRET, "x-key": SENT}, "body": SENT}
+    chain.append({"mechanism": "jwt", "endpoint": f"http://{address}/{QUERY}", "verify_claims": {"aud": "a"}})
+    parameters = {"path": f"/{QUERY}", "headers": HEADERS, "body": SENT}
     return {
         "authentication": chain,
         "authorization.sources": [{"type": name} | more for name, more in backends.items()],
@@ -101,8 +104,8 @@ def settings_with_secrets(address):
             "listeners": {"ssl": {"default": {"bind": f"{HOST}:{free_port()}", "ssl_options": tls}}},
         },
         "opentelemetry": {
-            "endpoint": f"http://u:{SENT}@{address}",
-            "headers": {"x-key": SENT},
+            "endpoint": f"http://u:{SECRET}@{address}",
+            "headers": {"x-honeycomb-team": SECRET},
             "metrics": {"enable": True, "interval": "1s"},
         },
         "exhook.servers": [{"name": "s", "url": f"http://{address}", "failed_action": "ignore", "ssl": own}],
@@ -115,7 +118,7 @@ def readable_paths(broker, archive):
     """Every GET route of the OpenAPI document, with the name of each thing that has a secret."""
     backends = ["http", "ldap", "postgresql", "redis"]
     names = {
-        "authentication": ["jwt", *(f"password_based:{name}" for name in backends)],
+        "authentication": ["jwt", "jwt:2", *(f"password_based:{name}" for name in backends)],
         "authorization": backends,
         "configs": sorted({re.split(r"[.\[]", row["key"])[0] for row in ok(broker, "GET", "/configs")}),
         "connectors": [f"{row['type']}:c" for row in ok(broker, "GET", "/connectors")],
@@ -159,6 +162,44 @@ def test_no_route_and_no_log_line_shows_a_secret(broker, closed):
             answered.add(path.removeprefix("/api/v5"))
     assert {"/configs/actions", "/connectors/s3:c", "/authentication/jwt", "/gateways/stomp", "/exhooks/s"} <= answered
     assert [line for line in broker.log().splitlines() if any(each in line for each in not_for_viewers)] == []
+
+
+def test_no_command_shows_a_secret(broker, closed):
+    broker.expect_log("bridge_down|backend_down|monitoring_down|exhook")
+    settings = settings_with_secrets(closed)
+    ok(broker, "PUT", "/configs", settings)
+    commands = [["show"], ["show", "--json"], ["diff"], ["history"], ["rollback", "0", "--dry-run"]]
+    said = "".join(run(broker, "config", *each) for each in [*commands, *(["get", key] for key in settings)])
+    assert SENT in said and [secret for secret in (SECRET, *key_lines()) if secret in said] == []
+
+
+def test_masked_values_that_are_written_back_destroy_no_secret(broker, closed, server):
+    broker.expect_log("bridge_down|backend_down|monitoring_down|exhook")
+    settings = settings_with_secrets(closed)
+    ok(broker, "PUT", "/configs", settings)
+
+    def stored(key):
+        return json.loads(json.loads((broker.folder / "data/changes.json").read_text())[key]["value"])
+
+    routes = {f"/connectors/{kind}:c": f"connectors.{kind}.c" for kind in connectors_with_secrets(closed)}
+    routes |= {"/actions/http:c": "actions.http.c", "/authorization/sources/http": "authorization.sources"}
+    routes |= {f"/authentication/{name}": "authentication" for name in ("password_based:http", "jwt:2")}
+    for path, key in routes.items():
+        ok(broker, "PUT", path, ok(broker, "GET", path))
+        assert str(stored(key)).count(SECRET) == str(settings[key]).count(SECRET), path
+    shown = ok(broker, "GET", "/opentelemetry")
+    ok(broker, "PUT", "/opentelemetry", shown)
+    run(broker, "config", "set", "opentelemetry.headers", run(broker, "config", "get", "opentelemetry.headers"))
+    for name in ("endpoint", "headers"):
+        assert stored(f"opentelemetry.{name}") == settings["opentelemetry"][name]
+    for path, body in [
+        ("/opentelemetry", shown | {"endpoint": server.url()}),
+        ("/opentelemetry", {"headers": {"new": "******"}}),
+        ("/connectors/http:c", {"url": f"http://{closed}/other?api_key=******"}),
+        ("/configs", {"authentication": [{"backend": "http", "http": {"url": f"http://{closed}/?key=******"}}]}),
+    ]:
+        status, problem = call(broker, "PUT", path, body)
+        assert status == 400 and "******" in problem["message"], (body, problem)
 
 
 def test_no_error_repeats_a_misplaced_secret(broker, closed):

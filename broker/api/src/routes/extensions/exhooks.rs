@@ -84,7 +84,7 @@ fn hook(name: &str, topics: &[String]) -> Value {
 
 fn view(server: &Server, context: &Context) -> ExhookView {
     let node = context.broker.node().name;
-    let settings = context.visible(server.settings.shown());
+    let settings = context.visible(&server.settings.shown());
     let mut view = with_metrics(settings, server.counts(), &node);
     view["node_status"] = match server.status() {
         ServerStatus::Disabled => json!([{"node": node, "status": "disabled"}]),

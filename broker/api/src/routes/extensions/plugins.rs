@@ -10,7 +10,6 @@ use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Extension, Json};
-use broker_config::redacted;
 use broker_control::BrokerHandle;
 use broker_integration::Integration;
 use broker_plugins::{Installed, PluginEntry};
@@ -292,7 +291,7 @@ pub(crate) async fn show_plugin_config(
     PathParams(name): PathParams,
 ) -> Result<Json<Value>, Problem> {
     let installed = find(&integration, &name)?;
-    Ok(Json(context.visible(redacted(&config_of(&installed)))))
+    Ok(Json(context.visible(&config_of(&installed))))
 }
 
 fn config_of(installed: &Installed) -> Value {

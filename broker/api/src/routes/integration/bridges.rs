@@ -254,7 +254,7 @@ impl Request {
     }
 
     fn view(&self, mut report: Report) -> Bridge {
-        report.settings = self.documents.context.visible(report.settings.take());
+        report.settings = self.documents.context.visible(&report.settings);
         let catalog = self.integration().catalog();
         let (kind, name) = report.id.split_once(':').unwrap_or_default();
         let is_connector = self.role == Role::Connector;

@@ -151,10 +151,11 @@ pub(crate) async fn change(
 /// Commits a change on behalf of the caller, for the cluster or for the node that the request names.
 pub(crate) async fn commit(
     context: &Context,
-    change: ConfigChange,
+    mut change: ConfigChange,
 ) -> Result<Json<ConfigReport>, Problem> {
     // The caller may have been revoked while the request waited for a lock.
     context.auth.reauthorize(&context.caller)?;
+    guard::keep_collector_secrets(&mut change.values, &context.auth.live.collector())?;
     for (key, text) in &change.values {
         let value = text.as_deref().map(serde_json::from_str).transpose();
         let value = value.map_err(|_| Problem::bad_request(format!("`{key}` is not JSON")))?;
@@ -227,7 +228,7 @@ pub(crate) fn report(changed: Result<String, String>) -> Result<Json<ConfigRepor
 }
 
 /// Masks an effective value for the caller. Only an administrator with the scope `system` sees the
-/// headers, bodies and URL credentials of outgoing requests.
+/// headers, bodies and URL queries of outgoing requests, apart from their secrets.
 fn visible(context: &Context, value: &Effective) -> Effective {
     let caller = &context.caller;
     if caller.role == Role::Administrator && caller.scopes.contains(Scope::System) {

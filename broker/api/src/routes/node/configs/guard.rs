@@ -2,11 +2,12 @@
 //!
 //! Every change of the configuration and every probe passes [`check`]. Every route that accepts `******` uses [`keep_secrets`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker_config::value::is_pem;
 use broker_config::{
-    Changes, Effective, REDACTED, is_at_or_below, json_of, restore_secrets, takes_file, takes_pem,
+    Changes, Effective, REDACTED, is_at_or_below, is_masked, json_of, restore_secrets, takes_file,
+    takes_pem,
 };
 use serde_json::Value;
 
@@ -39,12 +40,11 @@ struct Leaf {
 
 /// Refuses the new `value` of `key` if the caller lacks the privilege for a file or a stored secret in it.
 ///
-/// It also refuses a masked header of a backend, which would overwrite the secret.
+/// It also refuses a masked value, which would overwrite the secret.
 pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), Problem> {
     let (scopes, config) = (context.caller.scopes, context.broker.config());
     let key = Changes::key(key).unwrap_or_default();
-    let is_masked = |leaf: &Leaf| leaf.parent.ends_with(".http.headers") && leaf.text == REDACTED;
-    if let Some(leaf) = leaves(&key, value).into_iter().find(is_masked) {
+    if let Some(leaf) = leaves(&key, value).iter().find(|it| is_masked(&it.text)) {
         return Err(Problem::bad_request(format!(
             "`{}`: `{REDACTED}` stands for a hidden secret; give the secret itself",
             leaf.path()
@@ -86,7 +86,7 @@ pub(crate) fn keep_secrets_with(
     // A private key never leaves the broker.
     let masked = leaves("", edited)
         .into_iter()
-        .find(|leaf| leaf.text == REDACTED && !takes_pem(&leaf.name));
+        .find(|leaf| is_masked(&leaf.text) && !takes_pem(&leaf.name));
     restore_secrets(edited, former);
     match masked {
         Some(leaf) if !former.is_null() && server(edited)? != server(former)? => {
@@ -97,6 +97,35 @@ pub(crate) fn keep_secrets_with(
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// Like [`keep_secrets`], for the changed keys of the section `opentelemetry`, whose settings in force are `former`.
+pub(crate) fn keep_collector_secrets(
+    changes: &mut BTreeMap<String, Option<String>>,
+    former: &Value,
+) -> Result<(), Problem> {
+    let mut edited = former.clone();
+    for (key, text) in changes {
+        let pointer = Changes::key(key).unwrap_or_default().replace('.', "/");
+        let Some(pointer) = pointer.strip_prefix("opentelemetry") else {
+            continue;
+        };
+        let value = serde_json::from_str::<Value>(text.as_deref().unwrap_or("null"));
+        let (Ok(mut value), Some(stored), Some(slot)) =
+            (value, former.pointer(pointer), edited.pointer_mut(pointer))
+        else {
+            continue;
+        };
+        match (slot, value.clone()) {
+            (Value::Object(fields), Value::Object(changed)) => fields.extend(changed),
+            (slot, changed) => *slot = changed,
+        }
+        restore_secrets(&mut value, stored);
+        if let Some(text) = text {
+            *text = value.to_string();
+        }
+    }
+    keep_secrets(&mut edited, former)
 }
 
 fn effective(config: &[Effective], key: &str) -> Option<Value> {
@@ -146,7 +175,7 @@ fn redirected_secret_refusal(config: &[Effective], key: &str, value: &Value) -> 
             .any(|leaf| leaf.path() == "connector" && leaf.text == name)
             && all
                 .iter()
-                .any(|leaf| leaf.text == REDACTED || leaf.is_file())
+                .any(|leaf| is_masked(&leaf.text) || leaf.is_file())
     };
     let bridge = config
         .iter()
