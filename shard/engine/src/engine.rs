@@ -328,7 +328,7 @@ impl Engine {
     pub fn check_invariants(&self) {
         let (clients, router) = (&self.clients, &self.router);
         clients.store.check_invariants();
-        clients.check_invariants();
+        clients.check_invariants(|session| self.group_backlog.is_reading(session));
         self.group_backlog.check_invariants(clients, router);
         clients.streams.check_invariants(|key, id| {
             let session = clients.sessions.get(key);

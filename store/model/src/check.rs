@@ -108,7 +108,7 @@ impl Check {
 
 /// Decodes every record and verifies references to bodies, entries and sessions, and all numbers. Read-only.
 ///
-/// Records of ended or quarantined sessions and dedup records of unknown sessions are not reported, nor are
+/// Records of ended sessions and dedup records of unknown sessions are not reported, nor are
 /// the references in an unfinished snapshot. Memory is bounded by [`crate::limits::CHECK_BODIES_MAX`].
 #[must_use]
 pub fn check<S: Source>(source: &S) -> Check

@@ -1,18 +1,16 @@
 //! Garbage collection of ended sessions and unreferenced bodies, and quarantine of damaged records.
 
+mod quarantine;
+
 use core::ops::{Bound, ControlFlow};
 
-use crate::limits::{DAMAGED_MAX, SWEEP_CHUNK};
-use crate::log::writes::Writes;
-use crate::pool::{self, PoolSweep};
-use crate::snapshot::is_incomplete;
-use crate::{
-    EntryKey, EntryPlace, Family, Number, Operation, Purged, SessionKey, SessionPart, Sink, Source,
-    Stored, Writer,
+use self::quarantine::{
+    RecordKey, inline_body, is_quarantined, quarantine, set_aside, still_damaged,
 };
-
-/// The family and key of a record to quarantine.
-type RecordKey = (Family, Vec<u8>);
+use crate::limits::{DAMAGED_MAX, QUARANTINE_CHUNK, SWEEP_CHUNK};
+use crate::log::writes::Writes;
+use crate::pool::PoolSweep;
+use crate::{EntryPlace, Family, Number, Operation, Purged, Sink, Source, Stored, Writer};
 
 /// A key and its value.
 type Record = (Vec<u8>, Vec<u8>);
@@ -135,14 +133,7 @@ impl Gc {
         sink: &mut impl Sink,
     ) -> Result<(), S::Error> {
         if !self.damaged.is_empty() {
-            let mut damaged = Vec::new();
-            for (family, key) in &self.damaged {
-                if !is_incomplete(*family, key, source)? {
-                    damaged.push((*family, key.clone()));
-                }
-            }
-            // The messages of a quarantined session or stream stay where they are. Nothing refers to them any more.
-            quarantine(still_damaged(&damaged, source)?, writer, sink);
+            self.dropped |= set_aside(&self.damaged, source, writer, sink)?;
             self.damaged.clear();
             return Ok(());
         }
@@ -184,7 +175,7 @@ impl Gc {
         Ok(next)
     }
 
-    /// Removes the next records of an ended session.
+    /// Removes the next records of an ended session. If its session record is in quarantine, they follow it.
     fn purge<S: Source>(
         &mut self,
         session: Number,
@@ -197,6 +188,12 @@ impl Gc {
             Some(_) | None => Default::default(),
         };
         let prefix = session.0.to_be_bytes();
+        let (is_kept, mut kept) = (is_quarantined(session, source)?, Vec::new());
+        let limit = if is_kept {
+            QUARANTINE_CHUNK
+        } else {
+            SWEEP_CHUNK
+        };
         let (mut keys, mut damaged, mut others) = (Vec::new(), Vec::new(), Vec::new());
         for (family, last) in SESSION_FAMILIES.into_iter().zip(&mut last) {
             let (known, mut count) = (last.clone(), 0);
@@ -215,14 +212,21 @@ impl Gc {
                     Err(_) if family == Family::Queue => damaged.push((family, key.to_vec())),
                     _ => others.push((family, key.to_vec())),
                 }
+                kept.extend(is_kept.then(|| (family, key.to_vec(), value.to_vec())));
                 last.clear();
                 last.extend_from_slice(key);
                 count += 1;
-                stop_at(count, SWEEP_CHUNK)
+                stop_at(count, limit)
             })?;
         }
         let found = still_damaged(&damaged, source)?;
-        let purged = if others.len() + keys.len() + damaged.len() < SWEEP_CHUNK {
+        for (family, key, value) in &mut kept {
+            inline_body(*family, key, value, source)?;
+        }
+        for (family, key, value) in &kept {
+            writer.quarantine(*family, key, value, sink);
+        }
+        let purged = if others.len() + keys.len() + damaged.len() < limit {
             Purged::All
         } else {
             Purged::Some
@@ -282,88 +286,6 @@ fn first<S: Source>(
         ControlFlow::Break(())
     })?;
     Ok(first)
-}
-
-/// A damaged record's key and raw value, and its location if it is a queue entry.
-type DamagedRecord<'a> = (&'a RecordKey, Vec<u8>, Option<EntryPlace>);
-
-/// The records that still exist and are still damaged; some may have been overwritten since they were reported.
-fn still_damaged<'a, S: Source>(
-    keys: &'a [RecordKey],
-    source: &S,
-) -> Result<Vec<DamagedRecord<'a>>, S::Error> {
-    let mut found = Vec::new();
-    for record_key in keys {
-        let (family, key) = record_key;
-        if let Some(value) = source.value(*family, key)?
-            && !is_intact(*family, key, &value, source)?
-        {
-            found.push((record_key, value, entry_place(*family, key, source)?));
-        }
-    }
-    Ok(found)
-}
-
-/// Whether a record is intact, along with the body or session record that it depends on.
-fn is_intact<S: Source>(
-    family: Family,
-    key: &[u8],
-    value: &[u8],
-    source: &S,
-) -> Result<bool, S::Error> {
-    match Stored::decode(family, key, value) {
-        Ok(Stored::Entry(entry_key, entry)) if entry.body.is_none() => {
-            let key = entry_key.number.body_for(entry_key.session).0.to_be_bytes();
-            let body = source.value(Family::Bodies, &key)?;
-            Ok(pool::resolve(source, &key, &body.unwrap_or_default(), |_| ())?.is_some())
-        }
-        Ok(Stored::Subscription(session, ..) | Stored::Will(session, _)) => {
-            has_session_record(session, source)
-        }
-        // Only its reader can decode the output, and entries are never overwritten.
-        Ok(Stored::Buffered(..)) => Ok(false),
-        decoded => Ok(decoded.is_ok()),
-    }
-}
-
-/// Whether the session record exists and is intact.
-fn has_session_record<S: Source>(session: Number, source: &S) -> Result<bool, S::Error> {
-    let (part, mut key) = (SessionPart::Head, Vec::new());
-    SessionKey { session, part }.write_to(&mut key);
-    let head = source.value(Family::Sessions, &key)?;
-    Ok(head.is_some_and(|head| Stored::decode(Family::Sessions, &key, &head).is_ok()))
-}
-
-/// The location of a damaged record, if it is a queue entry.
-fn entry_place<S: Source>(
-    family: Family,
-    key: &[u8],
-    source: &S,
-) -> Result<Option<EntryPlace>, S::Error> {
-    if family != Family::Queue {
-        return Ok(None);
-    }
-    let Ok(entry_key) = EntryKey::decode(key) else {
-        return Ok(None);
-    };
-    // Numbers are unique, so an inline body never has a reference count.
-    let body = entry_key.number.body_for(entry_key.session).0.to_be_bytes();
-    Ok(Some(EntryPlace {
-        session: entry_key.session,
-        priority: entry_key.priority,
-        number: entry_key.number,
-        is_shared: source.value(Family::Holders, &body)?.is_some(),
-    }))
-}
-
-/// Quarantines damaged records and releases their references to shared bodies.
-fn quarantine(found: Vec<DamagedRecord<'_>>, writer: &mut Writer, sink: &mut impl Sink) {
-    for ((family, key), value, entry) in found {
-        writer.quarantine(*family, key, &value, sink);
-        if let Some(place) = entry {
-            writer.apply(&Operation::Remove(place), sink);
-        }
-    }
 }
 
 const fn stop_at(count: usize, limit: usize) -> ControlFlow<()> {

@@ -23,6 +23,9 @@ pub const SWEEP_RELEASES: u64 = 1 << 16;
 /// Records scanned per step of a sweep or session purge. Full: the next step continues.
 pub const SWEEP_CHUNK: usize = 1024;
 
+/// Records of each family that one step moves into quarantine with their session. The next step moves more.
+pub const QUARANTINE_CHUNK: usize = 32;
+
 /// Damaged records awaiting quarantine. Full: others stay in place until they are read again.
 pub const DAMAGED_MAX: usize = 1024;
 

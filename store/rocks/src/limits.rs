@@ -17,6 +17,10 @@ pub const PART_WRITES_MIN: usize = 128;
 /// Bytes of a group of an import. Full: it is written.
 pub const IMPORT_GROUP_BYTES: usize = 1 << 20;
 
+/// Bytes of a frame that the verification of an archive decodes, which is more than any key. Full: the rest of the
+/// frame is only checksummed.
+pub const VERIFY_BUFFER_BYTES: usize = 1 << 20;
+
 /// Retry interval for a group while the disk is full.
 pub const FULL_RETRY: Duration = Duration::from_millis(50);
 
@@ -65,3 +69,6 @@ pub const LEVEL0_FILES_MAX: i32 = 10;
 
 /// Upper bound of the group latency histogram, in microseconds. Full: longer latencies are clamped.
 pub const LATENCY_US_MAX: u64 = 600_000_000;
+
+/// How much of the quarantine is read to count its records. Beyond that, their number is estimated.
+pub(crate) const QUARANTINE_SCAN_BYTES_MAX: usize = 1 << 20;

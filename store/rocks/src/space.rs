@@ -11,6 +11,7 @@ use rocksdb::properties::{
 };
 use store_model::Family;
 
+use crate::limits::QUARANTINE_SCAN_BYTES_MAX;
 use crate::{Database, ReadError};
 
 /// A store's disk and memory usage, and the remaining space.
@@ -35,7 +36,7 @@ pub struct Space {
     /// Estimated records per family, in the order of [`Family::ALL`]. Overwritten or deleted records may count
     /// repeatedly until compaction.
     pub records: [u64; Family::ALL.len()],
-    /// Number of quarantined records.
+    /// Number of quarantined records; an estimate if they are many.
     pub quarantined: u64,
     /// Bytes that are free on the device.
     pub free_bytes: u64,
@@ -66,9 +67,16 @@ impl Database {
             let found = self.rocks().property_int_value(name);
             found.ok().flatten().unwrap_or(0)
         };
-        let mut quarantined = 0;
-        self.walk(Family::Quarantine, &mut |_, _| {
+        let (mut quarantined, mut bytes) = (0, 0);
+        self.walk(Family::Quarantine, &mut |key, value| {
             quarantined += 1;
+            bytes += key.len() + value.len();
+            if bytes > QUARANTINE_SCAN_BYTES_MAX {
+                quarantined = self
+                    .property(Family::Quarantine, ESTIMATE_NUM_KEYS)
+                    .max(quarantined);
+                return ControlFlow::Break(());
+            }
             ControlFlow::Continue(())
         })?;
         Ok(Space {

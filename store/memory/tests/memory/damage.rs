@@ -1,7 +1,7 @@
 //! Damaged records are quarantined and counted without affecting others.
 
 use store_memory::Disk;
-use store_model::{Answer, Family, Gc, Number, Operation, Read, WallClock, Writer, check};
+use store_model::{Answer, Entry, Family, Gc, Number, Operation, Read, WallClock, Writer, check};
 
 use crate::operations::{enqueue, put_session};
 use crate::rig::{ask, open, submit};
@@ -124,16 +124,22 @@ fn a_session_with_a_damaged_head_is_set_aside_with_its_queue_and_others_load() {
     while store.step() {}
     let session = 1_u64.to_be_bytes();
     let left = store.image().prefixed(Family::Queue, &session);
-    assert_eq!(left.count(), 3);
-    let found = check(store.image());
-    let listed: Vec<_> = found
-        .quarantined
-        .iter()
-        .map(|it| (it.family, it.to_string()))
-        .collect();
+    assert_eq!(left.count(), 0);
+    let kept = store
+        .image()
+        .prefixed(Family::Quarantine, &[])
+        .filter_map(|(key, value)| Entry::read(&key[1..], value).ok()?.body);
+    let payloads: Vec<_> = kept.map(|it| it.payload).collect();
     assert_eq!(
-        listed,
-        [(Family::Sessions, "damaged: checksum does not match".into())]
+        payloads,
+        [11, 12, 13].map(u64::to_be_bytes),
+        "the shared message too"
+    );
+    assert_eq!(numbers(ask(&mut store, queue(2))), (vec![12], 0));
+    let found = check(store.image());
+    assert_eq!(
+        found.quarantined[0].to_string(),
+        "damaged: checksum does not match"
     );
     assert!(found.findings.is_empty(), "{found:?}");
 }

@@ -20,8 +20,6 @@ enum Owner {
     Live,
     /// There is neither a session record nor a tombstone.
     Missing,
-    /// The session is quarantined, and its messages are kept.
-    Quarantined,
 }
 
 /// A body's stored and actual reference counts.
@@ -312,21 +310,8 @@ where
         }
         key.clear();
         BodyKey(session).write_to(&mut key);
-        if self.source.value(Family::Dropped, &key)?.is_some() {
-            return Ok(Owner::Ended);
-        }
-        let (family, mut prefix, mut owner) = (Family::Sessions, Vec::new(), Owner::Missing);
-        QuarantineKey { family, key: &key }.write_to(&mut prefix);
-        self.source.walk(
-            Family::Quarantine,
-            &prefix,
-            Bound::Unbounded,
-            &mut |_, _| {
-                owner = Owner::Quarantined;
-                ControlFlow::Break(())
-            },
-        )?;
-        Ok(owner)
+        let dropped = self.source.value(Family::Dropped, &key)?;
+        Ok(dropped.map_or(Owner::Missing, |_| Owner::Ended))
     }
 
     /// Counts the references to these bodies and reports mismatches.

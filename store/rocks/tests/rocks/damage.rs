@@ -110,8 +110,8 @@ fn a_session_without_its_head_is_lost_at_the_start_and_others_are_not() {
     assert!(clients.eq(["c2"]) && chunk.damaged > 0);
     let (store, _ports, database) = start_shared((database, opened), 1, Settings::default());
     until("it is quarantined", || store.stats().damaged == 1);
-    let quarantined = image(&database).prefixed(Family::Quarantine, &[]).count();
-    assert_eq!(quarantined, 1);
+    let quarantined = || image(&database).prefixed(Family::Quarantine, &[]).count();
+    until("its three messages have followed it", || quarantined() == 4);
 }
 
 /// Flips a bit in this entry's payload, in its SST file.

@@ -119,7 +119,7 @@ pub(super) async fn username(broker: &BrokerHandle, client: &str) -> Option<Box<
     let (Answer::Sessions(mut chunk), _) = reader.read(record).await.ok()? else {
         return None;
     };
-    chunk.sessions.pop()?.username
+    chunk.sessions.pop()?.kind.as_client()?.username.clone()
 }
 
 fn unreadable() -> Problem {

@@ -1,11 +1,13 @@
 //! What holds for the stored queues of a shard between turns.
 
+use store_model::Number;
+
 use crate::clients::Clients;
 use crate::persistence::{ReadKind, Reader};
 
 impl Clients {
     /// Asserts that the queues add up to the shard's totals, and that none waits for a read that will never end.
-    pub(crate) fn check_invariants(&self) {
+    pub(crate) fn check_invariants(&self, is_read_for_group: impl Fn(Number) -> bool) {
         assert!(
             !self.writing.is_open() && self.writing.moved_from.is_none(),
             "a message is written in one turn"
@@ -23,7 +25,7 @@ impl Clients {
                 Reader::Session(of, kind) => {
                     of == key && !matches!(kind, ReadKind::Measure | ReadKind::Oldest { .. })
                 }
-                Reader::Group(_) => true,
+                Reader::Group(_) => is_read_for_group(session.number),
                 Reader::Admin(_) | Reader::Internal(_) | Reader::Stream(..) => false,
             };
             assert!(

@@ -1,6 +1,7 @@
 //! What holds for the shared subscriptions of a shard between turns.
 
 use shard_topics::SubscriptionId;
+use store_model::Number;
 
 use super::{GroupBacklog, Holder};
 use crate::clients::Clients;
@@ -8,6 +9,11 @@ use crate::key::SessionKey;
 use crate::routing::Router;
 
 impl GroupBacklog {
+    /// Whether a page of the session's queue is being read for a group.
+    pub(crate) fn is_reading(&self, session: Number) -> bool {
+        self.reads.has_page(session)
+    }
+
     /// Asserts that members agree with their sessions, and that every held message has an owner that will pass it on.
     pub(crate) fn check_invariants(&self, clients: &Clients, router: &Router) {
         check_members(clients, router);
@@ -47,8 +53,9 @@ fn check_members(clients: &Clients, router: &Router) {
                 "online members come first"
             );
             assert!(
-                !member.online || session.connection.is_some() || is_being_resumed(clients, key),
-                "{} is an online member without a connection",
+                member.online == session.connection.is_some()
+                    || member.online && is_being_resumed(clients, key),
+                "{} is online in its groups exactly while it is connected",
                 session.client
             );
         }

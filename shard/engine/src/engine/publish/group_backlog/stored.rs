@@ -32,6 +32,10 @@ impl BacklogReads {
         self.postponed.retain(|session| !is_lost(*session));
     }
 
+    pub(super) fn has_page(&self, session: Number) -> bool {
+        self.pages.values().any(|it| it.session == session)
+    }
+
     /// Whether the rest of an ended session is being counted, or will be.
     pub(super) fn counts(&self, session: Number) -> bool {
         let mut all = self.remainders.values().chain(&self.postponed);
@@ -67,7 +71,7 @@ impl BacklogHandler<'_> {
     ) -> bool {
         let reads = &mut self.group_backlog.reads;
         if reads.pages.len() >= READS_MAX
-            || reads.pages.values().any(|it| it.session == session)
+            || reads.has_page(session)
             || self.clients.writing.is_moving_from(session)
         {
             return false;
