@@ -51,7 +51,7 @@ pub trait Buffer: Send + Sync {
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String>;
 
-    /// Reads entries again, by ascending positions. It omits those that are finished or have passed to another node.
+    /// Reads entries again, by ascending positions. It omits those that are finished, are damaged, or have passed to another node.
     async fn fetch(&self, positions: &[u64]) -> Result<Vec<Entry>, String>;
 
     /// Removes entries that have been read.

@@ -2,6 +2,7 @@
 
 mod merge;
 mod partitioned;
+mod quarantine;
 mod tail;
 
 use core::ops::ControlFlow;
@@ -17,12 +18,18 @@ use shard_engine::BufferLevel;
 use shard_runtime::StoreHandle;
 use store_model::{Append, BufferEntry, BufferKey, Number, RecordError, Release};
 use tokio::sync::{Notify, OnceCell, watch};
-use tracing::warn;
 use wire_message::ShardId;
 
 use self::partitioned::Partitioned;
+use self::quarantine::{DAMAGED, Quarantine, validate};
 use self::tail::Tail;
 use crate::lock;
+
+/// Begins the name of the buffer with an action's dead letters.
+pub(crate) const DEAD_LETTER_PREFIX: &str = "$dead:";
+
+/// Begins the name of the buffer with a rule's inputs.
+pub(crate) const DEFERRED_PREFIX: &str = "$rule:";
 
 /// How long finished entries are collected before the store removes them together.
 const RELEASE_DELAY: Duration = Duration::from_millis(20);
@@ -45,6 +52,7 @@ struct Backing {
     /// The store, and the position from which its entries were written by this process. Set before the first read.
     store: OnceLock<(StoreHandle, Number)>,
     released: Notify,
+    quarantine: Quarantine,
     /// The number of shards, if this is a cluster node, whose buffers are stored in partitions.
     shards: OnceLock<usize>,
 }
@@ -190,11 +198,13 @@ impl Buffers {
     }
 }
 
-/// A damaged entry gets no output, so it fails in its action, and is counted and released like any other.
-fn or_empty<'a>(action: &str, entry: Result<BufferEntry<'a>, RecordError>) -> BufferEntry<'a> {
-    entry.unwrap_or_else(|error| {
-        warn!(code = "buffer_entry_damaged", action, %error, "An entry of an action's buffer is damaged");
-        BufferEntry { order_key: 0, created: store_model::UnixMillis(0), rule: "", output: &[] }
+/// A damaged entry gets no output, so it keeps its place until it fails validation.
+fn or_empty(entry: Result<BufferEntry<'_>, RecordError>) -> BufferEntry<'_> {
+    entry.unwrap_or(BufferEntry {
+        order_key: 0,
+        created: store_model::UnixMillis(0),
+        rule: "",
+        output: &[],
     })
 }
 
@@ -258,7 +268,7 @@ fn read_numbers(
             }
             entries.push(Entry {
                 sequence: sequence(number),
-                ..to_entry(wanted[found].0, &or_empty(action, entry))
+                ..to_entry(wanted[found].0, &or_empty(entry))
             });
             found += 1;
             if found < wanted.len() {
@@ -279,23 +289,28 @@ impl Queue {
             let Some((store, first)) = self.backing.store.get().cloned() else {
                 return Ok(());
             };
-            let name = Arc::clone(&self.name);
+            let (name, backing) = (Arc::clone(&self.name), Arc::clone(&self.backing));
             let (entries, bytes) = blocking(move || {
-                let (mut entries, mut bytes) = (0, 0);
-                store.walk_buffer(
-                    BufferKey {
-                        action: &name,
-                        position: Number(0),
-                    },
-                    &mut |position, entry| {
-                        if position >= first {
-                            return ControlFlow::Break(());
+                let (mut entries, mut bytes, mut damaged) = (0, 0, Vec::new());
+                let key = |position| BufferKey {
+                    action: &name,
+                    position,
+                };
+                store.walk_buffer(key(Number(0)), &mut |position, entry| {
+                    match entry {
+                        // The damage may be in the position, which would move readers past intact entries.
+                        Err(_) => damaged.push(position),
+                        Ok(entry) if position < first => {
+                            entries += 1;
+                            bytes += BufferLevel::cost(entry.output.len());
                         }
-                        entries += 1;
-                        bytes += BufferLevel::cost(entry.map_or(0, |entry| entry.output.len()));
-                        ControlFlow::Continue(())
-                    },
-                )?;
+                        Ok(_) => {}
+                    }
+                    ControlFlow::Continue(())
+                })?;
+                for position in damaged {
+                    backing.quarantine.insert(&store, key(position), DAMAGED);
+                }
                 Ok((entries, bytes))
             })
             .await?;
@@ -419,7 +434,7 @@ impl Queue {
                 .try_for_each(|(_, entry)| take(&mut entries, entry.clone()));
             return Ok(entries);
         };
-        let name = Arc::clone(&self.name);
+        let (name, backing) = (Arc::clone(&self.name), Arc::clone(&self.backing));
         blocking(move || {
             store.walk_buffer(
                 BufferKey {
@@ -427,28 +442,24 @@ impl Queue {
                     position: Number(from),
                 },
                 &mut |position, entry| {
-                    let entry = or_empty(&name, entry);
-                    take(&mut entries, to_entry(position.0, &entry))
+                    if backing.quarantine.contains(&name, position) {
+                        return ControlFlow::Continue(());
+                    }
+                    take(&mut entries, to_entry(position.0, &or_empty(entry)))
                 },
             )?;
             Ok(entries)
         })
         .await
     }
-}
 
-#[async_trait]
-impl Buffer for Queue {
-    async fn read(
+    /// Waits for entries from `from` on, on a single node.
+    async fn await_local(
         &self,
         from: u64,
         max_entries: usize,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
-        self.count().await?;
-        if self.is_partitioned() {
-            return self.await_merged(from, max_entries, max_bytes).await;
-        }
         let mut appended = self.appended.subscribe();
         loop {
             let may_have_more = {
@@ -480,10 +491,61 @@ impl Buffer for Queue {
         }
     }
 
+    /// Takes the entries that cannot be decoded out of `entries` and out of the buffer.
+    fn set_aside_invalid(&self, entries: &mut Vec<Entry>) {
+        let Some((store, _)) = self.backing.store.get() else {
+            return;
+        };
+        let action = &*self.name;
+        entries.retain(|entry| {
+            let Err(error) = validate(action, &entry.output) else {
+                return true;
+            };
+            if let Some(position) = self.forget(entry.position) {
+                let key = BufferKey { action, position };
+                self.backing.quarantine.insert(store, key, &error);
+            }
+            false
+        });
+    }
+
+    /// Stops counting an entry that has been read, without deleting it. Returns its number in the store.
+    fn forget(&self, position: u64) -> Option<Number> {
+        if self.is_partitioned() {
+            return self.update(|merge| Some(merge.forget(position)?.number));
+        }
+        let state = &mut *lock(&self.state);
+        self.level.remove(1, state.unreleased.remove(&position)?);
+        Some(Number(position))
+    }
+}
+
+#[async_trait]
+impl Buffer for Queue {
+    async fn read(
+        &self,
+        from: u64,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>, String> {
+        self.count().await?;
+        loop {
+            let mut entries = if self.is_partitioned() {
+                self.await_merged(from, max_entries, max_bytes).await?
+            } else {
+                self.await_local(from, max_entries, max_bytes).await?
+            };
+            self.set_aside_invalid(&mut entries);
+            if !entries.is_empty() {
+                return Ok(entries);
+            }
+        }
+    }
+
     async fn fetch(&self, positions: &[u64]) -> Result<Vec<Entry>, String> {
         let mut positions = positions.to_vec();
         positions.retain(|it| self.is_unfinished(*it));
-        let entries = if self.is_partitioned() {
+        let mut entries = if self.is_partitioned() {
             self.fetch_merged(positions.clone()).await?
         } else if let Some((store, _)) = self.backing.store.get().cloned() {
             let wanted: Vec<_> = positions.iter().map(|it| (*it, Number(*it))).collect();
@@ -496,6 +558,7 @@ impl Buffer for Queue {
                 .filter_map(|it| memory.get(it).cloned())
                 .collect()
         };
+        self.set_aside_invalid(&mut entries);
         positions.retain(|at| entries.binary_search_by_key(at, |it| it.position).is_err());
         if positions.iter().any(|it| self.is_unfinished(*it)) {
             return Err("an entry of the buffer is missing from the store".to_owned());

@@ -15,7 +15,7 @@ use store_model::{Append, UnixMillis};
 use tokio::time::{sleep, timeout};
 
 pub use self::record::DeadLetter;
-use crate::buffer::Queue;
+use crate::buffer::{DEAD_LETTER_PREFIX, Queue};
 use crate::integration::Shared;
 use crate::limits::{DEAD_LETTER_READ_BYTES_MAX, DEAD_LETTER_READ_MAX};
 use crate::{Integration, lock, now_ns};
@@ -46,7 +46,7 @@ pub struct DeadLetters {
 
 /// The name of the buffer that holds the dead letters of `action`.
 pub(crate) fn buffer_name(action: &str) -> String {
-    format!("$dead:{action}")
+    format!("{DEAD_LETTER_PREFIX}{action}")
 }
 
 impl Integration {

@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 use wire_message::{Seed, ShardId};
 
 pub(crate) use self::rule_sets::RuleSets;
-use crate::buffer::{Buffers, blocking};
+use crate::buffer::{Buffers, DEFERRED_PREFIX, blocking};
 use crate::catalog::{Compiler, schema_error};
 use crate::dead_letters::{self, Removals};
 use crate::dry_run::DryRuns;
@@ -252,7 +252,7 @@ impl Integration {
 
 /// The name of the buffer in which the inputs of a rule wait for a worker.
 pub(crate) fn deferred_buffer(rule: &str) -> String {
-    format!("$rule:{rule}")
+    format!("{DEFERRED_PREFIX}{rule}")
 }
 
 impl Shared {

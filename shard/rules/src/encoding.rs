@@ -112,6 +112,16 @@ impl<'a> Record<'a> {
         })
     }
 
+    /// Decodes every column.
+    pub(crate) fn validate(cx: &Context<'a>, encoded: &'a [u8]) -> Result<()> {
+        let mut columns = Self::split(encoded).ok_or(MALFORMED)?.columns;
+        while !columns.is_empty() {
+            part(&mut columns).ok_or(MALFORMED)?;
+            decode_value(cx, part(&mut columns).ok_or(MALFORMED)?)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn read(cx: &Context<'a>, encoded: &'a [u8], column: Column) -> Result<Value<'a>> {
         let mut record = Self::split(encoded).ok_or(MALFORMED)?;
         while !record.columns.is_empty() {

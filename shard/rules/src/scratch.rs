@@ -8,7 +8,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::aliases::Aliases;
 use crate::context::Context;
-use crate::encoding::{decode_value, encode_event, encode_output, split_output};
+use crate::encoding::{Record, decode_value, encode_event, encode_output, split_output};
 use crate::evaluate::evaluate;
 use crate::input::{read, with_properties};
 use crate::json::{Indexes, to_lossy_json};
@@ -97,6 +97,19 @@ impl Scratch {
         };
         context.bytes_left.set(self.budget.bytes);
         Ok(Output { context, value })
+    }
+
+    /// Checks that `columns` can be read as an [`Event::Recorded`].
+    ///
+    /// # Errors
+    ///
+    /// The bytes are not a recorded event of a known version.
+    pub fn validate_recorded(&mut self, columns: &[u8]) -> Result<(), EvalError> {
+        self.reset_arena();
+        let (event, environment) = (Event::Recorded { columns }, Environment::default());
+        let context = self.context(&event, &environment, "");
+        context.bytes_left.set(usize::MAX);
+        Record::validate(context, columns)
     }
 
     #[inline]

@@ -35,6 +35,16 @@ impl Store {
         measure_buffers(&View::of(&self.database), partition, visit)
     }
 
+    /// Has the writer thread move an entry that cannot be decoded into quarantine. It does not wait for that.
+    pub fn quarantine_buffer_entry(&self, key: BufferKey<'_>) {
+        let mut bytes = Vec::new();
+        key.write_to(&mut bytes);
+        self.database.damaged_keys().push((key.family(), bytes));
+        if let Some(writer) = &self.writer {
+            writer.thread().unpark();
+        }
+    }
+
     /// Entries at lower positions were written by earlier runs.
     #[must_use]
     pub const fn first_position(&self) -> Number {

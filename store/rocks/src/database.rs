@@ -162,7 +162,7 @@ impl Database {
         self.options.reserve_bytes / 2
     }
 
-    fn damaged_keys(&self) -> std::sync::MutexGuard<'_, Vec<(Family, Vec<u8>)>> {
+    pub(crate) fn damaged_keys(&self) -> std::sync::MutexGuard<'_, Vec<(Family, Vec<u8>)>> {
         // The list stays valid even if a thread panicked with the lock held.
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -64,7 +64,7 @@ pub struct Store {
     pub(crate) first: Number,
     stop: Arc<AtomicBool>,
     stats: Arc<Mutex<Stats>>,
-    writer: Option<JoinHandle<()>>,
+    pub(crate) writer: Option<JoinHandle<()>>,
     readers: Vec<JoinHandle<()>>,
     reclaimer: Option<JoinHandle<()>>,
 }

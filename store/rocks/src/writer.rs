@@ -79,8 +79,6 @@ impl<D: Disk> Writer<D> {
         (shards, readers): (Vec<ShardState>, Vec<ReaderHandle>),
         (stop, stats): (Arc<AtomicBool>, Arc<Mutex<Stats>>),
     ) -> Self {
-        let mut gc = Gc::new();
-        gc.found_damaged(database.take_damaged());
         let wal_preallocator = WalPreallocator::new(&database, settings.preallocates_wal);
         Self {
             database,
@@ -102,7 +100,7 @@ impl<D: Disk> Writer<D> {
             busy_since: Instant::now(),
             wal_preallocator,
             budget: settings.budget_bytes.map(Budget::new),
-            gc,
+            gc: Gc::new(),
             sweeps: SweepThrottle::new(),
             gc_resume_at: None,
         }

@@ -191,26 +191,36 @@ impl Merge {
 
     /// Releases merged entries.
     pub(super) fn release(&mut self, positions: &[u64]) {
-        for location in positions.iter().filter_map(|it| self.unreleased.remove(it)) {
-            let part = self
-                .parts
-                .get_mut(&location.term)
-                .expect("entries are removed with their part");
-            // Damage can change the size of an entry after it was counted.
-            let cost = if part.entries == 1 {
-                part.bytes
-            } else {
-                location.cost.min(part.bytes)
-            };
-            if let Some(entry) = part.cached.remove(&location.number) {
-                self.cached_bytes -= cost_of(&entry);
+        for position in positions {
+            if let Some(Location { term, number, .. }) = self.forget(*position)
+                && let Some(part) = self.parts.get_mut(&term)
+            {
+                part.finished.push(number);
             }
-            part.finished.push(location.number);
-            part.entries -= 1;
-            part.bytes -= cost;
-            self.entries -= 1;
-            self.bytes -= cost;
         }
+    }
+
+    /// Removes a merged entry from the index and the counts, but not from the store.
+    pub(super) fn forget(&mut self, position: u64) -> Option<Location> {
+        let location = self.unreleased.remove(&position)?;
+        let part = self
+            .parts
+            .get_mut(&location.term)
+            .expect("entries are removed with their part");
+        // Damage can change the size of an entry after it was counted.
+        let cost = if part.entries == 1 {
+            part.bytes
+        } else {
+            location.cost.min(part.bytes)
+        };
+        if let Some(entry) = part.cached.remove(&location.number) {
+            self.cached_bytes -= cost_of(&entry);
+        }
+        part.entries -= 1;
+        part.bytes -= cost;
+        self.entries -= 1;
+        self.bytes -= cost;
+        Some(location)
     }
 
     /// Takes the numbers of the released entries, by term.

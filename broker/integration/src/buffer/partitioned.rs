@@ -12,6 +12,7 @@ use store_model::{Append, BufferKey, Number};
 use tokio::sync::watch;
 
 use super::merge::{Location, Merge};
+use super::quarantine::DAMAGED;
 use super::{Backing, Buffers, Queue, blocking, into_entry, read_numbers};
 use crate::limits::{READ_AHEAD_BYTES_MAX, READ_AHEAD_MAX};
 use crate::lock;
@@ -41,14 +42,18 @@ impl Buffers {
 
     /// Counts the entries that a partition had before `term`, and returns the names of their buffers.
     pub(crate) async fn begin_term(&self, term: Number) -> Result<Vec<String>, String> {
-        let store = self.backing.store()?;
+        let (store, backing) = (self.backing.store()?, Arc::clone(&self.backing));
         let partition = term.partition().expect("a leader's term has a partition");
         let sizes = blocking(move || {
             let mut sizes: Vec<(String, u64, u64)> = Vec::new();
+            let mut damaged = Vec::new();
             store.measure_buffers(partition, &mut |key, length| {
                 let cost = BufferLevel::cost(length);
                 match sizes.last_mut() {
-                    _ if key.position >= term => {}
+                    // The damage may be in the position, which would move readers past intact entries.
+                    _ if length == 0 => damaged.push((key.action.to_owned(), key.position)),
+                    _ if key.position >= term
+                        || backing.quarantine.contains(key.action, key.position) => {}
                     Some((name, entries, bytes)) if name == key.action => {
                         *entries += 1;
                         *bytes += cost;
@@ -56,6 +61,13 @@ impl Buffers {
                     _ => sizes.push((key.action.to_owned(), 1, cost)),
                 }
             })?;
+            for (name, position) in damaged {
+                let key = BufferKey {
+                    action: &name,
+                    position,
+                };
+                backing.quarantine.insert(&store, key, DAMAGED);
+            }
             Ok(sizes)
         })
         .await?;
@@ -157,6 +169,7 @@ impl Queue {
     fn reader(&self) -> Result<Reader, String> {
         Ok(Reader {
             store: self.backing.store()?,
+            backing: Arc::clone(&self.backing),
             action: Arc::clone(&self.name),
             buffer: Arc::clone(&self.partitioned),
         })
@@ -166,6 +179,7 @@ impl Queue {
 /// The blocking part of a read.
 struct Reader {
     store: StoreHandle,
+    backing: Arc<Backing>,
     action: Arc<str>,
     buffer: Arc<Partitioned>,
 }
@@ -191,6 +205,9 @@ impl Reader {
         let (action, mut left, mut bytes) = (&*self.action, unread.min(READ_AHEAD_MAX as u64), 0);
         self.store
             .walk_buffer(BufferKey { action, position }, &mut |number, entry| {
+                if self.backing.quarantine.contains(action, number) {
+                    return ControlFlow::Continue(());
+                }
                 let (created, length) = entry.map_or((0, 0), |it| (it.created.0, it.output.len()));
                 let cost = BufferLevel::cost(length);
                 lock(&self.buffer.merge).index(created, Location { term, number, cost });

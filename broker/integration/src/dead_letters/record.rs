@@ -41,15 +41,18 @@ pub(super) fn encode(Rejection { entry, reason }: &Rejection) -> Box<[u8]> {
 }
 
 impl DeadLetter {
+    /// The creation time, the reason and the output in a record.
+    pub(crate) fn split(record: &[u8]) -> Option<(u64, &[u8], &[u8])> {
+        let (created, rest) = record.strip_prefix(&[VERSION])?.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (reason, output) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
+        Some((u64::from_be_bytes(*created), reason, output))
+    }
+
     /// A damaged record has no output, and says so in its reason.
     pub(super) fn decode(entry: &Entry) -> Self {
-        let parts = || {
-            let (created, rest) = entry.output.strip_prefix(&[VERSION])?.split_first_chunk()?;
-            let (length, rest) = rest.split_first_chunk()?;
-            let (reason, output) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
-            Some((u64::from_be_bytes(*created), reason, output))
-        };
-        let (created_ms, reason, output) = parts().unwrap_or((0, b"the record is damaged", &[]));
+        let (created_ms, reason, output) =
+            Self::split(&entry.output).unwrap_or((0, b"the record is damaged", &[]));
         Self {
             id: entry.position,
             rule: Arc::clone(&entry.rule),

@@ -73,6 +73,14 @@ impl StoreHandle {
             .map_err(|error| error.to_string())
     }
 
+    /// Moves a buffer entry that cannot be decoded into quarantine, in the background.
+    pub fn quarantine_buffer_entry(&self, key: BufferKey<'_>) {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(store) = store.as_ref() {
+            store.quarantine_buffer_entry(key);
+        }
+    }
+
     /// Sets the listener for new buffer entries, and returns the first position that this process will write.
     #[must_use]
     pub fn on_append(&self, listener: AppendListener) -> Number {

@@ -14,6 +14,7 @@ use crate::{Disk, WriteSync};
 impl<D: Disk> Writer<D> {
     /// Runs one garbage collection step; false if none ran.
     pub(super) fn collect_garbage(&mut self, is_idle: bool) -> bool {
+        self.gc.found_damaged(self.database.take_damaged());
         for reader in &mut self.committer.readers {
             self.gc
                 .found_damaged(std::iter::from_fn(|| reader.damaged()));
