@@ -97,6 +97,34 @@ impl PartitionMap {
         Ok(map)
     }
 
+    /// Checks a map that was read from a file or received from another node.
+    ///
+    /// # Errors
+    ///
+    /// If the number of partitions is out of range, a replica is no node, an in-sync replica is no replica, or a leader is
+    /// not in sync.
+    pub fn validate(&self) -> Result<(), MapError> {
+        let count = u16::try_from(self.partitions.len()).unwrap_or(u16::MAX);
+        if !(1..=PARTITIONS_MAX).contains(&count) {
+            return Err(MapError::PartitionCount(count));
+        }
+        for (id, partition) in self.partitions() {
+            let Partition {
+                replicas,
+                isr,
+                leader,
+                ..
+            } = partition;
+            if !replicas.iter().all(|it| self.nodes.contains_key(it))
+                || !isr.is_subset(replicas)
+                || leader.is_some_and(|it| !isr.contains(&it.member.node))
+            {
+                return Err(MapError::InvalidPartition(id));
+            }
+        }
+        Ok(())
+    }
+
     /// Completes a new map that no node has seen: balances it by node and shard, and sets its level.
     pub fn start_at(&mut self, level: FeatureLevel) {
         let targets = Planner::for_new_map(self).targets();

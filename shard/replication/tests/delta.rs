@@ -92,3 +92,13 @@ fn a_malformed_delta_is_refused() {
         assert_eq!(apply(&base, delta), Err(error), "{field}");
     }
 }
+
+#[test]
+fn a_delta_that_leaves_a_partition_inconsistent_is_refused() {
+    for field in ["/nodes", "/partitions/0/replicas", "/partitions/0/isr"] {
+        let (base, mut delta) = failover();
+        *delta.pointer_mut(field).unwrap() = json!([]);
+        let error = MapError::InvalidPartition(PartitionId(0));
+        assert_eq!(apply(&base, delta), Err(error), "{field}");
+    }
+}

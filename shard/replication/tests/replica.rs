@@ -266,3 +266,24 @@ fn a_leader_behind_a_followers_commits_resigns_and_commits_nothing() {
         }
     }
 }
+
+#[test]
+fn a_follower_ignores_an_append_that_contradicts_its_committed_entries() {
+    let first = LogId {
+        epoch: Epoch(1),
+        index: LogIndex(1),
+    };
+    let log = Log::recover(vec![first], LogIndex(2), LogIndex(2));
+    let mut replica = Replica::new(member(2), PartitionId(0), TIMEOUT, log);
+    feed(&mut replica, Input::Map(&new_map(1, 2)));
+    assert_eq!(feed(&mut replica, log_from_leader(1, &[1, 0])), []);
+    let out = feed(&mut replica, log_from_leader(1, &[1, 1, 1]));
+    assert_eq!(written_after(&out), Some(LogIndex(2)));
+}
+
+#[test]
+fn a_follower_ignores_a_leader_that_contradicts_itself() {
+    let mut replica = follower(&new_map(1, 2));
+    feed(&mut replica, log_from_leader(1, &[1, 1, 1]));
+    assert_eq!(feed(&mut replica, log_from_leader(1, &[0])), []);
+}

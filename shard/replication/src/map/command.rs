@@ -114,6 +114,9 @@ pub enum MapError {
     /// A [`MapDelta`](super::MapDelta) goes back, or names a node that it does not list.
     #[error("the change of the map is malformed")]
     InvalidDelta,
+    /// A stored or received map breaks an invariant.
+    #[error("the leader and the replicas of partition {} contradict each other or the nodes", .0.0)]
+    InvalidPartition(PartitionId),
     /// Removing the node could lose committed entries.
     #[error("no other live node has an in-sync copy of partition {}", .0.0)]
     LastCopy(PartitionId),

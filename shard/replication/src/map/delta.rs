@@ -106,7 +106,7 @@ impl PartitionMap {
             let partition = partition.ok_or(MapError::UnknownPartition(row.id))?;
             *partition = delta.ids.decode(row).ok_or(MapError::InvalidDelta)?;
         }
-        Ok(Self {
+        let map = Self {
             version: delta.version,
             epoch: delta.epoch,
             level: delta.level,
@@ -114,7 +114,9 @@ impl PartitionMap {
             nodes: delta.nodes,
             partitions,
             importing: delta.importing,
-        })
+        };
+        map.validate()?;
+        Ok(map)
     }
 }
 

@@ -50,7 +50,6 @@ impl Follower {
             out.push(Output::Send(member, Message::Reject { epoch, hint }));
             return;
         }
-        self.matched = self.matched.max(previous + entries.len() as u64);
         // Only a conflict truncates: a repeated append must not remove the acknowledged entries after it.
         let ids = previous
             .following()
@@ -60,10 +59,15 @@ impl Follower {
                 index,
             });
         let known = ids.take_while(|id| log.contains(*id)).count();
+        let (after, has_new_entries) = (previous + known as u64, known < entries.len());
+        // No correct leader replaces a committed entry, or one that it has sent itself.
+        if has_new_entries && after < self.matched.max(log.committed()) {
+            return;
+        }
+        self.matched = self.matched.max(previous + entries.len() as u64);
         entries.drain(..known);
-        let has_new_entries = !entries.is_empty();
         if has_new_entries {
-            log.write(previous + known as u64, entries, out);
+            log.write(after, entries, out);
         }
         log.commit(header.committed.min(self.matched), out);
         // New entries are acknowledged when they are synced.
@@ -89,7 +93,9 @@ impl Follower {
                 && log.last() == LogIndex::ORIGIN
         };
         let is_from_leader = (from, header.epoch) == (self.leader.member, self.leader.epoch);
-        if !is_from_leader || !is_next || header.applied.index < header.trimmed.index {
+        // The indexes of later entries must not overflow.
+        let indexes = header.trimmed.index..=LogIndex(u64::MAX / 2);
+        if !is_from_leader || !is_next || !indexes.contains(&header.applied.index) {
             return false;
         }
         (self.snapshot, self.next_chunk) = (header.snapshot, header.chunk + 1);

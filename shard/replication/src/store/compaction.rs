@@ -275,6 +275,28 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_after_which_indexes_would_overflow_is_ignored() {
+        for (index, is_ignored) in [(9, false), (u64::MAX, true)] {
+            let applied = LogId {
+                epoch: EPOCH,
+                index: LogIndex(index),
+            };
+            let header = ChunkHeader {
+                epoch: EPOCH,
+                snapshot: SnapshotId(1),
+                chunk: 0,
+                trimmed: applied,
+                applied,
+                is_last: true,
+            };
+            let message = SnapshotMessage::Chunk(header, Bytes::new());
+            let mut node = Node::new(2, LogState::default());
+            let operations = node.receive(|out| codec::encode_snapshot(ID, &message, out));
+            assert_eq!(operations.is_empty(), is_ignored);
+        }
+    }
+
+    #[test]
     fn repeated_and_reordered_chunks_are_ignored() {
         let mut node = Node::new(2, LogState::default());
         assert!(matches!(
